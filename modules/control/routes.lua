@@ -48,7 +48,14 @@ local function for_users(node, who_asks, calls)
       name = who.name, node = node.name, cluster = (node:inspect "status" or {}).cluster, may = offered.to(node, who),
     }
   end
+  local function sign_in_state(request)
+    local who, refusal = who_asks:who(request)
+    if refusal and refusal.status ~= 401 then return refusal end
+    local has_users <const> = node.access:is_secured()
+    return answer { signed_in = who ~= nil, has_users = has_users, node = not has_users and node.name or nil }
+  end
   return {
+    { "GET", "/sign-in", "Reports whether the client is signed in, and whether the cluster has users.", sign_in_state },
     {
       "GET", "/events", "Streams cluster events as they occur.",
       function(who, request) return events.answer(node, who, request) end,

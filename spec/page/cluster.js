@@ -57,9 +57,11 @@ export class Cluster {
    * Starts a program whose log is NAME.log.
    * @param {string} name
    * @param {string[]} words
+   * @param {string} [program]
    */
-  start(name, words) {
-    const child = spawn(join(BIN, "mycorrizal"), words, { cwd: this.folder, stdio: ["ignore", "pipe", "pipe"] });
+  start(name, words, program = join(BIN, "mycorrizal")) {
+    const env = { ...process.env, PATH: `${BIN}:${process.env.PATH}` };
+    const child = spawn(program, words, { cwd: this.folder, env, stdio: ["ignore", "pipe", "pipe"] });
     let log = "";
     for (const stream of [child.stdout, child.stderr]) {
       stream.on("data", (bytes) => {
@@ -102,6 +104,18 @@ export class Cluster {
    * @param {string} [more] what the configuration of the first one has besides
    */
   async startNodes(names, more = "") {
+    const token = await this.startWithoutUsers(names, more);
+    const { headers } = await fetch(`${this.url}/api/v1/session`, { method: "POST", body: JSON.stringify({ token }) });
+    const cookie = headers.get("set-cookie").split(";")[0];
+    this.credential = (await this.ask("PUT", "/users/mira", { role: "admin" }, { cookie })).credential;
+  }
+
+  /**
+   * Like startNodes(), but creates no user. Returns the one-time token from the first node's log.
+   * @param {string[]} names
+   * @param {string} [more]
+   */
+  async startWithoutUsers(names, more = "") {
     const control = 'modules = { { "control", listen = "127.0.0.1:0" } }';
     let first = "";
     for (const name of names) {
@@ -111,10 +125,17 @@ export class Cluster {
       first ||= (await this.said(name, /"listen":"([^"]+)"/))[1];
     }
     this.url = (await this.said(names[0], /control: listening on (http:\S+)\/api/))[1];
-    const token = (await this.said(names[0], /with the token (\w+)/))[1];
-    const { headers } = await fetch(`${this.url}/api/v1/session`, { method: "POST", body: JSON.stringify({ token }) });
-    const cookie = headers.get("set-cookie").split(";")[0];
-    this.credential = (await this.ask("PUT", "/users/mira", { role: "admin" }, { cookie })).credential;
+    return (await this.said(names[0], /with the token (\w+)/))[1];
+  }
+
+  /**
+   * Runs shell commands as a user would paste them. The last command replaces the shell, so that stop() ends it.
+   * @param {string} name of its log
+   * @param {string} commands
+   */
+  paste(name, commands) {
+    const script = commands.replace(/^mycorrizal /m, "exec mycorrizal ");
+    this.start(name, ["-ec", script], "/bin/sh");
   }
 
   /**

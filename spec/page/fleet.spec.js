@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { barriers } from "./access.js";
-import { openBrowser, openPage, signIn } from "./browser.js";
+import { openBrowser, openPage, screenshot, signIn } from "./browser.js";
 import { Cluster, until } from "./cluster.js";
 import { hands } from "./keys.js";
 
@@ -96,7 +96,8 @@ test("of a range that is paused one is refused: it is named, and stays chosen", 
     right: ["*:read:*", "hypha:manage:workflows/a-2", "hypha:manage:workflows/a-3"],
   });
   const { credential } = await cluster.ask("PUT", "/users/ana", { role: "of-a" });
-  const { page } = await openPage(browser, cluster.url, { viewport: { width: 390, height: 780 } });
+  const { page, allow } = await openPage(browser, cluster.url, { viewport: { width: 390, height: 780 } });
+  allow(403, "/workflows/b-1/pause");
   await signIn(page, credential);
   await page.goto(`${cluster.url}/#/workflows`);
   await page.getByLabel("Select a-2").click();
@@ -138,6 +139,35 @@ test("an undo takes back the pause of one that had failed, and says of one that 
     .waitFor();
   await until("the failure again", async () => (await stateOf("c-failed")) === failed);
   assert.match(JSON.stringify(await cluster.ask("GET", "/audit?limit=3")), /workflow start/);
+  await page.context().close();
+});
+
+test("an invitation is listed and withdrawn; a daemon is relabelled and removed", async () => {
+  await cluster.startDaemon("spare", "site=none", 'return { name = "spare" }');
+  const { id } = await cluster.ask("POST", "/daemons/invitations", { labels: "site=oslo" });
+  const { page } = await openPage(browser, `${cluster.url}/#/daemons`);
+  const click = (/** @type {string} */ name) => page.getByRole("button", { name, exact: true }).click();
+  await signIn(page, cluster.credential);
+  await click("Invitations");
+  await page.getByRole("table", { name: "Invitations" }).getByText("site=oslo").waitFor();
+  await screenshot(page, "invitations");
+  assert.deepEqual(await barriers(page), []);
+  await click(`Withdraw invitation ${id}`);
+  await click("Withdraw invitation");
+  await page.getByRole("heading", { name: "No open invitations" }).waitFor();
+  await click("Close");
+
+  await page.getByRole("link", { name: "spare" }).click();
+  await click("Edit labels…");
+  await page.getByLabel("Labels", { exact: true }).fill("tier=edge, rack=7");
+  await click("Save labels");
+  await page.getByRole("dialog", { name: "spare", exact: true }).getByText("tier=edge").waitFor();
+  assert.deepEqual((await cluster.ask("GET", "/daemons/spare")).labels, { tier: "edge", rack: "7" });
+  await screenshot(page, "daemon");
+  await click("Remove…");
+  await click("Remove spare");
+  await page.getByRole("link", { name: "spare" }).waitFor({ state: "detached" });
+  await cluster.stop("spare");
   await page.context().close();
 });
 

@@ -17,7 +17,9 @@ before(async () => {
 after(() => Promise.all([browser?.close(), cluster.close()]));
 
 test("a wrong token is refused with a reason, a right one shows the cluster", async () => {
-  const { page, wrong } = await openPage(browser, cluster.url);
+  const { page, wrong, allow } = await openPage(browser, cluster.url);
+  allow(401, "/session");
+  await page.getByText("the token that was shown when your user was created").waitFor();
   await page.getByLabel("Your token").fill("mira:wrong");
   await page.getByRole("button", { name: "Sign in" }).click();
   await page.getByText("This token is not valid").waitFor();
@@ -29,7 +31,8 @@ test("a wrong token is refused with a reason, a right one shows the cluster", as
 });
 
 test("a session that has ended is renewed over the page", async () => {
-  const { page, wrong } = await openPage(browser, cluster.url);
+  const { page, wrong, allow } = await openPage(browser, cluster.url);
+  allow(401, "/api/");
   await signIn(page, cluster.credential);
   await page.getByRole("table", { name: "Nodes" }).getByText("n1").waitFor(); // the stream is there, and stays
   await page.context().clearCookies();
@@ -56,7 +59,8 @@ test("while the connection is lost nothing can be changed; it is found again by 
   const own = new Cluster();
   try {
     await own.startNodes(["n1"]);
-    const { page } = await openPage(browser, `${own.url}/#/users`);
+    const { page, allow } = await openPage(browser, `${own.url}/#/users`);
+    allow("network", "/api/");
     await signIn(page, own.credential);
     const add = page.getByRole("button", { name: "Add a user" }).first();
     await page.getByRole("table", { name: "Users" }).getByText("mira").waitFor();

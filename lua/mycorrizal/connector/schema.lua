@@ -13,8 +13,9 @@ local CHANGES_MAX <const> = 100 -- of a table for one batch
 
 M.OPTIONS = {
   table = {
-    type = "string",
-    doc = "destination table (default: for change records, the table with the same name as their source table)",
+    type = "string", essential = true,
+    doc = "destination table; required, except for change records, which by default go to the table with the same "
+      .. "name as their source table",
   },
   tables = {
     type = "table",
@@ -37,7 +38,7 @@ M.OPTIONS = {
       .. "'keep' stores the record as failed, and does the same with later records that have the same key. Change "
       .. "records always use 'wait' (default: 'wait' if there is a key, otherwise 'keep')",
   },
-  create = { type = "boolean", default = false, doc = "create the table if it does not exist" },
+  create = { type = "boolean", default = false, essential = true, doc = "create the table if it does not exist" },
   columns = {
     type = "string", choices = { "stop", "add", "ignore" },
     doc = "what to do when a field has no column, or its value is too wide for the column (default: 'add' if `create` "

@@ -10,8 +10,8 @@ local M <const> = {}
 local PART <const> = "rows"
 
 M.OPTIONS = {
-  table = { type = "string", doc = "table or view to read; a view requires `key`" },
-  query = { type = "string", doc = "read-only SELECT statement to use instead of `table`" },
+  table = { type = "string", essential = true, doc = "table or view to read; a view requires `key`" },
+  query = { type = "string", essential = true, doc = "read-only SELECT statement to use instead of `table`" },
   by = {
     type = "string",
     doc = "column that increases whenever a row is inserted or updated, such as a timestamp. The source polls for rows "

@@ -13,6 +13,7 @@ local M <const> = {}
 ---@field doc string
 ---@field default any
 ---@field required boolean?
+---@field essential boolean? not always required, but most steps need it: forms show it with the required options
 ---@field secret boolean?
 ---@field address boolean? says where something lies, or who logs in there: a connection's matter
 ---@field is_source boolean? a table that names a source of its own: see definition/nested_source.lua

@@ -1,15 +1,16 @@
 // The page begins here: somebody signs in, and sees the screen that the address names.
 
-import { arrange } from "./api.js";
+import { arrange, get } from "./api.js";
 import { h, fill } from "./dom.js";
+import { clearDrafts } from "./drafts.js";
 import * as frame from "./frame.js";
 import { listen as listenToKeys, openPalette } from "./keys.js";
 import { close, live, watch } from "./live.js";
-import { failure } from "./parts/controls.js";
+import { failure, head, notAllowed } from "./parts/controls.js";
 import { attempt } from "./parts/dialog.js";
 import { ROUTES, address, place } from "./routes.js";
 import { signInAgain, signInPage } from "./screens/signin.js";
-import { look, signOut } from "./session.js";
+import { look, may, signOut } from "./session.js";
 
 const app = document.getElementById("app");
 
@@ -42,7 +43,7 @@ function contextOf({ name, part, query }) {
 // The screen before stays until the next one is there.
 async function go() {
   const at = place();
-  const { title, load } = ROUTES[at.name];
+  const { title, needs, load } = ROUTES[at.name];
   const own = ++turn;
   frame.openMenu(false);
   /** @type {HTMLElement} */
@@ -52,7 +53,10 @@ async function go() {
   try {
     const made = (await load()).default;
     if (own !== turn) return;
-    screen = made(contextOf(at));
+    screen =
+      !needs || may(needs)
+        ? made(contextOf(at))
+        : h("div", { class: "sheetless" }, head(title), notAllowed(`open this screen, which uses “pulse ${needs}”`));
   } catch (error) {
     console.error(error);
     const advice = "Other screens may still work. Nothing in the cluster was changed.";
@@ -80,7 +84,10 @@ async function go() {
 function begin() {
   frame.build({
     palette: openPalette,
-    signOut: () => attempt(signOut).then(() => location.reload()),
+    signOut: () =>
+      attempt(signOut)
+        .then(clearDrafts)
+        .then(() => location.reload()),
   });
   addEventListener("hashchange", go);
   go();
@@ -95,23 +102,24 @@ arrange({
 
 listenToKeys();
 try {
-  await look();
-  begin();
-} catch (error) {
-  if (error.status !== 401) {
-    const advice = "The node may be starting, or the cluster may have no quorum. For details, run: pulse doctor";
-    fill(
-      app,
-      h(
-        "main",
-        { class: "sheetless" },
-        failure(error.message, advice, () => location.reload()),
-      ),
-    );
+  const state = await get("/sign-in");
+  if (state.signed_in) {
+    await look();
+    begin();
   } else {
     app.dataset.at = "signin";
-    fill(app, h("main", { id: "main" }, signInPage(begin)));
+    fill(app, h("main", { id: "main" }, signInPage(begin, state)));
     /** @type {HTMLElement} */ (app.querySelector("[name=token]")).focus();
   }
+} catch (error) {
+  const advice = "The node may be starting, or the cluster may have no quorum. For details, run: pulse doctor";
+  fill(
+    app,
+    h(
+      "main",
+      { class: "sheetless" },
+      failure(error.message, advice, () => location.reload()),
+    ),
+  );
 }
 addEventListener("pagehide", close);

@@ -48,14 +48,14 @@ function commands() {
 
 // Things of the cluster, by their names: asked for when somebody looks.
 const THINGS = [
-  { kind: "Workflow", path: "/definitions", route: "workflow" },
-  { kind: "Daemon", path: "/daemons", route: "daemons" },
-  { kind: "Septum", path: "/septa", route: "data" },
+  { kind: "Workflow", path: "/definitions", needs: "workflow published", route: "workflow" },
+  { kind: "Daemon", path: "/daemons", needs: "daemon list", route: "daemons" },
+  { kind: "Septum", path: "/septa", needs: "septa", route: "data" },
 ];
 
 /** @param {(found: Command[]) => void} take */
 function findThings(take) {
-  for (const { kind, path, route } of THINGS) {
+  for (const { kind, path, route } of THINGS.filter(({ needs }) => may(needs))) {
     const named = (/** @type {any[]} */ rows) =>
       rows.map(({ name }) => ({ kind, name, act: goTo(address(route, name)) }));
     all(path).then(

@@ -20,8 +20,8 @@
 /** @type {Record<string, Route>} */
 export const ROUTES = {
   overview: { title: "Overview", key: "o", load: () => import("./screens/overview.js") },
-  workflows: { title: "Workflows", key: "w", load: () => import("./screens/workflows.js") },
-  workflow: { title: "Workflow", load: () => import("./editor/editor.js") },
+  workflows: { title: "Workflows", key: "w", needs: "workflow list", load: () => import("./screens/workflows.js") },
+  workflow: { title: "Workflow", needs: "workflow connectors", load: () => import("./editor/editor.js") },
   failed: { title: "Failed records", key: "f", needs: "failed list", load: () => import("./screens/failed.js") },
   daemons: { title: "Daemons", key: "d", needs: "daemon list", load: () => import("./screens/daemons.js") },
   data: { title: "Data", key: "s", load: () => import("./screens/data.js") },

@@ -14,7 +14,9 @@ local M <const> = {}
 ---@field near "machine"|"program"|nil where what it reads lies
 ---@field options table[] those that must be given first: { name =, type =, doc =, default =, required =, … }
 
-local SHOWN <const> = { "type", "doc", "default", "required", "secret", "address", "choices", "min", "max", "example" }
+local SHOWN <const> = {
+  "type", "doc", "default", "required", "essential", "secret", "address", "choices", "min", "max", "example",
+}
 
 local function options_of(options)
   local list = {}

@@ -3,13 +3,15 @@
 import { API, get, path, post } from "../api.js";
 import { h, fill } from "../dom.js";
 import { clock } from "../numbers.js";
-import { button, state } from "../parts/controls.js";
+import { button, link, state } from "../parts/controls.js";
 import { changes, code, parse, record } from "../parts/code.js";
 import { dialog } from "../parts/dialog.js";
+import { address } from "../routes.js";
 import { me } from "../session.js";
 
 /** @typedef {{ step: string, json?: string, size?: number, failed?: string }} Sight of a record after a step */
 /** @typedef {{ source: string, record: number, steps: Sight[] }} Seen */
+/** @typedef {{ title: string, reason: string, isRecords?: boolean }} Trouble a problem of the published workflow */
 
 const SAMPLES_MAX = 8;
 const TAPS_MAX = 40;
@@ -22,11 +24,17 @@ const TABS = /** @type {const} */ ([
   ["problems", "Problems"],
 ]);
 
-/** How a record ended. @param {Seen} seen @returns {[kind: string, text: string]} */
-function endOf({ steps }) {
+/**
+ * How a record ended.
+ * @param {Seen} seen
+ * @param {boolean} hasRunFailed a source could not be read, or a destination would reject the write
+ * @returns {[kind: string, text: string]}
+ */
+function endOf({ steps }, hasRunFailed) {
   const last = steps.at(-1);
   if (last.failed) return ["failed", `failed at ${last.step}`];
-  return last.json == null ? ["idle", `dropped at ${last.step}`] : ["running", "passed"];
+  if (last.json == null) return ["idle", `dropped at ${last.step}`];
+  return hasRunFailed ? ["failed", "run failed"] : ["running", "passed"];
 }
 
 /** @param {[string, string, any][]} fields */
@@ -68,9 +76,9 @@ export function way({ steps }, chosen) {
 /**
  * @param {import("./draft.js").Draft} draft
  * @param {{ chosen: import("./canvas.js").Chosen, choose: (chosen: { step: string }) => void, mayTry: boolean,
- *   onOpen: (tab: string) => void }} around
+ *   onOpen: (tab: string) => void, troubles: () => Trouble[] }} around
  */
-export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
+export function makeDock(draft, { chosen, choose, mayTry, onOpen, troubles }) {
   const panel = h("div", { class: "panel" });
   const tabs = h("div", { class: "tabs" });
   const dock = h("section", { class: "dock", "aria-label": "Dry run, live records, log and problems" }, tabs, panel);
@@ -79,7 +87,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
   let leave = null;
 
   function drawTabs() {
-    const wrong = draft.plan.problems.length;
+    const wrong = draft.plan.problems.length + troubles().length;
     const one = (/** @type {readonly [string, string]} */ [id, text]) =>
       h(
         "button",
@@ -94,7 +102,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
 
   /** @type {string | null} JSON lines; null: those of the sources */
   let samples = null;
-  /** @type {{ records: Seen[], messages: string[] }} */
+  /** @type {{ records: Seen[], messages: string[], errors?: string[] }} */
   let tried = { records: [], messages: [] };
   let shown = 0;
   let turn = 0;
@@ -112,7 +120,8 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
       if (own !== turn || tab !== "dry") return undefined;
       tried = answer;
       // From now on with the same records, so that each change can be seen at once.
-      if (!samples && answer.records.length) samples = answer.records.map((seen) => seen.steps[0].json).join("\n");
+      if (!samples && answer.records.length && answer.ok !== false)
+        samples = answer.records.map((seen) => seen.steps[0].json).join("\n");
       drawDry();
     } catch (error) {
       if (own !== turn || tab !== "dry") return undefined;
@@ -142,7 +151,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
 
   function drawDry() {
     const left = panel.querySelector(".ways")?.scrollLeft || 0;
-    const { records, messages } = tried;
+    const { records, messages, errors = [] } = tried;
     shown = Math.min(shown, Math.max(0, records.length - 1));
     const fromSources = () => {
       samples = null;
@@ -167,7 +176,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
           "button",
           { type: "button", "aria-pressed": String(i === shown), onclick: pick },
           h("b", null, String(first)),
-          state(...endOf(seen)),
+          state(...endOf(seen, errors.length > 0)),
         ),
       );
     };
@@ -184,6 +193,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
         );
     fill(
       panel,
+      records.length > 0 && errors.map((error) => h("p", { class: "note bad", role: "alert" }, error)),
       h(
         "div",
         { class: "dry" },
@@ -284,6 +294,10 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
   // ── Log, problems ──
 
   async function drawLog() {
+    if (draft.isNew) {
+      fill(panel, h("p", { class: "lead" }, "The workflow has no log yet, because it is not published."));
+      return;
+    }
     try {
       const lines = await get(`${path`/workflows/${draft.name}`}/log`);
       if (tab !== "log") return;
@@ -316,8 +330,20 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
         : where;
       return h("li", null, way, h("span", null, wrong.message));
     };
-    const none = steps.length ? "No problems found. The workflow is ready to publish." : "There are no steps yet.";
-    fill(panel, problems.length ? h("ul", { class: "links" }, problems.map(line)) : h("p", { class: "lead" }, none));
+    const running = (/** @type {Trouble} */ { title, reason, isRecords }) =>
+      h(
+        "li",
+        null,
+        h("b", null, title),
+        h("span", null, reason),
+        isRecords
+          ? link("View records", address("failed", "", { workflow: draft.name }), "small")
+          : button("View log", () => open("log"), { kind: "small" }),
+      );
+    const items = [...troubles().map(running), ...problems.map(line)];
+    const ready = draft.isChanged ? "No problems found. The workflow is ready to publish." : "No problems found.";
+    const none = steps.length ? ready : "There are no steps yet.";
+    fill(panel, items.length ? h("ul", { class: "links problems" }, items) : h("p", { class: "lead" }, none));
   }
 
   // ── The whole ──
@@ -342,6 +368,11 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
     element: dock,
     open,
     isOpen: (/** @type {string} */ name) => tab === name,
+    /** The state of the published workflow has changed. */
+    showTroubles() {
+      drawTabs();
+      if (tab === "problems") drawProblems();
+    },
     /** The draft has changed. */
     renew() {
       drawTabs();

@@ -4,6 +4,7 @@
 //     change(text) → the text, at once → POST /definitions/check → steps and problems → all who show it
 
 import { get, path, post } from "../api.js";
+import { loadDraft, saveDraft } from "../drafts.js";
 import { toast } from "../parts/dialog.js";
 import * as text from "./text.js";
 
@@ -19,7 +20,7 @@ import * as text from "./text.js";
  * @property {number} [line]
  */
 /** @typedef {{ where: string, line?: number, message: string }} Wrong */
-/** @typedef {{ name?: string, doc?: string, on?: Record<string, any>, steps: Step[], problems: Wrong[] }} Plan */
+/** @typedef {{ name?: string, doc?: string, on?: Record<string, any>, steps: Step[], problems: Wrong[], warnings?: string[] }} Plan */
 /** @typedef {{ name: string, after: string[] }} Wanted what a step is to be called, and to follow */
 
 const TYPING_MS = 250;
@@ -44,6 +45,7 @@ export class Draft {
     this.undone = [];
     /** @type {string[]} */
     this.before = [];
+    this.base = 0; // The published version from which the draft was started.
     this.changedAt = 0;
     this.isReadable = true;
     this.turn = 0;
@@ -61,19 +63,28 @@ export class Draft {
 
   /** @param {"text" | "plan"} what */
   tell(what) {
+    const isDraft = this.isChanged && this.text !== NOTHING;
+    if (!isDraft) this.base = this.published.version;
+    saveDraft(`workflow/${this.name}`, isDraft ? { text: this.text, file: this.file, base: this.base } : null);
     for (const f of this.hearers) f(what);
+  }
+
+  /** Returns to the published version, or to an empty workflow. Undo restores the draft. */
+  discard() {
+    this.file = this.published.file;
+    this.change(this.published.source || NOTHING);
   }
 
   /** Reads what is in force. A draft of it stays. */
   async load() {
-    const isDraft = this.isChanged && this.text !== NOTHING;
+    const saved = loadDraft(`workflow/${this.name}`);
     try {
-      const found = await get(path`/definitions/${this.name}`);
-      this.published = found;
-      if (!isDraft) [this.text, this.file] = [found.source, found.file];
+      if (this.name !== "new") this.published = await get(path`/definitions/${this.name}`);
     } catch (error) {
       if (/** @type {import("../api.js").Problem} */ (error).code !== "ENOTFOUND") throw error;
     }
+    const { source, file } = this.published;
+    Object.assign(this, saved || { text: source || NOTHING, file });
     await this.check();
   }
 
@@ -83,11 +94,19 @@ export class Draft {
     const checked = this.text;
     const plan = await post("/definitions/check", { path: `${this.file}\n${checked}` });
     if (own !== this.turn) return false;
+    // JSON encodes an empty table as a list, whose `keys` and `length` would pass for options.
+    for (const step of plan.steps) step.options = { ...step.options };
     // A text that can't be read leaves the picture as it was, and says where.
     this.isReadable = plan.steps.length > 0 || !plan.problems.length || text.read(checked)?.steps.length === 0;
     this.plan = this.isReadable ? plan : { ...this.plan, problems: plan.problems };
     this.tell("plan");
     return true;
+  }
+
+  /** Checks the last keystrokes now, so that the plan is that of the current text. */
+  flush() {
+    clearTimeout(this.typing);
+    return this.check();
   }
 
   /**
@@ -194,5 +213,11 @@ export function open(name) {
   return draft;
 }
 
-/** @param {string} name */
-export const forget = (name) => drafts.delete(name);
+/**
+ * Deletes a draft that has been published.
+ * @param {string} name
+ */
+export function forget(name) {
+  drafts.delete(name);
+  saveDraft(`workflow/${name}`, null);
+}

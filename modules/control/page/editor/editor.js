@@ -2,7 +2,7 @@
 
 import { h, fill, isNarrow } from "../dom.js";
 import { flowsWith } from "../flows.js";
-import { button, choose as chooser, failure, state } from "../parts/controls.js";
+import { button, choose as chooser, failure, notAllowed, state } from "../parts/controls.js";
 import { attempt, copy, dialog, toast } from "../parts/dialog.js";
 import { code } from "../parts/code.js";
 import { address, again } from "../routes.js";
@@ -16,10 +16,13 @@ import { makeForm } from "./form.js";
 import { makePalette, parts } from "./parts.js";
 import { publish, versions } from "./publish.js";
 import { numbersOf } from "./numbers.js";
+import { noticesOf, troublesOf } from "./status.js";
 import { isJson, read, translate } from "./text.js";
 import { tell } from "../screens/workflows.js";
 
 /** @typedef {import("./canvas.js").Chosen} Chosen */
+
+const COMMON_SOURCES = ["source/file", "source/postgres", "source/kafka"];
 
 /** @type {Record<string, (rollout: any) => HTMLElement>} */
 const ROLLOUTS = {
@@ -43,7 +46,9 @@ export default function editor(context) {
           "div",
           { class: "sheetless" },
           h("h1", null, draft.name),
-          failure(error.message, "The workflow was not changed.", again),
+          error.status === 403
+            ? notAllowed("view this workflow", error.message)
+            : failure(error.message, "The workflow was not changed.", again),
         ),
       ),
   );
@@ -65,6 +70,12 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
   const partOf = (/** @type {import("./draft.js").Step} */ step) =>
     known.find((part) => part.use === step.use && part.kind === step.kind);
   const flows = numbersOf(draft, watch);
+  /** @type {import("../flows.js").Flow | undefined} */
+  let flow;
+  /** @type {any} how far the newest version is on its way to the daemons */
+  let rollout;
+
+  const troubles = () => troublesOf(flow, rollout);
 
   // ── What is chosen ──
 
@@ -120,18 +131,24 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
         h(
           "div",
           { class: "row" },
-          known
-            .filter(({ kind, connection }) => kind === "source" && connection)
-            .slice(0, 3)
-            .map((part) => button(part.title, () => add(part))),
+          known.filter(({ id }) => COMMON_SOURCES.includes(id)).map((part) => button(part.title, () => add(part))),
         ),
       ],
   });
-  const form = makeForm(draft, { partOf, mayChange });
+  const addDestination = () => {
+    const pick = (/** @type {import("./edits.js").Part} */ part) => {
+      box.close();
+      add(part);
+    };
+    const destinations = known.filter(({ kind }) => kind === "destination");
+    const box = dialog("Add a destination", makePalette(destinations, pick));
+  };
+  const form = makeForm(draft, { partOf, mayChange, addDestination });
   const dock = makeDock(draft, {
     chosen,
     choose,
     mayTry: may("workflow try"),
+    troubles,
     onOpen(tab) {
       keep({ dock: tab });
       requestAnimationFrame(canvas.fit);
@@ -230,10 +247,16 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
 
   const title = h("div", { class: "title" });
   let titled = "";
-  /** @type {import("../flows.js").Flow | undefined} */
-  let flow;
-  /** @type {any} how far the newest version is on its way to the daemons */
-  let rollout;
+  const notices = h("div", { class: "notices", role: "status" });
+  let noticed = "";
+  const discard = button(
+    "Discard draft",
+    () => {
+      draft.discard();
+      toast("The draft was discarded.", () => draft.undo());
+    },
+    { kind: "quiet" },
+  );
   const undo = button("Undo", () => draft.undo(), { sign: "undo", only: true, kind: "quiet" });
   const redo = button("Redo", () => draft.redo(), { sign: "redo", only: true, kind: "quiet" });
   const pause = button("Pause", () => hold(), { changes: true });
@@ -247,13 +270,26 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
         : "The workflow is paused. Its sources keep their positions.",
     );
   };
-  const go = () => {
+  const go = async () => {
+    if ((await attempt(() => draft.flush())) === undefined) return undefined;
     const [first] = draft.plan.problems;
     if (!first) return publish(draft, done);
     if (!dock.isOpen("problems")) dock.open("problems");
     return toast(`Fix this problem first: ${first.message}`);
   };
+  function drawNotices() {
+    const lines = noticesOf(draft, flow, rollout);
+    const said = JSON.stringify([lines, troubles()]);
+    if (said === noticed) return;
+    noticed = said;
+    fill(
+      notices,
+      lines.map(([kind, line]) => h("p", { class: kind }, line)),
+    );
+    dock.showTroubles();
+  }
   function drawTitle() {
+    drawNotices();
     const { version } = draft.published;
     const name = draft.isNew && draft.name === "new" ? "New workflow" : draft.name;
     const word = draft.isChanged ? `Draft of version ${version + 1}` : `Version ${version}`;
@@ -270,6 +306,7 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
       );
     }
     titled = said; // numbers change all the time, and who presses a button means the one that is there
+    discard.hidden = !draft.isChanged || (draft.isNew && !draft.plan.steps.length);
     undo.disabled = !draft.before.length;
     redo.disabled = !draft.undone.length;
     pause.hidden = !flow || draft.isNew || !may("workflow pause");
@@ -292,20 +329,24 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
       dock.renew();
     }
     if (side === "text") drawText();
-    else if (!isTyping()) drawSide();
+    else if (isTyping()) form.drawProblems(chosen.step);
+    else drawSide();
   });
+  // The place where the workflow runs knows a new state before the cluster's list does.
+  const withLiveState = (/** @type {import("../flows.js").Flow} */ listed) => {
+    const { state: word, message, stall, waiting_for } = flows.now();
+    // The list reports the worst state of all places, which one healthy place must not hide.
+    const hasOnePlace = listed && listed.nodes.length + listed.daemons.length <= 1 && listed.state !== "away";
+    return word && hasOnePlace ? { ...listed, state: word, message, stall, waiting_for } : listed;
+  };
   flows.changed(() => {
     canvas.drawFlows();
-    const { state: word, message } = flows.now();
-    if (!flow || !word || word === flow.state) return;
-    flow = { ...flow, state: word, message }; // it runs elsewhere: there one knows first
+    flow = withLiveState(flow);
     drawTitle();
   });
   const only = `name:${draft.name}`;
   watch(flowsWith({ only }), (body, status) => {
-    const found = status === 200 ? body.items[0] : null;
-    const { state: word, message } = flows.now();
-    flow = found && word ? { ...found, state: word, message } : found;
+    flow = withLiveState(status === 200 ? body.items[0] : null);
     drawTitle();
   });
 
@@ -351,7 +392,13 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
   const dry = button("Dry run", () => dock.open("dry"), { title: "Ctrl Enter" });
   fill(
     place,
-    h("header", { class: "head" }, title, h("div", { class: "row" }, mayChange && [undo, redo], pause, dry, send)),
+    h(
+      "header",
+      { class: "head" },
+      title,
+      h("div", { class: "row" }, mayChange && [discard, undo, redo], pause, dry, send),
+    ),
+    notices,
     grid,
   );
   drawTitle();

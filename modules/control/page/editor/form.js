@@ -1,32 +1,28 @@
 // The form of the chosen step, made of what its part says of itself; without one, of the workflow.
 
-import { all } from "../api.js";
 import { h, fill, keepPlace } from "../dom.js";
 import { button, field, select } from "../parts/controls.js";
 import { code } from "../parts/code.js";
+import { connectionField, labelsField } from "./placement.js";
 import * as edits from "./edits.js";
 import * as text from "./text.js";
 
 /** @typedef {import("./draft.js").Draft} Draft */
 /** @typedef {import("./draft.js").Step} Step */
-/** @typedef {{ name: string, type: string, doc: string, default?: any, required?: boolean, address?: boolean, choices?: string[], min?: number, max?: number }} Option */
+/** @typedef {{ name: string, type: string, doc: string, default?: any, required?: boolean, essential?: boolean, address?: boolean, choices?: string[], min?: number, max?: number }} Option */
 
 const NAME = /^[A-Za-z_][\w.-]{0,62}$/;
+const DIRECT_ADDRESS =
+  'Select a connection, which provides the options below. You can enter them here instead only if the machine’s configuration has workflows = { published = "any" }.';
 const isPlain = (/** @type {any} */ value) => ["string", "number", "boolean"].includes(typeof value);
 const isWords = (/** @type {any} */ value) =>
   Array.isArray(value) && value.every((item) => typeof item === "string" && !item.includes(","));
 
-/** Names of connections, by the connector that they are for. */
-async function connectionsFor(/** @type {string} */ use) {
-  const found = await all("/connections");
-  return found.filter(({ uses }) => uses.includes(use)).map(({ name }) => name);
-}
-
 /**
  * @param {Draft} draft
- * @param {{ partOf: (step: Step) => import("./edits.js").Part | undefined, mayChange: boolean }} around
+ * @param {{ partOf: (step: Step) => import("./edits.js").Part | undefined, mayChange: boolean, addDestination: () => void }} around
  */
-export function makeForm(draft, { partOf, mayChange }) {
+export function makeForm(draft, { partOf, mayChange, addDestination }) {
   const form = h("div", { class: "form" });
   /** @type {Map<string, HTMLElement>} */
   const drawn = new Map();
@@ -78,7 +74,7 @@ export function makeForm(draft, { partOf, mayChange }) {
   function control(step, option) {
     const { name, doc, type, choices } = option;
     const value = step.options[name];
-    const note = option.required ? undefined : "optional";
+    const note = option.required || option.essential ? undefined : "optional";
     const disabled = !mayChange;
     const usual = option.default == null || option.default === "" ? "" : String(option.default);
     if (["table", "function", "any"].includes(type) || (value !== undefined && !isPlain(value) && !isWords(value))) {
@@ -127,25 +123,17 @@ export function makeForm(draft, { partOf, mayChange }) {
     return field(name, input, { doc: type === "list" ? [doc, " (comma-separated)"] : doc, check, note });
   }
 
+  const problems = h("div", { class: "errors" });
+  /** @type {Set<string>} the steps whose further options are expanded */
+  const expanded = new Set();
+
   /**
-   * Where a connector reaches: the owners of machines say that, under a name.
-   * @param {Step} step
-   * @param {string} use
+   * Updates the chosen step's errors, and leaves alone the field in which somebody is typing.
+   * @param {string | null} name
    */
-  function connectionControl(step, use) {
-    const value = step.options.connection ?? "";
-    const place = select([[value, value || "–"]], value, (name) => give(step, "connection", name || undefined), {
-      disabled: !mayChange,
-    });
-    connectionsFor(use).then((names) => {
-      const choices = [...new Set(["", value, ...names])].map((name) => h("option", { value: name }, name || "–"));
-      fill(place, choices);
-      place.value = value;
-    });
-    return field("connection", place, {
-      doc: "A named address and its credentials, as defined in the configuration of the node or daemon.",
-      check: (name) => (name ? "" : "Select a connection. Published workflows can use only named connections."),
-    });
+  function drawProblems(name) {
+    const step = name && draft.step(name);
+    fill(problems, step && draft.problemsOf(step).map(({ message }) => h("p", { class: "note bad" }, message)));
   }
 
   /** @param {Step} step */
@@ -185,13 +173,17 @@ export function makeForm(draft, { partOf, mayChange }) {
   function drawStep(step) {
     const part = partOf(step);
     const isFunction = step.use === "function";
-    // What the connection says is not for the workflow to say.
-    const options = (part?.options || []).filter(
-      (option) => !(option.address && part.connection && step.options[option.name] === undefined),
+    const isSet = (/** @type {Option} */ option) => step.options[option.name] !== undefined;
+    const isAddress = (/** @type {Option} */ option) => option.address && part.connection;
+    const options = (part?.options || []).filter((option) => !isAddress(option));
+    // A connection provides the address. Without one, the step must contain it.
+    const addresses = (part?.options || []).filter(
+      (option) => isAddress(option) && (isSet(option) || !step.options.connection),
     );
-    const isMain = (/** @type {Option} */ option) => option.required || step.options[option.name] !== undefined;
+    const isMain = (/** @type {Option} */ option) => option.required || option.essential || isSet(option);
     const one = (/** @type {Option} */ option) => held(`${step.name} ${option.name}`, () => control(step, option));
-    const [main, rest] = [options.filter(isMain), options.filter((option) => !isMain(option))];
+    const [main, rest] = [options.filter(isMain), [...options, ...addresses].filter((option) => !isMain(option))];
+    const ontoggle = (/** @type {any} */ event) => expanded[event.target.open ? "add" : "delete"](step.name);
     const rename = (/** @type {any} */ event) => {
       const fresh = event.target.value.trim();
       if (NAME.test(fresh) && !draft.step(fresh)) edits.rename(draft, step.name, fresh);
@@ -214,62 +206,50 @@ export function makeForm(draft, { partOf, mayChange }) {
         { class: "doc" },
         isFunction ? "A Lua function that processes each record. Edit it in the Text tab." : part?.doc,
       ),
-      draft.problemsOf(step).map(({ message }) => h("p", { class: "note bad" }, message)),
+      problems,
       !isFunction && field("Step name", name, { check: checkName }),
-      part?.connection && held(`${step.name} connection`, () => connectionControl(step, part.connection)),
-      main.map(one),
+      part?.connection && held(`${step.name} connection`, () => connectionField(draft, step, part, mayChange)),
+      addresses.some(isMain) && !step.options.connection && h("p", { class: "doc direct" }, DIRECT_ADDRESS),
+      addresses.filter(isMain).map(one),
+      main.toSorted((a, b) => Number(a.type === "boolean") - Number(b.type === "boolean")).map(one),
       rest.length
-        ? h("details", { open: rest.length < 4 }, h("summary", null, `${rest.length} more options`), rest.map(one))
+        ? h(
+            "details",
+            { open: rest.length < 4 || expanded.has(step.name), ontoggle },
+            h("summary", null, `${rest.length} more options`),
+            rest.map(one),
+          )
         : null,
       follows(step),
+      mayChange &&
+        step.kind !== "destination" &&
+        !draft.next(step.name).length &&
+        button("Add a destination…", addDestination, { sign: "plus", kind: "next" }),
     );
   }
 
   function drawWorkflow() {
-    const { doc, on } = draft.plan;
+    const { doc } = draft.plan;
     const inJson = text.isJson(draft.text);
     const set = (/** @type {string} */ key, /** @type {any} */ value) =>
       draft.change(text.setField(draft.text, key, value ? text.write(value, inJson) : null), true);
-    const readLabels = (/** @type {string} */ typed) => {
-      const pairs = typed.split(",").map((word) => word.split("=").map((side) => side.trim()));
-      return pairs.every(([name, value]) => name && value) ? Object.fromEntries(pairs) : null;
-    };
     const about = h("textarea", {
       rows: 3,
       disabled: !mayChange,
       value: doc || "",
       oninput: (/** @type {any} */ event) => set("doc", event.target.value),
     });
-    const labels = h("input", {
-      value: Object.entries(on || {})
-        .map((pair) => pair.join("="))
-        .join(", "),
-      placeholder: "site=berlin",
-      spellcheck: "false",
-      disabled: !mayChange,
-      oninput: (/** @type {any} */ event) => {
-        const typed = event.target.value.trim();
-        if (!typed || readLabels(typed)) set("on", typed && readLabels(typed));
-      },
-    });
-    fill(
-      form,
-      h("h2", null, "Workflow settings"),
-      field("Description", about),
-      field("Daemon labels", labels, {
-        doc: "Runs the workflow on daemons with these comma-separated labels. Leave empty to run it on cluster nodes.",
-        check: (typed) => (!typed || readLabels(typed) ? "" : "Enter labels such as site=berlin."),
-      }),
-    );
+    fill(form, h("h2", null, "Workflow settings"), field("Description", about), labelsField(draft, mayChange));
   }
 
   /** @param {string | null} name of the chosen step */
   function draw(name) {
     const step = name && draft.step(name);
     const back = keepPlace(form);
+    drawProblems(name);
     if (step) drawStep(step);
     else drawWorkflow();
     back();
   }
-  return { element: form, draw };
+  return { element: form, draw, drawProblems };
 }

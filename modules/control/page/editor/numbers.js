@@ -16,7 +16,7 @@ const SECONDS = 60;
 export function numbersOf(draft, watch) {
   /** @type {(() => void)[]} */
   const hearers = [];
-  /** @type {{ state?: string, message?: string, connections?: any[] }} */
+  /** @type {Partial<import("../flows.js").Flow> & { connections?: any[] }} */
   let now = {};
   if (!draft.isNew) {
     watch(path`/workflows/${draft.name}`, (body, status) => {

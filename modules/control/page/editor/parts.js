@@ -28,7 +28,7 @@ export function parts() {
 /**
  * @param {Part[]} known
  * @param {(part: Part) => void} add
- * @param {(part: Part, event: PointerEvent) => void} pull
+ * @param {(part: Part, event: PointerEvent) => void} [pull]
  */
 export function makePalette(known, add, pull) {
   // One stop for Tab, as there are many: arrows go through them.
@@ -50,7 +50,7 @@ export function makePalette(known, add, pull) {
       kind: `part ${part.kind === "step" ? "transform" : part.kind}`,
       title: part.doc,
       tabindex: "-1",
-      onpointerdown: (/** @type {PointerEvent} */ event) => pull(part, event),
+      onpointerdown: (/** @type {PointerEvent} */ event) => pull?.(part, event),
     });
   const draw = (/** @type {string} */ text) => {
     const words = text.toLowerCase().split(/\s+/).filter(Boolean);

@@ -61,6 +61,7 @@ export function publish(draft, done) {
     isNew ? "Publish a new workflow" : `Publish version ${version}`,
     [
       h("p", null, isNew ? where : `Compared with version ${published.version}: ${diff.said}. ${where}`),
+      draft.plan.warnings?.map((warning) => h("p", { class: "note" }, warning)),
       isNew && field("Name", name, { check: checkName }),
       field("Note", note),
       labels && !isNew && rollout,
@@ -86,7 +87,7 @@ export function publish(draft, done) {
         };
         const said = await post("/definitions", body);
         const before = published.version;
-        if (isNew) forget(draft.name);
+        forget(draft.name);
         const back = () =>
           attempt(() => rollback(said.name, before), "Restored the previous version.").then(() => done(said.name));
         toast(`Published version ${said.version} of ${said.name}.`, before ? back : undefined);

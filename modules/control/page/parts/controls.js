@@ -98,6 +98,7 @@ const STATES = {
   starting: "warn",
   stopping: "idle",
   failed: "bad",
+  stalled: "bad",
   wrong: "bad",
   dead: "bad",
   problem: "bad",
@@ -140,6 +141,35 @@ export const failure = (text, advice, retry) =>
     h("p", null, advice),
     h("div", { class: "row" }, button("Retry", retry)),
   );
+
+/**
+ * Replaces content that the user's roles do not permit, so that it is not mistaken for an empty list.
+ * @param {string} what such as "view the audit log"
+ * @param {string} [detail] the API's error message, which names the missing permission
+ */
+export const notAllowed = (what, detail) =>
+  h(
+    "div",
+    { class: "blank", role: "status" },
+    h("h2", null, "Not allowed"),
+    h(
+      "p",
+      null,
+      `You do not have permission to ${what}. An administrator can add the permission to one of your roles.`,
+    ),
+    detail && h("p", null, h("code", null, detail)),
+  );
+
+/**
+ * Replaces content that could not be loaded.
+ * @param {string} what such as "the audit log"
+ * @param {number} status of the response
+ * @param {string} detail the API's error message
+ */
+export const unavailable = (what, status, detail) =>
+  status === 403
+    ? notAllowed(`view ${what}`, detail)
+    : h("div", { class: "blank bad", role: "status" }, h("h2", null, `Cannot load ${what}`), h("p", null, detail));
 
 /**
  * The head of a screen.

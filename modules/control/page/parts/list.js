@@ -1,10 +1,10 @@
 // A list that the API searches, sorts and counts. The page holds the rows around those in sight, however many there are.
 
 import { all as everything } from "../api.js";
-import { h } from "../dom.js";
+import { h, fill } from "../dom.js";
 import { watch } from "../live.js";
 import { count, some } from "../numbers.js";
-import { choose, search, stateLabel } from "./controls.js";
+import { choose, search, stateLabel, unavailable } from "./controls.js";
 import { several } from "./several.js";
 import { ROWS_HELD, table } from "./table.js";
 
@@ -26,7 +26,7 @@ const titled = (/** @type {string} */ word) => word[0].toUpperCase() + word.slic
  * @param {import("../routes.js").Context} given.context
  * @param {(rows: T[]) => void} [given.drawn] is called with the rows that are here
  * @param {import("./several.js").Deed<T>[]} [given.deeds] what can be done with several of them, which have a `name`
- * @returns {HTMLElement[]}
+ * @returns {HTMLElement[] & { refresh: () => void }} refresh() redraws the rows
  */
 export function list({ path, thing, things, hint, states, as = "q", options, nothing, context, drawn, deeds }) {
   const { query, keep, leaving } = context;
@@ -56,6 +56,8 @@ export function list({ path, thing, things, hint, states, as = "q", options, not
     found,
   );
   nothing.hidden = true;
+  const error = h("div");
+  let hasLoaded = false;
 
   /** @param {Partial<typeof wanted>} next */
   function other(next) {
@@ -81,7 +83,11 @@ export function list({ path, thing, things, hint, states, as = "q", options, not
       const part = { skip: String(from), limit: String(ROWS_HELD), sort, ...(states ? { count: "state" } : {}) };
       end();
       end = watch(asked(part), (body, status) => {
-        if (status === 200) draw(body, own);
+        if (status === 200) return draw(body, own);
+        if (status >= 500 && hasLoaded) return; // The old rows stay, and the frame's banner reports the error.
+        fill(error, unavailable(things || `${thing}s`, status, body.detail));
+        nothing.hidden = grid.hidden = tools.hidden = true;
+        chosen?.clear();
       });
     }, pause);
   }
@@ -91,6 +97,8 @@ export function list({ path, thing, things, hint, states, as = "q", options, not
    * @param {number} at
    */
   function draw({ items, found: n, counts }, at) {
+    fill(error);
+    hasLoaded = true;
     const all = counts ? Object.values(counts).reduce((sum, one) => sum + one, 0) : n;
     const known = states?.filter((id) => counts[id] || id === wanted.state);
     filter?.offer([
@@ -112,5 +120,5 @@ export function list({ path, thing, things, hint, states, as = "q", options, not
     end();
   });
   ask(0);
-  return [nothing, tools, grid, chosen?.line];
+  return Object.assign([error, nothing, tools, grid, chosen?.line], { refresh: grid.refresh });
 }

@@ -2,12 +2,15 @@
 
 import { call, path, post } from "../api.js";
 import { h, fill } from "../dom.js";
+import { checkLabels, formatLabels, labelsArgument } from "../labels.js";
 import { ago, bytes, count, some } from "../numbers.js";
 import { button, empty, facts, field, head, labels, state } from "../parts/controls.js";
-import { ask, command, dialog } from "../parts/dialog.js";
+import { ask, dialog, toast } from "../parts/dialog.js";
 import { list } from "../parts/list.js";
 import { address } from "../routes.js";
 import { may } from "../session.js";
+import { addDaemon } from "./add-daemon.js";
+import { showInvitations } from "./invitations.js";
 
 const STATES = ["away", "connected", "revoked"];
 const WHAT_THEY_ARE =
@@ -92,6 +95,48 @@ const REVOKE = {
   act: ({ name }) => call("DELETE", path`/daemons/${name}`),
 };
 
+const REMOVED = `Other daemons with matching labels take over its workflows. ${REVOKED}`;
+
+/** @type {import("../parts/several.js").Deed<any>} */
+const REMOVE = {
+  verb: "Remove",
+  done: "removed",
+  effect:
+    "These daemons will be deleted from the list, and will need a new invitation to connect. Connected daemons are not removed.",
+  command: "daemon remove",
+  isDanger: true,
+  act: ({ name }) => post(`${path`/daemons/${name}`}/remove`),
+};
+
+/** @param {any} daemon */
+function editLabels({ name, labels: before }) {
+  const input = h("input", { value: formatLabels(before), spellcheck: "false", autocomplete: "off" });
+  const doc = "The daemon stops the workflows that no longer match its labels, and starts those that now match.";
+  ask(`Labels of ${name}`, field("Labels", input, { doc, check: checkLabels }), {
+    no: "Cancel",
+    yes: "Save labels",
+    async act() {
+      await call("PATCH", path`/daemons/${name}`, { set: labelsArgument(input.value), replace: true });
+      toast(`Updated the labels of ${name}.`);
+    },
+  });
+}
+
+/**
+ * @param {any} daemon
+ * @param {() => void} done
+ */
+function remove({ name, state: now }, done) {
+  const force = now === "connected";
+  const effect = `The daemon will be deleted from the list, and will need a new invitation to connect. ${REMOVED}`;
+  ask(`Remove ${name}?`, [h("p", null, effect), force && h("p", { class: "note" }, `${name} is still connected.`)], {
+    no: "Cancel",
+    yes: `Remove ${name}`,
+    isDanger: true,
+    act: () => post(`${path`/daemons/${name}`}/remove`, { force }).then(done),
+  });
+}
+
 /** What waits there. @param {{ records: number, oldest_ms?: number, room: number, message?: string }} way */
 const backlog = ({ records, oldest_ms, room, message }) =>
   message ||
@@ -113,19 +158,24 @@ function show(daemon, onclose) {
         box.close();
       },
     });
-  const actions =
-    may("daemon revoke") && daemon.state !== "revoked"
-      ? [button("Revoke…", revoke, { kind: "danger", changes: true })]
-      : [];
+  const isActive = daemon.state !== "revoked";
+  const actions = [
+    may("daemon label") && isActive && button("Edit labels…", () => editLabels(daemon), { changes: true }),
+    may("daemon revoke") && isActive && button("Revoke…", revoke, { kind: "danger", changes: true }),
+    may("daemon remove") &&
+      button("Remove…", () => remove(daemon, () => box.close()), { kind: "danger", changes: true }),
+  ].filter(Boolean);
   const box = dialog(daemon.name, body, { kind: "side", onclose, actions });
   const draw = (/** @type {any} */ now) => {
+    daemon = now;
     const runs = now.workflows;
     const line = (/** @type {any} */ run) =>
       h(
         "li",
         null,
         h("a", { href: address("workflow", run.name) }, run.name),
-        state(run.state, undefined, run.message),
+        state(run.state),
+        run.message && h("small", null, run.message),
       );
     fill(
       body,
@@ -139,6 +189,7 @@ function show(daemon, onclose) {
       facts({
         Version: now.version,
         Labels: labels(now.labels),
+        Ephemeral: now.ephemeral && "yes: removed automatically while offline",
         "Connected to": now.node,
         "Records per second": now.rate == null ? null : count(now.rate),
         Connections: Object.keys(now.connections || {}).join(", ") || "none",
@@ -151,72 +202,18 @@ function show(daemon, onclose) {
         facts(Object.fromEntries(now.forwards.map((way) => [way.into, backlog(way)]))),
       ],
       h("h3", null, some(runs.length, "workflow")),
-      h("ul", { class: "links" }, runs.map(line)),
+      h("ul", { class: "links runs" }, runs.map(line)),
     );
   };
   draw(daemon);
   return { box, draw };
 }
 
-// ── One more ──
-
-/** @param {import("../routes.js").Context["watch"]} watch */
-function add(watch) {
-  const site = h("input", { value: "site=berlin", spellcheck: "false", autocomplete: "off" });
-  const lines = h("div", { class: "steps" });
-  const isRight = (/** @type {string} */ typed) => /^([\w.-]+=[\w.-]+(,\s*)?)*$/.test(typed);
-  const invite = async () => {
-    if (!isRight(site.value)) return site.focus();
-    const { token } = await post("/daemons/invitations", { labels: site.value.replace(/\s/g, "") });
-    const waiting = h(
-      "p",
-      { class: "waiting", role: "status" },
-      h("i", { "aria-hidden": "true" }),
-      "Waiting for the daemon…",
-    );
-    fill(
-      lines,
-      h("h3", null, "1. Install mycorrizal on the machine that has the data, and run this command"),
-      command(`mycorrizal daemon --control ${location.origin} \\\n  --token ${token}`, "The command with its token"),
-      h("p", { class: "doc" }, "The token is single-use and valid for one day. It will not be shown again."),
-      h("h3", null, "2. Wait for the daemon to connect"),
-      waiting,
-    );
-    /** @type {number | null} when the one before did */
-    let joined = null;
-    watch("/daemons?sort=-joined_ms&limit=1&fields=name,joined_ms", (body, status) => {
-      const newest = (status === 200 && body.items[0]) || { joined_ms: 0 };
-      if (joined != null && newest.joined_ms > joined)
-        fill(waiting, state("connected", `${newest.name} has connected.`));
-      joined ??= newest.joined_ms;
-    });
-    return lines.querySelector("button")?.focus();
-  };
-  const wrong = h("p", { class: "wrong", role: "alert" });
-  const go = button("Create an invitation", () => invite().catch((error) => (wrong.textContent = error.message)), {
-    kind: "main",
-    changes: true,
-  });
-  const check = (/** @type {string} */ typed) =>
-    isRight(typed) ? "" : "Enter comma-separated labels, such as site=berlin.";
-  dialog(
-    "Add a daemon",
-    [
-      field("Labels", site, { doc: "Workflows use labels to select the daemons that run them.", check }),
-      go,
-      wrong,
-      lines,
-    ],
-    { kind: "wide" },
-  );
-}
-
 /** @param {import("../routes.js").Context} context */
 export default function daemons(context) {
   const { part, query, watch, leaving } = context;
   const mayAdd = may("daemon invite");
-  const showAdding = () => add(watch);
-  const make = () => mayAdd && button("Add a daemon", showAdding, { kind: "main" });
+  const make = () => mayAdd && button("Add a daemon", addDaemon, { kind: "main" });
   const rows = list({
     path: "/daemons",
     thing: "daemon",
@@ -233,19 +230,24 @@ export default function daemons(context) {
     },
     nothing: empty("No daemons yet", WHAT_THEY_ARE, make()),
     context,
-    deeds: may(REVOKE.command) ? [REVOKE] : [],
+    deeds: [REVOKE, REMOVE].filter(({ command }) => may(command)),
   });
   /** @type {ReturnType<typeof show> | null} */
   let open = null;
   const close = () => location.hash.startsWith(address("daemons", part)) && (location.hash = address("daemons"));
   if (part) {
     watch(path`/daemons/${part}`, (body, status) => {
+      if (status === 404) open?.box.close();
       if (status !== 200) return;
       if (open) open.draw(body);
       else open = show(body, close);
     });
   }
   leaving(() => open?.box.remove());
-  if (query.get("add") && mayAdd) queueMicrotask(showAdding);
-  return h("div", { class: "sheetless filled" }, head("Daemons", null, make()), rows);
+  if (query.get("add") && mayAdd) {
+    context.keep({ add: "" });
+    queueMicrotask(addDaemon);
+  }
+  const invitations = may("daemon invitations") && button("Invitations", () => showInvitations(context));
+  return h("div", { class: "sheetless filled" }, head("Daemons", null, invitations, make()), rows);
 }

@@ -4,7 +4,19 @@ import { get, path, post } from "../api.js";
 import { h, fill } from "../dom.js";
 import { watch } from "../live.js";
 import { bytes, clock, count, some, span } from "../numbers.js";
-import { button, choose, empty, facts, field, head, search, select, share } from "../parts/controls.js";
+import {
+  button,
+  choose,
+  empty,
+  facts,
+  field,
+  head,
+  notAllowed,
+  search,
+  select,
+  share,
+  unavailable,
+} from "../parts/controls.js";
 import { changes, code, record } from "../parts/code.js";
 import { ask, attempt, dialog, toast } from "../parts/dialog.js";
 import { list } from "../parts/list.js";
@@ -115,13 +127,17 @@ function keysOf(septum) {
       },
     ],
   });
+  const error = h("div");
   let timer = 0;
   let turn = 0;
   const look = async (/** @type {string} */ prefix) => {
     const own = ++turn;
     const words = new URLSearchParams({ limit: String(KEYS), ...(prefix ? { prefix } : {}) });
-    const found = await attempt(() => get(`${path`/septa/${septum}`}/keys?${words}`));
-    if (own !== turn || !found) return;
+    const found = await get(`${path`/septa/${septum}`}/keys?${words}`).catch((error) => error);
+    if (own !== turn) return;
+    grid.hidden = found instanceof Error;
+    fill(error, grid.hidden && unavailable(`the keys of ${septum}`, found.status, found.message));
+    if (grid.hidden) return;
     const rows = found.filter(({ key }) => key != null);
     grid.update(rows, true);
     said.textContent = rows.length < found.length ? `First ${rows.length} keys` : some(rows.length, "key");
@@ -135,6 +151,7 @@ function keysOf(septum) {
     "div",
     null,
     h("div", { class: "keyhead" }, h("h2", null, "Keys"), search("Key prefix", "", type), said),
+    error,
     grid,
   );
 }
@@ -193,10 +210,16 @@ function septa(context) {
     end();
     wanted = name;
     const place = h("div");
-    fill(detail, h("h2", null, `Shard placement of ${name}`), place, may("scan") && keysOf(name));
+    fill(
+      detail,
+      h("h2", null, `Shard placement of ${name}`),
+      place,
+      may("scan") ? keysOf(name) : notAllowed(`view the keys of ${name}`),
+    );
     end = watch(`/hyphae?${new URLSearchParams({ septum: name })}`, (hyphae, status) => {
-      detail.hidden = status !== 200 || !hyphae.length;
-      if (!detail.hidden) fill(place, matrix({ hyphae: hyphae.length }, hyphae));
+      detail.hidden = status === 404 || (status === 200 && !hyphae.length);
+      if (status !== 200) fill(place, unavailable("the shard placement", status, hyphae.detail));
+      else if (hyphae.length) fill(place, matrix({ hyphae: hyphae.length }, hyphae));
     });
   }
   if (part) show(part);
@@ -216,7 +239,7 @@ function septa(context) {
       open(row) {
         show(row.name);
         keep({ septum: wanted });
-        grid.refresh();
+        rows.refresh();
       },
     },
     nothing: empty("No septa yet", "Create a septum to store keys and values."),
@@ -224,10 +247,9 @@ function septa(context) {
     drawn([first]) {
       if (wanted || !first) return;
       show(first.name);
-      grid.refresh();
+      rows.refresh();
     },
   });
-  const grid = /** @type {ReturnType<typeof import("../parts/table.js").table>} */ (rows.at(-1));
   return [rows, detail];
 }
 

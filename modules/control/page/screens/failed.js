@@ -3,7 +3,7 @@
 import { call, get, path, post } from "../api.js";
 import { h, fill, keepPlace } from "../dom.js";
 import { clock, count, day, placed, some } from "../numbers.js";
-import { button, empty, facts, headOf, link } from "../parts/controls.js";
+import { button, empty, facts, headOf, link, unavailable } from "../parts/controls.js";
 import { changes, code, parse, record } from "../parts/code.js";
 import { ask, attempt } from "../parts/dialog.js";
 import { table } from "../parts/table.js";
@@ -57,7 +57,8 @@ export default function failed({ query, keep, watch }) {
     "A record that still fails after its last retry is stored here. You can then edit and retry it.",
   );
   calm.hidden = true;
-  const screen = h("div", { class: "sheetless filled" }, headOf("h1", "Failed records", title), calm, trio);
+  const error = h("div");
+  const screen = h("div", { class: "sheetless filled" }, headOf("h1", "Failed records", title), error, calm, trio);
 
   // ── Reasons ──
 
@@ -255,7 +256,12 @@ export default function failed({ query, keep, watch }) {
   }
 
   watch("/failed/reasons?daemons=true", (found, status) => {
-    if (status !== 200) return;
+    if (status >= 500 && asked) return; // The old records stay, and the frame's banner reports the error.
+    fill(error, status !== 200 && unavailable("the failed records of all workflows", status, found.detail));
+    if (status !== 200) {
+      calm.hidden = trio.hidden = true;
+      return;
+    }
     reasons = found;
     const all = reasons.reduce((sum, each) => sum + each.count, 0);
     const back = keepPlace(screen);

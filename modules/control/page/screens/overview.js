@@ -2,13 +2,14 @@
 
 import { h, fill } from "../dom.js";
 import { bytes, clock, count, placed, some, span } from "../numbers.js";
-import { flowsWith } from "../flows.js";
+import { flowsWith, troubleOf } from "../flows.js";
 import { badge } from "../frame.js";
-import { chart, facts, link, state } from "../parts/controls.js";
+import { chart, facts, link, state, unavailable } from "../parts/controls.js";
 import { command, dialog } from "../parts/dialog.js";
 import { table } from "../parts/table.js";
 import { address } from "../routes.js";
 import { me, may } from "../session.js";
+import { firstSteps } from "./first-steps.js";
 import { roots } from "./roots.js";
 
 const [ROW_MS, ROWS] = [10000, 360]; // of each chart: an hour
@@ -49,11 +50,12 @@ function needs({ findings, flows, daemons, reasons }) {
     act: node && ["View node", address("overview", "", { node })],
   }));
   for (const flow of flows) {
-    const why = flow.message || "See the workflow’s log for details.";
+    const trouble = troubleOf(flow);
+    if (!trouble) continue;
     found.push({
-      level: "problem",
-      what: `Workflow ${flow.name} is not running`,
-      why,
+      level: trouble.isUrgent ? "problem" : "warning",
+      what: trouble.title.replace("The workflow", `Workflow ${flow.name}`),
+      why: trouble.reason,
       act: ["View workflow", address("workflow", flow.name)],
     });
   }
@@ -211,7 +213,8 @@ export default function overview({ query, watch }) {
     { class: "lead", hidden: true },
     "No problems found. Any problem will appear here, with advice on how to fix it.",
   );
-  const first = h("section", { "aria-label": "Problems and warnings" }, calm, list);
+  const partial = h("div");
+  const first = h("section", { "aria-label": "Problems and warnings" }, calm, list, partial);
   const rates = h("div", { class: "rates" });
   /** @type {any[]} daemons, with what the figure needs of them */
   let here = [];
@@ -224,6 +227,9 @@ export default function overview({ query, watch }) {
     open: (node) => showNode(node, known.leaders),
   });
   const leaders = table({ label: "Leaders", columns: LEADER_COLUMNS, key: (row) => row.name });
+  const error = h("div");
+  /** @type {Map<string, string>} the API's messages for the parts of the health summary that it denied */
+  const denied = new Map();
   let asked = query.get("node");
   let drawn = "";
 
@@ -232,24 +238,40 @@ export default function overview({ query, watch }) {
     const alive = known.nodes.filter((node) => node.state === "alive" || node.state === "slow").length;
     const found = needs(known);
     badge("overview", found.length, "issues");
-    const said = JSON.stringify(found);
+    const said = JSON.stringify([found, [...denied]]);
     if (said === drawn && title.dataset.alive === String(alive)) return;
     drawn = said;
     title.dataset.alive = String(alive);
-    title.textContent = `${some(alive, "node")} online, ${found.length ? some(found.length, "issue") : "no issues"}`;
-    calm.hidden = found.length > 0;
+    title.textContent = `${some(alive, "node")} online${found.length ? `, ${some(found.length, "issue")}` : denied.size ? "" : ", no issues"}`;
+    calm.hidden = found.length > 0 || denied.size > 0;
+    fill(partial, denied.size > 0 && unavailable("all of the cluster’s problems", 403, [...denied.values()][0]));
     split.classList.toggle("calm", !found.length);
     fill(list, found.map(needLine));
   }
 
   const take = (/** @type {string} */ name, /** @type {(body: any) => any[]} */ rows) => (body, status) => {
-    if (status !== 200) return;
-    known[name] = rows(body);
+    if (status === 403) denied.set(name, body.detail);
+    if (status === 200) {
+      denied.delete(name);
+      known[name] = rows(body);
+    }
     draw();
   };
   const same = (/** @type {any} */ body) => body;
 
+  const leadersError = h("div");
+  const content = h(
+    "div",
+    null,
+    split,
+    h("section", null, h("h2", null, "Nodes and their daemons"), h("p", { class: "lead" }, THREADS), figure),
+    h("section", null, h("h2", null, "Nodes"), nodes),
+    h("section", null, h("h2", null, "Leaders"), leadersError, leaders),
+  );
+
   watch("/top", (rows, status) => {
+    content.hidden = status === 403;
+    fill(error, content.hidden && unavailable("the cluster’s state", status, rows.detail));
     if (status !== 200) return;
     rows.sort((/** @type {any} */ a, /** @type {any} */ b) => byName.compare(a.name, b.name));
     known.nodes = rows;
@@ -262,6 +284,8 @@ export default function overview({ query, watch }) {
     if (wanted) showNode(wanted, known.leaders);
   });
   watch("/top?view=leaders", (rows, status) => {
+    leaders.hidden = status === 403;
+    fill(leadersError, leaders.hidden && unavailable("the leaders", status, rows.detail));
     if (status === 200) leaders.update((known.leaders = rows));
   });
   watch("/findings", take("findings", same));
@@ -271,7 +295,10 @@ export default function overview({ query, watch }) {
     if (status === 200) here = body.items;
   });
   if (may("failed list")) watch("/failed/reasons?daemons=true", take("reasons", same));
-  watch(flowsWith({ only: "state:failed,wrong", limit: String(NEEDS_MAX) }), take("flows", items));
+  watch(
+    flowsWith({ only: "state:failed,wrong,stalled,waiting", sort: "-urgency", limit: String(NEEDS_MAX) }),
+    take("flows", items),
+  );
   watch(flowsWith({ sort: "-rate", limit: "32", sum: "rate" }), (body, status) => {
     if (status === 200) known.rate = body.sums.rate;
   });
@@ -283,9 +310,8 @@ export default function overview({ query, watch }) {
     "div",
     { class: "sheetless" },
     h("header", { class: "head" }, h("div", null, title)),
-    split,
-    h("section", null, h("h2", null, "Nodes and their daemons"), h("p", { class: "lead" }, THREADS), figure),
-    h("section", null, h("h2", null, "Nodes"), nodes),
-    h("section", null, h("h2", null, "Leaders"), leaders),
+    firstSteps(watch),
+    error,
+    content,
   );
 }

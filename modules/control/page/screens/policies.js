@@ -2,13 +2,15 @@
 
 import { all, get, path, post } from "../api.js";
 import { h, fill, say } from "../dom.js";
+import { loadDraft, saveDraft } from "../drafts.js";
 import { bytes, clock, count, day, some } from "../numbers.js";
-import { button, field, headOf } from "../parts/controls.js";
+import { button, field, headOf, unavailable } from "../parts/controls.js";
 import { code, diffView } from "../parts/code.js";
 import { ask, attempt, toast } from "../parts/dialog.js";
 import { table } from "../parts/table.js";
 import { address, again } from "../routes.js";
 import { may } from "../session.js";
+import { asArguments, optionsForm, settingsOf } from "./policy-options.js";
 
 const TYPING_MS = 300;
 
@@ -30,8 +32,24 @@ const SAYS = {
   rollout: "Workflow rollout",
 };
 
-/** @type {Map<string, string>} what was written stays, while somebody looks elsewhere */
-const drafts = new Map();
+/**
+ * @typedef {object} Candidate a policy as it is being edited
+ * @property {string} name
+ * @property {string} source without the settings
+ * @property {import("./policy-options.js").Option[]} options
+ * @property {import("./policy-options.js").Settings} settings
+ */
+
+/** @returns {Candidate} */
+const candidateOf = ({ name, template, options }) => ({
+  name,
+  source: template,
+  options,
+  settings: settingsOf(options),
+});
+
+/** The request body that checks, tries or applies it. @param {Candidate} candidate */
+const requestFor = ({ name, source, settings }) => ({ file: `${name}\n${source}`, options: asArguments(settings) });
 
 /** @param {any[]} rows */
 function moves(rows) {
@@ -74,12 +92,8 @@ export default function policies({ part, leaving }) {
   const rest = h("div", { class: "rest" });
   const list = h("nav", { class: "kinds", "aria-label": "Policy kinds" }, h("h1", null, "Policies"), kinds);
 
-  attempt(async () => {
-    const [known, policy, history] = await Promise.all([
-      get("/policies"),
-      get(path`/policies/${kind}`),
-      all(`${path`/policies/${kind}`}/history`),
-    ]);
+  const load = async () => {
+    const known = await get("/policies");
     const line = ({ kind: id, name }) =>
       h(
         "li",
@@ -98,8 +112,15 @@ export default function policies({ part, leaving }) {
         .sort((a, b) => Object.keys(SAYS).indexOf(a.kind) - Object.keys(SAYS).indexOf(b.kind))
         .map(line),
     );
-    fill(rest, ...one(kind, policy, history.reverse(), leaving));
-  });
+    const [policy, history, builtIn] = await Promise.all([
+      get(path`/policies/${kind}`),
+      all(`${path`/policies/${kind}`}/history`),
+      get("/policies?built-in=true"),
+    ]);
+    const alternatives = builtIn.filter((other) => other.kind === kind);
+    fill(rest, ...one(kind, policy, history.reverse(), alternatives, leaving));
+  };
+  load().catch((error) => fill(rest, unavailable(`the ${kind} policy`, error.status, error.message)));
   return h("div", { class: "sheetless with-list" }, list, rest);
 }
 
@@ -107,88 +128,144 @@ export default function policies({ part, leaving }) {
  * @param {string} kind
  * @param {any} policy in force
  * @param {any[]} history the newest first
+ * @param {{ name: string, doc: string, default: boolean }[]} alternatives the built-in policies of this kind
  * @param {(f: () => void) => void} leaving
  */
-function one(kind, policy, history, leaving) {
+function one(kind, policy, history, alternatives, leaving) {
   const mayChange = may("policy apply");
-  const { source, name, version } = policy;
-  const text = drafts.get(kind) ?? source;
+  const { name, version } = policy;
+  const active = candidateOf(policy);
+  const draftName = `policy/${kind}`;
+  /** @type {Candidate} */
+  let candidate = loadDraft(draftName) || candidateOf(policy);
+  const isActive = () => JSON.stringify(requestFor(candidate)) === JSON.stringify(requestFor(active));
   const words = h("p", { class: "check", role: "status" });
   const result = h("section", { class: "trial", "aria-live": "polite" });
-  const file = (/** @type {string} */ written) => ({ file: `${name}\n${written}` });
-  const editor = code(text, {
+  const form = h("div");
+  const editor = code(candidate.source, {
     label: `Lua source of the ${kind} policy`,
     rows: 20,
     readOnly: !mayChange,
-    oninput: typed,
+    oninput(written) {
+      candidate.source = written;
+      changed();
+    },
   });
   const tryIt = button("Dry run", trial);
   const apply = button("Apply…", applying, { kind: "main", changes: true });
+  const discard = button("Discard draft", () => use(candidateOf(policy)), { kind: "quiet" });
   const isTried = kind === "placement";
   let timer = 0;
   let turn = 0;
   leaving(() => clearTimeout(timer));
 
-  /** @param {string} written */
-  function typed(written) {
-    if (written === source) drafts.delete(kind);
-    else drafts.set(kind, written);
+  function changed() {
+    saveDraft(draftName, isActive() ? null : candidate);
     apply.disabled = true;
+    turn++;
+    fill(result);
     clearTimeout(timer);
     timer = setTimeout(check, TYPING_MS);
   }
 
+  function drawCandidate() {
+    for (const radio of choices.querySelectorAll("input")) radio.checked = radio.value === candidate.name;
+    fill(form, optionsForm(candidate.options, candidate.settings, { disabled: !mayChange, onchange: changed }));
+    editor.set(candidate.source);
+  }
+
+  /** @param {Candidate} next */
+  function use(next) {
+    candidate = next;
+    drawCandidate();
+    changed();
+  }
+
+  /** @type {Map<string, Candidate>} so that looking at another policy does not discard edits */
+  const visited = new Map();
+  let picked = "";
+  /** @param {string} other the name of a built-in policy, or of the active one */
+  async function pick(other) {
+    picked = other;
+    visited.set(candidate.name, candidate);
+    const load = async () => candidateOf(other === name ? policy : await get(path`/policies/${`${kind}/${other}`}`));
+    const next = visited.get(other) || (await attempt(load));
+    if (picked === other) use(next || candidate);
+  }
+
+  const own = alternatives.some((other) => other.name === name)
+    ? []
+    : [{ name, doc: "A custom policy.", default: false }];
+  const choice = (/** @type {(typeof alternatives)[number]} */ other) => {
+    const tags = [other.name === name && "active", other.default && "default"].filter(Boolean).join(", ");
+    return h(
+      "label",
+      { class: "switch" },
+      h("input", { type: "radio", name: "policy", value: other.name, onchange: () => pick(other.name) }),
+      h("span", null, h("b", null, other.name), tags && ` (${tags})`, h("small", null, other.doc)),
+    );
+  };
+  const choices = h(
+    "fieldset",
+    null,
+    h("legend", null, h("h3", null, "Built-in policies")),
+    [...own, ...alternatives].map(choice),
+  );
+
   async function check() {
-    const written = editor.area.value;
-    const own = ++turn;
+    const asked = ++turn;
     let wrong = "";
     try {
-      await post("/policies/check", file(written));
+      await post("/policies/check", requestFor(candidate));
     } catch (error) {
       wrong = /** @type {Error} */ (error).message;
     }
-    if (own !== turn) return;
+    if (asked !== turn) return;
     const line = /:(\d+): (.*)$/s.exec(wrong);
     words.className = wrong ? "check bad" : "check";
-    const isSame = written === source;
     words.textContent = wrong
       ? line
         ? `Line ${line[1]}: ${line[2]}`
         : wrong
-      : isSame
+      : isActive()
         ? version
           ? `Version ${version} is active.`
           : "The default policy is active."
         : "Your changes are not applied yet. The policy’s examples pass.";
     editor.point(line ? [+line[1]] : []);
     tryIt.disabled = !!wrong;
-    apply.disabled = !!wrong || isSame;
+    apply.disabled = !!wrong || isActive();
+    discard.hidden = isActive();
   }
 
   async function trial() {
-    const rows = await attempt(() => post("/policies/try", file(editor.area.value)));
+    const rows = await attempt(() => post("/policies/try", requestFor(candidate)));
     if (rows) fill(result, moves(rows));
   }
 
   function applying() {
-    const written = editor.area.value;
-    const diff = diffView(source, written);
+    const request = requestFor(candidate);
+    const diff = active.source !== candidate.source && diffView(active.source, candidate.source);
     const reason = h("input", { autocomplete: "off", placeholder: "Describe this change" });
+    const described = (/** @type {Candidate} */ which) =>
+      `${which.name} with ${asArguments(which.settings).join(", ") || "its default options"}`;
+    const terminal = ["pulse policy apply", `${candidate.name}.lua`, ...request.options.map((word) => `'${word}'`)];
     ask(
       `Apply ${kind}, version ${version + 1}`,
       [
-        h("p", null, `${diff.said}. If the policy fails, the cluster rolls it back automatically.`),
-        diff.view,
+        h("p", null, `The policy changes from ${described(active)} to ${described(candidate)}.`),
+        h("p", null, "If the policy fails, the cluster rolls it back automatically."),
         field("Reason", reason, { doc: "The reason is recorded in the policy’s history." }),
-        h("p", { class: "doc" }, "In a terminal: ", h("code", null, `pulse policy apply ${name}.lua --reason "…"`)),
+        diff && [h("p", null, `Source: ${diff.said}.`), diff.view],
+        h("p", { class: "doc" }, "In a terminal: ", h("code", null, terminal.join(" "))),
       ],
       {
         no: "Cancel",
         yes: "Apply policy",
         kind: "wide",
         async act() {
-          const said = await post("/policies/apply", { ...file(written), reason: reason.value || undefined });
-          drafts.delete(kind);
+          const said = await post("/policies/apply", { ...request, reason: reason.value || undefined });
+          saveDraft(draftName, null);
           toast(`Version ${said.version} is now active.`);
           again();
         },
@@ -210,7 +287,7 @@ function one(kind, policy, history, leaving) {
         yes: "Roll back",
         async act() {
           await post(`${path`/policies/${kind}`}/rollback`, { to: row.version });
-          drafts.delete(kind);
+          saveDraft(draftName, null);
           toast(`Rolled back to ${row.name}.`);
           again();
         },
@@ -256,18 +333,26 @@ function one(kind, policy, history, leaving) {
     ],
   });
   grid.update(history);
+  discard.hidden = true;
+  apply.disabled = true;
+  drawCandidate();
   check();
   return [
     headOf(
       "h2",
       SAYS[kind] || kind,
       `${kind} / ${name}, ${version ? `version ${version}` : "default"}`,
+      discard,
       isTried && tryIt,
       mayChange && apply,
     ),
     result,
-    editor,
+    choices,
+    h("h3", null, "Options"),
+    form,
     words,
+    h("h3", null, "Source"),
+    editor,
     history.length > 0 &&
       h("section", null, h("h2", null, "History"), h("p", { class: "lead" }, some(history.length, "version")), grid),
   ];

@@ -5,11 +5,34 @@ import { field, mark } from "../parts/controls.js";
 import { signIn } from "../session.js";
 import { threads } from "./threads.js";
 
+/** @typedef {{ has_users?: boolean, node?: string }} SignInState */
+
+/**
+ * Explains which token to enter.
+ * @param {SignInState} state
+ */
+const tokenHelp = ({ has_users: hasUsers, node }) =>
+  hasUsers === false
+    ? {
+        doc: `This cluster has no users yet. Enter the one-time token from the log of the node ${node}. It is at the end of this line:`,
+        line: "no users exist yet: you can sign in once at … with the token TOKEN",
+        more: "If the token was used or has expired, restart the node to get a new one.",
+        rejected: `This is not the one-time token of the node ${node}, or the token was already used or has expired.`,
+      }
+    : {
+        doc: "Enter the token that was shown when your user was created. It has this form:",
+        line: "NAME:SECRET",
+        more: "If you have no token, an administrator can create one under “Users and roles”, or with “pulse user set NAME --secret”.",
+        rejected: "This token is not valid, or has been revoked. Ask an administrator for a new one.",
+      };
+
 /**
  * @param {string} title
  * @param {() => void} done
+ * @param {SignInState} [state]
  */
-function form(title, done) {
+function form(title, done, state = {}) {
+  const help = tokenHelp(state);
   const token = h("input", {
     type: "password",
     name: "token",
@@ -27,9 +50,8 @@ function form(title, done) {
       await signIn(token.value.trim());
       done();
     } catch (error) {
-      const { message, code } = /** @type {import("../api.js").Problem} */ (error);
-      wrong.textContent =
-        code === "EDENIED" ? "This token is not valid, or has been revoked. Ask an operator for a new one." : message;
+      const { message, status } = /** @type {import("../api.js").Problem} */ (error);
+      wrong.textContent = status === 401 ? help.rejected : message;
       token.focus();
       token.select();
     }
@@ -42,16 +64,18 @@ function form(title, done) {
     h("input", { type: "text", autocomplete: "username", hidden: true, value: "mycorrizal" }),
     h("p", { class: "home" }, mark(), "Mycorrizal"),
     title && h("h1", null, title),
-    field("Your token", token),
+    field("Your token", token, { doc: [help.doc, h("code", { class: "line" }, help.line)] }),
     wrong,
     go,
-    h("p", { class: "doc" }, "An operator can create a token under “Users and roles”, or with this command:"),
-    h("code", { class: "line" }, "pulse user set NAME --role reader"),
+    h("p", { class: "doc" }, help.more),
   );
 }
 
-/** @param {() => void} done */
-export const signInPage = (done) => h("div", { class: "signin" }, threads(), form("Sign in", done));
+/**
+ * @param {() => void} done
+ * @param {SignInState} state
+ */
+export const signInPage = (done, state) => h("div", { class: "signin" }, threads(), form("Sign in", done, state));
 
 /**
  * Over the page, whose drafts stay as they are.

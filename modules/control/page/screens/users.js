@@ -1,11 +1,13 @@
 // Who may do what.
 
-import { all, call, path } from "../api.js";
+import { all, call, get, path } from "../api.js";
 import { h } from "../dom.js";
+import { connect } from "../live.js";
 import { button, empty, field, head } from "../parts/controls.js";
 import { ask, attempt, command, dialog, toast } from "../parts/dialog.js";
 import { list } from "../parts/list.js";
-import { may, me } from "../session.js";
+import { address } from "../routes.js";
+import { may, me, signIn } from "../session.js";
 
 const IN_SHORT = {
   admin: "has full access",
@@ -34,21 +36,61 @@ function ticks(roles, own) {
 /**
  * @param {string} name
  * @param {string} credential
+ * @param {() => void} [onclose]
  */
-const showCredential = (name, credential) =>
-  dialog(`Token for ${name}`, [
-    h("p", null, "Copy this token now. The cluster stores only its hash, so it cannot be shown again."),
-    command(credential, "The token"),
-  ]);
+function showCredential(name, credential, onclose) {
+  const box = dialog(
+    `Token for ${name}`,
+    [
+      h("p", null, `${name} signs in with this token. Save it now, for example in a password manager.`),
+      command(credential, "The token"),
+      h("p", { class: "doc" }, "The cluster stores only a hash of the token, so it cannot be shown again."),
+    ],
+    { onclose, actions: [button("I have saved the token", () => box.close(), { kind: "main" })] },
+  );
+}
+
+/**
+ * Replaces a session that the user's own change has ended. The token is shown first, so that it is never lost.
+ * @param {string} name
+ * @param {string} credential
+ * @param {() => void} [onclose]
+ */
+async function continueAs(name, credential, onclose) {
+  const signedIn = Promise.withResolvers();
+  showCredential(name, credential, () => signedIn.promise.then(onclose));
+  await attempt(() => signIn(credential).then(() => connect()), `You are signed in as ${name}.`);
+  signedIn.resolve(true);
+}
+
+const checkName = (/** @type {string} */ typed) =>
+  !typed || /^[\w.-]{1,63}$/.test(typed) ? "" : "Use only letters, digits, dots, dashes and underscores.";
+
+// Creating the first user ends the session of the one-time token, so that user must be able to manage users.
+function addFirst() {
+  const name = h("input", { autocomplete: "off", spellcheck: "false", required: true });
+  const why =
+    "The first user gets the admin role, which has full access. You then continue as that user, and can add users with other roles.";
+  ask("Create the administrator", [h("p", null, why), field("Name", name, { check: checkName })], {
+    no: "Cancel",
+    yes: "Create administrator",
+    async act() {
+      if (!name.value) throw new Error("Enter a name.");
+      const { credential } = await call("PUT", path`/users/${name.value}`, { role: "admin", "if-version": 0 });
+      continueAs(name.value, credential, () => (location.hash = address("overview")));
+    },
+  });
+}
 
 async function add() {
+  const users = await attempt(() => get("/users?limit=1"));
+  if (!users) return;
+  if (!users.items.length) return addFirst();
   const roles = await attempt(() => all("/roles"));
   if (!roles) return;
   const name = h("input", { autocomplete: "off", spellcheck: "false", required: true });
   const { box, chosen } = ticks(roles, ["reader"]);
-  const check = (/** @type {string} */ typed) =>
-    !typed || /^[\w.-]{1,63}$/.test(typed) ? "" : "Use only letters, digits, dots, dashes and underscores.";
-  ask("Add a user", [field("Name", name, { check }), box], {
+  ask("Add a user", [field("Name", name, { check: checkName }), box], {
     no: "Cancel",
     yes: "Create user",
     async act() {
@@ -83,7 +125,8 @@ async function edit(user) {
       async act() {
         const { credential } = await set({ secret: true });
         form.close();
-        showCredential(user.name, credential);
+        if (user.name === me.name) continueAs(user.name, credential);
+        else showCredential(user.name, credential);
       },
     });
   const form = ask(
@@ -102,6 +145,8 @@ async function edit(user) {
       no: "Cancel",
       yes: "Save",
       async act() {
+        if (user.name === me.name && words(user.roles).includes("admin") && !words(chosen()).includes("admin"))
+          throw new Error("You cannot remove your own admin role here. Ask another administrator to remove it.");
         await set({ role: chosen() });
         toast(`Updated the roles of ${user.name}.`);
       },
@@ -168,6 +213,10 @@ export default function users(context) {
     nothing: empty("No roles yet", "A role is a set of permissions that you assign to users."),
     context,
   });
+  if (context.query.get("add") && mayChange) {
+    context.keep({ add: "" });
+    add();
+  }
   return h(
     "div",
     { class: "sheetless" },

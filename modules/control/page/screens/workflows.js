@@ -27,6 +27,13 @@ const COLUMNS = [
     by: "-urgency",
     cell: (flow) => state(flow.state, undefined, flow.message),
   },
+  {
+    id: "reason",
+    title: "Reason",
+    grow: true,
+    wide: true,
+    cell: (flow) => h("span", { class: "soft", title: flow.message }, flow.message),
+  },
   { id: "places", title: "Runs on", width: 176, wide: true, cell: places },
   {
     id: "rate",

@@ -1,0 +1,47 @@
+// What the editor reports about the published workflow: in the Problems tab, and in notices above the diagram.
+
+import { troubleOf } from "../flows.js";
+import { some } from "../numbers.js";
+
+/** @typedef {import("../flows.js").Flow} Flow */
+/** @typedef {{ state: string, version: number, before?: number, reason?: string, waiting?: string }} Rollout */
+
+/**
+ * @param {Flow} [flow]
+ * @param {Rollout} [rollout]
+ * @returns {import("./dock.js").Trouble[]}
+ */
+export const troublesOf = (flow, rollout) =>
+  [
+    troubleOf(flow),
+    rollout?.state === "back" && {
+      title: `Version ${rollout.version} was rolled back to version ${rollout.before}`,
+      reason: rollout.reason,
+    },
+    flow?.failed > 0 && {
+      title: `${some(flow.failed, "record")} failed`,
+      reason: "Failed records are stored, so that you can edit and retry them.",
+      isRecords: true,
+    },
+  ].filter(Boolean);
+
+/**
+ * @param {import("./draft.js").Draft} draft
+ * @param {Flow} [flow]
+ * @param {Rollout} [rollout]
+ * @returns {string[][]} the CSS class and the text of each notice
+ */
+export function noticesOf(draft, flow, rollout) {
+  const trouble = troubleOf(flow);
+  const { version } = draft.published;
+  const isOutdated = draft.isChanged && draft.base < version;
+  return [
+    trouble && [trouble.isUrgent ? "note bad" : "note", `${trouble.title}: ${trouble.reason}`],
+    flow?.waiting_for === "schedule" && ["note", `The workflow is ${flow.message}.`],
+    rollout?.waiting && ["note", `The rollout of version ${rollout.version} has not advanced: ${rollout.waiting}`],
+    isOutdated && [
+      "note",
+      `Version ${version} was published after you started this draft. Publishing the draft replaces it.`,
+    ],
+  ].filter(Boolean);
+}

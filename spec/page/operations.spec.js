@@ -1,0 +1,108 @@
+// Operating a cluster of two nodes: policies, data, narrow roles and the audit log.
+
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import { barriers } from "./access.js";
+import { openBrowser, openPage, screenshot, signIn } from "./browser.js";
+import { Cluster } from "./cluster.js";
+
+const cluster = new Cluster();
+/** @type {import("playwright-core").Browser} */
+let browser;
+
+before(async () => {
+  [browser] = await Promise.all([openBrowser(), cluster.startNodes(["n1", "n2"])]);
+  for (const name of ["carts", "prices"]) await cluster.ask("POST", "/septa", { name, hyphae: 4 });
+});
+after(() => Promise.all([browser?.close(), cluster.close()]));
+
+async function visit(/** @type {string} */ place, credential = cluster.credential) {
+  const opened = await openPage(browser, `${cluster.url}/#/${place}`);
+  await signIn(opened.page, credential);
+  return opened;
+}
+
+test("a built-in policy is chosen from a list, and its options are set in a form", async () => {
+  const { page, allow } = await visit("policies/balance");
+  const rate = page.getByLabel("mib_per_s");
+  const apply = async () => {
+    await page.getByRole("button", { name: "Apply…" }).click();
+    await page.getByRole("button", { name: "Apply policy" }).click();
+  };
+  assert.equal(await page.getByRole("radio", { name: /^gentle \(active, default\)/ }).isChecked(), true);
+  await page.getByRole("radio", { name: /^careful/ }).check();
+  await page.getByText("(default: 4)").and(page.getByText("MiB per second")).waitFor();
+  allow(400, "/policies/check");
+  await rate.fill("fast");
+  await page.getByText("mib_per_s=fast is not a valid integer").waitFor();
+  await rate.fill("9");
+  await page.reload();
+  assert.equal(await rate.inputValue(), "9");
+  await apply();
+  await page.getByText("balance / careful, version 1").waitFor();
+  assert.equal(await rate.inputValue(), "9");
+  await screenshot(page, "policies");
+  assert.deepEqual(await barriers(page), []);
+
+  // An option can return to its default, and the earlier setting leaves no trace in the source.
+  await rate.fill("");
+  await apply();
+  await page.getByText("balance / careful, version 2").waitFor();
+  const [active, builtIn] = await Promise.all(
+    ["balance", "balance%2Fcareful"].map((which) => cluster.ask("GET", `/policies/${which}`)),
+  );
+  assert.equal(active.source, builtIn.source);
+  await page.context().close();
+});
+
+test("the Data screen opens the first septum, and another one on a click", async () => {
+  const { page } = await visit("data");
+  await page.getByRole("heading", { name: "Shard placement of carts" }).waitFor();
+  await page.getByRole("button", { name: "prices" }).click();
+  await page.locator('tr.now[data-key="prices"]').waitFor();
+  await page.context().close();
+});
+
+test("a narrow role sees “Not allowed” instead of empty tables", async () => {
+  await cluster.ask("PUT", "/roles/carts-only", { right: ["mycel:read:carts"] });
+  const { credential } = await cluster.ask("PUT", "/users/nia", { role: "carts-only" });
+  const { page } = await visit("overview", credential);
+  const screens = {
+    overview: "view the cluster’s state",
+    workflows: "pulse workflow list",
+    "workflow/new": "pulse workflow connectors",
+    failed: /failed (list|records of all)/,
+    daemons: "pulse daemon list",
+    data: "view septa",
+    "data?view=streams": "view streams",
+    policies: "pulse policy list",
+    audit: "pulse audit",
+    users: "pulse user list",
+  };
+  for (const [place, text] of Object.entries(screens)) {
+    await page.goto(`${cluster.url}/#/${place}`);
+    await page.getByRole("status").filter({ hasText: "Not allowed" }).getByText(text).waitFor();
+    assert.equal(await page.getByRole("table").count(), 0, place);
+    if (place === "data") await screenshot(page, "not-allowed");
+  }
+  await page.context().close();
+});
+
+test("the audit log has the entries of all nodes, and names a node that is unreachable", async () => {
+  const second = (await cluster.said("n2", /control: listening on (http:\S+)\/api/))[1];
+  const response = await fetch(`${second}/api/v1/septa`, {
+    method: "POST",
+    headers: { authorization: `Bearer ${cluster.credential}`, "content-type": "application/json" },
+    body: JSON.stringify({ name: "through-n2", hyphae: 1 }),
+  });
+  assert.equal(response.status, 200);
+  const { page } = await visit("audit?q=septum+create");
+  const row = (/** @type {string} */ text) => page.getByRole("row").filter({ hasText: text });
+  await row("name=through-n2").getByRole("cell", { name: "n2", exact: true }).waitFor();
+  await row("name=carts").getByRole("cell", { name: "n1", exact: true }).first().waitFor();
+  await cluster.stop("n2");
+  await page.getByRole("button", { name: "All" }).click();
+  await page.getByText("The entries of these unreachable nodes are missing: n2.").waitFor();
+  await screenshot(page, "audit");
+  await page.context().close();
+});

@@ -53,7 +53,7 @@ function Stream:publish(subject, item, options)
   if not bytes then return nil, message, code end
   local name, epoch = fence.of(options)
   local traced, begun, headers = self.node.traces.on, nil, options.headers
-  if traced then begun, headers = traced:send("publish", subject, bytes, options) end
+  if traced then begun, headers = traced:send("publish", subject, bytes, options, self.name) end
   local span <close> = begun
   return traces.outcome(span, task.await(core.stream_publish, self.handle, subject, bytes, options.key, options.id,
     headers, options.if_next, text.optional_ms(options, "timeout"), name, epoch))

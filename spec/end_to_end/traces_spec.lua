@@ -87,10 +87,10 @@ describe("traces", function()
       return (api:ask("POST", "/subjects/orders.7?wait=3s", "o" .. number, "-H", "traceparent: " .. parent(number),
         "-H", "tracestate: shop=" .. number))
     end
-    local shop_spans <const> = { "process orders.*", "publish bills.new", "process bills", "charge", "publish billed" }
+    local shop_spans <const> = { "process orders.*", "publish bills", "process bills", "charge", "publish" }
 
     assert.equal(200, order(1))
-    local nodes = follow(1, CALL, "request orders.7", table.unpack(shop_spans))
+    local nodes = follow(1, CALL, "request", table.unpack(shop_spans))
     assert.same({ "n1", true }, { nodes[CALL], nodes.charge ~= "n1" })
     local call <const> = receiver:span(CALL, trace_id(1))
     assert.same({ "server", 200 }, { call.kind, call.attributes["http.response.status_code"] })
@@ -105,7 +105,7 @@ describe("traces", function()
       number = number + 1
       return order(number) == 200
     end)
-    nodes = follow(number, CALL, "request orders.7", table.unpack(shop_spans))
+    nodes = follow(number, CALL, "request", table.unpack(shop_spans))
     assert.equal(killed == "n2" and "n3" or "n2", nodes.charge)
   end)
 
@@ -143,7 +143,7 @@ describe("traces", function()
     assert.equal(2, node.traces:counts().sent)
     screen:await "teashop"
     screen:press "Enter"
-    for _, shown in ipairs { "checkout", "request price.tea", "cart: u:7?", "items: 3", "paid: true", "weighed" } do
+    for _, shown in ipairs { "checkout", "request", "cart: u:7?", "items: 3", "paid: true", "weighed" } do
       screen:await(shown)
     end
   end)

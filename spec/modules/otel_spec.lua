@@ -2,6 +2,7 @@
 -- because it is traced; spans that are lost without being counted, sent again though they were refused, or sent before
 -- the collector wants them; a variable of OpenTelemetry that is passed over.
 
+local certificates = require "spec.support.certificates"
 local clusters = require "spec.support.cluster"
 local contexts = require "mycorrizal.traces.context"
 local helper = require "spec.support.helper"
@@ -141,7 +142,7 @@ describe("traces of a program", function()
     assert.equal(1, cytoplasm:request("price.tea", "", { headers = { Traceparent = PARENT, tracestate = "a=1" } }))
     local parent = SPAN
     for _, step in ipairs {
-      { "request price.tea", "client" }, { "process price.*", "server" }, { "publish bill.7", "producer" },
+      { "request", "client" }, { "process price.*", "server" }, { "publish bills", "producer" },
       { "process bills", "consumer" },
     } do
       local span <const> = receiver:span(step[1], TRACE)
@@ -154,14 +155,25 @@ describe("traces of a program", function()
       { first.status.message, second.status, second.attributes["mycorrizal.attempt"], second.parent_span_id })
     assert.equal(2, stream:publish_many { { "bill.8", "x" }, { "bill.9", "x", { traceparent = PARENT } } })
     local page <const> = assert(stream:read { from = 2 })
-    assert.equal(receiver:span "publish bills".span_id, contexts.read(page[1].headers).span_id)
+    helper.wait_until("the span of the batch", 20, function() return receiver.spans[6] end)
+    assert.equal("publish bills", receiver.spans[6].name)
+    assert.equal(receiver.spans[6].span_id, contexts.read(page[1].headers).span_id)
     assert.equal(PARENT, page[2].headers.traceparent)
   end)
 
   it("say what failed", function()
     export()
     assert.is_nil((cytoplasm:request("nobody", "")))
-    assert.equal("ENORESPONDERS", receiver:span "request nobody".attributes["error.type"])
+    assert.equal("ENORESPONDERS", receiver:span "request".attributes["error.type"])
+    assert.equal("nobody", receiver:span "request".attributes["messaging.destination.name"])
+  end)
+
+  it("export a list as an array, and other tables as JSON", function()
+    export()
+    local attributes <const> = { tags = { "a", "b" }, sizes = { 1, 2 }, none = {}, map = { a = 1 } }
+    traces:span("tables", { attributes = attributes }):finish()
+    assert.same({ tags = { "a", "b" }, sizes = { 1, 2 }, none = {}, map = '{"a":1}' },
+      receiver:span "tables".attributes)
   end)
 
   it("leave a message as it is that has no room for them", function()
@@ -276,6 +288,25 @@ describe("the module otel", function()
     assert.same({ "carts", "eu" }, { resource["service.name"], resource.zone })
     assert.same({ "/own", "a b", "Bearer 7" },
       { request.path, request.headers["x-team"], request.headers.authorization })
+  end)
+
+  it("ignores invalid values, and presents the client certificate that they name", function()
+    receiver:close()
+    certificates.make(folder, "localhost", "client")
+    local function path(name) return ("%s/%s"):format(folder, name) end
+    receiver = otlp.start(nil,
+      { certificate = path "localhost/node.pem", key = path "localhost/node.key", clients = path "ca.pem" })
+    start(table.concat({
+      "OTEL_EXPORTER_OTLP_ENDPOINT=" .. receiver.url:gsub("127.0.0.1", "localhost"),
+      "OTEL_EXPORTER_OTLP_CERTIFICATE=" .. path "ca.pem",
+      "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE=" .. path "client/node.pem",
+      "OTEL_EXPORTER_OTLP_CLIENT_KEY=" .. path "client/node.key",
+      "OTEL_BSP_MAX_QUEUE_SIZE=many", "OTEL_EXPORTER_OTLP_TIMEOUT=-1", "OTEL_TRACES_SAMPLER=dice",
+      "OTEL_EXPORTER_OTLP_COMPRESSION=zip", "OTEL_RESOURCE_ATTRIBUTES=zone",
+    }, " "), 'every = "10ms"')
+    eval "traces:span('work'):finish()"
+    assert.equal("work", receiver:span "work".name)
+    assert.matches("2048", eval "traces.on.settings.queue")
   end)
 
   it("is turned off by them", function()

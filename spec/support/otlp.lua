@@ -24,7 +24,8 @@ local MESSAGES <const> = {
   Event = { "time_ns fixed64", "name string", "attributes KeyValue*", "dropped_attributes_count varint" },
   Status = { [2] = "message string", [3] = "code varint" },
   KeyValue = { "key string", "value AnyValue" },
-  AnyValue = { "string string", "bool varint", "int varint", "double double" },
+  AnyValue = { "string string", "bool varint", "int varint", "double double", "array ArrayValue" },
+  ArrayValue = { "values AnyValue*" },
 }
 local WIRE <const> = { varint = 0, fixed64 = 1, double = 1, fixed32 = 5 }
 local FORMATS <const> = { fixed64 = "<i8", double = "<d", fixed32 = "<I4" }
@@ -70,13 +71,20 @@ function decode(bytes, message)
   return found
 end
 
+local function plain(any)
+  local kind, value = next(any)
+  if kind == "bool" then return value == 1 end
+  if kind ~= "array" then return value end
+  local list <const> = {}
+  for i, item in ipairs(value.values or {}) do list[i] = plain(item) end
+  return list
+end
+
 local function by_name(attributes)
   local out <const> = {}
   for _, pair in ipairs(attributes or {}) do
-    local kind, value = next(pair.value)
     assert(out[pair.key] == nil, pair.key .. " comes twice")
-    if kind == "bool" then value = value == 1 end
-    out[pair.key] = value
+    out[pair.key] = plain(pair.value)
   end
   return out
 end
@@ -149,11 +157,16 @@ function Receiver:close()
 end
 
 ---@param port integer? default: a free one
+---@param tls { certificate: string, key: string, clients: string }?
 ---@return spec.otlp
-function M.start(port)
-  local server <const> = assert(http.serve { listen = "127.0.0.1:" .. (port or 0) })
+function M.start(port, tls)
+  local server <const> = assert(http.serve {
+    listen = "127.0.0.1:" .. (port or 0), certificate = tls and tls.certificate, key = tls and tls.key,
+    clients = tls and tls.clients,
+  })
+  local url <const> = (tls and "https://" or "http://") .. server.address
   local self <const> = setmetatable(
-    { server = server, url = "http://" .. server.address, requests = {}, spans = {}, answers = {} }, Receiver)
+    { server = server, url = url, requests = {}, spans = {}, answers = {} }, Receiver)
   assert(server:route("POST", "/*path", function(request) return take(self, request) end))
   return self
 end

@@ -231,7 +231,9 @@ local function dial(address, url, ca, proxy, has_tunnel)
   elseif proxy then
     ok, message, code = open_tunnel(plain, address, proxy)
   end
-  if ok and address.tls then connection, message, code = secured.connect(plain, address.host, { ca = ca }) end
+  if ok and address.tls then
+    connection, message, code = secured.connect(plain, address.host, type(ca) == "table" and ca or { ca = ca })
+  end
   if not ok or not connection then
     plain:close()
     return nil, message, code
@@ -306,7 +308,8 @@ Session.__close = Session.close
 
 --- Connects, by way of the proxy that the environment names.
 ---@param url string
----@param ca string? file of certificates to trust instead of the system's
+---@param ca string|myco.io.secured.files|nil file of certificates to trust instead of the system's; or that file
+--- together with a client certificate and its key
 ---@param has_tunnel boolean? also without TLS a proxy is to pass on whatever comes
 ---@return myco.http.session?
 ---@return string? message

@@ -81,7 +81,7 @@ end
 -- ── A batch ──
 
 local function post(settings, body)
-  local session <close>, message, code = http.dial(settings.url, settings.ca)
+  local session <close>, message, code = http.dial(settings.url, settings.tls)
   if not session then return nil, message, code end
   return session:request("POST", settings.target, body, settings.fields)
 end

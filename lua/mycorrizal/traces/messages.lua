@@ -39,19 +39,21 @@ local function cause(headers)
   return given and not (current and current.trace_id == given.trace_id) and given or current
 end
 
---- Of a message that is sent.
+--- Of a message that is sent. Subjects often contain IDs, so the subject is an attribute and not a part of the name.
 ---@param export myco.traces.export
 ---@param operation "publish"|"request"
 ---@param subject string
 ---@param bytes string
 ---@param options table? of the call: its headers and its id
+---@param stream string? that the message is published to
 ---@return myco.span?
 ---@return table? headers that it is to have
-function M.send(export, operation, subject, bytes, options)
+function M.send(export, operation, subject, bytes, options, stream)
   local headers <const> = options and options.headers
   if is_own(subject) then return nil, headers end
   local kind <const> = operation == "request" and "client" or "producer"
-  local span <const> = spans.begin(export, operation .. " " .. subject, kind, cause(headers))
+  local name <const> = stream and operation .. " " .. stream or operation
+  local span <const> = spans.begin(export, name, kind, cause(headers))
   describe(span, operation, "send", subject, options and options.id)
   span:set("messaging.message.body.size", type(bytes) == "string" and #bytes or nil)
   return span, with_context(span, headers)

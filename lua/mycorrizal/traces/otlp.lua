@@ -1,9 +1,12 @@
 -- Spans as the bytes of OTLP: Protocol Buffers, by the numbers of opentelemetry/proto/trace/v1/trace.proto. A field is
 -- its number times 8 plus its kind (0 a varint, 1 eight bytes, 2 a length and so many bytes, 5 four bytes), and that.
 
+local json <const> = require "mycorrizal.json"
+
 local M <const> = {}
 
 local ATTRIBUTES_MAX <const> = 128 -- of a span, and of an event
+local ITEMS_MAX <const> = 128 -- of a list attribute
 local TEXT_MAX <const> = 4096 -- bytes of a name or a value
 local REMOTE_KNOWN <const>, REMOTE <const> = 0x100, 0x200 -- in a span's flags: of its parent
 local FAILED <const> = 2
@@ -37,11 +40,26 @@ local function id_field(field, digits)
   return bytes_field(field, #digits == 16 and first or first .. string.pack(">i8", tonumber(digits:sub(17), 16)))
 end
 
-local function any_value(value)
+local function scalar_value(value)
   if type(value) == "boolean" then return value and "\16\1" or "\16\0" end
   if math.type(value) == "integer" then return "\24" .. varint(value) end
   if math.type(value) == "float" then return string.pack("<Bd", 4 << 3 | 1, value) end
   return text_field(1, value)
+end
+
+-- A list becomes an ArrayValue. Attributes cannot nest, so any other table becomes its JSON text.
+local function any_value(value)
+  if type(value) ~= "table" then return scalar_value(value) end
+  local items, count = {}, 0
+  for _ in pairs(value) do count = count + 1 end
+  for i = 1, count do
+    if value[i] == nil or type(value[i]) == "table" then
+      local ok <const>, encoded <const> = pcall(json.encode, value)
+      return text_field(1, ok and encoded or "(a table that cannot be encoded as JSON)")
+    end
+    if i <= ITEMS_MAX then items[i] = bytes_field(1, scalar_value(value[i])) end
+  end
+  return bytes_field(5, table.concat(items))
 end
 
 local function key_value(name, value) return text_field(1, name) .. bytes_field(2, any_value(value)) end

@@ -24,6 +24,8 @@ M.OPTIONS = {
   ca = {
     type = "string", default = "", doc = "file of CA certificates to trust (default: the system's CA certificates)",
   },
+  certificate = { type = "string", default = "", doc = "file with the client certificate (PEM), for mTLS" },
+  key = { type = "string", default = "", doc = "file with the private key of the client certificate (PEM)" },
   compression = { type = "string", default = "none", doc = "compression of export requests: none or gzip" },
   service = {
     type = "string", default = "", doc = "value of the service.name attribute (default: the cluster's name)",
@@ -47,7 +49,7 @@ M.OPTIONS = {
 ---@field shown string the same, for the log
 ---@field target string
 ---@field fields table<string, string>
----@field ca string?
+---@field tls myco.io.secured.files
 ---@field is_packed boolean
 ---@field resource table<string, string>
 ---@field ratio number
@@ -59,7 +61,18 @@ M.OPTIONS = {
 ---@field patience_ms number
 
 -- Each reader below raises { message }, which read() catches.
-local function refuse(source, message, ...) error({ message = source .. ": " .. message:format(...) }, 0) end
+local function refuse(source, message, ...)
+  error({ source = source, message = source .. ": " .. message:format(...) }, 0)
+end
+
+-- OpenTelemetry requires that an invalid variable is logged and ignored. An invalid option is still an error.
+local function or_default(default, parse, value, source)
+  local ok <const>, found <const> = pcall(parse, value, source)
+  if ok then return found end
+  if type(found) ~= "table" or not found.source:find "^OTEL_" then error(found, 0) end
+  core.warned("otel", found.message .. "; using the default")
+  return parse(default, "the default")
+end
 
 -- ── Where a setting comes from ──
 
@@ -102,6 +115,10 @@ local function pairs_into(found, list, source)
   return found
 end
 
+local function setting_or_default(given, option, name, parse)
+  return or_default(M.OPTIONS[option].default, parse, setting(given, option, name))
+end
+
 -- ── The settings ──
 
 local function read_address(settings, given)
@@ -121,11 +138,31 @@ local function read_address(settings, given)
   local address <const> = http.parse_url(url)
   if not address then refuse(source, "'%s' must have the form http://HOST:PORT or https://HOST:PORT", base) end
   settings.url, settings.shown, settings.target = url, url:match "^[^?]*", address.target
-  local ca <const>, said <const> = setting(given, "ca", "OTEL_EXPORTER_OTLP_*CERTIFICATE")
-  if ca == "" then return end
-  local file <close>, message = io.open(ca, "rb")
-  if not file then refuse(said, "%s", message) end
-  settings.ca = ca
+end
+
+local function readable_file(path, source)
+  if path == "" then return nil end
+  local file <close>, message = io.open(path, "rb")
+  if not file then refuse(source, "%s", message) end
+  return path
+end
+
+local function read_tls(settings, given)
+  local tls <const> = {
+    ca = readable_file(setting(given, "ca", "OTEL_EXPORTER_OTLP_*CERTIFICATE")),
+    certificate = readable_file(setting(given, "certificate", "OTEL_EXPORTER_OTLP_*CLIENT_CERTIFICATE")),
+    key = readable_file(setting(given, "key", "OTEL_EXPORTER_OTLP_*CLIENT_KEY")),
+  }
+  if (tls.certificate == nil) ~= (tls.key == nil) then
+    refuse("client certificate", "set both the certificate and its key, or neither")
+  end
+  settings.tls = tls
+end
+
+local function compression_of(value, source)
+  local name <const> = value:lower()
+  if name ~= "gzip" and name ~= "none" then refuse(source, "'%s' is not supported: use gzip or none", value) end
+  return name
 end
 
 local function read_fields(settings, given)
@@ -141,22 +178,23 @@ local function read_fields(settings, given)
       refuse("headers", "a header name or value contains characters that HTTP does not allow")
     end
   end
-  local compression <const>, source <const> = setting(given, "compression", "OTEL_EXPORTER_OTLP_*COMPRESSION")
-  if compression ~= "gzip" and compression ~= "none" then
-    refuse(source, "'%s' is not supported: use gzip or none", compression)
-  end
-  settings.is_packed = compression == "gzip"
+  settings.is_packed =
+    setting_or_default(given, "compression", "OTEL_EXPORTER_OTLP_*COMPRESSION", compression_of) == "gzip"
   fields["Content-Type"], fields["Content-Encoding"] = "application/x-protobuf", settings.is_packed and "gzip" or nil
   settings.fields = fields
 end
 
 local function read_resource(settings, given, node)
   local status <const> = node:inspect "status" or {}
-  local resource <const> = pairs_into({
+  local resource <const> = {
     ["service.name"] = status.cluster or node.name, ["service.instance.id"] = node.name,
     ["telemetry.sdk.name"] = "mycorrizal", ["telemetry.sdk.language"] = "lua",
     ["telemetry.sdk.version"] = core.version(),
-  }, setting(given, "attributes", "OTEL_RESOURCE_ATTRIBUTES"))
+  }
+  local function parse(list, source) return pairs_into({}, list, source) end
+  for name, value in pairs(setting_or_default(given, "attributes", "OTEL_RESOURCE_ATTRIBUTES", parse)) do
+    resource[name] = value
+  end
   local service <const> = setting(given, "service", "OTEL_SERVICE_NAME")
   if service ~= "" then resource["service.name"] = service end
   settings.resource = resource
@@ -164,18 +202,29 @@ end
 
 local RATIOS <const> = { always_on = 1, always_off = 0, traceidratio = "OTEL_TRACES_SAMPLER_ARG" }
 
-local function read_sampler(settings, given)
-  local sampler <const>, named <const> = variable "OTEL_TRACES_SAMPLER"
-  local root <const>, parents <const> = (sampler or "parentbased_always_on"):lower():gsub("^parentbased_", "")
-  local ratio, source = given.ratio or RATIOS[root], "option ratio"
+local SAMPLER <const> = "parentbased_always_on"
+
+local function sampler_of(name, source)
+  local root <const>, parents <const> = name:lower():gsub("^parentbased_", "")
   if not RATIOS[root] then
-    refuse(named, "unknown sampler '%s': use always_on, always_off or traceidratio, optionally prefixed with "
-      .. "parentbased_", sampler)
+    refuse(source, "unknown sampler '%s': use always_on, always_off or traceidratio, optionally prefixed with "
+      .. "parentbased_", name)
   end
+  return { ratio = RATIOS[root], follows_parent = parents == 1 }
+end
+
+local function ratio_of(value, source)
+  local number <const> = tonumber(value)
+  if not (number and number >= 0 and number <= 1) then refuse(source, "'%s' is not between 0 and 1", value) end
+  return number
+end
+
+local function read_sampler(settings, given)
+  local sampler <const> =
+    or_default(SAMPLER, sampler_of, variable "OTEL_TRACES_SAMPLER" or SAMPLER, "OTEL_TRACES_SAMPLER")
+  local ratio, source = given.ratio or sampler.ratio, "option ratio"
   if type(ratio) == "string" then ratio, source = variable(ratio) or 1, ratio end
-  local number <const> = tonumber(ratio)
-  if not (number and number >= 0 and number <= 1) then refuse(source, "'%s' is not between 0 and 1", ratio) end
-  settings.ratio, settings.follows_parent = number, parents == 1
+  settings.ratio, settings.follows_parent = or_default(1, ratio_of, ratio, source), sampler.follows_parent
 end
 
 local function is_disabled()
@@ -186,13 +235,14 @@ end
 local function read(given, node)
   if is_disabled() then return { is_disabled = true } end
   local settings <const> = {
-    queue = count(setting(given, "queue", "OTEL_BSP_MAX_QUEUE_SIZE")),
-    batch = count(setting(given, "batch", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE")),
-    every_ms = duration_ms(setting(given, "every", "OTEL_BSP_SCHEDULE_DELAY")),
-    timeout_ms = duration_ms(setting(given, "timeout", "OTEL_EXPORTER_OTLP_*TIMEOUT")),
+    queue = setting_or_default(given, "queue", "OTEL_BSP_MAX_QUEUE_SIZE", count),
+    batch = setting_or_default(given, "batch", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE", count),
+    every_ms = setting_or_default(given, "every", "OTEL_BSP_SCHEDULE_DELAY", duration_ms),
+    timeout_ms = setting_or_default(given, "timeout", "OTEL_EXPORTER_OTLP_*TIMEOUT", duration_ms),
     patience_ms = duration_ms(setting(given, "patience")),
   }
   read_address(settings, given)
+  read_tls(settings, given)
   read_fields(settings, given)
   read_resource(settings, given, node)
   read_sampler(settings, given)

@@ -18,7 +18,7 @@ local check <const> = known("span", { "parent" }, { "kind", "attributes" })
 --- The options of `traces:span()`.
 ---@class myco.span.options
 ---@field kind "internal"|"server"|"client"|"producer"|"consumer"|nil The OpenTelemetry span kind.
----@field attributes table<string, string|number|boolean>? The initial attributes.
+---@field attributes table<string, string|number|boolean|table>? The initial attributes.
 ---@field parent table<string, string>? Headers whose `traceparent` entry identifies the parent span.
 
 --- One operation in a trace, as `traces:span()` returns it. It also has the fields of `traces.context`.
@@ -119,16 +119,16 @@ end
 
 local function age_ns(self) return math.floor((loop.now_ms() - self.began_ms) * 1e6) end
 
---- Sets an attribute of the span.
+--- Sets an attribute of the span. A list is exported as an array, and any other table as JSON text.
 ---@param name string
----@param value string|number|boolean|nil
+---@param value string|number|boolean|table|nil
 function Span:set(name, value)
   if self.attributes then self.attributes[name] = value end
 end
 
 --- Adds an event with the current time to the span.
 ---@param name string
----@param attributes table<string, string|number|boolean>?
+---@param attributes table<string, string|number|boolean|table>?
 function Span:event(name, attributes)
   if not self.attributes then return end
   self.events = self.events or {}

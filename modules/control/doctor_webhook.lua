@@ -38,9 +38,10 @@ Findings.__index = Findings
 
 -- ── Looking ──
 
--- Numbers in a sentence change while it is the same finding.
+-- Numbers in a sentence change while it is the same finding. For a workflow, the whole reason can change.
 local function id_of(finding)
-  local sentence = finding.finding:gsub("%d[%w.]*", "#")
+  local sentence = finding.workflow and ("%s %s"):format(finding.code, finding.workflow)
+    or finding.finding:gsub("%d[%w.]*", "#")
   return core.digest(("%s\n%s"):format(finding.node or "", sentence)):sub(1, 32)
 end
 
@@ -113,6 +114,7 @@ local function send(self, id, what, one)
     type = "finding." .. what, timestamp = os.date("!%Y-%m-%dT%H:%M:%SZ", one.began_ms // 1000),
     data = {
       cluster = (self.node:inspect "status" or {}).cluster, level = one.finding.level, node = one.finding.node,
+      code = one.finding.code, workflow = one.finding.workflow, daemon = one.finding.daemon,
       finding = one.finding.finding, advice = one.finding.advice, began_ms = one.began_ms,
       ended_ms = what == "ended" and one.ended_ms or nil,
     },

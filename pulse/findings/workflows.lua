@@ -13,19 +13,34 @@ function M.cluster.rollout_rolled_back(report, facts)
   end
 end
 
-local function report_failed(report, item, node, daemon)
-  if item.state ~= "failed" and item.state ~= "wrong" then return end
-  report("problem", ("the workflow %s does not run: %s"):format(item.name, item.message or item.state),
-    "see pulse workflow log " .. item.name, { node = node, workflow = item.name, daemon = daemon })
+-- Calls visit(status, where) for each workflow on a node or on a connected daemon.
+local function each_workflow(facts, visit)
+  for _, item in ipairs(facts.workflows or {}) do
+    visit(item, { node = item.node ~= "" and item.node or nil, workflow = item.name })
+  end
+  for _, daemon in ipairs(facts.daemons or {}) do
+    if daemon.state == "connected" then
+      for _, item in ipairs(daemon.workflows) do
+        visit(item, { node = daemon.name, workflow = item.name, daemon = daemon.name })
+      end
+    end
+  end
 end
 
 function M.cluster.workflow_failed(report, facts)
-  for _, item in ipairs(facts.workflows or {}) do report_failed(report, item, item.node ~= "" and item.node or nil) end
-  for _, daemon in ipairs(facts.daemons or {}) do
-    if daemon.state == "connected" then
-      for _, item in ipairs(daemon.workflows) do report_failed(report, item, daemon.name, daemon.name) end
-    end
-  end
+  each_workflow(facts, function(item, where)
+    if item.state ~= "failed" and item.state ~= "wrong" then return end
+    report("problem", ("the workflow %s does not run: %s"):format(item.name, item.message or item.state),
+      "see pulse workflow log " .. item.name, where)
+  end)
+end
+
+function M.cluster.workflow_stalled(report, facts)
+  each_workflow(facts, function(item, where)
+    if item.state ~= "stalled" then return end
+    report("problem", ("the workflow %s is stalled: %s"):format(item.name, item.message),
+      "fix the cause, and the workflow continues automatically; see pulse workflow log " .. item.name, where)
+  end)
 end
 
 function M.cluster.workflow_permissions(report, facts)

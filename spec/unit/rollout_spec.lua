@@ -83,6 +83,47 @@ describe("a roll-out", function()
     assert.equal(4, runs "d3")
   end)
 
+  -- Runs the canary for the whole trial, with this status at the end.
+  local function after_trial(status)
+    look()
+    report("d1", 5)
+    look()
+    now_ms = now_ms + 60000
+    report("d1", 5, status)
+    return look()
+  end
+
+  it("goes back when the new version stalls", function()
+    assert.equal("back", after_trial { state = "stalled", message = "http-send: 401", records = 5, written = 0 })
+    assert.equal("the new version stalled on 1 of 1 daemons: http-send: 401", rollout.reason)
+  end)
+
+  for what, status in pairs {
+    ["is retrying"] = { is_retrying = true, records = 5, written = 3 },
+    ["is paused"] = { state = "paused" },
+    ["drops every record"] = { records = 50, written = 0 },
+    ["rejects its few records"] = { records = 5, failed = 5, written = 0 },
+  } do
+    it("stays on the canary while the new version " .. what, function()
+      for name in pairs(daemons) do report(name, 4, { records = 10000, written = 9990, failed = 10 }) end
+      assert.equal("trying", after_trial(status))
+      assert.matches("^waiting for the new version to ", rollout.waiting)
+      report("d1", 5, { records = 60, written = 10 })
+      assert.equal("spreading", look())
+      assert.is_nil(rollout.waiting)
+    end)
+  end
+
+  it("stays on the canary while a version reads nothing, if the previous version was busy", function()
+    report("d1", 4, { records = 100, written = 100, is_busy = true })
+    assert.equal("trying", after_trial {})
+  end)
+
+  it("stays on the canary while the new version is stalled like the previous one", function()
+    for name in pairs(daemons) do report(name, 4, { state = "stalled", message = "down" }) end
+    assert.equal("trying", after_trial { state = "stalled", message = "down" })
+  end)
+
   it("goes back when it can't run there", function()
     look()
     report("d1", 4, { refused = { version = 5, message = "there is no connection warehouse" } })

@@ -7,7 +7,7 @@ local FLAGS <const> = require "mycorrizal.command.flags"
 local function describe(name, rollout)
   return {
     name = name, version = rollout.version, before = rollout.before.version, state = rollout.state, by = rollout.by,
-    since_ms = rollout.since_ms, reason = rollout.reason,
+    since_ms = rollout.since_ms, reason = rollout.reason, waiting = rollout.waiting,
   }
 end
 
@@ -20,7 +20,7 @@ local function list(context)
     value[i] = one
     rows[i] = {
       workflow = one.name, version = one.version, before = one.before, state = one.state, ["canary"] = one.by or "-",
-      since = os.date("!%Y-%m-%dT%H:%M:%SZ", one.since_ms // 1000), why = one.reason or "",
+      since = os.date("!%Y-%m-%dT%H:%M:%SZ", one.since_ms // 1000), why = one.reason or one.waiting or "",
     }
   end
   return {

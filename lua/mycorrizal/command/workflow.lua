@@ -18,6 +18,12 @@ local function to_come(lag)
   return lag and text.show_count(lag) or "-"
 end
 
+-- The message of a workflow that waits for its schedule is the cron expression.
+local function reason_of(item)
+  if item.waiting_for ~= "schedule" then return item.message or "" end
+  return ("waiting for the next scheduled run (%s)"):format(item.message)
+end
+
 -- ── Of all nodes ──
 
 -- Also those of daemons, and those that nobody runs yet.
@@ -30,7 +36,7 @@ local function list_all(context, flags)
     rows[i] = {
       workflow = item.name, state = item.state, on = places[1] and table.concat(places, ",") or "-",
       version = item.version or "-", records = item.records, failed = item.failed,
-      ["records/s"] = text.show_count(item.rate or 0), ["lag"] = to_come(item.lag), reason = item.message or "",
+      ["records/s"] = text.show_count(item.rate or 0), ["lag"] = to_come(item.lag), reason = reason_of(item),
     }
   end
   return {
@@ -39,18 +45,33 @@ local function list_all(context, flags)
   }
 end
 
+-- Appends one entry for each workflow that runs on daemons, or is published and runs nowhere.
+local function add_others(context, items)
+  local result, message, code = there.ask(context.client, { name = "workflow list", args = {}, flags = { all = true } })
+  if not result then return nil, message, code end
+  for _, row in ipairs(result.value) do
+    if row.daemons[1] or not row.nodes[1] then
+      local item = { node = table.concat(row.daemons, ",") }
+      for name, value in pairs(row) do item[name] = value end
+      items[#items + 1] = item
+    end
+  end
+  return true
+end
+
 local function list(context, _, flags)
   if flags.all then return list_all(context, flags) end
   local to <close> = require("pulse.node_targets").new(context.client)
   local found, silent, code = there.find_all(to)
   if not found then return nil, silent, code end
   local all, rows = {}, {}
-  for i, each in ipairs(found) do
-    local item = each.item
-    all[i] = item
+  for i, each in ipairs(found) do all[i] = each.item end
+  local done, message, failure = add_others(context, all)
+  if not done then return nil, message, failure end
+  for i, item in ipairs(all) do
     rows[i] = {
       workflow = item.name, state = item.state, node = item.node ~= "" and item.node or "-", records = item.records,
-      written = item.written, failed = item.failed, ["lag"] = to_come(item.lag), reason = item.message or "",
+      written = item.written, failed = item.failed, ["lag"] = to_come(item.lag), reason = reason_of(item),
     }
   end
   return {
@@ -143,7 +164,9 @@ local function show(context, args)
   if not answer or answer.missing then return answer, message, code end
   local found = answer.value
   local lines = {
-    ("%s is %s%s"):format(found.name, found.state, found.message and ": " .. found.message or ""), found.doc,
+    found.waiting_for and ("%s is %s"):format(found.name, reason_of(found))
+      or ("%s is %s%s"):format(found.name, found.state, found.message and ": " .. found.message or ""),
+    found.doc,
     ("file       %s"):format(found.file),
     ("node       %s"):format(found.node ~= "" and found.node or "none"),
     ("records    %d read, %d written, %d failed, lag %s"):format(
@@ -174,11 +197,12 @@ end
 return {
   {
     name = "workflow list", summary = "Lists the workflows, where they run, and their progress.",
-    doc = "The command queries all nodes. LAG is the number of records that have not been read yet.",
+    doc = "The command prints a row for each node that runs a workflow, and a row for each workflow that runs on "
+      .. "daemons or is not running anywhere. LAG is the number of records that have not been read yet.",
     args = {}, client = list, run = list_here,
     flags = {
       json = JSON,
-      all = { false, "Print one row per workflow, including those that run on daemons or are not running anywhere." },
+      all = { false, "Print one row per workflow, with its version and its totals over all nodes and daemons." },
     },
   },
   {

@@ -80,7 +80,7 @@ function M.run(context, told)
   local lines = {}
   for i, seen in ipairs(answer.records) do lines[i] = try_text(seen) end
   table.move(answer.messages, 1, #answer.messages, #lines + 1, lines)
-  return { value = answer, text = table.concat(lines, "\n") .. "\n" }
+  return { value = answer, text = table.concat(lines, "\n") .. "\n", status = not answer.ok and 1 or nil }
 end
 
 return M

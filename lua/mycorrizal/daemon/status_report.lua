@@ -23,6 +23,7 @@ function M.of(node, forwarder)
       name = item.name, state = item.state, message = remotes.veil(node.remote, item.message),
       version = item.version, records = item.records, written = item.written, failed = item.failed, lag = item.lag,
       of_version = item.of_version, refused = item.refused, given = item.given, rate = item.rate,
+      stall = item.stall, is_retrying = item.is_retrying, is_busy = item.is_busy, waiting_for = item.waiting_for,
     }
   end
   return {

@@ -38,6 +38,7 @@ function M.see(record)
     workflows[item.name] = {
       version = item.version, state = item.state, message = item.message, records = count.records or 0,
       failed = count.failed or 0, refused = item.refused, given = item.given,
+      written = count.written or item.written, is_retrying = item.is_retrying, is_busy = item.is_busy,
     }
   end
   return {

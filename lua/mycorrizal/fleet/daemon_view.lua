@@ -10,7 +10,7 @@ local M <const> = {}
 -- What it says of itself, and when it did; its state.
 local function look(fleet, daemon)
   local about, at_ms = watcheds.of(fleet):now(daemon.name)
-  local seen_ms = at_ms or daemon.seen_ms
+  local seen_ms = math.max(at_ms or 0, daemon.seen_ms) -- An idle daemon sends no live status, but it still polls.
   local is_there = loop.wall_ms() - seen_ms < rollouts.AWAY_MS
   return about or daemon.about or {}, seen_ms, daemon.revoked and "revoked" or is_there and "connected" or "away"
 end

@@ -23,10 +23,16 @@ M.AWAY_MS = 60000 -- a daemon calls home every 15 s
 ---@field began_ms integer? since when it does
 ---@field was myco.rollout.tally? how the version before did
 ---@field reason string? why it went back
+---@field waiting string? why the policy holds it, if the policy gave a reason
 
 ---@class myco.rollout.tally
 ---@field daemons integer that run this version, or can't
 ---@field stopped integer of them, on which it ended with an error
+---@field stalled integer daemons on which it is stalled
+---@field blocked integer daemons on which it cannot deliver now: it is retrying, stalled, paused or failed
+---@field busy integer daemons on which it has delivered records repeatedly in the last minute
+---@field stall_reason string? of the first stalled daemon by name
+---@field written integer
 ---@field records integer
 ---@field failed integer
 
@@ -42,6 +48,9 @@ M.AWAY_MS = 60000 -- a daemon calls home every 15 s
 ---@field state string
 ---@field message string?
 ---@field records integer since this version began
+---@field written integer?
+---@field is_retrying boolean?
+---@field is_busy boolean?
 ---@field failed integer
 ---@field refused { version: integer, message: string }? a newer one that can't run there
 ---@field given { epoch: integer, home: string }? with a workflow that only one may run
@@ -98,6 +107,19 @@ local function is_there(daemon, now_ms)
 end
 
 local ENDED <const> = { failed = true, wrong = true }
+local BLOCKED <const> = { failed = true, wrong = true, stalled = true, paused = true, stopped = true }
+
+local function new_tally()
+  return { daemons = 0, stopped = 0, stalled = 0, blocked = 0, busy = 0, records = 0, written = 0, failed = 0 }
+end
+
+local function add_status(tally, status)
+  tally.records, tally.failed = tally.records + status.records, tally.failed + status.failed
+  tally.written = tally.written + (status.written or status.records - status.failed)
+  if status.state == "stalled" then tally.stalled = tally.stalled + 1 end
+  if BLOCKED[status.state] or status.is_retrying then tally.blocked = tally.blocked + 1 end
+  if status.is_busy then tally.busy = tally.busy + 1 end
+end
 
 --- How a version does on the daemons that have it.
 ---@param daemons table<string, myco.daemon.seen>
@@ -105,7 +127,7 @@ local ENDED <const> = { failed = true, wrong = true }
 ---@param version integer
 ---@return myco.rollout.tally
 function M.tally(daemons, workflow, version)
-  local tally = { daemons = 0, stopped = 0, records = 0, failed = 0 }
+  local tally, first_stalled = new_tally(), nil
   for _, daemon in pairs(daemons) do
     local status = not daemon.revoked and daemon.workflows[workflow] or nil
     local is_refused = status ~= nil and status.refused ~= nil and status.refused.version == version
@@ -114,7 +136,10 @@ function M.tally(daemons, workflow, version)
       tally.stopped = tally.stopped + ((is_refused or ENDED[status.state]) and 1 or 0)
     end
     if status and status.version == version then
-      tally.records, tally.failed = tally.records + status.records, tally.failed + status.failed
+      add_status(tally, status)
+      if status.state == "stalled" and (not first_stalled or daemon.name < first_stalled) then
+        first_stalled, tally.stall_reason = daemon.name, status.message
+      end
     end
   end
   return tally
@@ -142,12 +167,27 @@ end
 local function judge(world, rollout, now, for_ms)
   return world.judge {
     workflow = world.publication.name, version = rollout.version, state = rollout.state, for_ms = for_ms, now = now,
-    before = rollout.was or { daemons = 0, stopped = 0, records = 0, failed = 0 },
+    before = copy(new_tally(), rollout.was or {}), -- A tally that an older node stored lacks some fields.
   }
 end
 
-local function go_back(world, rollout, reason)
-  return copy(rollout, { state = "back", since_ms = world.now_ms, reason = reason })
+local function enter(world, rollout, state, reason)
+  local after = copy(rollout, { state = state, since_ms = world.now_ms, reason = reason })
+  after.waiting = nil
+  return after
+end
+
+local function go_back(world, rollout, reason) return enter(world, rollout, "back", reason) end
+
+-- Follows the policy's decision.
+local function follow(world, rollout, answer, next_state)
+  if not answer then return nil end
+  if answer.next == "back" then return go_back(world, rollout, answer.reason) end
+  if answer.next == "on" then return enter(world, rollout, next_state) end
+  if answer.reason == rollout.waiting then return nil end
+  local after = copy(rollout, {})
+  after.waiting = answer.reason
+  return after
 end
 
 local STEPS <const> = {}
@@ -170,9 +210,7 @@ function STEPS.trying(world, rollout)
   end
   if not rollout.began_ms then return copy(rollout, { began_ms = trier.seen_ms }) end
   local answer = judge(world, rollout, now, trier.seen_ms - rollout.began_ms)
-  if not answer or answer.next == "wait" then return nil end
-  if answer.next == "back" then return go_back(world, rollout, answer.reason) end
-  return copy(rollout, { state = world.is_alone and "done" or "spreading", since_ms = world.now_ms })
+  return follow(world, rollout, answer, world.is_alone and "done" or "spreading")
 end
 
 function STEPS.spreading(world, rollout)
@@ -182,9 +220,7 @@ function STEPS.spreading(world, rollout)
   end
   local now = M.tally(world.daemons, world.publication.name, rollout.version)
   local answer = judge(world, rollout, now, newest_ms - rollout.since_ms)
-  if not answer or answer.next == "wait" then return nil end
-  if answer.next == "back" then return go_back(world, rollout, answer.reason) end
-  return copy(rollout, { state = "done", since_ms = world.now_ms })
+  return follow(world, rollout, answer, "done")
 end
 
 --- One step of a roll-out; nil: it stays as it is.

@@ -160,8 +160,10 @@ local WORLDS <const> = {
   rollout = function()
     return {
       workflow = "orders", version = 5, state = "trying", for_ms = 0,
-      now = { daemons = 1, stopped = 0, records = 0, failed = 0 },
-      before = { daemons = 3, stopped = 0, records = 30000, failed = 30 },
+      now = { daemons = 1, stopped = 0, stalled = 0, blocked = 0, busy = 0, records = 0, written = 0, failed = 0 },
+      before = {
+        daemons = 3, stopped = 0, stalled = 0, blocked = 0, busy = 0, records = 30000, written = 29970, failed = 30,
+      },
     }
   end,
   processor = function() return { name = "", septum = "carts", key = "u:7", now_ms = 1700000000000, version = 0 } end,

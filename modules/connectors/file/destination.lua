@@ -239,9 +239,19 @@ local function recover(self, place)
   return resume(self, place)
 end
 
-function M.open(options, context)
+local function place_of(options, context)
   local path = options.path:sub(1, 1) == "/" and options.path or context.base .. "/" .. options.path
-  local folder = path:match("^(.*)/[^/]*$")
+  return path, path:match("^(.*)/[^/]*$")
+end
+
+--- For a dry run: checks the path, without creating the file.
+function M.would(options, context)
+  local ok, message = check_place(place_of(options, context))
+  return ok and {}, message
+end
+
+function M.open(options, context)
+  local path, folder = place_of(options, context)
   local ok, message, code = check_place(path, folder)
   if not ok then return nil, message, code end
   local self = {

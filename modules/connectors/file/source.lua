@@ -51,11 +51,17 @@ function M.open(options, context)
   end
   local self = {
     context = context, said = said, batch = context.engine:batch(), watch = watching, look_ms = 0,
-    known = files, finder = finder.new(files, patterns, options.record_max, context, watching),
+    patterns = table.concat(options.path, " or "), known = files,
+    finder = finder.new(files, patterns, options.record_max, context, watching),
   }
   self.finder.sheet = options.sheet
   look(self)
   return self
+end
+
+function M.waits_for(self)
+  if self.known.tails[1] or self.finder.held > 0 then return nil end
+  return "a file that matches " .. self.patterns
 end
 
 -- Whether nothing is going to follow what is there.

@@ -90,9 +90,17 @@ local function write(handle, batch, at)
     local done, message, code = send(handle, given, sent.count + 1, upto)
     if not done then return nil, message, code end
     sent.count = upto
+    if at.progress then at.progress() end
   end
   handle.sent = nil
   return true, given.failures
+end
+
+local function would(options, context)
+  local asking <const>, message = requests.new(options, context)
+  if not asking then return nil, message end
+  local is_usable <const>, reason = asking:probe()
+  return is_usable and {}, reason
 end
 
 return {
@@ -101,5 +109,6 @@ return {
   options = OPTIONS,
   open = open,
   write = write,
+  would = would,
   close = function(handle) handle.requests:close() end,
 }

@@ -96,6 +96,19 @@ function Requests:send(body, kind, key)
   return false, words
 end
 
+--- Checks the endpoint with an OPTIONS request, which changes nothing. Only 401 and 407 are conclusive, because servers
+--- that accept the records respond to this method with many other errors.
+---@return true?
+---@return string? message
+function Requests:probe()
+  local session <close>, message = http.dial(self.options.url, self.ca)
+  local response
+  if session then response, message = session:request("OPTIONS", self.target, nil, self.fields) end
+  if not response then return nil, ("%s: %s"):format(self.options.url, message) end
+  if response.status ~= 401 and response.status ~= 407 then return true end
+  return nil, ("the endpoint %s rejects the credentials with status %s"):format(self.options.url, words_of(response))
+end
+
 function Requests:close()
   if self.session then self.session:close() end
   self.session = nil

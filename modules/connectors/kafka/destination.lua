@@ -69,16 +69,30 @@ end
 
 -- ── Who writes ──
 
+local NO_TOPIC <const> = "the topic %s does not exist: create it, or set create = true"
+
 local function find_topic(self, client)
   local name <const> = self.options.topic
   local found, message, code = client:ask("look", name)
   if found or code ~= "ENOTFOUND" then return found, message, code end
   if not self.options.create then
-    return nil, ("the topic %s does not exist: create it, or set create = true"):format(name), code
+    return nil, NO_TOPIC:format(name), code
   end
   found, message, code = client:ask("make", name, -1, {})
   if not found then return nil, message, code end
   return client:find_new(name)
+end
+
+--- For a dry run: logs in and looks for the topic, without a transactional ID that would fence the running workflow.
+function M.would(options, context)
+  local server <const>, wrong = servers.read(options, context)
+  if not server then return nil, wrong end
+  local client <const>, failure = clients.open(server, true, {})
+  if not client then return nil, failure end
+  local _ <close> = setmetatable({}, { __close = function() client:close() end })
+  local found <const>, message, code = client:ask("look", options.topic)
+  if found or code == "ENOTFOUND" and options.create then return {} end
+  return nil, code == "ENOTFOUND" and NO_TOPIC:format(options.topic) or message
 end
 
 -- From now on whoever had this id writes no more, and what it had under way is decided.

@@ -88,6 +88,12 @@ function M.forget(self, parts)
   return true
 end
 
+local function wrong_type(options, type_there)
+  local key <const> = options.stream or options.list
+  if not key or type_there == "none" or type_there == (options.stream and "stream" or "list") then return nil end
+  return ("the Redis key %s already exists with a different type (%s)"):format(key, tostring(type_there))
+end
+
 -- What the position there means for a batch; it may not change until the transaction.
 local function judge(self, client, at)
   local key <const> = self.options.stream or self.options.list
@@ -95,11 +101,8 @@ local function judge(self, client, at)
     { "WATCH", self.place }, { "HMGET", self.place, EPOCH, at.part }, { "TYPE", key or self.place },
   }
   if not replies then return nil, message, code end
-  local found <const>, type_there = replies[2], replies[3]
-  if key and type_there ~= "none" and type_there ~= (self.options.stream and "stream" or "list") then
-    return nil, ("the Redis key %s already exists with a different type (%s)"):format(key, tostring(type_there)),
-      "EEXISTS"
-  end
+  local found <const>, conflict <const> = replies[2], wrong_type(self.options, replies[3])
+  if conflict then return nil, conflict, "EEXISTS" end
   message, code = clients.trouble(found)
   if message then return nil, message, code end
   if not found[1] then
@@ -201,6 +204,24 @@ function M.write(self, batch, at)
   if not message then message, code = first_trouble(done) end
   if message then return nil, message, code end
   return true, failures
+end
+
+--- For a dry run: logs in and checks the key's type, without writing.
+function M.would(options, context, batch)
+  local self <const>, wrong = M.open(options, context)
+  if not self then return nil, wrong end
+  local _ <close> = setmetatable({}, { __close = function() M.close(self) end })
+  local client, message = self.server:get()
+  local type_there
+  if client then type_there, message = client:call("TYPE", options.stream or options.list or self.place) end
+  if type_there then message = wrong_type(options, type_there) end
+  if not type_there or message then return nil, message end
+  local refused <const>, lines <const> = {}, batch:sample(1, batch:count())
+  for fields, row in batch:rows() do
+    local reason <const> = commands_of(self, {}, fields, lines[row])
+    if reason then refused[#refused + 1] = { row = row, reason = reason } end
+  end
+  return refused
 end
 
 function M.close(self) self.server:close() end

@@ -55,11 +55,21 @@ local function write(handle, batch, at)
   return nil, message, code
 end
 
+local function would(options, _, batch)
+  local refused = {}
+  for fields, row in items.each(batch, options.as) do
+    local key, reason = key_of(options, fields)
+    if not key then refused[#refused + 1] = { row = row, reason = reason } end
+  end
+  return refused
+end
+
 return {
   is_inside = true,
   options = OPTIONS,
   open = open,
   write = write,
+  would = would,
   into = function(options) return "septa/" .. options.septum end,
   address = function(options, fields)
     local key, reason = key_of(options, fields)

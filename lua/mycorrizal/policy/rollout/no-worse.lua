@@ -18,13 +18,25 @@ return {
   judge = function(world, options)
     local now, before = world.now, world.before
     if now.stopped > before.stopped then return { next = "back", reason = "the new version stopped with an error" } end
+    if (now.stalled or 0) > (before.stalled or 0) then
+      return { next = "back", reason = ("the new version stalled: %s"):format(now.stall_reason) }
+    end
     if now.failed * math.max(before.records, 1) > before.failed * math.max(now.records, 1) then
       return { next = "back",
         reason = ("%d of %d records failed, compared with %d of %d in the previous version"):format(
         now.failed, now.records, before.failed, before.records) }
     end
     local has_held = world.for_ms >= options.hold_ms and now.records >= options.records
-    return { next = has_held and "on" or "wait" }
+    if not has_held then return { next = "wait" } end
+    if (now.blocked or 0) > (world.state == "spreading" and before.blocked or 0) then
+      return {
+        next = "wait", reason = "waiting for the new version to recover: it is retrying, stalled, paused or failed",
+      }
+    end
+    if now.written == 0 and now.records > 0 then
+      return { next = "wait", reason = "waiting for the new version to deliver its first record" }
+    end
+    return { next = "on" }
   end,
 
   examples = {

@@ -3,11 +3,22 @@
 -- A share, in words: "12 %".
 local function percent(part, whole) return ("%.3g %%"):format(100 * part / math.max(whole, 1)) end
 
-local function share(part, whole) return part / math.max(whole, 1) end
+local function share(part, whole) return (part or 0) / math.max(whole, 1) end
+
+-- Returns why a version is not accepted yet, or nil. An idle workflow has nothing to deliver, so it is accepted.
+local function doubt(world, options)
+  local now, before = world.now, world.before
+  local usual = world.state == "spreading" and share(before.blocked, before.daemons) + options.stopped or 0
+  if share(now.blocked, now.daemons) > usual then
+    return "waiting for the new version to recover: it is retrying, stalled, paused or failed"
+  end
+  local has_work = now.failed > 0 or now.records > 0 and (before.written or 0) > 0 or (before.busy or 0) > 0
+  if now.written == 0 and has_work then return "waiting for the new version to deliver its first record" end
+end
 
 return {
   kind = "rollout",
-  doc = "Runs a new version on one daemon for a minute, and rolls it back if more of its records fail than before.",
+  doc = "Runs a new version on one daemon for a minute, and rolls it back if it stalls or more of its records fail.",
   options = {
     hold_ms = {
       type = "integer", default = 60000,
@@ -16,7 +27,9 @@ return {
     records = { type = "integer", default = 100, doc = "minimum number of records needed to compare the failure rates "
       .. "of two versions" },
     more = { type = "number", default = 0.01, doc = "allowed increase in the fraction of failed records" },
-    stopped = { type = "number", default = 0.2, doc = "allowed increase in the fraction of failed daemons" },
+    stopped = {
+      type = "number", default = 0.2, doc = "allowed increase in the fraction of failed or stalled daemons",
+    },
   },
 
   judge = function(world, options)
@@ -25,12 +38,18 @@ return {
       return { next = "back", reason = ("the new version stopped with an error on %d of %d daemons")
         :format(now.stopped, now.daemons) }
     end
+    if share(now.stalled, now.daemons) > share(before.stalled, before.daemons) + options.stopped then
+      return { next = "back", reason = ("the new version stalled on %d of %d daemons: %s")
+        :format(now.stalled, now.daemons, now.stall_reason) }
+    end
     if now.records >= options.records
       and share(now.failed, now.records) > share(before.failed, before.records) + options.more then
       return { next = "back", reason = ("%s of the records failed, compared with %s in the previous version"):format(
         percent(now.failed, now.records), percent(before.failed, before.records)) }
     end
-    return { next = world.for_ms >= options.hold_ms and "on" or "wait" }
+    if world.for_ms < options.hold_ms then return { next = "wait" } end
+    local reason = doubt(world, options)
+    return { next = reason and "wait" or "on", reason = reason }
   end,
 
   examples = {
@@ -57,6 +76,14 @@ return {
         before = { daemons = 3, stopped = 0, records = 0, failed = 0 },
       },
       expect = { next = "back", reason = "the new version stopped with an error on 1 of 3 daemons" },
+    },
+    {
+      given = {
+        workflow = "orders", version = 5, state = "trying", for_ms = 61000,
+        now = { daemons = 1, stopped = 0, records = 20, written = 0, failed = 0 },
+        before = { daemons = 3, stopped = 0, records = 90000, written = 89910, failed = 90 },
+      },
+      expect = { next = "wait", reason = "waiting for the new version to deliver its first record" },
     },
   },
 }

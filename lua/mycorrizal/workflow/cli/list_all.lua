@@ -10,24 +10,29 @@ local publications <const> = require "mycorrizal.workflow.definition.published"
 local shown <const> = require "mycorrizal.fleet.daemon_view"
 local task <const> = require "mycorrizal.task"
 local there <const> = require "mycorrizal.command.workflow_location"
+local waiting_reason <const> = require "mycorrizal.fleet.waiting_reason"
 local watcheds <const> = require "mycorrizal.fleet.live_status"
 
 local M <const> = {}
 
 local SHARE <const>, SHARED_MAX_MS <const> = 4, 900 -- a look is good so many times as long as the processor worked;
 local GOOD_MS <const> = 400                         -- and so long for who goes on looking, twice a second
+local REBUILD_MS <const> = 1000 -- A daemon becomes offline as time passes, without any change that could be followed.
 
 -- Those that need somebody are the most urgent. Of one that runs in several places the most urgent state counts.
 local URGENCY <const> = {}
 for i, state in ipairs { "done", "stopped", "paused", "running", "starting", "waiting", "away", "wrong", "failed" } do
   URGENCY[state] = i
 end
+URGENCY.stalled = URGENCY.away + 0.5 -- API clients know the numbers of the other states.
 
 ---@class myco.workflow.anywhere
 ---@field name string
 ---@field state string of a run; waiting: nobody runs it yet; away: the daemon that does is
----@field urgency integer of that state: 9 is failed, 1 is done
+---@field urgency number of that state: 9 is failed, 1 is done
 ---@field message string? why
+---@field stall { step: string, since_ms: integer }? while it is stalled
+---@field waiting_for "schedule"|"daemon"|"node"|nil while it is waiting
 ---@field nodes string[] that run it
 ---@field daemons string[] that do
 ---@field version integer? of what was published
@@ -40,7 +45,7 @@ end
 ---@class myco.workflow.everywhere in node.everywhere
 ---@field private node myco.node
 ---@field private fleet myco.fleet? once it follows what is there
----@field private versions table<string, integer> of those that are published
+---@field private published table<string, { version: integer, on: table? }> those that are published
 ---@field private daemons table<string, table> by the keys of their entries
 ---@field private names string[] of the last look, in order
 ---@field private runs { item: table, member: table }[]? on nodes, at the last look
@@ -60,9 +65,10 @@ local function urgency_of(state) return URGENCY[state] or URGENCY.running end
 -- A run of it, in one more place.
 local function add(row, run, places, place, is_away)
   local state = run.state == "stopping" and "stopped" or run.state
-  if is_away and state == "running" then state = "away" end
+  if is_away and (state == "running" or state == "stalled") then state = "away" end
   if not (row.nodes[1] or row.daemons[1]) or urgency_of(state) > row.urgency then
     row.state, row.urgency, row.message = state, urgency_of(state), run.message
+    row.stall, row.waiting_for = state == "stalled" and run.stall or nil, run.waiting_for
   end
   row.message = row.message or run.message
   places[#places + 1] = place
@@ -95,7 +101,10 @@ end
 -- What is to be known of a daemon: there may be thousands.
 local function brief(entry)
   if not entry or entry.revoked then return nil end
-  return { name = entry.name, seen_ms = entry.seen_ms, about = { workflows = (entry.about or {}).workflows } }
+  return {
+    name = entry.name, labels = entry.labels, seen_ms = entry.seen_ms,
+    about = { workflows = (entry.about or {}).workflows },
+  }
 end
 
 -- Follows what was published, and what daemons say of themselves.
@@ -107,7 +116,7 @@ local function open(self)
   if not published then return nil, message, code end
   local function count() self.changes = self.changes + 1 end
   done, message, code = published:follow(function(name, publication)
-    self.versions[name] = publication and publication.version
+    self.published[name] = publication and { version = publication.version, on = publication.on }
     count()
   end)
   if done then
@@ -122,7 +131,8 @@ local function open(self)
 end
 
 local function look(self)
-  if not self.fleet then
+  -- Listing must not create the septa of published workflows and daemons in a cluster that has neither.
+  if not self.fleet and self.node.mycel:septum "definitions" then
     local done, message, code = open(self)
     if not done then return nil, message, code end
   end
@@ -132,7 +142,7 @@ end
 
 local function make_rows(self)
   local by_name, count = {}, 0
-  for name, version in pairs(self.versions) do by_name[name], count = new_row(name, version), count + 1 end
+  for name, each in pairs(self.published) do by_name[name], count = new_row(name, each.version), count + 1 end
   local function row_of(name)
     if not by_name[name] then by_name[name], count = new_row(name), count + 1 end
     return by_name[name]
@@ -146,6 +156,12 @@ local function make_rows(self)
     for _, run in ipairs(there_now) do
       local row = row_of(run.name)
       add(row, run, row.daemons, entry.name, state == "away")
+    end
+  end
+  for name, publication in pairs(self.published) do
+    local row = by_name[name]
+    if not (row.nodes[1] or row.daemons[1]) then
+      row.waiting_for, row.message = waiting_reason.explain(publication.on, self.daemons, loop.wall_ms())
     end
   end
   return in_order(self, by_name, count)
@@ -187,7 +203,8 @@ function Everywhere:list(stays)
       or { "cannot list the workflows of all nodes", "EUNAVAILABLE" })
     return nil, message, code
   end
-  local changed <const> = ("%d %d"):format(self.changes, watcheds.of(self.fleet).heard)
+  local changed <const> = ("%d %d %.0f"):format(
+    self.changes, self.fleet and watcheds.of(self.fleet).heard or 0, loop.now_ms() // REBUILD_MS)
   if changed ~= self.shown then self.rows, self.shown = make_rows(self), changed end
   return self.rows
 end
@@ -197,7 +214,7 @@ end
 ---@return myco.workflow.everywhere
 function M.of(node)
   node.everywhere = node.everywhere or setmetatable({
-    node = node, versions = {}, daemons = {}, names = {}, waiting = {}, changes = 0, looked_ms = -math.huge,
+    node = node, published = {}, daemons = {}, names = {}, waiting = {}, changes = 0, looked_ms = -math.huge,
     due_ms = -math.huge,
   }, Everywhere)
   return node.everywhere

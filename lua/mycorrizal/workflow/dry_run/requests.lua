@@ -59,7 +59,7 @@ end
 
 --- Tries a definition. In a task.
 ---@param told myco.workflow.told
----@return { records: myco.workflow.seen[], messages: string[] }?
+---@return { records: myco.workflow.seen[], messages: string[], errors: string[], ok: boolean }?
 ---@return string? message
 ---@return string? code
 function Tries:run(told)

@@ -18,6 +18,7 @@ local WAIT_FOR_SENDER <const> = "1m"
 ---@field records integer how many of each source
 ---@field size_max integer? bytes of a record that are shown
 ---@field given string? records in place of those of the sources, as JSON lines; then nothing outside is asked
+---@field is_real boolean? `given` holds the aggregates of real records, so destinations are checked
 ---@field failed table? a record that failed, as it is kept; in place of those of the sources
 ---@field limits { memory: integer?, batch_ms: integer? }? of its functions
 ---@field node myco.node? where it is tried
@@ -62,13 +63,23 @@ local function get_batch(plan, engine, source, options)
   return read_some(plan, engine, source, options)
 end
 
+local function asks_destinations(options) return options.is_real or not options.given end
+
 -- What the destination would refuse; or what keeps it from taking anything.
 local function ask(plan, engine, step, batch, seen, options)
   local would <const> = step.side.would
   if not would then return true end
   local refused, message = task.deadline(WAIT, would, step.options, context_of(plan, engine, step, options), batch)
   if not refused then return nil, ("%s: %s"):format(step.name, message) end
-  for _, refusal in ipairs(refused) do seen:refuse(step.name, refusal.row, refusal.reason) end
+  local rows, count = {}, 0
+  for _, refusal in ipairs(refused) do
+    seen:refuse(step.name, refusal.row, refusal.reason)
+    if not rows[refusal.row] then count = count + 1 end
+    rows[refusal.row] = true
+  end
+  if count > 0 and count >= batch:count() then
+    return nil, ("%s: the destination would reject every record: %s"):format(step.name, refused[1].reason)
+  end
   return true
 end
 
@@ -93,7 +104,7 @@ local function build(plan, engine, source, seen, options)
   local only <const> = options.failed and again.edges_behind(run, options.failed)
   flow.each_edge(way, function(edge)
     function edge.write(_, batch)
-      if options.given or only and not only[edge] then return true end
+      if not asks_destinations(options) or only and not only[edge] then return true end
       return ask(plan, engine, edge.step, batch, seen, options)
     end
   end)
@@ -122,8 +133,11 @@ function M.run(plan, source, options)
   local done, message = flow.pass(way, batch, at, keep, 0, seen:begin(source.name, batch))
   local list <const> = seen:list()
   for _, each in ipairs(done and gathered or {}) do
-    local own <const> = setmetatable({ given = gatherings.result(each) }, { __index = options })
-    table.move(M.run(plan, gatherings.as_source(each.step), own) or {}, 1, options.records, #list + 1, list)
+    local own <const> = setmetatable(
+      { given = gatherings.result(each), is_real = asks_destinations(options) }, { __index = options })
+    local results <const>, failure = M.run(plan, gatherings.as_source(each.step), own)
+    table.move(results or {}, 1, options.records, #list + 1, list)
+    if results and failure then return list, failure end
   end
   return list, not done and message or nil
 end

@@ -3,7 +3,7 @@
 --     told     { id =, file =, source =, folder =, connections =, reach =, given =, failed =,
 --                records =, size_max =, rights = }
 --              { verb = "leave" }
---     tells    { id =, answer = { records =, messages = } } or { id =, message =, code = }
+--     tells    { id =, answer = { records =, messages =, errors =, ok = } } or { id =, message =, code = }
 
 local authorize <const> = require "mycorrizal.workflow.dry_run.authorize"
 local connections <const> = require "mycorrizal.workflow.definition.named_connections"
@@ -34,7 +34,7 @@ local function try(node, told)
   if not plan then return nil, message, code end
   local allowed <const>, refusal, reason = authorize(node, plan, told)
   if not allowed then return nil, refusal, reason end
-  local records, messages, is_there = {}, {}, false
+  local records, messages, errors, is_there = {}, {}, {}, false
   local options <const> = {
     records = told.records, size_max = told.size_max, given = told.given, failed = told.failed,
     limits = FUNCTIONS, node = node,
@@ -45,13 +45,13 @@ local function try(node, told)
       local found, why = trial.run(plan, step, options)
       is_there = true
       table.move(found or {}, 1, #(found or {}), #records + 1, records)
-      messages[#messages + 1] = why
+      messages[#messages + 1], errors[#errors + 1] = why, why
     end
   end
   if told.failed and not is_there then
     return nil, ("the workflow no longer has a source named %s"):format(told.failed.source), "ENOTFOUND"
   end
-  return { records = records, messages = messages }
+  return { records = records, messages = messages, errors = errors, ok = errors[1] == nil }
 end
 
 return function(handle, tell, finish)

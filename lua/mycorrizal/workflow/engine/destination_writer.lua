@@ -10,6 +10,7 @@
 local core <const> = require "mycorrizal.core"
 local crowd <const> = require "mycorrizal.workflow.engine.read_ahead_limit"
 local histories <const> = require "mycorrizal.workflow.engine.position_history"
+local latency <const> = require "mycorrizal.workflow.engine.write_latency"
 local loop <const> = require "mycorrizal.io.loop"
 local refusing <const> = require "mycorrizal.workflow.failures.rejected_records"
 local same <const> = require "mycorrizal.deep_equal"
@@ -34,6 +35,7 @@ local STORE_EVERY_MS <const> = 1000
 ---@field failed integer
 ---@field waiting integer records that are being written
 ---@field took_ms number for writing
+---@field latency myco.latency_histogram of its writes
 ---@field is_new boolean it never had a position
 ---@field stops table<string, table> where batches have to end, since something that it planned ends there
 ---@field refused myco.workflow.refused
@@ -56,7 +58,7 @@ Edge.__index = Edge
 function M.new(run, id, step)
   local self = setmetatable({
     run = run, id = id, step = step, written = {}, safe = {}, ahead = {}, count = 0, failed = 0, took_ms = 0,
-    waiting = 0, writing = 0, stored_ms = 0, stops = {},
+    waiting = 0, writing = 0, stored_ms = 0, stops = {}, latency = latency.new(),
   }, Edge)
   self.refused = refusing.new(self)
   return self
@@ -143,12 +145,15 @@ local function write(self, batch, at, keep)
       -- as the destination has it: read again, a source may say the same place with other words (a file's size now)
       part = at.part, place = at.place, from = self.written[at.part] or at.from, to = at.to, identity = at.identity,
       keep = function(...) return refused:take(...) end,
+      progress = function() run.trouble.progress:advance(self.step.name, loop.now_ms()) end,
     }
     local began_ms = loop.now_ms()
     self.waiting = records
     done, failures, code = run.trouble:insist(self.step.name, refused.write, refused, own)
-    self.waiting, self.took_ms = 0, self.took_ms + loop.now_ms() - began_ms
+    local took_ms <const> = loop.now_ms() - began_ms
+    self.waiting, self.took_ms = 0, self.took_ms + took_ms
     if done == nil then return nil, failures, code end
+    latency.observe(self.latency, took_ms)
     core.fault "workflow.written"
     if done == false then
       return nil, type(failures) == "string" and failures

@@ -187,7 +187,7 @@ local function read_at_hand(self, source)
     began_ms = loop.now_ms()
     source.turned_ms = began_ms
   end
-  local batch, part, to = self.trouble:insist(source.step.name, at_hand, source.handle)
+  local batch, part, to = self.trouble:read(source.step.name, at_hand, source.handle)
   source.took_ms = source.took_ms + loop.now_ms() - began_ms
   return batch, part, to
 end
@@ -199,7 +199,7 @@ function Run:read(source)
   if self.status ~= "running" then return nil end -- nobody would wake the reader any more
   local began_ms = loop.now_ms()
   source.reader = task.spawn(function()
-    return self.trouble:insist(source.step.name, source.step.side.read, source.handle)
+    return self.trouble:read(source.step.name, source.step.side.read, source.handle)
   end)
   while source.reader.status == "running" do -- what was written is made safe, also when nothing more comes
     task.deadline(SETTLE_EVERY, source.reader.join, source.reader)

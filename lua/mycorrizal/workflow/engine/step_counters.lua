@@ -1,6 +1,8 @@
 -- What each step of a run did so far: the records that came to it, that left it, and that failed there; and the time
 -- that it took. A source's is that until its next records were there, a destination's that until it had them.
 
+local latency <const> = require "mycorrizal.workflow.engine.write_latency"
+
 local M <const> = {}
 
 ---@class myco.workflow.tally
@@ -12,6 +14,7 @@ local M <const> = {}
 ---@field failed integer
 ---@field took_ms number
 ---@field rate number? records that left it, a second
+---@field write_latency myco.latency_histogram? of a destination
 ---@field waiting integer? of a destination: those that it is being given now
 
 ---@class myco.workflow.connection between two steps
@@ -51,6 +54,7 @@ function M.of(plan, run)
     local sent = edge.step.origin and 0 or edge.count -- what such a step gathers leaves it as from a source
     add(by_name[edge.step.name], edge.count + edge.failed, sent, edge.failed, edge.took_ms)
     by_name[edge.step.name].waiting = (by_name[edge.step.name].waiting or 0) + edge.waiting
+    by_name[edge.step.name].write_latency = latency.sum(by_name[edge.step.name].write_latency, edge.latency)
   end
   return list
 end

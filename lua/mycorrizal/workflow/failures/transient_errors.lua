@@ -2,6 +2,7 @@
 
 local backoff <const> = require "mycorrizal.backoff"
 local loop <const> = require "mycorrizal.io.loop"
+local progress <const> = require "mycorrizal.workflow.engine.progress"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -15,6 +16,7 @@ local LASTING <const> = { EINVAL = true, EFENCED = true, ENOTSUP = true }
 local FOR_PEOPLE <const> = { EDENIED = true, ENOTFOUND = true, EEXISTS = true, ERANGE = true }
 
 ---@class myco.workflow.trouble
+---@field progress myco.workflow.progress
 ---@field private log fun(level: string, sentence: string)
 ---@field private patience_ms number? how long to try; nil: for ever
 ---@field private stopping fun(): boolean
@@ -27,7 +29,9 @@ Trouble.__index = Trouble
 ---@param stopping fun(): boolean
 ---@return myco.workflow.trouble
 function M.new(log, patience_ms, stopping)
-  return setmetatable({ log = log, patience_ms = patience_ms, stopping = stopping, waiting = {} }, Trouble)
+  return setmetatable({
+    log = log, patience_ms = patience_ms, stopping = stopping, waiting = {}, progress = progress.new(),
+  }, Trouble)
 end
 
 local function is_over(self, since, code)
@@ -55,15 +59,9 @@ function Trouble:wake()
   end
 end
 
---- Calls fn(…) until it returns something else than nil, message, code; then gives what it returned.
----@param name string who has the trouble: a step
----@param fn fun(...): any, any, any
----@param ... any
----@return any done
----@return any message
----@return any code
-function Trouble:insist(name, fn, ...)
+local function retry(self, name, is_read, fn, ...)
   local since, delays, said = loop.now_ms(), backoff.new(FIRST, MOST, 0.25), nil
+  local call <close> = self.progress:begin(name, is_read, since)
   while true do
     local done, message, code = fn(...)
     if done ~= nil or message == nil then
@@ -78,8 +76,28 @@ function Trouble:insist(name, fn, ...)
       self.log("warn", ("%s: %s; retrying"):format(name, message))
       said = message
     end
+    call:fail(tostring(message), loop.now_ms())
     pause(self, delays:next())
+    call:retry(loop.now_ms())
   end
 end
+
+--- Calls fn(…) until it returns something else than nil, message, code; then gives what it returned.
+---@param name string who has the trouble: a step
+---@param fn fun(...): any, any, any
+---@param ... any
+---@return any done
+---@return any message
+---@return any code
+function Trouble:insist(name, fn, ...) return retry(self, name, false, fn, ...) end
+
+--- Like insist(), for a read from a source. A read may wait for input for any time without being stalled.
+---@param name string
+---@param fn fun(...): any, any, any
+---@param ... any
+---@return any done
+---@return any message
+---@return any code
+function Trouble:read(name, fn, ...) return retry(self, name, true, fn, ...) end
 
 return M

@@ -14,8 +14,8 @@ local paces <const> = require "mycorrizal.workflow.engine.throughput"
 local origins <const> = require "mycorrizal.workflow.definition.origin"
 local plans <const> = require "mycorrizal.workflow.definition.plan"
 local runs <const> = require "mycorrizal.workflow.engine.run"
+local statuses <const> = require "mycorrizal.workflow.supervisor.status"
 local stores <const> = require "mycorrizal.workflow.engine.state_store"
-local tally <const> = require "mycorrizal.workflow.engine.step_counters"
 local taps <const> = require "mycorrizal.workflow.engine.live_samples"
 local task <const> = require "mycorrizal.task"
 
@@ -26,6 +26,7 @@ local LEAVING <const> = "the workflow has moved to another daemon; records buffe
 
 ---@alias myco.workflow.state
 ---| "running" | "stopping"
+---| "stalled" it is running, but makes no progress: see status.lua
 ---| "waiting" for the next time that its schedule says
 ---| "elsewhere" another node runs it
 ---| "done" its input ended
@@ -64,7 +65,7 @@ local LEAVING <const> = "the workflow has moved to another daemon; records buffe
 ---@field private refused { version: integer?, message: string }? the newest, which can't run here
 ---@field private drains boolean? this run only lets arrive what senders brought
 ---@field private is_drained boolean? that was done
----@field private ended_counts { records: integer, failed: integer } of earlier runs of this version
+---@field private ended_counts { records: integer, failed: integer, written: integer } of earlier runs of this version
 ---@field private unwatch fun()?
 ---@field private task myco.task?
 local Duty <const> = {}
@@ -99,30 +100,7 @@ end
 
 --- What `pulse workflow list` shows.
 ---@return table
-function Duty:status()
-  local run = self.run or self.last
-  local plan = run and run.plan or self.plan
-  local earlier, counts = self.ended_counts, self.run and self.run.counts or { read = 0, failed = 0 }
-  local running = self.run and self.run.plan or self.plan or self.origin
-  local status = {
-    name = self.name, file = self.origin.file, version = running.version,
-    of_version = { records = earlier.records + counts.read, failed = earlier.failed + counts.failed },
-    refused = self.refused, given = running.epoch and { epoch = running.epoch, home = running.home },
-    state = self.state,
-    message = self.message, since_ms = self.since_ms,
-    records = 0, written = 0, failed = 0, bytes = 0,
-    node = self.state == "elsewhere" and self.duty and self.duty.leader or self.node.name,
-    steps = plan and tally.of(plan, run) or {},
-  }
-  status.rate = self.pace:measure(status.steps)
-  status.connections = plan and tally.connections(plan, status.steps) or {}
-  if run then
-    status.records, status.failed, status.bytes = run.counts.read, run.counts.failed, run.counts.bytes
-    status.written, status.lag, status.epoch = run:written(), self.run and run:lag(), run.epoch
-    status.buffer, status.leaves = tally.buffer(run), tally.leaves(run)
-  end
-  return status
-end
+function Duty:status() return statuses.of(self) end
 
 --- The same, with what it is for and the last lines of its log.
 ---@return table
@@ -156,7 +134,7 @@ end
 local function take_fresh(self)
   local plan = self.fresh
   if self.plan then self:log("info", "the definition changed; starting the new version") end
-  self.ended_counts, self.is_drained = { records = 0, failed = 0 }, false
+  self.ended_counts, self.is_drained = { records = 0, failed = 0, written = 0 }, false
   self.plan, self.fresh, self.ended, self.is_taken = plan, nil, nil, nil
   self.name, self.near = plan.name, plans.nearness(plan) ~= nil
 end
@@ -242,6 +220,7 @@ local function start(self)
     local counts = self.ended_counts
     if run.plan.version == (self.plan and self.plan.version) then
       counts.records, counts.failed = counts.records + run.counts.read, counts.failed + run.counts.failed
+      counts.written = counts.written + run:written()
     end
     self.last, self.run = run, nil
     self:wake()
@@ -385,12 +364,14 @@ end
 ---@param connections myco.workflow.connections that it may use
 ---@param is_paused fun(name: string): boolean
 ---@param on_change fun()
+---@param stalled_after_ms number how long a step may fail before the workflow is stalled
 ---@return myco.workflow.duty
-function M.new(node, origin, connections, is_paused, on_change)
+function M.new(node, origin, connections, is_paused, on_change, stalled_after_ms)
   local self = setmetatable({
     node = node, origin = origin, connections = connections, name = origin.name,
     state = "stopped", lines = {}, tap = taps.new(), pace = paces.new(), is_paused = is_paused, on_change = on_change,
-    ended_counts = { records = 0, failed = 0 }, since_ms = math.floor(loop.wall_ms()),
+    ended_counts = { records = 0, failed = 0, written = 0 }, since_ms = math.floor(loop.wall_ms()),
+    stalled_after_ms = stalled_after_ms,
   }, Duty)
   look_at_origin(self)
   self.unwatch = origin.watch(function() look_at_origin(self) end)

@@ -1,7 +1,8 @@
 -- The workflows of a node, as its own state sees them: they run on runners, threads beside the node, so that none of
 -- them costs it a lease. Declared as
 --
---     workflows = { "orders.lua", "users.lua", published = "connections", runners = 2, stop = "1m" }
+--     workflows = { "orders.lua", "users.lua", published = "connections", runners = 2, stop = "1m",
+--                   stalled_after = "1m" }
 --
 -- Of the workflows that were published in the cluster it runs those that need nothing here but the node's connections;
 -- with "any" all of them, with "none", as by default, none.
@@ -16,6 +17,7 @@ local M <const> = {}
 
 local RUNNERS_MAX <const> = 64
 local STOP <const> = "30s"
+local STALLED_AFTER <const> = "15s"
 local ANSWER <const> = "10s"
 local AT_ONCE_MS <const>, AGAIN_MS <const> = 100, 1500 -- who looks again between these goes on looking
 
@@ -52,8 +54,8 @@ function M.resolve(declared)
   for key, value in pairs(declared) do
     if math.type(key) == "integer" then
       if type(value) ~= "string" then return refuse("each list item must be a file name, not a %s", type(value)) end
-    elseif key ~= "runners" and key ~= "stop" and key ~= "published" then
-      return refuse("unknown option %s; valid options: files, published, runners, stop", tostring(key))
+    elseif key ~= "runners" and key ~= "stop" and key ~= "published" and key ~= "stalled_after" then
+      return refuse("unknown option %s; valid options: files, published, runners, stalled_after, stop", tostring(key))
     end
   end
   if declared.published ~= nil and declared.published ~= "none" then
@@ -68,6 +70,9 @@ function M.resolve(declared)
   local ok, stop_ms = pcall(text.duration_ms, declared.stop or STOP)
   if not ok then return refuse("stop: %s", stop_ms) end
   wanted.stop_ms = stop_ms
+  ok, wanted.stalled_after_ms = pcall(text.duration_ms, declared.stalled_after or STALLED_AFTER)
+  if not ok then return refuse("stalled_after: %s", wanted.stalled_after_ms) end
+  if wanted.stalled_after_ms <= 0 then return refuse("stalled_after must be greater than 0") end
   local names = {}
   for i, file in ipairs(declared) do
     local name = file:match("([^/]+)%.%w+$") or file
@@ -81,7 +86,7 @@ end
 -- ── Events ──
 
 local function what_is(state)
-  if state == "running" then return "started" end
+  if state == "running" or state == "stalled" then return "started" end
   return (state == "failed" or state == "wrong") and "failed" or "stopped"
 end
 
@@ -134,6 +139,7 @@ function Workflows:start()
     local runner, message = open_runner(self)
     if not runner then return core.report("workflows: " .. message) end
     self.runners[i] = runner
+    core.runner_tell(runner.handle, { verb = "configure", stalled_after_ms = self.wanted.stalled_after_ms })
   end
   for i, file in ipairs(self.wanted.files) do
     core.runner_tell(self.runners[(i - 1) % #self.runners + 1].handle, {

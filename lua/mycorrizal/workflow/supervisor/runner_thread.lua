@@ -4,6 +4,7 @@
 --     told     { verb = "add", file =, connections = }   { verb = "leave" }
 --              { verb = "follow", reach =, share =, of =, own =, connections = }: its share of what was published
 --              { verb = "start"|"restart"|"stop"|"pause"|"show"|"look"|"look away", name =, id =, with = }
+--              { verb = "configure", stalled_after_ms = }: before any workflow is added
 --              { verb = "hurry" }: somebody goes on looking at all of them
 --     tells    { workflows = { status, … } }   { id =, answer = } or { id =, message =, code = }
 --              { viewer =, seen = }: a record that passed, for who looks
@@ -32,6 +33,7 @@ local COLLECT_AT_PERCENT <const> = 120 -- of what was in use after the last time
 ---@field private tell fun(message: table)
 ---@field private hurry_ms number until then somebody looks
 ---@field private took_ms number to say how all are, the last time
+---@field private stalled_after_ms number
 ---@field private stop_tick fun()?
 ---@field private stop_review fun()?
 ---@field private is_leaving boolean?
@@ -153,7 +155,7 @@ function Runner:add(origin, connections)
   local function is_paused(name) return self.paused[name] end
   local duty = duties.new(self.node, origin, connections, is_paused, function()
     if self.stop_tick then self:report() end
-  end)
+  end, self.stalled_after_ms)
   self.duties[#self.duties + 1] = duty
   return duty
 end
@@ -240,6 +242,10 @@ return function(handle, tell, finish, redirect)
   }, Runner)
   local beginning = task.start(begin, self)
   return function(message)
+    if message.verb == "configure" then
+      self.stalled_after_ms = message.stalled_after_ms
+      return
+    end
     task.start(function()
       if message.verb == "leave" then
         beginning:cancel()

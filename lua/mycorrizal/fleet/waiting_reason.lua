@@ -1,0 +1,41 @@
+-- Explains why a published workflow is not running anywhere.
+
+local rollouts <const> = require "mycorrizal.fleet.rollout"
+local desired <const> = require "mycorrizal.fleet.desired_state"
+
+local M <const> = {}
+
+local function labels_text(labels)
+  local words = {}
+  for name, value in pairs(labels) do words[#words + 1] = ("%s=%s"):format(name, tostring(value)) end
+  table.sort(words)
+  return table.concat(words, ",")
+end
+
+--- Returns what the workflow waits for, and a message.
+---@param labels table<string, any>? that the workflow requires of a daemon; nil if it runs on nodes
+---@param daemons table<string, { name: string, labels: table<string, string>, seen_ms: integer }>
+---@param now_ms number
+---@return "node"|"daemon"
+---@return string
+function M.explain(labels, daemons, now_ms)
+  if not labels then
+    return "node", 'waiting for a node that runs published workflows; set workflows = { published = "connections" } '
+      .. "in a node's configuration"
+  end
+  local offline
+  for _, daemon in pairs(daemons) do
+    if desired.fits(labels, daemon.labels) then
+      local is_connected <const> = now_ms - daemon.seen_ms < rollouts.AWAY_MS
+      if is_connected then return "daemon", "waiting for a connected daemon to start it" end
+      if not offline or daemon.name < offline then offline = daemon.name end
+    end
+  end
+  if offline then return "daemon", ("waiting for the daemon %s, which is offline"):format(offline) end
+  if not next(labels) then return "daemon", "waiting for a daemon; add one with `pulse daemon invite`" end
+  local wanted <const> = labels_text(labels)
+  return "daemon", ("waiting for a daemon with the labels %s; add one with `pulse daemon invite --labels %s`"):format(
+    wanted, wanted)
+end
+
+return M

@@ -1,0 +1,126 @@
+-- Tracks the calls that a run has in progress, and decides whether the run is stalled. The caller passes the time.
+--
+-- A call is one operation of a step, including all of its retries. It is stalled when it has been failing for a time
+-- limit, or has not returned for four times as long. A read is exempt from the second rule, because a source may have
+-- nothing to send.
+
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local SILENCE_FACTOR <const> = 4
+local READ_TIMEOUT_MS <const> = 60000 -- A read that fails later than this was connected, and waited for input.
+local READ_MARGIN_MS <const> = 5000
+
+---@class myco.workflow.call
+---@field step string
+---@field is_read boolean?
+---@field since_ms number when the call began, first failed as a read, or last made progress
+---@field reason string? the last error
+---@field failures integer since the last progress
+---@field attempt_ms number? when the current attempt began; nil between attempts
+---@field retry_took_ms number duration of the last retry
+---@field owner myco.workflow.progress
+local Call <const> = {}
+Call.__index = Call
+
+function Call:__close() self.owner.calls[self] = nil end
+
+--- Records the start of a retry.
+---@param now_ms number
+function Call:retry(now_ms) self.attempt_ms = now_ms end
+
+--- Records that the current attempt failed.
+---@param reason string
+---@param now_ms number
+function Call:fail(reason, now_ms)
+  local took_ms <const> = now_ms - self.attempt_ms
+  -- The time that a read spent waiting for input before its error was not a fault.
+  if self.is_read and (self.failures == 0 or took_ms > READ_TIMEOUT_MS) then
+    self.since_ms, self.failures, self.retry_took_ms = now_ms, 0, 0
+  elseif self.failures > 0 then
+    self.retry_took_ms = took_ms
+  end
+  self.reason, self.failures, self.attempt_ms = reason, self.failures + 1, nil
+end
+
+-- A source that has reconnected and has no input does not return. So a read counts as recovered when its current
+-- attempt has lasted much longer than the retry that failed.
+local function is_failing(call, now_ms)
+  if not call.reason then return false end
+  if not call.is_read or not call.attempt_ms then return true end
+  return now_ms - call.attempt_ms < math.min(2 * call.retry_took_ms, READ_TIMEOUT_MS) + READ_MARGIN_MS
+end
+
+---@class myco.workflow.obstacle
+---@field step string
+---@field reason string
+---@field for_ms number time without progress
+---@field is_stalled boolean false while the step is only retrying
+---@field has_error boolean? the reason is an error of the step
+
+---@return myco.workflow.obstacle?
+local function obstacle_of(call, now_ms, limit_ms)
+  local for_ms <const>, silent_ms <const> = now_ms - call.since_ms, SILENCE_FACTOR * limit_ms
+  if is_failing(call, now_ms) then
+    return {
+      step = call.step, reason = call.reason, for_ms = for_ms, is_stalled = for_ms >= limit_ms, has_error = true,
+    }
+  end
+  if call.is_read or for_ms < silent_ms then return nil end
+  local reason <const> = ("no response for more than %s"):format(text.show_duration(silent_ms))
+  return { step = call.step, reason = reason, for_ms = for_ms, is_stalled = true }
+end
+
+---@class myco.workflow.progress
+---@field calls table<myco.workflow.call, true>
+local Progress <const> = {}
+Progress.__index = Progress
+
+--- Starts to track a call, until the result is closed.
+---@param step string
+---@param is_read boolean?
+---@param now_ms number
+---@return myco.workflow.call
+function Progress:begin(step, is_read, now_ms)
+  local call <const> = setmetatable({
+    owner = self, step = step, is_read = is_read, since_ms = now_ms, attempt_ms = now_ms, failures = 0,
+    retry_took_ms = 0,
+  }, Call)
+  self.calls[call] = true
+  return call
+end
+
+--- Records that a step has completed a part of its call, such as one request of a batch.
+---@param step string
+---@param now_ms number
+function Progress:advance(step, now_ms)
+  for call in pairs(self.calls) do
+    if call.step == step then call.since_ms, call.reason, call.failures = now_ms, nil, 0 end
+  end
+end
+
+-- An error explains more than silence, because a silent call may only be waiting for the one that fails.
+local function is_worse(a, b)
+  if a.is_stalled ~= b.is_stalled then return a.is_stalled end
+  if a.has_error ~= b.has_error then return a.has_error end
+  return a.for_ms > b.for_ms
+end
+
+--- Returns the most serious obstacle, or nil if no call is failing or overdue.
+---@param now_ms number
+---@param limit_ms number how long a call may fail before it is stalled
+---@return myco.workflow.obstacle?
+function Progress:obstacle(now_ms, limit_ms)
+  local worst
+  for call in pairs(self.calls) do
+    local found <const> = obstacle_of(call, now_ms, limit_ms)
+    if found and (not worst or is_worse(found, worst)) then worst = found end
+  end
+  return worst
+end
+
+---@return myco.workflow.progress
+function M.new() return setmetatable({ calls = {} }, Progress) end
+
+return M

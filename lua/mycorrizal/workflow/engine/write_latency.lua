@@ -1,0 +1,40 @@
+-- A histogram of the time that a destination takes to write a batch. It has the format of the core's histograms.
+
+local M <const> = {}
+
+local BOUNDS_US <const> = { 1000, 5000, 25000, 100000, 250000, 1000000, 5000000, 30000000 }
+
+---@class myco.latency_histogram
+---@field bounds_us integer[] the upper bound of each bucket but the last, which has none
+---@field counts integer[] by bucket, not cumulative
+---@field sum_us number
+
+---@return myco.latency_histogram
+function M.new()
+  local counts <const> = {}
+  for i = 1, #BOUNDS_US + 1 do counts[i] = 0 end
+  return { bounds_us = BOUNDS_US, counts = counts, sum_us = 0 }
+end
+
+--- Adds one duration.
+---@param histogram myco.latency_histogram
+---@param took_ms number
+function M.observe(histogram, took_ms)
+  local took_us <const>, bucket = took_ms * 1000, 1
+  while BOUNDS_US[bucket] and took_us > BOUNDS_US[bucket] do bucket = bucket + 1 end
+  histogram.counts[bucket], histogram.sum_us = histogram.counts[bucket] + 1, histogram.sum_us + took_us
+end
+
+--- Returns the sum of two histograms, without changing them. A destination has one histogram for each source.
+---@param a myco.latency_histogram?
+---@param b myco.latency_histogram
+---@return myco.latency_histogram
+function M.sum(a, b)
+  if not a then return b end
+  local sum <const> = M.new()
+  for i in ipairs(sum.counts) do sum.counts[i] = a.counts[i] + b.counts[i] end
+  sum.sum_us = a.sum_us + b.sum_us
+  return sum
+end
+
+return M

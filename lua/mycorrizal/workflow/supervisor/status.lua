@@ -1,0 +1,85 @@
+-- The status of a workflow on this node, as `pulse workflow list` shows it. The state `stalled` exists only here: for
+-- lifecycle.lua, a stalled workflow is running.
+
+local loop <const> = require "mycorrizal.io.loop"
+local tally <const> = require "mycorrizal.workflow.engine.step_counters"
+
+local M <const> = {}
+
+local BUSY_SECONDS <const> = 3 -- of the last minute; a single burst of input does not make a workflow busy
+
+local function is_busy(duty, steps)
+  for _, step in ipairs(steps) do
+    local seconds = 0
+    if step.role == "destination" then
+      for _, rate in ipairs(duty.pace:last_minute(step.name)) do seconds = seconds + (rate > 0 and 1 or 0) end
+    end
+    if seconds >= BUSY_SECONDS then return true end
+  end
+  return nil
+end
+
+local function missing_input(run)
+  for _, source in ipairs(run.sources) do
+    local waits_for <const> = source.step.side.waits_for
+    local what <const> = waits_for and waits_for(source.handle)
+    if what then return ("%s: waiting for %s"):format(source.step.name, what) end
+  end
+end
+
+-- The start of a stall is remembered, so that the status does not change while nothing happens.
+local function add_progress(duty, status)
+  local run <const> = duty.state == "running" and duty.run or nil
+  local obstacle <const> = run and run.trouble.progress:obstacle(loop.now_ms(), duty.stalled_after_ms)
+  local message <const> = obstacle and ("%s: %s"):format(obstacle.step, obstacle.reason:match "^[^\n]*")
+  if obstacle and obstacle.is_stalled then
+    if not duty.stalled_ms then
+      duty.stalled_ms = math.floor(loop.wall_ms() - obstacle.for_ms)
+      duty:log("warn", "stalled: " .. message)
+    end
+    status.state, status.message, status.since_ms = "stalled", message, duty.stalled_ms
+    status.stall = { step = obstacle.step, since_ms = duty.stalled_ms }
+    return
+  end
+  duty.stalled_ms = nil
+  if obstacle then
+    status.is_retrying, status.message = true, message .. "; retrying"
+  elseif run then
+    status.message = status.message or missing_input(run)
+  end
+end
+
+--- Returns the status of a workflow of lifecycle.lua.
+---@param duty table
+---@return table
+function M.of(duty)
+  local run <const> = duty.run or duty.last
+  local plan <const> = run and run.plan or duty.plan
+  local earlier <const>, counts <const> = duty.ended_counts, duty.run and duty.run.counts or { read = 0, failed = 0 }
+  local running <const> = duty.run and duty.run.plan or duty.plan or duty.origin
+  local status <const> = {
+    name = duty.name, file = duty.origin.file, version = running.version,
+    of_version = {
+      records = earlier.records + counts.read, failed = earlier.failed + counts.failed,
+      written = earlier.written + (duty.run and duty.run:written() or 0),
+    },
+    refused = duty.refused, given = running.epoch and { epoch = running.epoch, home = running.home },
+    state = duty.state, message = duty.message, since_ms = duty.since_ms,
+    waiting_for = duty.state == "waiting" and "schedule" or nil,
+    records = 0, written = 0, failed = 0, bytes = 0,
+    node = duty.state == "elsewhere" and duty.duty and duty.duty.leader or duty.node.name,
+    steps = plan and tally.of(plan, run) or {},
+  }
+  status.rate = duty.pace:measure(status.steps)
+  status.is_busy = is_busy(duty, status.steps)
+  status.connections = plan and tally.connections(plan, status.steps) or {}
+  if run then
+    status.records, status.failed, status.bytes = run.counts.read, run.counts.failed, run.counts.bytes
+    status.written, status.lag, status.epoch = run:written(), duty.run and run:lag(), run.epoch
+    status.buffer, status.leaves = tally.buffer(run), tally.leaves(run)
+  end
+  add_progress(duty, status)
+  return status
+end
+
+return M

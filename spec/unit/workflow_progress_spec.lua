@@ -1,0 +1,86 @@
+-- When a workflow counts as stalled, and when a daemon counts as offline.
+
+local loop <const> = require "mycorrizal.io.loop"
+local progress <const> = require "mycorrizal.workflow.engine.progress"
+local view <const> = require "mycorrizal.fleet.daemon_view"
+local waiting_reason <const> = require "mycorrizal.fleet.waiting_reason"
+
+local LIMIT_MS <const> = 15000
+
+describe("the progress of a run", function()
+  local run
+  before_each(function() run = progress.new() end)
+
+  local function state(now_ms)
+    local obstacle <const> = run:obstacle(now_ms, LIMIT_MS)
+    return obstacle and (obstacle.is_stalled and "stalled" or "retrying") or "fine"
+  end
+
+  it("is stalled after a write has failed for the limit, until the write returns", function()
+    do
+      local call <close> = run:begin("out", false, 0)
+      call:fail("401", 10)
+      assert.same({ "retrying", "stalled" }, { state(14999), state(15000) })
+      call:retry(20000)
+      assert.equal("401", run:obstacle(50000, LIMIT_MS).reason)
+    end
+    assert.equal("fine", state(50000))
+  end)
+
+  it("is stalled when a write hangs, but not when a source has no input", function()
+    local _ <close> = run:begin("in", true, 0)
+    assert.equal("fine", state(1e9))
+    local _ <close> = run:begin("out", false, 0)
+    assert.same({ "fine", "stalled" }, { state(59999), state(60000) })
+  end)
+
+  it("is not stalled while a slow write completes parts of its batch", function()
+    local call <close> = run:begin("out", false, 0)
+    for now_ms = 10000, 200000, 10000 do
+      call:fail("429", now_ms - 5000)
+      call:retry(now_ms - 1)
+      assert.equal("retrying", state(now_ms))
+      run:advance("out", now_ms)
+    end
+    assert.equal("fine", state(210000))
+  end)
+
+  it("counts a source's failure from its first error, and recovers without new input", function()
+    local call <close> = run:begin("in", true, 0)
+    call:fail("connection lost", 1e6)
+    assert.same({ "retrying", "stalled" }, { state(1e6 + 1), state(1e6 + 15000) })
+    call:retry(1e6 + 20000)
+    assert.equal("fine", state(1e6 + 26000))
+  end)
+
+  it("stays stalled while each of a source's attempts ends in a timeout", function()
+    local call <close> = run:begin("in", true, 0)
+    call:fail("timeout", 30000)
+    call:retry(30000)
+    call:fail("timeout", 60000)
+    call:retry(61000)
+    assert.equal("stalled", state(90000))
+  end)
+end)
+
+describe("a daemon that is being watched", function()
+  local function state(live_age_ms, poll_age_ms)
+    local now_ms <const> = loop.wall_ms()
+    local watched <const> = { now = function() return {}, now_ms - live_age_ms end }
+    return select(2, view.runs({ node = { watched = watched } }, { name = "d1", seen_ms = now_ms - poll_age_ms }))
+  end
+
+  it("is connected while it polls, although its live status does not change", function()
+    assert.same({ "connected", "connected", "away" }, { state(600000, 1000), state(1000, 600000), state(1e6, 1e6) })
+  end)
+end)
+
+describe("a workflow that runs nowhere", function()
+  it("names what it waits for", function()
+    local daemons <const> = { { name = "d1", labels = { site = "a" }, seen_ms = 0 } }
+    assert.equal("node", (waiting_reason.explain(nil, daemons, 0)))
+    assert.matches("with the labels site=b;", select(2, waiting_reason.explain({ site = "b" }, daemons, 0)))
+    assert.matches("a connected daemon", select(2, waiting_reason.explain({ site = "a" }, daemons, 0)))
+    assert.matches("d1, which is offline", select(2, waiting_reason.explain({ site = "a" }, daemons, 1e6)))
+  end)
+end)

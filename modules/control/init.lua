@@ -185,6 +185,7 @@ return {
     }
     return {
       address = server.address,
+      fleet_status = function() return require("control.fleet_status").read(node) end,
       stop = function()
         for _, running in ipairs(tasks) do running:cancel() end
         server:close()

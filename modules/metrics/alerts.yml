@@ -2,6 +2,29 @@
 groups:
   - name: mycorrizal
     rules:
+      # A target counts as a node if its job's name contains "mycorrizal", or if it was a node within the last day.
+      - alert: MycorrizalNodeDown
+        expr: up{job=~".*mycorrizal.*"} == 0 or (up == 0 and on (job, instance) max_over_time(mycorrizal_info[1d]))
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus cannot reach the node {{ $labels.instance }}"
+          description: "Check that the node is running, and that its metrics module is reachable."
+      # Service discovery removes the targets of stopped nodes, and then there is no `up` series for them.
+      - alert: MycorrizalClusterDown
+        expr: count by (job) (max_over_time(mycorrizal_info[1d])) unless count by (job) (mycorrizal_info)
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "No node of the job {{ $labels.job }} responds"
+          description: "Check that the nodes are running, and that Prometheus still discovers them."
+      - alert: MycorrizalMembersDown
+        expr: max by (job) (mycorrizal_members_dead) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} members of the cluster are down"
+          description: "Run `pulse members`. Restart each node that is down, or remove it with `pulse remove`."
       - alert: MycorrizalNotReady
         expr: mycorrizal_ready == 0
         for: 2m
@@ -31,11 +54,11 @@ groups:
           summary: "{{ $value }} hyphae (shards) of {{ $labels.septum }} are under-replicated"
           description: "A node may be down, or a disk may be full. Run `pulse doctor`."
       - alert: MycorrizalStoreBehind
-        expr: mycorrizal_store_behind_ms > 300000
+        expr: mycorrizal_store_behind_seconds > 300
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Uploads from {{ $labels.instance }} to the object store are {{ $value }} ms behind"
+          summary: "Uploads from {{ $labels.instance }} to the object store are {{ $value }} s behind"
           description: "Run `pulse doctor` to see whether the object store rejects the uploads."
       - alert: MycorrizalLoopLate
         expr: mycorrizal_slow == 1
@@ -64,6 +87,34 @@ groups:
         annotations:
           summary: "Workflow {{ $labels.workflow }} has failed or is invalid on {{ $labels.instance }}"
           description: "Run `pulse workflow show {{ $labels.workflow }}` to see the error."
+      - alert: MycorrizalWorkflowStalled
+        expr: mycorrizal_workflow_stalled == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Workflow {{ $labels.workflow }} is stalled on {{ $labels.instance }}"
+          description: "Run `pulse workflow list` to see the reason."
+      # Every control node reports the whole fleet, so these rules aggregate over the nodes.
+      - alert: MycorrizalFleetWorkflowNotDelivering
+        expr: max by (job, workflow, state) (mycorrizal_fleet_workflow_daemons{state=~"stalled|failed"}) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Workflow {{ $labels.workflow }} is in the state {{ $labels.state }} on {{ $value }} daemons"
+          description: "Run `pulse doctor` to see the daemons and the reasons."
+      - alert: MycorrizalDaemonOffline
+        expr: max by (job, daemon) (mycorrizal_fleet_daemon_connected) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The daemon {{ $labels.daemon }} is offline"
+          description: "Check the daemon's machine and network. If it will not return, run `pulse daemon revoke`."
+      - alert: MycorrizalFleetRecordsFail
+        expr: max by (job, workflow) (increase(mycorrizal_fleet_workflow_records_failed_total[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Records of {{ $labels.workflow }} failed on a daemon"
+          description: "Run `pulse daemon list` to find the daemon, and `pulse failed reasons --daemon NAME`."
       - alert: MycorrizalRecordsFail
         expr: increase(mycorrizal_workflow_records_failed_total[15m]) > 0
         labels: { severity: warning }

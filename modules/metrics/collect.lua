@@ -3,11 +3,15 @@
 local core <const> = require "mycorrizal.core"
 local listing <const> = require "mycorrizal.shard_listing"
 local loop <const> = require "mycorrizal.io.loop"
+local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
-local TOPICS <const> = { "metrics", "status", "leaders", "septa", "hyphae", "health" }
+local TOPICS <const> = {
+  "metrics", "status", "leaders", "septa", "hyphae", "health", "operation_latency", "consumer_lag",
+}
+local FLEET_TIMEOUT <const> = "2s"
 
 ---@class metrics.facts
 ---@field metrics table[]
@@ -16,11 +20,21 @@ local TOPICS <const> = { "metrics", "status", "leaders", "septa", "hyphae", "hea
 ---@field septa table[]
 ---@field hyphae table[]
 ---@field health table
+---@field operation_latency table[]
+---@field consumer_lag table[]
+---@field fleet metrics.fleet? on a control node
 ---@field resident_bytes integer
 ---@field lua_bytes integer
 ---@field workflows table[]? as node.workflows:list() gives them
 ---@field spans myco.traces.counts? while traces are on
 ---@field server table { connections, refused, answered } of the server of these pages
+
+-- A scrape must also work while the cluster has no quorum. The failure is exported as mycorrizal_fleet_up.
+local function gather_fleet(node)
+  local control <const> = node.modules and node.modules.control
+  if not (control and control.handle) then return nil end
+  return task.deadline(FLEET_TIMEOUT, control.handle.fleet_status) or { is_unavailable = true }
+end
 
 local function gather(node)
   local found = { resident_bytes = loop.memory(), lua_bytes = core.memory() }
@@ -31,6 +45,7 @@ local function gather(node)
     if not document then return nil, message end
     found[topic] = document --[[@as any]]
   end
+  found.fleet = gather_fleet(node)
   return found
 end
 

@@ -1,49 +1,38 @@
--- Prometheus' text format, version 0.0.4:
---
---     # HELP mycorrizal_septum_keys Keys that …
---     # TYPE mycorrizal_septum_keys gauge
---     mycorrizal_septum_keys{septum="carts",role="primary"} 7913
---
--- A family is {name, kind, help, samples}, a sample {value, label, label value, …}.
+-- The metric families of a node. fleet.lua adds those of a control node, and text_format.lua writes them.
+
+local fleet <const> = require "metrics.fleet"
+local format <const> = require "metrics.text_format"
+
+local write_family <const>, write_histograms <const> = format.family, format.histograms
 
 local M <const> = {}
 
 M.CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
--- ── Writing ──
+-- ── Core metrics ──
 
--- Names may hold any bytes where a host chose them; the format is UTF-8.
-local function readable(value)
-  if utf8.len(value) then return value end
-  return (value:gsub("[\128-\255]", function(char) return ("\\x%02x"):format(char:byte()) end))
-end
+local UNITS_PER_SECOND <const> = { ms = 1e3, us = 1e6 }
+local RELEASED_IN_MS <const> = {
+  mycorrizal_loop_lag_max_ms = true, mycorrizal_loop_lag_p99_ms = true, mycorrizal_store_behind_ms = true,
+}
 
-local ESCAPES <const> = { ["\\"] = "\\\\", ["\n"] = "\\n", ['"'] = '\\"' }
-
-local function label_value(value)
-  return (readable(value):gsub('[\\\n"]', ESCAPES))
-end
-
-local function number(value)
-  if math.type(value) ~= "integer" then
-    local short = ("%.15g"):format(value)
-    return tonumber(short) == value and short or ("%.17g"):format(value)
+--- Returns the families for one core metric. The core counts durations in whole milliseconds or microseconds, and
+--- Prometheus expects seconds. Three names in milliseconds were released, so they stay beside their successors.
+---@param metric { name: string, kind: string, help: string, value: number }
+---@return { name: string, kind: string, help: string, value: number }[]
+function M.core_families(metric)
+  local stem <const>, unit <const> = metric.name:match "^(.*)_([mu]s)$"
+  if not stem then return { metric } end
+  local families <const> = { {
+    name = stem .. "_seconds", kind = metric.kind, help = metric.help, value = metric.value / UNITS_PER_SECOND[unit],
+  } }
+  if RELEASED_IN_MS[metric.name] then
+    families[2] = {
+      name = metric.name, kind = metric.kind, help = ("the same as %s_seconds, in milliseconds"):format(stem),
+      value = metric.value,
+    }
   end
-  return value >= 0 and ("%d"):format(value) or ("%.17g"):format(value + 2.0 ^ 64) -- unsigned in C
-end
-
-local function write_sample(out, name, sample)
-  local labels = {}
-  for i = 2, #sample, 2 do labels[#labels + 1] = ('%s="%s"'):format(sample[i], label_value(sample[i + 1])) end
-  out[#out + 1] = ("%s%s %s"):format(
-    name, #labels > 0 and "{" .. table.concat(labels, ",") .. "}" or "", number(sample[1]))
-end
-
-local function write_family(out, name, kind, help, samples)
-  if #samples == 0 then return end
-  out[#out + 1] = ("# HELP %s %s"):format(name, (readable(help):gsub("[\\\n]", ESCAPES)))
-  out[#out + 1] = ("# TYPE %s %s"):format(name, kind)
-  for _, sample in ipairs(samples) do write_sample(out, name, sample) end
+  return families
 end
 
 -- ── Families ──
@@ -99,15 +88,29 @@ local function add_hypha(tally, hypha, copies, durable)
   if durable and hypha.primary_here then tally.behind = tally.behind + math.max(0, hypha.offset - hypha.persisted) end
 end
 
+-- A shard cannot have more replicas than the cluster has members, so a single node is not under-replicated. Members
+-- that are down still count.
+local function replicas_possible(facts)
+  local members
+  for _, metric in ipairs(facts.metrics) do
+    if metric.name == "mycorrizal_members_alive" or metric.name == "mycorrizal_members_dead" then
+      members = (members or 0) + metric.value
+    end
+  end
+  return members or math.huge
+end
+
 local function tally_septa(facts)
-  local tallies, by_name = {}, {}
+  local tallies, by_name, possible = {}, {}, replicas_possible(facts)
   for i, septum in ipairs(facts.septa) do
     tallies[i] = new_tally()
     tallies[i].septum, by_name[septum.name] = septum, tallies[i]
   end
   for _, hypha in ipairs(facts.hyphae) do
     local tally = by_name[hypha.septum]
-    if tally then add_hypha(tally, hypha, tally.septum.replicas + 1, tally.septum.kind == "durable") end
+    if tally then
+      add_hypha(tally, hypha, math.min(tally.septum.replicas + 1, possible), tally.septum.kind == "durable")
+    end
   end
   for _, obstacle in ipairs(facts.health.unavailable) do
     local tally = by_name[obstacle.septum]
@@ -147,7 +150,8 @@ local function write_septa(out, facts)
   write_family(out, "mycorrizal_septum_hyphae_unavailable", "gauge",
     "Hyphae (shards) that this node cannot read or write now.", by_septum(tallies, "unavailable"))
   write_family(out, "mycorrizal_septum_hyphae_under_replicated", "gauge",
-    "Hyphae (shards) with fewer in-sync replicas than configured, in the whole cluster.", by_septum(tallies, "short"))
+    "Hyphae (shards) with fewer in-sync replicas than configured, in the whole cluster. Replicas for which the cluster "
+      .. "has too few members are not counted.", by_septum(tallies, "short"))
   write_family(out, "mycorrizal_septum_unpersisted_records", "gauge",
     "Records in this node's primary shards that are not yet uploaded to the object store.",
     by_septum(tallies, "behind", "durable"))
@@ -167,6 +171,9 @@ local function write_workflows(out, workflows)
   write_family(out, "mycorrizal_workflow_broken", "gauge",
     "1 if the workflow has failed or its definition is invalid, otherwise 0.",
     by_workflow(function(workflow) return bit(workflow.state == "failed" or workflow.state == "wrong") end))
+  write_family(out, "mycorrizal_workflow_stalled", "gauge",
+    "1 if the workflow makes no progress because a step keeps failing or does not respond, otherwise 0.",
+    by_workflow(function(workflow) return bit(workflow.state == "stalled") end))
   for _, row in ipairs {
     { "read", "records", "Records read since the workflow started." },
     { "written", "written", "Records written to all destinations since the workflow started." },
@@ -220,6 +227,34 @@ local function write_steps(out, workflows)
     by_step(function(step) return step.took_ms / 1000 end))
 end
 
+local function write_latencies(out, facts)
+  local writes, operations = {}, {}
+  for _, workflow in ipairs(facts.workflows or {}) do
+    for _, step in ipairs(workflow.steps or {}) do
+      writes[#writes + 1] = step.write_latency and { step.write_latency, "workflow", workflow.name, "step", step.name }
+    end
+  end
+  for i, histogram in ipairs(facts.operation_latency or {}) do operations[i] = { histogram, "kind", histogram.kind } end
+  write_histograms(out, "mycorrizal_workflow_write_duration_seconds",
+    "Time that a destination took to write a batch, including retries.", writes)
+  write_histograms(out, "mycorrizal_operation_duration_seconds",
+    "Duration of the key-value reads and writes that this node requested, including retries. Reads that bypass the "
+      .. "event loop are not included.", operations)
+end
+
+local function write_consumers(out, groups)
+  local lag, in_flight = {}, {}
+  for i, group in ipairs(groups) do
+    local partition <const> = tostring(group.partition)
+    lag[i] = { group.lag, "stream", group.stream, "group", group.group, "partition", partition }
+    in_flight[i] = { group.in_flight, "stream", group.stream, "group", group.group, "partition", partition }
+  end
+  write_family(out, "mycorrizal_consumer_lag_messages", "gauge",
+    "Messages that a consumer group has not acknowledged, in the partitions whose primary is this node.", lag)
+  write_family(out, "mycorrizal_consumer_in_flight_messages", "gauge",
+    "Messages that were delivered to a consumer group and await acknowledgement.", in_flight)
+end
+
 local function write_spans(out, spans)
   local dropped <const> = spans.dropped
   write_family(out, "mycorrizal_spans_sent_total", "counter", "Trace spans that the collector accepted.",
@@ -248,17 +283,23 @@ end
 
 --- The text of everything that is known.
 ---@param facts metrics.facts
+---@param pause fun()? is called between portions of a long text, so that other tasks can run
 ---@return string
-function M.text(facts)
-  local out = {}
+function M.text(facts, pause)
+  local out = { pause = pause }
   for _, metric in ipairs(facts.metrics) do
-    write_family(out, metric.name, metric.kind, metric.help, { { metric.value } })
+    for _, family in ipairs(M.core_families(metric)) do
+      write_family(out, family.name, family.kind, family.help, { { family.value } })
+    end
   end
   write_node(out, facts)
   write_leaderships(out, facts.leaders)
   write_septa(out, facts)
   write_workflows(out, facts.workflows or {})
   write_steps(out, facts.workflows or {})
+  write_latencies(out, facts)
+  write_consumers(out, facts.consumer_lag or {})
+  if facts.fleet then fleet.write(out, facts.fleet) end
   if facts.spans then write_spans(out, facts.spans) end
   write_server(out, facts.server)
   return table.concat(out, "\n") .. "\n"

@@ -10,6 +10,7 @@ local core <const> = require "mycorrizal.core"
 local exposition <const> = require "metrics.exposition"
 local facts <const> = require "metrics.collect"
 local http <const> = require "mycorrizal.http"
+local listing <const> = require "mycorrizal.shard_listing"
 local text <const> = require "mycorrizal.text"
 
 local TEXT <const> = "text/plain; charset=utf-8"
@@ -53,7 +54,7 @@ local function serve(node, server, collect)
     ["/metrics"] = function()
       local found, why = collect(server:counts())
       if not found then return page(503, why .. "\n") end
-      return page(200, exposition.text(found), exposition.CONTENT_TYPE)
+      return page(200, exposition.text(found, listing.pause), exposition.CONTENT_TYPE)
     end,
     ["/*rest"] = function() return page(404, "not found: the available paths are /health, /metrics and /ready\n") end,
   }

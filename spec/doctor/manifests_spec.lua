@@ -189,7 +189,7 @@ describe("pulse doctor, on an S3 store that works in part,", function()
       proxy = function() task.sleep("2s") end,
       meanwhile = function(cluster) pulse(cluster, "a", "put", "safe", "k", "v") end,
       code = "store_slow", advice = "^check the store's load",
-      metric = { name = "mycorrizal_store_request_ms", shows = function(ms) return ms >= 2000 end },
+      metric = { name = "mycorrizal_store_request_seconds", shows = function(seconds) return seconds >= 2 end },
     })
   end)
 

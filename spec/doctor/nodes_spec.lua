@@ -37,6 +37,17 @@ local function start_with_workflow(cluster)
   cluster:wait_ready "a"
 end
 
+local function write_late_workflow(cluster, directory)
+  return helper.write(cluster.folder .. "/late.lua",
+    ('return { { "generate", rate = 5 }, { "file", path = "%s/out.jsonl" } }'):format(directory))
+end
+
+local function start_with_short_stall_limit(cluster)
+  local config = ('return { workflows = { %q, stalled_after = "200ms" } }'):format(
+    write_late_workflow(cluster, cluster.folder))
+  cluster:start(ONE_NODE, { args = { "--config", helper.write(cluster.folder .. "/node.lua", config) } })
+end
+
 local function start_with_store(cluster)
   cluster:start(ONE_NODE, { args = { "--store", "file:" .. cluster.folder .. "/store" } })
 end
@@ -108,6 +119,13 @@ local FAULTS <const> = {
       write_workflow(cluster, "")
       pulse(cluster, "a", "workflow", "restart", "copy")
     end,
+  },
+  {
+    name = "a workflow whose destination is missing", nodes = ONE_NODE, start = start_with_short_stall_limit,
+    inject = function(cluster) write_late_workflow(cluster, cluster.folder .. "/missing") end,
+    code = "workflow_stalled", finding = "late is stalled: file: the directory .*/missing does not exist",
+    metric = { name = "mycorrizal_workflow_stalled", labels = { workflow = "late" } },
+    repair = function(cluster) helper.run_program { "mkdir", cluster.folder .. "/missing" } end,
   },
 }
 

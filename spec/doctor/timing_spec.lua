@@ -85,7 +85,7 @@ local FAULTS = {
       pulse(cluster, "a", "septum", "create", "users", "--hyphae", "1")
     end,
     code = "disk_slow", finding = "^an fsync takes %d+ ms",
-    metric = { name = "mycorrizal_fsync_us", node = "c", shows = function(us) return us >= 500000 end },
+    metric = { name = "mycorrizal_fsync_seconds", node = "c", shows = function(seconds) return seconds >= 0.5 end },
     repair = repair_disk, verify = serves_all_keys,
   },
   {
@@ -100,7 +100,7 @@ local FAULTS = {
     end,
     inject = function() network.round_trip_ms = 300 end,
     code = "network_slow", finding = "The longest round trip is now %d%d%d ms",
-    metric = { name = "mycorrizal_round_trip_us", shows = function(us) return us >= 290000 end },
+    metric = { name = "mycorrizal_round_trip_seconds", shows = function(seconds) return seconds >= 0.29 end },
     repair = set_lease_as_advised, verify = serves_all_keys, cleanup = function() network:close() end,
   },
   {

@@ -21,6 +21,10 @@ describe("what operators look at", function()
     found.workflows = {
       { name = "orders", state = "running", records = 1, written = 1, failed = 0, lag = 0, steps = {} },
     }
+    found.consumer_lag = { { stream = "s", group = "g", partition = 0, lag = 0, in_flight = 0 } }
+    found.fleet = { rollouts = {}, daemons = {
+      { name = "d", state = "connected", seen_ms = 0, forwards = {}, workflows = found.workflows },
+    } }
     there = prometheus.parse(exposition.text(found))
   end)
   teardown(function()

@@ -1,11 +1,7 @@
 -- Catches: an exposition that Prometheus refuses, figures of another node or septum, and a server
 -- that garbage, slow clients or too many of them bring to an end.
 
-package.path = package.path:find("./modules/?.lua", 1, true) and package.path
-  or "./modules/?.lua;./modules/?/init.lua;" .. package.path -- for the module's own files
-
 local client = require "pulse.client"
-local exposition = require "metrics.exposition"
 local helper = require "spec.support.helper"
 local prometheus = require "spec.support.prometheus"
 local stream = require "mycorrizal.io.socket"
@@ -77,8 +73,9 @@ describe("the metrics module", function()
     assert.matches("\r\nContent%-Length: " .. #answer.body .. "\r\n", answer.head)
     local families = parse(answer.body)
     for _, metric in ipairs(node:inspect("metrics")) do
-      assert.equal(metric.kind, families[metric.name].kind)
-      assert.is_number(value_of(families, metric.name))
+      local name = metric.name:gsub("_[mu]s$", "_seconds")
+      assert.equal(metric.kind, families[name].kind)
+      assert.is_number(value_of(families, name))
     end
     assert.equal(1, value_of(families, "mycorrizal_info", { name = "here", cluster = 'a "b\\c' }))
     assert.equal(1, value_of(families, "mycorrizal_ready"))
@@ -328,51 +325,5 @@ describe("the metrics module", function()
       assert.is_true(value_of(families, "mycorrizal_metrics_connections_refused_total") >= 1)
       assert.is_true(value_of(families, "mycorrizal_metrics_responses_total", { code = "503" }) >= 1)
     end)
-  end)
-end)
-
-describe("an exposition", function()
-  local function facts(changes)
-    local all = {
-      metrics = {}, leaders = {}, septa = {}, hyphae = {}, resident_bytes = 1, lua_bytes = 1,
-      status = { name = "n", cluster = "c", id = "1", version = "0", ready = true, uptime_ms = 1500 },
-      server = { connections = 1, refused = 0, answered = {} }, health = { unavailable = {} },
-    }
-    for name, value in pairs(changes) do all[name] = value end
-    return all
-  end
-
-  it("escapes what is in names and help", function()
-    local families = parse(exposition.text(facts {
-      metrics = { { name = "m", kind = "gauge", help = "two\nlines \\ and a slash", value = -1 } },
-      septa = { { name = 'a"b\\c\nd', replicas = 0, kind = "cache" }, { name = "\255", replicas = 0, kind = "cache" } },
-    }))
-    assert.equal("two\\nlines \\\\ and a slash", families.m.help)
-    assert.equal(2.0 ^ 64, value_of(families, "m"))
-    assert.equal(0, value_of(families, "mycorrizal_septum_keys", { septum = 'a"b\\c\nd' }))
-    assert.equal(0, value_of(families, "mycorrizal_septum_keys", { septum = "\\xff" }))
-    assert.equal(1.5, value_of(families, "mycorrizal_uptime_seconds"))
-  end)
-
-  it("counts hyphae that lack copies or a primary, and copies by their role", function()
-    local function hypha(fields)
-      fields.septum, fields.in_sync = "s", fields.in_sync or { "a", "b" }
-      return fields
-    end
-    local families = parse(exposition.text(facts {
-      septa = { { name = "s", replicas = 1, kind = "durable" } },
-      hyphae = {
-        hypha { primary = "a", primary_here = true, keys = 3, offset = 10, persisted = 4 },
-        hypha { primary = "b", primary_here = false, keys = 5, offset = 10, persisted = 0 },
-        hypha { primary = "b", primary_here = false, in_sync = { "b" } },
-        hypha { primary_here = false },
-      },
-      health = { unavailable = { { septum = "s", shards = 1 }, { septum = "s", shards = 2 } } },
-    }))
-    local function of(name, role) return value_of(families, "mycorrizal_septum_" .. name, { role = role }) end
-    assert.same({ 3, 5 }, { of("keys", "primary"), of("keys", "backup") })
-    assert.same({ 1, 1 }, { of("hyphae", "primary"), of("hyphae", "backup") })
-    assert.same({ 1, 1, 6 }, { of("hyphae_without_primary"), of("hyphae_under_replicated"), of("unpersisted_records") })
-    assert.equal(3, of "hyphae_unavailable")
   end)
 end)

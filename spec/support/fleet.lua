@@ -10,6 +10,7 @@ local M <const> = {}
 ---@field control table node
 ---@field daemons table<string, myco.process>
 ---@field port integer
+---@field options { control: string?, modules: string? }
 local Fleet <const> = {}
 Fleet.__index = Fleet
 
@@ -33,7 +34,8 @@ end
 --- Starts the control node, again at the same port.
 function Fleet:start_control()
   local config = helper.write(self.folder .. "/control.lua",
-    ('return { modules = { { "control", listen = "127.0.0.1:%d" } } }'):format(self.port or 0))
+    ('return { modules = { { "control", listen = "127.0.0.1:%d", %s }, %s } }'):format(
+      self.port or 0, self.options.control or "", self.options.modules or ""))
   self.control = helper.start_node(self.folder, "--config", config)
   self.port = self.port or tonumber(self:says("api-1", "control: listening on http://127.0.0.1:(%d+)"))
 end
@@ -61,13 +63,15 @@ end
 ---@param name string
 ---@param token string? the first time
 ---@param more string? further fields of its configuration
-function Fleet:start_daemon(name, token, more)
+---@param connections string? further connections, each followed by a comma
+function Fleet:start_daemon(name, token, more, connections)
   os.remove(("%s/%s.log"):format(self.folder, name)) -- of its former life
-  local config = helper.write(("%s/%s.lua"):format(self.folder, name), ([[return { MORE connections = {
+  local config = helper.write(("%s/%s.lua"):format(self.folder, name), ([[return { MORE connections = { OTHERS
     log = { "file", path = "FOLDER/%s.in" }, out = { "file", path = "FOLDER/%s.out" },
     late = { "file", path = "FOLDER/late/%s.out" }, hooks = { "http", listen = "127.0.0.1:0" },
     shop = { "sqlite", path = "FOLDER/shop.db" },
-  } }]]):format(name, name, name):gsub("FOLDER", self.folder):gsub("MORE", more or ""))
+  } }]]):format(name, name, name):gsub("FOLDER", self.folder):gsub("MORE", more or "")
+    :gsub("OTHERS", connections or ""))
   self.daemons[name] = helper.spawn({
     helper.build .. "/bin/mycorrizal", "daemon", "--name", name, "--config", config, "--data",
     ("%s/%s.myco"):format(self.folder, name), "--token", token or "none", "--control", "http://127.0.0.1:" .. self.port,
@@ -109,9 +113,10 @@ function Fleet:close()
 end
 
 --- A control node that runs.
+---@param options { control: string?, modules: string? }? further options of the control module, and further modules
 ---@return spec.fleet
-function M.new()
-  local self = setmetatable({ folder = helper.new_folder(), daemons = {} }, Fleet)
+function M.new(options)
+  local self = setmetatable({ folder = helper.new_folder(), daemons = {}, options = options or {} }, Fleet)
   self:start_control()
   return self
 end

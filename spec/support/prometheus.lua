@@ -3,6 +3,7 @@
 local M <const> = {}
 
 local NAME <const> = "^[%a_:][%w_:]*$"
+local HISTOGRAM_SUFFIXES <const> = { _bucket = true, _sum = true, _count = true }
 
 local function parse_labels(text)
   local labels, at = {}, 1
@@ -38,18 +39,26 @@ function M.parse(text)
       families[name] = { help = rest }
     elseif word == "TYPE" then
       assert(families[name] and not families[name].kind, "TYPE without HELP: " .. name)
-      assert(rest == "counter" or rest == "gauge", "an unknown type: " .. rest)
+      assert(rest == "counter" or rest == "gauge" or rest == "histogram", "an unknown type: " .. rest)
       assert((rest == "counter") == (name:match("_total$") ~= nil), "the name does not say its type: " .. name)
       families[name].kind, current = rest, name
     else
       local metric, labels, value = line:match("^([^{ ]+)(%b{}) (%S+)$")
       if not metric then metric, value = line:match("^([^{ ]+) (%S+)$") end
-      assert(metric and metric:match(NAME) and metric == current, "a sample outside of its family: " .. line)
+      local suffix = metric and current and metric:sub(1, #current) == current and metric:sub(#current + 1)
+      local is_histogram = current and families[current].kind == "histogram"
+      assert(suffix and metric:match(NAME) and (is_histogram and HISTOGRAM_SUFFIXES[suffix] or not is_histogram
+        and suffix == ""), "a sample outside of its family: " .. line)
       assert(tonumber(value), "no number: " .. line)
       local series = metric .. (labels or "")
       assert(not seen[series], "a series twice: " .. series)
       seen[series] = true
-      table.insert(families[metric], { parse_labels((labels or "{}"):sub(2, -2)), tonumber(value) })
+      local sample = { parse_labels((labels or "{}"):sub(2, -2)), tonumber(value) }
+      table.insert(families[current], sample)
+      if is_histogram then
+        families[metric] = families[metric] or {}
+        table.insert(families[metric], sample)
+      end
     end
   end
   for name, family in pairs(families) do assert(#family > 0, "a family without samples: " .. name) end
@@ -67,6 +76,18 @@ function M.value(families, name, wanted)
     for label, value in pairs(wanted or {}) do fits = fits and sample[1][label] == value end
     if fits then return sample[2] end
   end
+end
+
+--- Runs promtool, which scripts/setup unpacks. Returns its exit status and its output.
+---@param input string file for its standard input
+---@param ... string
+---@return integer
+---@return string
+function M.promtool(input, ...)
+  local ran = require("spec.support.helper").run_program {
+    "sh", "-c", 'PATH=build/prometheus/usr/bin:$PATH; exec promtool "$@" <"$0"', input, ...,
+  }
+  return ran.status, ran.out .. ran.err
 end
 
 return M

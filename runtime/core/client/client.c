@@ -67,6 +67,7 @@ static bool tells_version(const struct core_op *op)
 void core_op_finish(struct core_op *op, const struct myco_result *result)
 {
     core_failures_note(op, result);
+    core_operation_latency_note(op);
     if (tells_version(op)) core_near_told(op->core, op->septum, op->hypha, result);
     if (op->near_seen) core_near_answered(op, result);
     if (!myco_list_empty(&op->core->ask->near) && core_op_writes(op)) tell_near(op);
@@ -473,8 +474,9 @@ struct core_op *core_op_new(struct myco_core *core, enum myco_request what, uint
     op->data = data;
     op->asker = data;
     op->has_default_timeout = !timeout_ms;
-    op->deadline_ns = myco_now_ns(core->env) +
-                      (uint64_t)(timeout_ms ? timeout_ms : core->options.timeout_ms) * 1000000;
+    op->started_ns = myco_now_ns(core->env);
+    op->deadline_ns =
+        op->started_ns + (uint64_t)(timeout_ms ? timeout_ms : core->options.timeout_ms) * 1000000;
     myco_list_append(&core->ask->waiting, &op->link);
     core_stir(core);
     retry_soon(core);

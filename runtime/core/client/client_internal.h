@@ -2,6 +2,7 @@
 #ifndef MYCO_CORE_ASK_ASK_H
 #define MYCO_CORE_ASK_ASK_H
 
+#include "core/client/operation_latency.h"
 #include "core/client/recent_failures.h"
 #include "core/internal.h"
 
@@ -19,6 +20,7 @@ struct core_ask {
     struct myco_list searches;      /* septa.c: septa that are being created or looked for */
     struct myco_map differences;    /* septa.c: which were told */
     struct core_failures failures;
+    struct core_operation_latency read_latency, write_latency;
 };
 
 /* ── septa.c ── */

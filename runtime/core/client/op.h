@@ -27,7 +27,7 @@ struct core_op {
     struct core_asked *asked;   /* STREAM, parked here */
     bool repeats;               /* writes, and may be asked again though it was perhaps done */
     bool doubted;               /* it was perhaps done */
-    uint64_t deadline_ns, request, token, sent_to;
+    uint64_t started_ns, deadline_ns, request, token, sent_to;
     myco_result_cb cb;
     void *data;
     const void *asker; /* what the user calls it by, see myco_core_cancel(); at first: data */

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "core/backup/maintenance.h"
+#include "core/client/operation_latency.h"
 #include "core/election/access.h"
 #include "core/election/election.h"
 #include "core/election/unformed.h"
@@ -18,6 +19,7 @@
 #include "core/serve/table_scan.h"
 #include "core/shards/compare.h"
 #include "core/shards/replicas.h"
+#include "core/stream/maintenance.h"
 
 static const char *name_of(const struct myco_core *core, uint64_t id)
 {
@@ -480,7 +482,9 @@ int myco_core_inspect(struct myco_core *core, const char *topic, struct myco_buf
         {"discovery", core_pack_discovery}, {"subscriptions", inspect_subscriptions},
         {"hot", core_hot_pack}, {"access", core_access_pack}, {"septum_names", septum_names},
         {"health", inspect_health}, {"backup", core_persist_inspect}, {"store", core_store_pack},
-        {"comparison", core_compare_pack}, {"timing", core_timing_pack}};
+        {"comparison", core_compare_pack}, {"timing", core_timing_pack},
+        {"operation_latency", core_operation_latency_pack},
+        {"consumer_lag", core_consumer_lag_pack}};
     static const struct {
         const char *prefix;
         int (*pack)(struct myco_core *core, const char *name, msgpack_packer *pack);

@@ -76,6 +76,34 @@ void core_part_measure(struct core_hypha *copy)
     report_lag(copy, lag);
 }
 
+static const char *stream_of(const struct core_hypha *copy)
+{
+    const struct myco_septum_record *record = myco_state_septum(copy->core->state, copy->septum);
+    return copy->part && record ? record->name : NULL;
+}
+
+void core_consumer_lag_pack(struct myco_core *core, msgpack_packer *pack)
+{
+    size_t count = 0;
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
+        if (stream_of(copy)) count += copy->part->group_count;
+    msgpack_pack_array(pack, count);
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+        const char *stream = stream_of(copy);
+        if (!stream) continue;
+        MYCO_LIST_EACH (item, &copy->part->groups) {
+            struct myco_group_counts counts;
+            const struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
+            msgpack_pack_map(pack, 5);
+            myco_pack_key_str(pack, "stream", stream);
+            myco_pack_key_str(pack, "group", group->name);
+            myco_pack_key_u64(pack, "partition", copy->index);
+            myco_pack_key_u64(pack, "lag", lag_of(group, &counts));
+            myco_pack_key_u64(pack, "in_flight", counts.given);
+        }
+    }
+}
+
 void core_streams_measure(struct myco_core *core)
 {
     core_tier_tick(core);

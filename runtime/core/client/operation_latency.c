@@ -1,0 +1,54 @@
+/* Histograms of the duration of key-value operations; see operation_latency.h. */
+#include "core/client/operation_latency.h"
+
+#include "consensus/state/policy_docs.h"
+#include "core/client/op.h"
+#include "core/redis/redis.h"
+
+static const uint64_t bounds_us[CORE_LATENCY_BOUNDS] = {100, 250, 500, 1000, 2500, 5000, 10000,
+    25000, 50000, 100000, 250000, 1000000, 2500000, 10000000};
+
+/* Watches and stream reads are long polls, so their duration is not a latency. */
+static bool is_measured(const struct core_op *op)
+{
+    if (op->cancelled || op->what == MYCO_REQUEST_WATCH) return false;
+    return op->what <= MYCO_REQUEST_LAST || op->what == MYCO_REQUEST_REDIS;
+}
+
+void core_operation_latency_note(const struct core_op *op)
+{
+    if (!is_measured(op)) return;
+    struct core_ask *client = op->core->ask;
+    struct core_operation_latency *latency =
+        core_op_writes(op) ? &client->write_latency : &client->read_latency;
+    uint64_t took_ns = myco_now_ns(op->core->env) - op->started_ns;
+    size_t bucket = 0;
+    while (bucket < CORE_LATENCY_BOUNDS && took_ns > bounds_us[bucket] * 1000) bucket++;
+    latency->counts[bucket]++;
+    latency->sum_ns += took_ns;
+}
+
+static void pack_numbers(
+    msgpack_packer *pack, const char *key, const uint64_t *numbers, size_t count)
+{
+    myco_pack_str(pack, key);
+    msgpack_pack_array(pack, count);
+    for (size_t i = 0; i < count; i++) msgpack_pack_uint64(pack, numbers[i]);
+}
+
+static void pack_histogram(
+    msgpack_packer *pack, const char *kind, const struct core_operation_latency *latency)
+{
+    msgpack_pack_map(pack, 4);
+    myco_pack_key_str(pack, "kind", kind);
+    myco_pack_key_u64(pack, "sum_us", latency->sum_ns / 1000);
+    pack_numbers(pack, "bounds_us", bounds_us, CORE_LATENCY_BOUNDS);
+    pack_numbers(pack, "counts", latency->counts, CORE_LATENCY_BOUNDS + 1);
+}
+
+void core_operation_latency_pack(struct myco_core *core, msgpack_packer *pack)
+{
+    msgpack_pack_array(pack, 2);
+    pack_histogram(pack, "read", &core->ask->read_latency);
+    pack_histogram(pack, "write", &core->ask->write_latency);
+}

@@ -1,0 +1,25 @@
+/* Histograms of the duration of this node's key-value operations. The buckets are few and their
+ * counters never saturate, because Prometheus computes rates from them. */
+#ifndef MYCO_CORE_CLIENT_OPERATION_LATENCY_H
+#define MYCO_CORE_CLIENT_OPERATION_LATENCY_H
+
+#include "core/internal.h"
+
+struct msgpack_packer;
+
+#define CORE_LATENCY_BOUNDS 14
+
+struct core_op;
+
+struct core_operation_latency {
+    uint64_t counts[CORE_LATENCY_BOUNDS + 1]; /* The last bucket has no upper bound. */
+    uint64_t sum_ns;
+};
+
+/* Counts an operation that has finished, successfully or not. */
+void core_operation_latency_note(const struct core_op *op);
+
+/* The topic `operation_latency`: one histogram for reads and one for writes. */
+void core_operation_latency_pack(struct myco_core *core, struct msgpack_packer *pack);
+
+#endif

@@ -1,0 +1,125 @@
+-- A workflow on a real daemon whose destination rejects its credentials: the list, doctor, the webhook, the metrics,
+-- dry runs and rollouts must all show it. The tests share one fleet.
+
+local fleets <const> = require "spec.support.fleet"
+local helper <const> = require "spec.support.helper"
+local client <const> = require "mycorrizal.io.http"
+local http <const> = require "mycorrizal.http"
+local json <const> = require "mycorrizal.json"
+local prometheus <const> = require "spec.support.prometheus"
+
+describe("the health of a workflow on a daemon", function()
+  local fleet, server, notifications
+
+  setup(function()
+    notifications, server = {}, assert(http.serve { listen = "127.0.0.1:0" })
+    local requests = 0
+    for _, method in ipairs { "POST", "OPTIONS" } do
+      server:route(method, "/good", function() return {} end)
+      server:route(method, "/bad", function()
+        requests = requests + 1 -- The reason changes with each response, but it is still one finding.
+        return { status = 401, body = ("x"):rep(requests) }
+      end)
+    end
+    server:route("POST", "/hook", function(request)
+      notifications[#notifications + 1] = json.decode(request.body).data
+      return {}
+    end)
+    fleet = fleets.new {
+      control = ('webhook = "http://%s/hook", webhook_every = "200ms"'):format(server.address),
+      modules = '{ "metrics", listen = "127.0.0.1:0", refresh = "0s" }',
+    }
+    fleet:start_daemon("d1", fleet:pulse("daemon", "invite", "--labels", "site=a"):match "%x+",
+      'remote = { records = true }, workflows = { stalled_after = "500ms" },',
+      ('good = { "http-send", url = "http://%s/good" }, bad = { "http-send", url = "http://%s/bad" },'):format(
+        server.address, server.address))
+  end)
+
+  teardown(function()
+    fleet:close()
+    server:close()
+  end)
+
+  local function definition(connection, site)
+    return ('return { on = { site = %q }, { "generate", rate = 20 }, { "http-send", connection = %q } }'):format(
+      site or "a", connection)
+  end
+
+  local function wait_listed(name, has_arrived)
+    return helper.wait_until("the workflow " .. name, 60, function()
+      for _, row in ipairs(fleet:ask("workflow", "list")) do
+        if row.name == name and has_arrived(row) then return row end
+      end
+    end)
+  end
+
+  local function try(source)
+    local ran <const> = helper.pulse(fleet.control,
+      { "workflow", "try", helper.write(fleet.folder .. "/try.lua", source), "--json" })
+    return ran.status, assert(json.decode(ran.out), ran.err)
+  end
+
+  it("fails a dry run that the destination would refuse", function()
+    local status, result = try(definition "good")
+    assert.same({ 0, true }, { status, result.ok })
+    for destination, reason in pairs {
+      ['{ "http-send", connection = "bad" }'] = "rejects the credentials with status 401",
+      ['{ "file", connection = "late" }'] = "the directory .* does not exist",
+      ['{ "sqlite", connection = "shop", table = "missing" }'] = "^sqlite: ",
+      ['{ "septum", septum = "carts", key = "missing" }'] = "would reject every record: the key field missing",
+    } do
+      status, result = try(('return { on = { site = "a" }, { "generate", count = 2 }, %s }'):format(destination))
+      assert.same({ 1, false }, { status, result.ok })
+      assert.matches(reason, result.errors[1])
+    end
+  end)
+
+  it("says what a workflow waits for", function()
+    fleet:apply("nowhere", definition("good", "b"))
+    local row = wait_listed("nowhere", function(row) return row.state == "waiting" end)
+    assert.equal("daemon", row.waiting_for)
+    assert.matches("waiting for a daemon with the labels site=b", row.message)
+    fleet:apply("idle",
+      'return { on = { site = "a" }, { "file", connection = "log" }, { "file", connection = "out" } }')
+    row = wait_listed("idle", function(found) return found.node == "d1" and found.state == "running" end)
+    assert.matches("^file: waiting for a file that matches .*/d1.in$", row.message)
+  end)
+
+  it("reports a stall in the list, doctor, the webhook and the metrics", function()
+    fleet:apply("stuck", definition "bad")
+    local row <const> = wait_listed("stuck", function(row) return row.state == "stalled" end)
+    assert.same({ "d1", "http-send" }, { row.node, row.stall.step })
+    assert.matches("^http%-send: .* answers 401", row.message)
+    assert.matches("d1: the workflow stuck is stalled: http%-send", helper.pulse(fleet.control, { "doctor" }).out)
+    local notification <const> = helper.wait_until("the webhook", 60, function()
+      for _, data in ipairs(notifications) do
+        if data.code == "workflow_stalled" and data.workflow == "stuck" then return data end
+      end
+    end)
+    assert.equal("d1", notification.daemon)
+
+    local text <const> = assert(client.request("GET", fleet:says("api-1", "metrics: listening on (%S+)"))).body
+    local families <const> = prometheus.parse(text)
+    local function value(name, labels) return prometheus.value(families, "mycorrizal_fleet_" .. name, labels) end
+    assert.same({ 1, 1, 0, 1, 0 }, {
+      value("daemon_connected", { daemon = "d1" }), value("workflow_stalled", { workflow = "stuck", daemon = "d1" }),
+      value("workflow_stalled", { workflow = "idle" }),
+      value("workflow_daemons", { workflow = "stuck", state = "stalled" }),
+      value("workflow_records_written_total", { workflow = "stuck" }),
+    })
+    local _, output = prometheus.promtool(helper.write(fleet.folder .. "/metrics.txt", text), "check", "metrics")
+    assert.matches("mycorrizal_store_behind_ms", output)
+    assert.is_nil(output:find("fleet", 1, true), output)
+  end)
+
+  it("rolls back a version that stalls", function()
+    fleet:apply("orders", definition "good")
+    wait_listed("orders", function(row) return row.written > 0 end)
+    fleet:apply("orders", definition "bad")
+    local rollout <const> = helper.wait_until("the rollback", 60, function()
+      local found <const> = fleet:ask("workflow", "rollouts")[1]
+      return found and found.state == "back" and found
+    end)
+    assert.matches("^the new version stalled on 1 of 1 daemons: http%-send: .* answers 401", rollout.reason)
+  end)
+end)

@@ -1,0 +1,72 @@
+# Unit tests of the alert rules, for `promtool test rules`. alerts_spec.lua runs them.
+rule_files: [../../modules/metrics/alerts.yml]
+tests:
+  - name: one node is down, in a job with any name, and another program is down too
+    interval: 1m
+    input_series:
+      - { series: 'up{job="shop",instance="n1"}', values: 1x5 0x20 }
+      - { series: 'up{job="shop",instance="n2"}', values: 1x26 }
+      - { series: 'up{job="other",instance="x"}', values: 1x5 0x20 }
+      - { series: 'mycorrizal_info{job="shop",instance="n1"}', values: 1x5 stale }
+      - { series: 'mycorrizal_info{job="shop",instance="n2"}', values: 1x26 }
+      - { series: 'mycorrizal_members_dead{job="shop",instance="n2"}', values: 0x5 1x20 }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 7m, exp_samples: [] }
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="MycorrizalNodeDown",instance="n1"}', value: 1 }
+          - { labels: '{alertname="MycorrizalMembersDown"}', value: 1 }
+  - name: a node never started
+    interval: 1m
+    input_series:
+      - { series: 'up{job="mycorrizal",instance="n1"}', values: 0x10 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{ labels: '{alertname="MycorrizalNodeDown"}', value: 1 }]
+  - name: service discovery removed every target
+    interval: 1m
+    input_series:
+      - { series: 'up{job="shop",instance="n1"}', values: 1x5 stale }
+      - { series: 'mycorrizal_info{job="shop",instance="n1"}', values: 1x5 stale }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{ labels: '{alertname="MycorrizalClusterDown"}', value: 1 }]
+  - name: two control nodes report the same fleet, which fires each alert once
+    interval: 1m
+    input_series:
+      - { series: 'mycorrizal_fleet_workflow_daemons{instance="n1",workflow="w",state="stalled"}', values: 2x10 }
+      - { series: 'mycorrizal_fleet_workflow_daemons{instance="n2",workflow="w",state="stalled"}', values: 2x10 }
+      - { series: 'mycorrizal_fleet_workflow_daemons{instance="n1",workflow="v",state="running"}', values: 2x10 }
+      - { series: 'mycorrizal_fleet_daemon_connected{instance="n1",daemon="d"}', values: 0x10 }
+      - { series: 'mycorrizal_fleet_daemon_connected{instance="n2",daemon="d"}', values: 0x10 }
+      - { series: 'mycorrizal_fleet_workflow_records_failed_total{instance="n1",workflow="v"}', values: 0+1x10 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="MycorrizalFleetWorkflowNotDelivering"}', value: 1 }
+          - { labels: '{alertname="MycorrizalDaemonOffline"}', value: 1 }
+          - { labels: '{alertname="MycorrizalFleetRecordsFail"}', value: 1 }
+  - name: each fault of a node fires its alert
+    interval: 1m
+    input_series:
+      - { series: mycorrizal_ready, values: 0x70 }
+      - { series: mycorrizal_leader_known, values: 0x70 }
+      - { series: 'mycorrizal_septum_hyphae_without_primary{septum="s"}', values: 1x70 }
+      - { series: 'mycorrizal_septum_hyphae_under_replicated{septum="s"}', values: 1x70 }
+      - { series: mycorrizal_store_behind_seconds, values: 301x70 }
+      - { series: mycorrizal_slow, values: 1x70 }
+      - { series: mycorrizal_lease_lost_total, values: 0+1x70 }
+      - { series: mycorrizal_certificate_expires_seconds, values: 86400x70 }
+      - { series: 'mycorrizal_workflow_broken{workflow="w"}', values: 1x70 }
+      - { series: 'mycorrizal_workflow_stalled{workflow="v"}', values: 1x70 }
+      - { series: 'mycorrizal_workflow_records_failed_total{workflow="w"}', values: 0+1x70 }
+      - { series: mycorrizal_stream_dead_total, values: 0+1x70 }
+      - { series: mycorrizal_dropped_total, values: 0+1x70 }
+    promql_expr_test:
+      - expr: count(count by (alertname) (ALERTS{alertstate="firing"}))
+        eval_time: 65m
+        exp_samples: [{ labels: '{}', value: 13 }]

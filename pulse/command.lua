@@ -70,7 +70,10 @@ local function read_files(definition, args, flags)
     end
   end
   for name, flag in pairs(definition.flags or {}) do
-    if flag.lines and flags[name] then
+    if flag.stdin and flags[name] then
+      if flags[flag.stdin] then return nil, ("--%s and --%s cannot be combined"):format(name, flag.stdin) end
+      flags[flag.stdin], flags[name] = (read_content "-" or ""):gsub("\r?\n$", ""), nil
+    elseif flag.lines and flags[name] then
       local content, message = read_content(flags[name])
       if not content then return nil, message end
       flags[name] = content

@@ -194,14 +194,7 @@ function Access:could(who, system, method)
     or self:may(who, system, method) ~= nil
 end
 
---- Who has this credential.
----@param credential string a line of `mycorrizal token --user`, or NAME:SECRET
----@return string? name
----@return string? message
----@return string? code
-function Access:login(credential)
-  refresh(self)
-  if not self.known then return nil, UNKNOWN, "EUNAVAILABLE" end
+local function verify(self, credential)
   local name, signed_s, code = task.await(core.login, self.node.handle, credential)
   if not name then return nil, signed_s, code end
   local user = user_of(self, name)
@@ -210,6 +203,27 @@ function Access:login(credential)
   local stale = gone_s and (not signed_s or signed_s <= gone_s or signed_s > os.time() + CLOCKS_DIFFER_S)
   if stale and (signed_s or not user.roles) then return nil, STALE, "EDENIED" end
   return name
+end
+
+--- Returns the user who has this credential, and records the attempt in the audit log.
+---@param credential string a line of `mycorrizal token --user`, or NAME:SECRET
+---@param from string? the client's address; without it, nothing is recorded
+---@param is_bare boolean? the client sent no user name, so the credential may be the password of the user `default`
+---@return string? name
+---@return string? message
+---@return string? code
+function Access:login(credential, from, is_bare)
+  refresh(self)
+  if not self.known then return nil, UNKNOWN, "EUNAVAILABLE" end
+  local name, message, code = verify(self, credential)
+  if code == "EDENIED" and is_bare and user_of(self, "default") then
+    name, message, code = verify(self, "default:" .. credential)
+  end
+  if from and self.node.audit and (name or code == "EDENIED") then
+    local claimed <const> = credential:match "^([^:]*):" or ""
+    self.node.audit:sign_in(name or user_of(self, claimed) and claimed, from, name ~= nil)
+  end
+  return name, message, code
 end
 
 --- Which life of a user of that name it is.

@@ -60,13 +60,16 @@ local function unauthorized(message, code)
 end
 
 -- Judging one takes time on purpose: it is remembered for a minute. What they may do is looked at each time.
-local function log_in(self, credential, client)
+local function log_in(self, credential, client, is_sign_in)
   local hash, now = core.digest(credential), loop.now_ms()
   local known = self.known[hash]
-  if known and known.until_ms > now and known.since == self.node.access:since(known.name) then return known end
+  if known and known.until_ms > now and known.since == self.node.access:since(known.name) then
+    if is_sign_in then self.node.audit:sign_in(known.name, client, true) end
+    return known
+  end
   local refused = refuse_guessing(self, client)
   if refused then return nil, refused end
-  local name, message, code = self.node.access:login(credential)
+  local name, message, code = self.node.access:login(credential, client)
   if not name then
     if code == "EDENIED" then count_wrong(self, client) end
     return nil, unauthorized(message, code)
@@ -184,7 +187,8 @@ function Sessions:begin(request)
     return problem.new("EDENIED", "cross-site request rejected: the request came from another site's page")
   end
   local found, refusal = take_first(self, given.token), nil
-  if not found then found, refusal = log_in(self, given.token, request.client) end
+  if found then self.node.audit:sign_in(found.name, request.client, true) end
+  if not found then found, refusal = log_in(self, given.token, request.client, true) end
   if not found then return refusal --[[@as myco.http.answer]] end
   local secret <const>, message, code = store_session(self, found)
   if not secret then return problem.new(code, message) end

@@ -21,7 +21,6 @@ local EVERY_MS <const> = 500
 local DENIED_PAUSE <const> = "1m" -- Each denied call adds an entry to the audit log, so it is repeated rarely.
 local PAUSE_MS <const>, PAUSE_MAX_MS <const> = 100, 1000 -- between two looks,
 local SHARE <const> = 4 -- and so many times as long as the processor was at work meanwhile
-local SESSION_EVERY_MS <const> = 10000 -- it is seen whether who asks is still signed in
 local SILENCE_MS <const> = 8000 -- before a keep-alive comment; proxies may close a stream that is idle for 20 s
 
 ---@class control.watched
@@ -100,7 +99,7 @@ local function take(state, watched)
   local events, stop = gather(), nil
   if events ~= "" then return events end
   task.await(function(callback)
-    state.wake, stop = callback, loop.after(SESSION_EVERY_MS, callback)
+    state.wake, stop = callback, loop.after(SILENCE_MS, callback)
     return true
   end)
   stop()
@@ -108,8 +107,8 @@ local function take(state, watched)
   return gather()
 end
 
--- Until nobody hears it, or who asks is signed out.
-local function tell(node, who, watched, send, stands)
+-- Until nobody hears it.
+local function tell(node, who, watched, send)
   local state, tasks = {}, {}
   local function wake()
     if state.wake then state.wake() end
@@ -118,19 +117,9 @@ local function tell(node, who, watched, send, stands)
     for _, one in ipairs(tasks) do one:cancel() end
   end })
   for i, one in ipairs(watched) do tasks[i] = task.spawn(follow, node, who, one, wake) end
-  local said_ms, seen_ms = loop.now_ms(), loop.now_ms()
   while true do
     local events = take(state, watched)
-    local now_ms = loop.now_ms()
-    if now_ms - seen_ms >= SESSION_EVERY_MS then
-      if not stands() then return end
-      seen_ms = now_ms
-    end
-    if events == "" and now_ms - said_ms >= SILENCE_MS then events = ":\n\n" end
-    if events ~= "" then
-      if not send(events) then return end
-      said_ms = now_ms
-    end
+    if not send(events ~= "" and events or ":\n\n") then return end
   end
 end
 
@@ -139,14 +128,13 @@ end
 ---@param who myco.who
 ---@param calls control.call[]
 ---@param request myco.http.request
----@param stands fun(): boolean whether who asks is still signed in
 ---@return myco.http.answer
-function M.answer(node, who, calls, request, stands)
+function M.answer(node, who, calls, request)
   local watched, message, code = read(calls, request)
   if not watched then return problem.new(code, message) end
   return {
     headers = { ["Content-Type"] = "text/event-stream", ["Cache-Control"] = "no-store" },
-    body = function(send) tell(node, who, watched, send, stands) end,
+    body = function(send) tell(node, who, watched, send) end,
   }
 end
 

@@ -7,7 +7,6 @@
 -- earlier, so that nothing is lost, and something may come twice.
 
 local access <const> = require "mycorrizal.access"
-local gate <const> = require "mycorrizal.admin.authorize"
 local json <const> = require "mycorrizal.json"
 local problem <const> = require "control.error_response"
 local task <const> = require "mycorrizal.task"
@@ -45,20 +44,16 @@ local function place_behind(last)
 end
 
 ---@param node myco.node
----@param who myco.who
 ---@param request myco.http.request
 ---@return myco.http.answer
-function M.answer(node, who, request)
-  local asked = { op = "events", follow = true }
-  local allowed, message, code = gate.authorize(node, who, asked)
-  if not allowed then return problem.new(code, message) end
+function M.answer(node, request)
   local first, since_ms = place_behind(request.headers["last-event-id"] or request.query.after)
   if not first then return problem.new("EINVAL", since_ms --[[@as string]]) end
   return {
     headers = { ["Content-Type"] = "text/event-stream", ["Cache-Control"] = "no-store" },
     body = function(send)
       local from, silence = first, 0 ---@type integer?, integer
-      while from and gate.authorize(node, who, asked) do
+      while from do
         local before = from
         from = send_from(node, from, since_ms --[[@as integer]], send)
         silence = from == before and silence + 1 or 0

@@ -34,7 +34,7 @@ function M.fields(call)
     end
   end
   for name, flag in pairs(definition.flags or {}) do
-    if name ~= "json" and (not call.only or call.only[name]) then
+    if name ~= "json" and not flag.stdin and (not call.only or call.only[name]) then
       fields[name] = fields[name]
         or { doc = flag[2], switch = not flag[1] or nil, choices = flag.values, lines = flag.lines }
     end

@@ -7,7 +7,9 @@
 --     GET /page/*file           Returns a script, style sheet or other file of the web page.
 --     GET /api/v1/openapi.json  Returns the OpenAPI 3.1 description of the API.
 
+local addresses <const> = require "control.ip_address"
 local answer <const> = require "control.handle_call"
+local authorization <const> = require "control.route_authorization"
 local calls <const> = require "control.api_calls"
 local command <const> = require "mycorrizal.command"
 local core <const> = require "mycorrizal.core"
@@ -23,6 +25,7 @@ local openapi <const> = require "control.openapi"
 local page <const> = require "control.page"
 local proxies <const> = require "control.reverse_proxy"
 local rates <const> = require "control.rate_limit"
+local revocation <const> = require "control.revocation"
 local routes <const> = require "control.routes"
 local sessions <const> = require "control.authentication"
 local task <const> = require "mycorrizal.task"
@@ -32,11 +35,11 @@ local upkeep <const> = require "control.fleet_upkeep"
 local API <const> = "/api/v1"
 
 local function serve(node, server, proxy, who_asks, rate)
-  local function route(method, path, handle, limits)
+  local function route(method, path, handle, limits, is_stream)
     local handler <const> = traced.handler(node.traces, API .. path, function(request)
       local who, refusal = who_asks:who(request)
       if who then refusal = rate:refusal(who) end
-      return refusal or handle(who, request)
+      return refusal or revocation.run(node, who_asks, who, request, handle, is_stream)
     end)
     server:route(method, API .. path, limits or { body = "1MiB" }, handler)
   end
@@ -51,7 +54,8 @@ local function serve(node, server, proxy, who_asks, rate)
   for _, other in ipairs(others) do
     local method, path, _, handle = table.unpack(other)
     if other.who == "user" then
-      route(method, path, handle, other.limits)
+      route(method, path, authorization.require_row(node, method, path, handle), other.limits,
+        other.gives == "text/event-stream")
     else
       server:route(method, API .. path, other.limits or {}, handle)
     end
@@ -67,6 +71,16 @@ local function serve(node, server, proxy, who_asks, rate)
     end
     return { headers = { ["Content-Type"] = "application/json" }, body = document }
   end)
+end
+
+local function warn_without_tls(address)
+  local host <const> = addresses.parse(address:match "^%[?(.-)%]?:%d+$" or "")
+  for _, loopback in ipairs { "127.0.0.0/8", "::1" } do
+    if host and addresses.contains(assert(addresses.parse_range(loopback)), host) then return end
+  end
+  core.warned("control", ("%s is reachable from other machines and does not use TLS, so credentials and data cross the "
+    .. "network unencrypted. Set the options `certificate` and `key`, or let only a reverse proxy with TLS reach this "
+    .. "address"):format(address))
 end
 
 -- As long as the module runs.
@@ -178,6 +192,7 @@ return {
     serve(node, proxy:wrap(server), proxy, who_asks, rates.new(options.rate))
     local address = ("%s://%s%s"):format(scheme, server.address, API)
     core.note("control", "listening on " .. address)
+    if not has_tls then warn_without_tls(server.address) end
     local tasks <const> = {
       task.start(greet, node, proxy.url and proxy.url .. API or address, who_asks), task.start(report, node, options),
       task.start(history.keep, node),

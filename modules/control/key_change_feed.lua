@@ -35,7 +35,7 @@ function M.answer(node, feeds, who, request)
     end
     local septum <const>, message, code = node.mycel:septum(args.septum)
     if not septum then return nil, message, code end
-    local feed <const>, why, which = feeds:open(pass.check(node, who, "watch", args))
+    local feed <const>, why, which = feeds:open()
     if not feed then return nil, why, which end
     local watch
     local function place_now()

@@ -83,13 +83,11 @@ end
 function M.listen(node, feeds, who, request)
   local subject <const>, queue <const> = request.params.subject, request.query.queue
   local args <const> = { subject = subject }
-  local function may(name) return pass.check(node, who, name, args) end
-  local hears <const>, takes <const> = may "sub", may "pub"
   return pass.through(node, who, "sub", args, function()
-    if queue and not takes() then -- what comes here does not come to the others of the group
+    if queue and not pass.may(node, who, "pub", args) then -- the other members do not get these messages
       return nil, "joining a queue group requires permission to publish to the subject", "EDENIED"
     end
-    local feed <const>, message, code = feeds:open(function() return hears() and (not queue or takes()) end)
+    local feed <const>, message, code = feeds:open()
     if not feed then return nil, message, code end
     local subscription <const>, why, which = node.cytoplasm:subscribe(subject, function(msg)
       feed:put(nil, { subject = msg.subject, data = msg.data, headers = msg.headers, id = msg.id })

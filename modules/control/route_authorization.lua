@@ -3,6 +3,7 @@
 
 local gate <const> = require "mycorrizal.admin.authorize"
 local problem <const> = require "control.error_response"
+local rights <const> = require "mycorrizal.admin.required_rights"
 
 local M <const> = {}
 
@@ -21,14 +22,28 @@ function M.through(node, who, name, args, act, status)
   return answer or problem.new(code, message, code == "ECONFLICT" and status or nil)
 end
 
---- Whether who asks may, at any time.
+--- Returns whether the user may also run this command.
 ---@param node myco.node
 ---@param who myco.who
 ---@param name string
 ---@param args table
----@return fun(): boolean
-function M.check(node, who, name, args)
-  return function() return (gate.authorize(node, who, asked_for(name, args))) == true end
+---@return boolean
+function M.may(node, who, name, args) return (gate.authorize(node, who, asked_for(name, args))) == true end
+
+--- Returns a handler that first checks the route's row in the permission table.
+---@param node myco.node
+---@param method string
+---@param path string
+---@param handle fun(who: myco.who, request: myco.http.request): myco.http.answer
+---@return fun(who: myco.who, request: myco.http.request): myco.http.answer
+function M.require_row(node, method, path, handle)
+  return function(who, request)
+    local asked <const> = rights.of_route(method .. " " .. path, request.params)
+    local allowed <const>, message, code = gate.authorize(node, who, asked)
+    if allowed then return handle(who, request) end
+    node.audit:add(who, asked, false)
+    return problem.new(code, message)
+  end
 end
 
 return M

@@ -58,15 +58,13 @@ local function for_users(node, who_asks, calls)
     { "GET", "/sign-in", "Reports whether the client is signed in, and whether the cluster has users.", sign_in_state },
     {
       "GET", "/events", "Streams cluster events as they occur.",
-      function(who, request) return events.answer(node, who, request) end,
+      function(_, request) return events.answer(node, request) end,
       who = "user", gives = STREAM, query = { after = "The ID of the last event received. It is an alternative to the "
         .. "header Last-Event-ID." },
     },
     {
       "GET", "/watch", "Streams the responses of other GET routes: first the current response, then each change.",
-      function(who, request)
-        return watch.answer(node, who, calls, request, function() return who_asks:who(request) ~= nil end)
-      end,
+      function(who, request) return watch.answer(node, who, calls, request) end,
       who = "user", gives = STREAM, query = { calls = "1 to 16 paths separated by spaces, such as: /nodes /workflows" },
     },
     {

@@ -9,7 +9,7 @@ local M <const> = {}
 
 local LISTENERS_MAX <const> = 1000 -- of a node
 local WAITING_MAX <const> = 256 * 1024 -- bytes that are told and not sent yet
-local LOOK_EVERY_MS <const> = 10000 -- whether who listens still may; and a sign of life
+local LOOK_EVERY_MS <const> = 10000 -- between two keep-alive comments
 
 ---@class control.feeds those of a node
 ---@field private count integer
@@ -18,7 +18,6 @@ Feeds.__index = Feeds
 
 ---@class control.feed
 ---@field private feeds control.feeds
----@field private stands fun(): boolean
 ---@field private waiting string[]
 ---@field private size integer of these
 ---@field private wake fun()? who sends
@@ -32,17 +31,16 @@ Feed.__index = Feed
 function M.new() return (setmetatable({ count = 0 }, Feeds)) end
 
 --- One more, unless there are too many.
----@param stands fun(): boolean whether who listens still may
 ---@return control.feed?
 ---@return string? message
 ---@return string? code
-function Feeds:open(stands)
+function Feeds:open()
   if self.count >= LISTENERS_MAX then
     return nil, ("this node already has %d open event streams: use another node or retry later"):format(self.count),
       "EFULL"
   end
   self.count = self.count + 1
-  return (setmetatable({ feeds = self, stands = stands, waiting = {}, size = 0, full = {} }, Feed))
+  return (setmetatable({ feeds = self, waiting = {}, size = 0, full = {} }, Feed))
 end
 
 local function tell_of_room(self)
@@ -109,16 +107,11 @@ function Feed:answer(close)
         self:finish()
         close()
       end })
-      local looked_ms = loop.now_ms()
       self.is_begun = true
       while true do
         local events <const> = take(self)
         if events == "" and self.is_over then return end
         if not send(events ~= "" and events or ":\n\n") then return end
-        if loop.now_ms() - looked_ms >= LOOK_EVERY_MS then
-          if not self.stands() then return end
-          looked_ms = loop.now_ms()
-        end
       end
     end,
   }

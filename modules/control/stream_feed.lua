@@ -81,7 +81,7 @@ function M.answer(node, feeds, who, request)
     if not parts then return nil, why, which end
     local places <const>, wrong, number = places_of(request, parts)
     if not places then return nil, wrong, number end
-    local feed <const>, refusal, reason = feeds:open(pass.check(node, who, "replay", args))
+    local feed <const>, refusal, reason = feeds:open()
     if not feed then return nil, refusal, reason end
     feed:put("ready", { stream = args.stream }, table.concat(places, ","))
     local readers <const> = {}

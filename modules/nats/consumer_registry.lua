@@ -200,6 +200,11 @@ local function look_after(self, key, serving)
   end
 end
 
+--- Ends the pending pulls and the push deliveries of clients that have lost a permission.
+function Served:review()
+  for _, serving in pairs(self.servings) do serving.takers:tidy() end
+end
+
 --- Once a second.
 function Served:tick()
   for key, serving in pairs(self.servings) do look_after(self, key, serving) end

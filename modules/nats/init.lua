@@ -21,7 +21,6 @@ local SERVICE <const> = "nats"
 ---@field address string
 ---@field port integer
 ---@field others string[] addresses of the other nodes' servers
----@field version integer? of what was agreed on about users
 ---@field slow integer clients that were too slow, as it was said last
 ---@field dropped integer
 
@@ -61,23 +60,23 @@ local function credential_of(given)
   if given.user and given.pass then return ("%s:%s"):format(given.user, given.pass) end
 end
 
-local function login(self, id, given, is_far)
+local function login(self, id, given, is_far, address)
   local access <const> = self.node.access
   if not access:is_secured() then
     if is_far and not self.options.everybody then return self.server:refuse(id, "Authorization Violation") end
     return self.server:admit(id, "", 0, true, given)
   end
   local credential <const> = credential_of(given)
-  local name = credential and access:login(credential)
+  local name = credential and access:login(tostring(credential), "nats " .. address, given.auth_token ~= nil)
   if not name then return self.server:refuse(id, "Authorization Violation") end
   local since <const> = access:since(name) or 0
   self.server:admit(id, name, since, may_all(self, who_of(name, since)), given)
 end
 
-local function connect(self, id, options, is_far)
+local function connect(self, id, options, is_far, address)
   local given <const> = json.decode(options)
   if type(given) ~= "table" then return self.server:refuse(id, "Parser Error") end
-  login(self, id, given, is_far)
+  login(self, id, given, is_far, address)
 end
 
 -- A client that can't be let in for a fault of ours hears that.
@@ -114,9 +113,6 @@ end
 
 -- Rights that were taken back end, and so does who was removed.
 local function judge(self)
-  local version <const> = core.access_version(self.node.handle)
-  if version == self.version then return end
-  self.version = version
   inform(self)
   local access <const> = self.node.access
   for _, client in ipairs(self.server:clients()) do
@@ -127,6 +123,7 @@ local function judge(self)
       self.server:judge(client.id, not access:is_secured() or may_all(self, who))
     end
   end
+  self.jetstream.served:review()
 end
 
 local function report(self)
@@ -144,7 +141,6 @@ end
 local function watch(self)
   while true do
     task.sleep "1s"
-    judge(self)
     report(self)
   end
 end
@@ -228,12 +224,15 @@ return {
     local offer <const> = assert(node.hypha:advertise(SERVICE, { address = self.address }))
     local others <const> = assert(node.hypha:watch_services(SERVICE, function(offers) note_others(self, offers) end))
     local watching <const> = task.start(watch, self)
+    local stop_judging <const> = node.access.revocation:watch(function() judge(self) end)
+    judge(self) -- permissions may have changed while the service was being advertised
     core.note("nats", ("listening on %s://%s"):format(given "certificate" and "tls" or "nats", self.address))
     return {
       address = self.address,
       counts = function() return server:counts() end,
       stop = function()
         watching:cancel()
+        stop_judging()
         self.jetstream:close()
         others:close()
         offer:close()

@@ -8,6 +8,7 @@ local Served <const> = require "nats.consumer_registry"
 local consumers <const> = require "nats.consumer_api"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
+local protocol_rights <const> = require "mycorrizal.access.protocol_rights"
 local refusal <const> = require "nats.api_errors"
 local streams <const> = require "nats.stream_api"
 local task <const> = require "mycorrizal.task"
@@ -30,25 +31,30 @@ local ROUTES <const> = {
   ["API.INFO"] = { run = streams.account, type = "account_info" },
   ["API.STREAM.NAMES"] = { run = streams.names, type = "stream_names" },
   ["API.STREAM.LIST"] = { run = streams.list, type = "stream_list" },
-  ["API.STREAM.CREATE"] = { run = streams.create, right = "manage", type = "stream_create", may_be_absent = true },
-  ["API.STREAM.UPDATE"] = { run = streams.update, right = "manage", type = "stream_update" },
-  ["API.STREAM.DELETE"] = { run = streams.delete, right = "manage", type = "stream_delete" },
-  ["API.STREAM.PURGE"] = { run = streams.purge, right = "manage", type = "stream_purge" },
-  ["API.STREAM.INFO"] = { run = streams.info, right = "read", type = "stream_info" },
-  ["API.STREAM.MSG.DELETE"] = { run = streams.drop, right = "manage", type = "stream_msg_delete" },
-  ["API.STREAM.MSG.GET"] = { run = streams.get, right = "read", type = "stream_msg_get", is_frequent = true },
-  ["API.DIRECT.GET"] = { run = streams.get_direct, right = "read", is_frequent = true },
-  ["API.CONSUMER.CREATE"] = { run = consumers.create, right = "read", type = "consumer_create" },
-  ["API.CONSUMER.DURABLE.CREATE"] = { run = consumers.create_durable, right = "read", type = "consumer_create" },
-  ["API.CONSUMER.DELETE"] = { run = consumers.delete, right = "read", type = "consumer_delete" },
-  ["API.CONSUMER.INFO"] = { run = consumers.info, right = "read", type = "consumer_info" },
-  ["API.CONSUMER.NAMES"] = { run = consumers.names, right = "read", type = "consumer_names" },
-  ["API.CONSUMER.LIST"] = { run = consumers.list, right = "read", type = "consumer_list" },
-  ["API.CONSUMER.MSG.NEXT"] = { run = consumers.next, right = "read", is_frequent = true },
-  ["ACK"] = { run = consumers.acknowledge, right = "read", is_frequent = true },
-  ["FC"] = { run = consumers.go_on, right = "read", is_frequent = true },
+  ["API.STREAM.CREATE"] = { run = streams.create, type = "stream_create", may_be_absent = true },
+  ["API.STREAM.UPDATE"] = { run = streams.update, type = "stream_update" },
+  ["API.STREAM.DELETE"] = { run = streams.delete, type = "stream_delete" },
+  ["API.STREAM.PURGE"] = { run = streams.purge, type = "stream_purge" },
+  ["API.STREAM.INFO"] = { run = streams.info, type = "stream_info" },
+  ["API.STREAM.MSG.DELETE"] = { run = streams.drop, type = "stream_msg_delete" },
+  ["API.STREAM.MSG.GET"] = { run = streams.get, type = "stream_msg_get", is_frequent = true },
+  ["API.DIRECT.GET"] = { run = streams.get_direct, is_frequent = true },
+  ["API.CONSUMER.CREATE"] = { run = consumers.create, type = "consumer_create" },
+  ["API.CONSUMER.DURABLE.CREATE"] = { run = consumers.create_durable, type = "consumer_create" },
+  ["API.CONSUMER.DELETE"] = { run = consumers.delete, type = "consumer_delete" },
+  ["API.CONSUMER.INFO"] = { run = consumers.info, type = "consumer_info" },
+  ["API.CONSUMER.NAMES"] = { run = consumers.names, type = "consumer_names" },
+  ["API.CONSUMER.LIST"] = { run = consumers.list, type = "consumer_list" },
+  ["API.CONSUMER.MSG.NEXT"] = { run = consumers.next, is_frequent = true },
+  ["ACK"] = { run = consumers.acknowledge, is_frequent = true },
+  ["FC"] = { run = consumers.go_on, is_frequent = true },
 }
-local PUT <const> = { run = streams.put, right = "write", type = "pub_ack", is_frequent = true }
+for name, route in pairs(ROUTES) do
+  local method <const> = protocol_rights.JETSTREAM[name]
+  assert(method ~= nil, "a JetStream request has no row in the permission table")
+  route.right = method or nil
+end
+local PUT <const> = { run = streams.put, right = protocol_rights.JETSTREAM["$KV"], type = "pub_ack", is_frequent = true }
 local UNKNOWN <const> = {
   run = function(request) refusal.raise("bad_request", "%.99s is not supported", request.subject) end, type = "error",
 }

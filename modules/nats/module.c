@@ -58,7 +58,7 @@ static bool call(struct holder *holder, int count)
     return is_true;
 }
 
-/* on_connect(id, options as JSON, whether it is on another machine) */
+/* on_connect(id, options as JSON, whether it is on another machine, address) */
 static void on_connect(struct nats_client *client, struct myco_slice options, void *data)
 {
     struct holder *holder = data;
@@ -67,7 +67,8 @@ static void on_connect(struct nats_client *client, struct myco_slice options, vo
     lua_pushinteger(holder->L, (lua_Integer)client->door.id);
     lua_pushlstring(holder->L, options.data, options.size);
     lua_pushboolean(holder->L, client->door.is_far);
-    call(holder, 3);
+    lua_pushstring(holder->L, client->door.address);
+    call(holder, 4);
 }
 
 /* may(user, since, writes, subject or name, is_bucket) */

@@ -1,6 +1,7 @@
 -- Who a client is, and which databases it may read and write: by the node's users and their rights on the septa.
 
 local core <const> = require "mycorrizal.core"
+local protocol_rights <const> = require "mycorrizal.access.protocol_rights"
 
 local M <const> = {}
 
@@ -41,7 +42,9 @@ function Who:refresh()
   for _, client in ipairs(self.server:clients()) do
     if client.user then
       local since <const> = client.since ~= 0 and client.since or nil
+      local _, _, code = self.node.access:may { name = client.user, since = since, from = "redis" }
       self.server:user(client.id, client.user, client.since, rights_of_user(self, client.user, since))
+      if code == "EDENIED" then self.server:kill(client.id) end -- the user was removed, or has a new credential
     end
   end
 end
@@ -53,16 +56,18 @@ end
 ---@return true?
 ---@return string? message
 function Who:login(id, name, secret)
-  local credential <const> = name and ("%s:%s"):format(name, secret) or secret:find(":", 1, true) and secret
-    or "default:" .. secret
+  local client <const> = self.server:clients(id)
+  local credential <const> = name and ("%s:%s"):format(name, secret) or secret
   if not self.node.access:is_secured() then
     return nil, "ERR AUTH called without any user configured: are you sure your configuration is correct?"
   end
-  local found <const>, _, code = self.node.access:login(credential)
+  local found <const>, _, code = self.node.access:login(credential,
+    "redis " .. (client and client.address or "client"), not name)
   if code == "EUNAVAILABLE" or code == "EFULL" then
     return nil, "LOADING users and permissions are not available yet: retry later"
   end
   if not found then return nil, "WRONGPASS invalid username-password pair or user is disabled." end
+  self:refresh() -- the cached permissions may be older than the user
   local since <const> = self.node.access:since(found)
   self.server:user(id, found, since or 0, rights_of_user(self, found, since))
   return true
@@ -80,8 +85,15 @@ end
 ---@param node myco.node
 ---@param server any
 ---@param septa string[]
+---@param commands { name: string }[] all commands of the server
 ---@return redis.who
-function M.new(node, server, septa)
+function M.new(node, server, septa, commands)
+  for _, command in ipairs(commands) do
+    local rule <const> = protocol_rights.REDIS[command.name]
+      or error(("the Redis command %s has no row in the permission table"):format(command.name))
+    local function has(permission) return rule:find(permission, 1, true) ~= nil end
+    server:needs(command.name, has "mycel:read", has "mycel:write", has "cytoplasm:read", has "cytoplasm:write")
+  end
   local self = setmetatable({ node = node, server = server, septa = septa, known = {} }, Who)
   self:refresh()
   return self

@@ -24,6 +24,15 @@ static void poke(struct redis_connection *connection)
     if (connection->wait.is_parked) redis_later(connection, REDIS_DUE_WAIT);
 }
 
+void redis_wait_review(struct redis_connection *connection)
+{
+    const struct redis_rights *rights = redis_rights_of(connection);
+    if (!connection->wait.command.size) return;
+    bool writes = connection->server->needs[connection->wait.name] & REDIS_WRITE;
+    uint64_t allowed = rights->reads & (writes ? rights->writes : UINT64_MAX);
+    if (!(allowed >> connection->database & 1)) poke(connection);
+}
+
 /* only: of these rivals; 0: of all. */
 static void poke_line(struct redis_line *line, uint64_t only)
 {
@@ -139,7 +148,7 @@ void redis_wait_go_on(struct redis_connection *connection)
         myco_resp_error(&connection->out, "UNBLOCKED client unblocked via CLIENT UNBLOCK");
     else if (wait->is_over)
         myco_resp_null_array(&connection->out, connection->version);
-    if (wait->is_over || !redis_may(connection, wait->name))
+    if (wait->is_over || !redis_may(connection, wait->name, connection->server->needs[wait->name]))
         finish(connection, wait->is_stale);
     else
         ask(connection);

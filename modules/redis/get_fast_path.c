@@ -32,7 +32,7 @@ static bool is_plain(struct redis_connection *connection)
     if (connection->queue.open || connection->tracking.mode ||
         connection->server->options.is_cluster || redis_listens(connection))
         return false;
-    bool may = redis_may(connection, REDIS_DO_get);
+    bool may = redis_may(connection, REDIS_DO_get, connection->server->needs[REDIS_DO_get]);
     connection->out.size = replied;
     return may;
 }

@@ -77,13 +77,6 @@ end
 
 -- ── The module ──
 
-local function watch_users(self)
-  while true do
-    task.sleep "1s"
-    self.who:refresh()
-  end
-end
-
 -- Listens, and returns the server with what ends it.
 local function open_door(node, options, limits, listen, septa)
   local host <const>, port <const> = options[listen]:match "^%[?(.-)%]?:(%d+)$"
@@ -113,10 +106,10 @@ local function open_door(node, options, limits, listen, septa)
   }
   if not self.server then return nil, message, code end
   for i, name in ipairs(septa) do self.server:database(i - 1, name) end
-  self.address, self.who, self.events = self.server:address(), who.new(node, self.server, septa), ""
+  self.address, self.who, self.events = self.server:address(), who.new(node, self.server, septa, self.names), ""
   local leave <const> = is_cluster and cluster.start(self)
   assert(events.choose(self, options.events))
-  local watching <const> = task.start(watch_users, self)
+  local stop_watching <const> = node.access.revocation:watch(function() self.who:refresh() end)
   local most <const> = self.server:counts().most
   if most < options.connections then
     core.note("redis", ("accepting at most %d connections because of the open file limit (ulimit -Hn)"):format(most))
@@ -124,7 +117,7 @@ local function open_door(node, options, limits, listen, septa)
   core.note("redis", ("listening %son %s://%s"):format(is_cluster and "as a cluster " or "",
     given "certificate" and "rediss" or "redis", self.address))
   return self, function()
-    watching:cancel()
+    stop_watching()
     if leave then leave() end
     task.await(function(callback)
       on_closed = callback

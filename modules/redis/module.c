@@ -278,6 +278,19 @@ static void judge_listener(struct redis_connection *connection)
     bool may = redis_rights_of(connection)->listens &&
                (connection->is_known || !connection->server->secured);
     if (!may && redis_listens(connection)) redis_later(connection, REDIS_DUE_CLOSE);
+    redis_wait_review(connection);
+}
+
+/* needs(command, reads, writes, listens, tells) */
+static int set_needs(lua_State *L)
+{
+    struct redis_server *server = check_server(L);
+    enum redis_command command = redis_find_command(myco_str(luaL_checkstring(L, 2)));
+    if (command == REDIS_COMMAND_COUNT) return luaL_argerror(L, 2, "unknown command");
+    server->needs[command] =
+        (lua_toboolean(L, 3) ? REDIS_READ : 0U) | (lua_toboolean(L, 4) ? REDIS_WRITE : 0U) |
+        (lua_toboolean(L, 5) ? REDIS_LISTENS : 0U) | (lua_toboolean(L, 6) ? REDIS_TELLS : 0U);
+    return 0;
 }
 
 /* strangers(secured, rights…) */
@@ -636,8 +649,8 @@ int luaopen_redis(lua_State *L)
     static const luaL_Reg methods[] = {{"address", push_address}, {"opened", note_opened},
         {"place", push_place}, {"doors", set_doors}, {"database", name_database},
         {"events", choose_events}, {"unblock", unblock}, {"track", track}, {"except", except},
-        {"prefixes", push_prefixes}, {"strangers", set_strangers}, {"answer", answer},
-        {"user", set_user}, {"protocol", set_protocol}, {"name", set_name},
+        {"prefixes", push_prefixes}, {"strangers", set_strangers}, {"needs", set_needs},
+        {"answer", answer}, {"user", set_user}, {"protocol", set_protocol}, {"name", set_name},
         {"kill", kill_connection}, {"clients", push_clients}, {"counts", push_counts}, {"ask", ask},
         {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {{"open", open_server}, {"names", push_names},

@@ -55,6 +55,8 @@ static void execute(struct redis_connection *connection)
     if (queue->spoiled)
         myco_resp_error(
             &connection->out, "EXECABORT Transaction discarded because of previous errors.");
+    else if (!redis_may(connection, REDIS_DO_exec, queue->needs))
+        queue->spoiled = true; /* a permission was revoked after the commands were queued */
     else if (elsewhere)
         myco_resp_error(&connection->out,
             "EXECABORT the watched keys are in a different database from the transaction");
@@ -157,7 +159,7 @@ static void begin(struct redis_connection *connection)
     }
     queue->open = true;
     queue->spoiled = queue->writes = queue->has_slot = false;
-    queue->count = 0;
+    queue->count = queue->needs = 0;
     myco_resp_text(&connection->out, "OK");
 }
 
@@ -180,6 +182,7 @@ bool redis_queue_take(struct redis_connection *connection, enum redis_command co
     } else if (command == REDIS_DO_watch) {
         watch(connection, arguments, count);
     } else if (queue->open && !ends) {
+        queue->needs |= redis_needs(connection->server, command, arguments, count);
         keep(connection, command, bytes);
     } else {
         return false;

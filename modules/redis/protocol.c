@@ -105,7 +105,28 @@ static void send_run(struct redis_connection *connection)
 
 /* ── what concerns the connection ── */
 
-bool redis_may(struct redis_connection *connection, enum redis_command command)
+/* SET key value ... GET, and ZADD key ... INCR score member, reply with stored data. */
+static bool has_reading_option(
+    enum redis_command command, const struct myco_slice *arguments, uint32_t count)
+{
+    for (uint32_t i = 3; command == REDIS_DO_set && i < count; i++)
+        if (redis_is_word(arguments[i], "get")) return true;
+    for (uint32_t i = 2; command == REDIS_DO_zadd && i < count && arguments[i].size; i++) {
+        if (redis_is_word(arguments[i], "incr")) return true;
+        char first = *(const char *)arguments[i].data;
+        if (first >= '+' && first <= '9') break; /* the first score ends the options */
+    }
+    return false;
+}
+
+unsigned redis_needs(const struct redis_server *server, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count)
+{
+    return server->needs[command] |
+           (has_reading_option(command, arguments, count) ? REDIS_READ : 0);
+}
+
+bool redis_may(struct redis_connection *connection, enum redis_command command, unsigned needs)
 {
     const struct redis_server *server = connection->server;
     const struct redis_name *name = &redis_names[command];
@@ -118,14 +139,13 @@ bool redis_may(struct redis_connection *connection, enum redis_command command)
         myco_resp_error(&connection->out,
             "DENIED clients on other machines are rejected because no users are configured: create "
             "a user (pulse user set), or enable the option 'everybody' of the redis module");
-    else if ((name->flags & REDIS_WRITE && !(rights->writes & bit)) ||
-             (name->flags & REDIS_READ && !(rights->reads & bit)))
+    else if ((needs & REDIS_WRITE && !(rights->writes & bit)) ||
+             (needs & REDIS_READ && !(rights->reads & bit)))
         myco_resp_error(&connection->out, "NOPERM %s may not run the '%s' command in this database",
             connection->is_known ? connection->user : "an unauthenticated client", name->name);
-    else if ((name->flags & REDIS_TELLS && !rights->tells) ||
-             (name->flags & REDIS_LISTENS && !rights->listens))
+    else if ((needs & REDIS_TELLS && !rights->tells) || (needs & REDIS_LISTENS && !rights->listens))
         myco_resp_error(&connection->out, "NOPERM '%s' requires the permission cytoplasm:%s:_redis",
-            name->name, name->flags & REDIS_TELLS ? "write" : "read");
+            name->name, needs & REDIS_TELLS ? "write" : "read");
     else
         return true;
     return false;
@@ -281,7 +301,9 @@ static enum redis_command judge(struct redis_connection *connection, enum redis_
             "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
             "are allowed in this context",
             redis_names[command].name);
-    else if (enter(connection, command, arguments, count) && redis_may(connection, command))
+    else if (enter(connection, command, arguments, count) &&
+             redis_may(
+                 connection, command, redis_needs(connection->server, command, arguments, count)))
         return command;
     connection->queue.spoiled = true; /* of a transaction, if there is one */
     return REDIS_COMMAND_COUNT;

@@ -106,6 +106,8 @@ struct redis_server {
     unsigned connection_count, handle_count;    /* handles: what keeps it */
     uint64_t next_id;
     struct redis_database databases[REDIS_DATABASES_MAX];
+    /* From the permission table, by command: REDIS_READ, REDIS_WRITE, REDIS_LISTENS, REDIS_TELLS */
+    unsigned needs[REDIS_COMMAND_COUNT];
     struct redis_rights strangers; /* who has not said who they are */
     bool secured;                  /* … and have to */
     bool serves_all;               /* also who comes from another machine, while nobody has to */
@@ -121,7 +123,8 @@ enum redis_end { REDIS_OPEN, REDIS_ENDING, REDIS_CLOSED }; /* ending: once all w
 /* What was queued since MULTI, and what is watched: multi_exec.c. */
 struct redis_queue {
     bool open, spoiled, writes;
-    bool has_slot; /* of a cluster: all its keys have `slot` */
+    unsigned needs; /* of all queued commands, which EXEC checks again */
+    bool has_slot;  /* of a cluster: all its keys have `slot` */
     unsigned slot;
     struct myco_buf commands;
     uint32_t count;
@@ -277,7 +280,10 @@ void redis_ask(struct redis_connection *connection, unsigned database, bool make
     struct myco_slice commands, unsigned flags, void (*again)(struct redis_connection *connection),
     myco_result_cb answered);
 /* May its client run this command in that database? No: it hears why. */
-bool redis_may(struct redis_connection *connection, enum redis_command command);
+bool redis_may(struct redis_connection *connection, enum redis_command command, unsigned needs);
+/* Returns the permissions that a command needs with these arguments. Its arity must fit. */
+unsigned redis_needs(const struct redis_server *server, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count);
 
 /* ── request_batching.c ── */
 
@@ -383,6 +389,8 @@ void redis_wait_start(struct redis_connection *connection, enum redis_command co
 void redis_wait_go_on(struct redis_connection *connection);
 /* As if its time was over. false: it does not wait. */
 bool redis_wait_end(struct redis_connection *connection, bool as_error);
+/* Makes a blocked command check its permissions again, and fail if it has lost one. */
+void redis_wait_review(struct redis_connection *connection);
 void redis_wait_forget(struct redis_connection *connection); /* the client is gone */
 void redis_waits_changed(struct redis_server *server, unsigned database, struct myco_slice key);
 void redis_waits_missed(struct redis_server *server, unsigned database); /* any may have changed */

@@ -21,6 +21,7 @@ M.SUBJECT = "_audit"
 local SIZE_MAX <const> = 16 << 20
 local TEXT_MAX <const> = 1024
 local STRANGER_EVERY_MS <const> = 1000
+local FAILED_SIGN_IN_BURST <const> = 50 -- entries; the budget refills by one per STRANGER_EVERY_MS
 
 -- Arguments that say what something is done to; all others may hold what is nobody's business.
 local SHOWN <const> = {
@@ -36,6 +37,7 @@ local SECRET <const> = { ["keys install"] = true }
 ---@field private chain myco.audit.chain
 ---@field private strangers integer refused, and not told yet
 ---@field private stranger_ms number when the last one was told
+---@field private sign_in_ms number when the budget for failed sign-ins was, or will have been, empty
 local Audit <const> = {}
 Audit.__index = Audit
 
@@ -102,9 +104,18 @@ function M.state(node, request)
 end
 
 -- Strangers can be refused a thousand times a second: that shall not push out what is of interest.
-local function is_too_much(self, who)
+local function is_too_much(self, who, request)
   if who.name then return false end
   local now = loop.now_ms()
+  if request.op == "login" then
+    local spent_ms <const> = math.max(self.sign_in_ms, now - FAILED_SIGN_IN_BURST * STRANGER_EVERY_MS)
+    if spent_ms + STRANGER_EVERY_MS <= now then
+      self.sign_in_ms = spent_ms + STRANGER_EVERY_MS
+      return false
+    end
+    self.strangers = self.strangers + 1
+    return true
+  end
   if now - self.stranger_ms < STRANGER_EVERY_MS then
     self.strangers = self.strangers + 1
     return true
@@ -119,7 +130,7 @@ end
 ---@param allowed boolean
 ---@param outcome { code: string?, before: string?, after: string? }?
 function Audit:add(who, request, allowed, outcome)
-  if not self.file or not allowed and is_too_much(self, who) then return end
+  if not self.file or not allowed and is_too_much(self, who, request) then return end
   local entry = {
     n = self.chain.n + 1, previous = self.chain.hash, time_ms = math.floor(loop.wall_ms()), node = self.node.name,
     who = who.name, from = who.from, what = request.op == "command" and tostring(request.name) or tostring(request.op),
@@ -136,6 +147,15 @@ function Audit:add(who, request, allowed, outcome)
   self.node.cytoplasm:publish(M.SUBJECT, text)
 end
 
+--- Records a sign-in, through any interface.
+---@param name string? The user. For a failed sign-in, pass it only if the user exists: it may be a mistyped password.
+---@param from string The client's address.
+---@param allowed boolean
+function Audit:sign_in(name, from, allowed)
+  if allowed then return self:add({ name = name, from = from }, { op = "login" }, true) end
+  self:add({ from = from }, { op = "login", name = name }, false, { code = "EDENIED" })
+end
+
 --- Ends it once all is written.
 ---@param callback fun()
 function Audit:close(callback)
@@ -150,6 +170,7 @@ end
 function M.start(node)
   local path = path_of(node)
   local self = setmetatable({ node = node, strangers = 0, stranger_ms = -STRANGER_EVERY_MS }, Audit)
+  self.sign_in_ms = -math.huge
   node.audit = self
   function self.lost(message) core.report("cannot write the audit log: " .. message) end
   local file, message = lines.open(path, { size_max = SIZE_MAX, keep = chain.KEEP })

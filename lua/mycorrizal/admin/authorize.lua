@@ -11,7 +11,7 @@ M.ENDLESS = { events = true, log = true, campaign = true, lock = true, tunnel = 
 -- So does this command.
 local LONG <const> = { ["workflow tap"] = true }
 
----@class myco.gate.asked who asks; a login changes `who`
+---@class myco.gate.asked who asks
 ---@field who myco.who
 
 --- Before anything is looked at: who may not ask learns nothing of what there is.
@@ -37,7 +37,7 @@ end
 
 -- What only reads is let pass without a word. What goes on for long is written down when it begins.
 local function is_noted(request)
-  return request.op == "login" or request.op ~= "complete" and rights.changes(rights.of(request))
+  return request.op ~= "complete" and rights.changes(rights.of(request))
 end
 
 --- Does what is asked, if it is allowed, and writes it down.
@@ -58,13 +58,12 @@ function M.pass(node, asked, request, handle)
   local noted = is_noted(request)
   local early = noted and (M.ENDLESS[request.op] or request.op == "eval" or LONG[request.name])
   if early then log:add(who, request, true) end
-  local before = noted and not early and audit.state(node, request)
+  if early or not noted then return handle() end
+  local outcome <const> = { before = audit.state(node, request), code = "EUNKNOWN" }
+  -- A request that is cancelled, for example by a revocation, may already have taken effect.
+  local _ <close> = setmetatable({}, { __close = function() log:add(who, request, true, outcome) end })
   local reply, message, code = handle()
-  if noted and not early then
-    local after = audit.state(node, request)
-    log:add(reply and asked.who or who, request, reply ~= nil or request.op ~= "login",
-      { code = not reply and (code or "ELUA") or nil, before = before, after = after })
-  end
+  outcome.code, outcome.after = not reply and (code or "ELUA") or nil, audit.state(node, request)
   return reply, message, code
 end
 

@@ -54,7 +54,6 @@ M.STRANGERS = {
   size_max = 16 * 1024,   -- bytes of all
   refused_max = 3,        -- wrong credentials
 }
-local REVIEW_MS <const> = 250         -- between two looks at whether rights were taken back
 local LIMIT_MAX_S <const> = 3600
 local LIMIT_S <const> = 30
 
@@ -66,7 +65,6 @@ local LIMIT_S <const> = 30
 ---@field private tunnels myco.tunnels?
 ---@field private audit myco.audit?
 ---@field private closing boolean?
----@field private stop_review fun()?
 local Admin <const> = {}
 Admin.__index = Admin
 
@@ -79,6 +77,7 @@ local function close(connection)
   connection.admin.connections[connection] = nil
   connection.admin.count = connection.admin.count - 1
   if connection.stop then connection.stop() end
+  if connection.eval_hold then connection.eval_hold.close() end
   for _, running in pairs(connection.running) do running:cancel() end
   local ended = connection.session
   if ended then task.start(ended.finish, ended) end -- after what was cancelled had its turn
@@ -109,14 +108,21 @@ local function log_in(connection, name)
   connection.reader.size_max = frame.SIZE_MAX
 end
 
-local function run(connection, request, handler)
+-- Code that eval leaves behind runs until the connection closes, so that permission is held for as long.
+local function hold_eval(connection)
+  if connection.eval_hold or connection.closed then return end
+  local node <const> = connection.admin.node
+  connection.eval_hold = node.access.revocation:hold(connection.who, function() close(connection) end)
+  gate.authorize(node, connection.eval_hold.who, { op = "eval" })
+end
+
+local function run(connection, request, handler, hold)
   local running = connection.running[request.id]
-  local reply, message, code = gate.pass(connection.admin.node, connection, request, function()
-    running.began = true
-    connection.evaluated = connection.evaluated or request.op == "eval"
+  local reply, message, code = gate.pass(connection.admin.node, { who = hold.who }, request, function()
+    if request.op == "eval" then hold_eval(connection) end
     return handler({
       node = connection.admin.node,
-      who = connection.who,
+      who = hold.who,
       log_in = function(name) log_in(connection, name) end,
       session = connection.session,
       tunnels = connection.admin.tunnels,
@@ -175,7 +181,12 @@ local function start(connection, request)
   if connection.running_count >= REQUESTS_MAX then
     return fail(connection, request.id, "too many concurrent requests on this connection", "EFULL")
   end
-  local running = task.start_guarded(limit_of(request), run, connection, request, handler)
+  local hold <const> = connection.admin.node.access.revocation:hold(connection.who, function(message, code)
+    fail(connection, request.id, message, code)
+    close(connection)
+  end)
+  local running = task.start_guarded(limit_of(request), run, connection, request, handler, hold)
+  running.on_end[#running.on_end + 1] = hold.close
   running.joined = true -- its error is answered, not logged
   running.request = request
   connection.running[request.id] = running
@@ -197,35 +208,6 @@ local function dispatch(connection, request)
     start(connection, request)
   end
   return true
-end
-
--- ── Rights that end ──
-
--- Whether what they do, or left behind by eval, is theirs to do still. What is not is answered.
-local function is_allowed(connection)
-  local all = true
-  for id, running in pairs(connection.running) do
-    if running.began then
-      local allowed, why, code = gate.authorize(connection.admin.node, connection.who, running.request)
-      if not allowed then fail(connection, id, why, code) end
-      all = all and allowed
-    end
-  end
-  return all and (not connection.evaluated or gate.authorize(connection.admin.node, connection.who, { op = "eval" }))
-end
-
--- As long as somebody is there who is not the owner, and something may be taken back from.
-local function review(admin)
-  admin.stop_review = nil
-  local version, watched = core.access_version(admin.node.handle), false
-  for connection in pairs(admin.connections) do
-    if not connection.who.all then
-      watched = true
-      if version ~= admin.reviewed and not is_allowed(connection) then close(connection) end
-    end
-  end
-  admin.reviewed = version
-  if watched and not admin.closing then admin.stop_review = loop.after(REVIEW_MS, function() review(admin) end) end
 end
 
 -- ── Connections ──
@@ -297,7 +279,6 @@ local function on_stream(admin, accepted)
   admin.count = admin.count + 1
   connection.session = session.new(admin.node)
   if not who.name and not who.all then time_stranger(connection) end
-  if not who.all and not admin.stop_review then review(admin) end
   task.start(serve, connection)
 end
 
@@ -343,7 +324,6 @@ end
 ---@param callback fun()?
 function Admin:close(callback)
   self.closing = true
-  if self.stop_review then self.stop_review() end
   for _, listener in ipairs(self.listeners) do listener:close() end
   local open = {}
   for connection in pairs(self.connections) do open[#open + 1] = connection end

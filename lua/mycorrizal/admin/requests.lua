@@ -28,7 +28,7 @@ end
 
 --- Who asks: by a credential.
 function M.login(context, request)
-  local name, message, code = context.node.access:login(tostring(request.credential))
+  local name, message, code = context.node.access:login(tostring(request.credential), context.who.from)
   if not name then return nil, message, code end
   context.log_in(name)
   return { name = name }

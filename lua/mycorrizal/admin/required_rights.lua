@@ -1,6 +1,9 @@
 -- Which rights each request to the admin server takes, by its name: see access.lua. What has no row in here is refused,
 -- to everybody, so that a new request comes with the rights that it takes. A command whose answer or effect depends on
 -- what is there asks further, by context.may().
+-- Redis commands, JetStream requests and HTTP routes have their rows in access/protocol_rights.lua.
+
+local protocols <const> = require "mycorrizal.access.protocol_rights"
 
 local M <const> = {}
 
@@ -176,6 +179,16 @@ function M.of(request)
   if not rule then return nil end
   add(needs, rule, request)
   return needs
+end
+
+--- Returns the request whose permissions an HTTP route needs. A route without a row gets one that nobody may make.
+---@param route string such as "GET /events"
+---@param params table<string, string>
+---@return table
+function M.of_route(route, params)
+  local name <const> = protocols.HTTP[route] or route
+  if FREE[name] or REQUESTS[name] then return { op = name } end
+  return { op = "command", name = name, args = params, flags = {} }
 end
 
 --- Whether it does more than to read, or shows records that pass.

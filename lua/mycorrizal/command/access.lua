@@ -6,6 +6,8 @@ local flags_of_many <const> = require "mycorrizal.command.flags"
 
 local JSON <const>, IF_VERSION <const> = flags_of_many.json, flags_of_many["if-version"]
 
+local PASSWORD_MAX <const> = 255
+
 local function words(text)
   local list = {}
   for word in (text or ""):gmatch("[^,%s]+") do list[#list + 1] = word end
@@ -51,6 +53,19 @@ local function check_roles(context, roles)
   return true
 end
 
+local function check_password(flags)
+  local password <const> = flags.password
+  if password == nil then return true end
+  if flags.secret or flags["no-secret"] then
+    return nil, "a password cannot be combined with --secret or --no-secret", "EINVAL"
+  end
+  if type(password) ~= "string" or password == "" or #password > PASSWORD_MAX or password:find "%c" then
+    return nil, ("the password must be one line of 1 to %d bytes, without control characters"):format(PASSWORD_MAX),
+      "EINVAL"
+  end
+  return true
+end
+
 local function user_set(context, args, flags)
   local present = context.node.access:list("user")[args.name]
   if present and present.document.oidc then
@@ -59,13 +74,15 @@ local function user_set(context, args, flags)
   end
   local roles = flags.role and words(flags.role) or present and present.document.roles or {}
   local ok, message, code = check_roles(context, roles)
+  if ok then ok, message, code = check_password(flags) end
   if not ok then return nil, message, code end
-  local secret = (flags.secret or not present and not flags["no-secret"]) and access.new_secret() or nil
+  local secret = flags.password
+    or (flags.secret or not present and not flags["no-secret"]) and access.new_secret() or nil
   local version
   version, message, code = context.node.access:set("user", args.name, { roles = roles, by = context.who.name }, secret,
     flags["if-version"])
   if not version then return nil, message, code end
-  local credential = secret and ("%s:%s"):format(args.name, secret)
+  local credential = secret and not flags.password and ("%s:%s"):format(args.name, secret) or nil
   return { value = { name = args.name, roles = roles, credential = credential, version = version },
     text = credential and credential .. "\n" or "" }
 end
@@ -153,12 +170,18 @@ return {
       json = JSON, ["if-version"] = IF_VERSION,
       role = { "ROLE,…", "Roles of the user. They replace the current roles.", names = "roles" },
       secret = { false, "Issue a new credential, and end the sessions that used the old one." },
+      ["password-stdin"] = {
+        false, "Read the user's password from standard input. The credential is then NAME:PASSWORD.",
+        stdin = "password",
+      },
+      password = { "PASSWORD", "The user's password. In a shell, use --password-stdin, which other users cannot see." },
       ["no-secret"] = { false,
         "Do not create a credential for the user, who then logs in with a token from `mycorrizal token --user`." },
     },
     run = user_set,
   },
   { name = "user remove", summary = "Removes a user. The user's open sessions lose all permissions.",
+    doc = "Workflows that the user published stop if they use a stream or septum, until another user applies them.",
     args = { { "name", names = "users" } },
     flags = {
       json = JSON, ["if-version"] = IF_VERSION,

@@ -8,6 +8,7 @@
 ---@field duration boolean?
 ---@field fence boolean? NAME:EPOCH
 ---@field file string? the argument whose place the file's content takes
+---@field stdin string? the option that gets the content of standard input, without the final newline
 ---@field lines boolean? a file of JSON lines, whose content travels
 ---@field values string[]? what it may be; a placeholder a|b|c says so, too
 ---@field names string? whose names it may be: see pulse/completion.lua

@@ -47,6 +47,16 @@ it("expected", function()
   local counts = testing.workflow(node, { { "generate", count = 2 }, fail, { "stdout" } })
   assert.same({ read = 2, written = 0, failed = 2 }, counts)
 end)
+it("expected later", function()
+  local sleep = task.sleep
+  finally(function() task.sleep = sleep end)
+  testing.expect_error "after the test"
+  task.start(function()
+    sleep "1ms"
+    error "after the test"
+  end)
+  task.sleep = function() error "the helper polls" end
+end)
 it("earlier subscriptions are closed", function()
   assert.is_nil((node.cytoplasm:request("a", 1)))
 end)
@@ -124,6 +134,7 @@ for name, interpreter in pairs { ["mycorrizal lua"] = BUILD .. "/bin/mycorrizal 
       expected = "^successes", ["earlier subscriptions are closed"] = "^successes", skipped = "^pendings",
       ["invalid workflow"] = "^errors: .*cannot run the workflow.*generat",
       ["never true"] = "^errors: .*handlers_spec.lua.*within 0.03 s.*the reason",
+      ["expected later"] = "^successes",
       ["slow test"] = "^failures: .*did not finish within 0.02 s",
       ["missing error"] = "^failures: .*never raised",
       ["block inner finally waits"] = "^successes", ["block outlives its tests"] = "^successes",

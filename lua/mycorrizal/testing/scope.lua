@@ -19,7 +19,7 @@ end
 ---@field resources myco.belongings Subscriptions, workers, locks and tasks.
 ---@field nodes myco.node[]
 ---@field directories string[]
----@field expected { text: string, seen: boolean? }[] Errors that do not fail a test.
+---@field expected { text: string, seen: boolean?, wake: fun()? }[] Errors that do not fail a test.
 ---@field awaited string? The expected error that the test is waiting for.
 ---@field timeout number|string? Time limit of each test and hook.
 
@@ -59,7 +59,10 @@ local function is_expected(message)
   local found = false
   for _, scope in ipairs(scopes) do
     for _, expected in ipairs(scope.expected) do
-      if message:find(expected.text, 1, true) then expected.seen, found = true, true end
+      if message:find(expected.text, 1, true) then
+        expected.seen, found = true, true
+        if expected.wake then expected.wake() end
+      end
     end
   end
   return found
@@ -92,7 +95,12 @@ end
 local function await_expected_errors(scope)
   for _, expected in ipairs(scope.expected) do
     scope.awaited = expected.text
-    while not expected.seen do task.sleep("10ms") end
+    if not expected.seen then
+      task.await(function(wake)
+        expected.wake = wake
+        return true
+      end)
+    end
   end
   scope.awaited = nil
 end

@@ -108,11 +108,11 @@ local function new_print(name)
   return function(...)
     local parts = {}
     for i = 1, select("#", ...) do parts[i] = tostring((select(i, ...))) end
-    core.note(name, table.concat(parts, " "))
+    core.print(name, table.concat(parts, " "))
   end
 end
 
--- Globals that a module assigns stay its own; print() writes into the node's log.
+-- Globals that a module assigns stay its own; print() writes into the node's log, or else to standard error.
 local function new_env(name, folder)
   local env = { print = new_print(name) }
   for _, global in ipairs(GLOBALS) do env[global] = _G[global] end
@@ -198,7 +198,10 @@ function M.declaration(group, name)
   local word = group .. "." .. name
   local folder = name:match("^[%w_-]+$") and find(word)
   if not folder then return nil end
-  return run(folder, word)
+  local declaration <const>, message, code = run(folder, word)
+  if message or type(declaration) == "table" then return declaration, message, code end
+  return nil, ("module %s: init.lua must return a table, but returned %s"):format(
+    word, declaration == nil and "nothing" or "a " .. type(declaration)), "EINVAL"
 end
 
 --- The names of what is in a group.

@@ -1,6 +1,7 @@
 -- What a workflow can be made of: connectors (modules/connectors/NAME) and transforms (modules/transforms/NAME), as
 -- they describe themselves; and the options that a step gives them, checked by that description.
 
+local contract <const> = require "mycorrizal.workflow.connector_contract"
 local core <const> = require "mycorrizal.core"
 local intake <const> = require "mycorrizal.workflow.engine.source_buffer"
 local module <const> = require "mycorrizal.module"
@@ -74,6 +75,7 @@ local M <const> = {}
 ---@class myco.workflow.connector
 ---@field name string
 ---@field doc string
+---@field native string? the native module that it loads, such as "kafka"
 ---@field source myco.workflow.side?
 ---@field destination myco.workflow.side?
 ---@field lookup myco.workflow.side?
@@ -93,10 +95,12 @@ local M <const> = {}
 
 local connectors, transforms = {}, {}
 
-local function load_once(cache, group, name)
+local function load_once(cache, group, name, problem_of)
   if cache[name] == nil then
     local found, message = module.declaration(group, name)
     if message then error(message, 0) end
+    local problem <const> = found and problem_of and problem_of(found)
+    if problem then error(("module %s.%s: %s"):format(group, name, problem), 0) end
     cache[name] = found or false
   end
   return cache[name] or nil
@@ -106,11 +110,12 @@ end
 ---@param name string
 ---@return myco.workflow.connector?
 function M.connector(name)
-  local found = load_once(connectors, "connectors", name)
+  local found = load_once(connectors, "connectors", name, contract.declaration_problem)
   if found and not found.sides then
     found.sides = true
     if found.kind == "source" or found.kind == "destination" then found[found.kind] = found end
     if found.source and found.source.listen then found.source = intake.side(found.source) end
+    if found.source then contract.check_reads(found.source) end
   end
   return found
 end

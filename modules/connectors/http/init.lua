@@ -214,7 +214,7 @@ local function listen(options, context)
 end
 
 return {
-  name = "http", title = "HTTP requests (incoming)", kind = "source", keeps = "nothing",
+  name = "http", title = "HTTP requests (incoming)", kind = "source", keeps = "nothing", native = "http",
   doc = "Receives webhooks and other records over HTTP. Each request is acknowledged once its records are durable.",
   options = OPTIONS,
   listen = listen,

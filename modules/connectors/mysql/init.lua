@@ -141,7 +141,7 @@ local destination <const> = {
 }
 
 return {
-  name = "mysql", title = "MySQL", kind = "both",
+  name = "mysql", title = "MySQL", kind = "both", native = "mysql",
   doc = "Reads or writes rows in MySQL and MariaDB tables.",
   source = require "connectors.mysql.source",
   destination = destination,

@@ -359,7 +359,7 @@ local function read(handle)
 end
 
 return {
-  name = "postgres-changes", title = "PostgreSQL changes (CDC)",
+  name = "postgres-changes", title = "PostgreSQL changes (CDC)", native = "postgres",
   kind = "source",
   tells_changes = true,
   connection = "postgres",

@@ -125,7 +125,7 @@ local destination <const> = {
 }
 
 return {
-  name = "postgres", title = "PostgreSQL", kind = "both",
+  name = "postgres", title = "PostgreSQL", kind = "both", native = "postgres",
   doc = "Reads or writes rows in PostgreSQL tables.",
   source = require "connectors.postgres.source",
   destination = destination,

@@ -53,7 +53,7 @@ destination.batch = "256KiB"
 for name, option in pairs(address.options) do source.options[name], destination.options[name] = option, option end
 
 return {
-  name = "s3", kind = "both",
+  name = "s3", kind = "both", native = "bucket",
   doc = "Reads or writes records in objects in Amazon S3 or an S3-compatible store.",
   source = source,
   destination = destination,

@@ -300,7 +300,7 @@ local function read(handle)
 end
 
 return {
-  name = "sqlite-changes", title = "SQLite changes (CDC)",
+  name = "sqlite-changes", title = "SQLite changes (CDC)", native = "sqlite",
   kind = "source",
   tells_changes = true,
   connection = "sqlite",

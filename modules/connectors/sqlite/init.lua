@@ -180,7 +180,7 @@ local destination <const> = {
 }
 
 return {
-  name = "sqlite", title = "SQLite", kind = "both",
+  name = "sqlite", title = "SQLite", kind = "both", native = "sqlite",
   doc = "Reads or writes rows in the tables of an SQLite database.",
   source = require "connectors.sqlite.source",
   destination = destination,

@@ -176,6 +176,14 @@ static int note(lua_State *L)
     return 0;
 }
 
+/* print(system, sentence): like note(), but a program without a log writes it to standard error. */
+static int print(lua_State *L)
+{
+    if (myco__state_of(L)->log) return note(L);
+    fprintf(stderr, "%s: %s\n", myco__check_text(L, 1), myco__opt_message(L, 2, ""));
+    return 0;
+}
+
 /* refused(sentence, why): a client spoke garbage, or who has not logged in is "late", "chatty" or
  * "crowded". Its connection ends; the node only takes note. */
 static int refused(lua_State *L)
@@ -279,10 +287,11 @@ int myco__open_core(lua_State *L)
     }
     lua_pop(L, 1);
     static const luaL_Reg own[] = {{"guard", myco__lua_guard}, {"release", myco__lua_release},
-        {"memory", memory}, {"report", report}, {"note", note}, {"refused", refused},
-        {"version", version}, {"size", size}, {"hash", hash}, {"nearest", nearest},
-        {"spare_memory", spare_memory}, {"settle_libraries", settle_libraries}, {"own", own_file},
-        {"next_data", next_data}, {NULL, NULL}};
+        {"memory", memory}, {"report", report}, {"note", note}, {"print", print},
+        {"refused", refused}, {"version", version}, {"size", size}, {"hash", hash},
+        {"nearest", nearest}, {"spare_memory", spare_memory},
+        {"settle_libraries", settle_libraries}, {"own", own_file}, {"next_data", next_data},
+        {NULL, NULL}};
     luaL_newlib(L, own);
     luaL_setfuncs(L, myco__bind_node, 0);
     luaL_setfuncs(L, myco__bind_mycel, 0);

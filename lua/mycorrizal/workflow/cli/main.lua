@@ -5,7 +5,9 @@ local connections <const> = require "mycorrizal.workflow.definition.named_connec
 local declare <const> = require "mycorrizal.apply_config"
 local definitions <const> = require "mycorrizal.workflow.definition.load"
 local json <const> = require "mycorrizal.json"
+local missing_modules <const> = require "mycorrizal.workflow.definition.missing_modules"
 local plans <const> = require "mycorrizal.workflow.definition.plan"
+local text <const> = require "mycorrizal.text"
 
 local DONE <const>, WRONG <const> = 0, 2
 
@@ -14,10 +16,20 @@ local DONE <const>, WRONG <const> = 0, 2
 local function check(file, options)
   local definition, message = definitions.read(file)
   local problems = { { where = file, message = message } }
-  if definition then problems = select(2, plans.read(definition, options.connections)) or {} end
+  if definition then
+    local plan <const>, found, steps = plans.read(definition, options.connections)
+    problems = found or {}
+    missing_modules.find(definition, plan and plan.steps or steps or {}, problems)
+    definitions.in_order(problems)
+  end
   if options.json then
     io.stdout:write(json.encode(problems), "\n")
-  elseif plans.open(file, options.connections) then
+  elseif problems[1] then
+    for _, problem in ipairs(problems) do
+      local where <const> = definition and problem.where or "mycorrizal"
+      io.stderr:write(text.printable(("%s: %s"):format(where, problem.message)), "\n")
+    end
+  else
     print(("%s: no problems found"):format(file))
   end
   return problems[1] and WRONG or DONE

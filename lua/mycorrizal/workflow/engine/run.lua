@@ -4,6 +4,7 @@
 local again <const> = require "mycorrizal.workflow.failures.replay"
 local beginnings <const> = require "mycorrizal.workflow.engine.start_position"
 local contexts <const> = require "mycorrizal.workflow.engine.connector_context"
+local contract <const> = require "mycorrizal.workflow.connector_contract"
 local crowd <const> = require "mycorrizal.workflow.engine.read_ahead_limit"
 local flow <const> = require "mycorrizal.workflow.engine.batch_routing"
 local gatherings <const> = require "mycorrizal.workflow.engine.aggregating_step"
@@ -223,6 +224,8 @@ function Run:move(source)
     local batch, part, to = self:read(source)
     if not batch and part then return nil, part, to end
     if not batch then break end
+    local problem <const> = contract.position_problem(part, to)
+    if problem then return nil, ("%s: %s"):format(source.step.name, problem), "EINVAL" end
     local count = batch:count()
     source.count, self.counts.read = source.count + count, self.counts.read + (source.step.origin and 0 or count)
     self.counts.bytes = self.counts.bytes + batch:used()

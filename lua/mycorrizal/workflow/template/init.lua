@@ -3,6 +3,7 @@
 -- mycorrizal.workflow.catalog (the types) and mycorrizal.workflow.conformance (the tests that check.lua runs).
 
 local file <const> = require "mycorrizal.io.file"
+local relative_path <const> = require "mycorrizal.connector.relative_path"
 local task <const> = require "mycorrizal.task"
 
 local PART <const> = "all" -- a source can have several parts, each with its own position
@@ -17,7 +18,8 @@ local source <const> = {
 
 -- Opens the source at the stored position. On failure, returns nil, a message and a code. EINVAL is not retried.
 function source.open(options, context)
-  local opened <const>, message, code = file.open(options.path, "r")
+  local path <const> = assert(relative_path(options.path, context)) -- relative to the workflow file
+  local opened <const>, message, code = file.open(path, "r")
   if not opened then return nil, message, code end
   local position <const> = context.positions[PART]
   local batch <const> = context.engine:batch()
@@ -62,7 +64,8 @@ local destination <const> = {
 
 -- context.place is the value that flush() last returned.
 function destination.open(options, context)
-  local opened <const>, message, code = file.open(options.path, "a")
+  local path <const> = assert(relative_path(options.path, context)) -- relative to the workflow file
+  local opened <const>, message, code = file.open(path, "a")
   if not opened then return nil, message, code end
   local size <const> = context.place and context.place.size or 0
   local done

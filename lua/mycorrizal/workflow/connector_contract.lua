@@ -1,0 +1,62 @@
+-- Checks what a connector declares and returns, so that its author gets an error message instead of a traceback.
+
+local M <const> = {}
+
+local REQUIRED <const> = { source = { "open", "read" }, destination = { "open", "write" } }
+
+local function describe(value)
+  return "a Lua " .. type(value)
+end
+
+local function side_problem(side, role)
+  if type(side) ~= "table" then return ("the field '%s' must be a table, but is %s"):format(role, describe(side)) end
+  if role == "source" and side.listen then return nil end
+  for _, name in ipairs(REQUIRED[role]) do
+    if type(side[name]) ~= "function" then return ("its %s has no function '%s'"):format(role, name) end
+  end
+end
+
+--- Returns what is wrong with the table that a connector's init.lua returned, or nil.
+---@param connector table
+---@return string?
+function M.declaration_problem(connector)
+  local has_side = connector.lookup ~= nil
+  for _, role in ipairs { "source", "destination" } do
+    local side <const> = connector.kind == role and connector or connector[role]
+    local problem <const> = side ~= nil and side_problem(side, role)
+    if problem then return problem end
+    has_side = has_side or side ~= nil
+  end
+  if not has_side then return "the table that init.lua returns must have a field 'source' or 'destination'" end
+end
+
+local function checked(name, batch, part, position)
+  if not batch then return batch, part, position end
+  local metatable <const> = type(batch) == "userdata" and getmetatable(batch)
+  if not metatable or metatable.__name ~= "mycorrizal.record.batch" then
+    return nil, ("the connector's %s() returned %s instead of a batch of records: create a batch with "
+      .. "context.engine:batch(), and fill it with a parser"):format(name, describe(batch)), "EINVAL"
+  end
+  return batch, part, position
+end
+
+--- Makes the reading functions of a source fail with EINVAL if they return something other than a batch.
+---@param source myco.workflow.side
+function M.check_reads(source)
+  for _, name in ipairs { "read", "at_hand" } do
+    local read <const> = source[name]
+    source[name] = read and function(handle) return checked(name, read(handle)) end
+  end
+end
+
+--- Returns what is wrong with the results that follow a batch, or nil. A dry run does not need them.
+---@param part any
+---@param position any
+---@return string?
+function M.position_problem(part, position)
+  if part ~= nil and position ~= nil then return nil end
+  return "the connector's read() returned a batch without its part and position: return the batch, the name of its "
+    .. 'part and a table, such as batch, "all", { offset = 42 }'
+end
+
+return M

@@ -58,7 +58,7 @@ static bool is_single(const struct redis_run *run, const struct myco_write *writ
     struct myco_table_item item;
     if (writes->op == MYCO_OP_EDIT && writes->value.size > MYCO_VALUE_SIZE_MAX) return false;
     return count == 1 && (writes->op == MYCO_OP_PUT || writes->op == MYCO_OP_NOOP || writes->look ||
-                             myco_hypha_latest(run->copy->hypha, writes->key, &item));
+                             core_limits_latest(run->core, run->copy, writes->key, &item));
 }
 
 int redis_commit(struct redis_run *run, size_t done, const struct core_token *token)

@@ -29,9 +29,12 @@ void redis_do_del(struct redis_call *call)
     struct redis_entry entry;
     int64_t count = 0;
     for (uint32_t i = 1; i < call->count; i++) {
-        if (!redis_look(call->run, call->arguments[i], &entry)) continue;
-        redis_del(call->run, call->arguments[i]);
-        count++;
+        bool is_cached = redis_look(call->run, call->arguments[i], &entry);
+        if (is_cached)
+            redis_del(call->run, call->arguments[i]);
+        else
+            redis_del_absent(call->run, call->arguments[i]);
+        count += is_cached;
     }
     myco_resp_integer(call->out, count);
 }

@@ -3,6 +3,7 @@
 #include "core/redis/commit.h"
 #include "core/redis/containers.h"
 #include "core/redis/work_budget.h"
+#include "core/serve/backing.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
 #include "core/shards/replicas.h"
@@ -162,6 +163,12 @@ void redis_del(struct redis_run *run, struct myco_slice key)
 {
     struct myco_write write = {.op = MYCO_OP_DEL, .key = key};
     redis_draft_write(&run->draft, &write);
+}
+
+void redis_del_absent(struct redis_run *run, struct myco_slice key)
+{
+    if (run->status || !is_key(key) || redis_draft_find(&run->draft, key)) return;
+    if (core_backing_forget(run->copy, run->septum, key)) redis_del(run, key);
 }
 
 uint64_t redis_default_expiry(const struct redis_run *run)

@@ -40,6 +40,8 @@ bool redis_put_entry(struct redis_call *call, struct myco_slice key, struct myco
 bool redis_put(
     struct redis_call *call, struct myco_slice key, struct myco_slice value, uint64_t expires_ms);
 void redis_del(struct redis_run *run, struct myco_slice key); /* one that is there */
+/* Deletes a key that the septum lacks, but that a database behind the septum may have. */
+void redis_del_absent(struct redis_run *run, struct myco_slice key);
 /* The time at which what is put expires when nobody said so: by the septum's option ttl. */
 uint64_t redis_default_expiry(const struct redis_run *run);
 void redis_edits_release(struct redis_run *run); /* drops the containers that edits have produced */

@@ -88,13 +88,18 @@ void core_leases_cancel(struct core_hypha *copy, const struct myco_write *writes
     }
 }
 
+bool core_backing_forget(
+    struct core_hypha *copy, const struct myco_septum_record *septum, struct myco_slice key)
+{
+    if (copy->granted_leases) cancel_lease(copy, key);
+    return core_backlog_covers(septum, key);
+}
+
 void core_backing_delete_absent(struct core_hypha *copy, const struct myco_septum_record *septum,
     const struct myco_change *change, struct core_outcome *outcome)
 {
     if (change->kind != MYCO_CHANGE_DEL || outcome->status != MYCO_ENOTFOUND) return;
-    if (change->if_present) return;
-    if (copy->granted_leases) cancel_lease(copy, change->key);
-    if (!core_backlog_covers(septum, change->key)) return;
+    if (change->if_present || !core_backing_forget(copy, septum, change->key)) return;
     outcome->logs = true;
     outcome->op = MYCO_OP_DEL;
 }

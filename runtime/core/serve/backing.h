@@ -41,6 +41,10 @@ int core_serve_backing(struct core_hypha *copy, uint32_t action, struct myco_sli
 
 /* Cancels the leases on the keys that an application has just written. */
 void core_leases_cancel(struct core_hypha *copy, const struct myco_write *writes, size_t count);
+/* Call when an application deletes an uncached key. It cancels the key's lease, and returns true if
+ * a writer follows the key, in which case the caller must log the deletion. */
+bool core_backing_forget(
+    struct core_hypha *copy, const struct myco_septum_record *septum, struct myco_slice key);
 /* A change that deletes an uncached key computes nothing to log, but the database may have the key.
  * This cancels its lease, and makes the change log a deletion if a writer follows the key. */
 void core_backing_delete_absent(struct core_hypha *copy, const struct myco_septum_record *septum,

@@ -14,6 +14,7 @@ local TOPICS <const> = {
   "shards",
   "timing",
   "workflows",
+  "write_behind",
 }
 
 ---@class pulse.finding

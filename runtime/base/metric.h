@@ -161,6 +161,10 @@
         "calls of entry processors (Lua functions that update a key) on this node")                \
     X(LOADS, "mycorrizal_loads_total", COUNTER,                                                    \
         "keys requested from the application's read-through loader")                               \
+    X(WRITE_BEHIND_CHANGES, "mycorrizal_write_behind_backlog", GAUGE,                              \
+        "changes in this node's primaries that write-behind has not written to the database yet")  \
+    X(WRITE_BEHIND_AGE_MS, "mycorrizal_write_behind_backlog_age_ms", GAUGE,                        \
+        "age of the oldest change that write-behind has not written to the database yet")          \
     X(JOURNAL_BYTES, "mycorrizal_journal_bytes_total", COUNTER, "bytes appended to the journal")   \
     X(JOURNAL_SYNCS, "mycorrizal_journal_syncs_total", COUNTER,                                    \
         "group commits (batched disk writes) of the journal")                                      \
@@ -251,6 +255,8 @@
     X(LUA_ERRORS, "mycorrizal_lua_errors_total", COUNTER, "errors raised in Lua tasks")            \
     X(POLICY_REFUSED, "mycorrizal_policy_refused_total", COUNTER,                                  \
         "policy results rejected as invalid")                                                      \
+    X(PLACEMENT_BLOCKED, "mycorrizal_placement_blocked_shards", GAUGE,                             \
+        "on the consensus leader: shards for which the placement policy fails closed")             \
     X(POLICY_FAILED, "mycorrizal_policy_failed_total", COUNTER,                                    \
         "policies that failed at run time and were rolled back")                                   \
     X(PEERS_OVER_HUBS, "mycorrizal_peers_over_hubs", GAUGE,                                        \

@@ -9,13 +9,17 @@
  * stands.
  *
  * At most MYCO_FENCES_MAX names; they are never forgotten. A name stands for a leadership or a
- * lock, of which a hypha meets few; who needs more is to use one name for many keys. */
+ * lock, of which a hypha meets few; who needs more is to use one name for many keys. Cursors
+ * (shard_cursor.h) are counted separately, and can be deleted. */
 #include "store/shard_internal.h"
 
 #include <string.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "store/shard_cursor.h"
+
+_Static_assert(MYCO_CURSORS_MAX <= MYCO_FENCES_MAX, "a snapshot holds 2 * MYCO_FENCES_MAX names");
 
 void myco__fences_free(struct myco__fences *fences)
 {
@@ -92,13 +96,22 @@ static uint64_t newest_of(const struct myco__fence *fence)
 
 /* ── At the primary ────────────────────────────────────────────────────────────────────────── */
 
+static bool has_room(const struct myco__fences *fences, struct myco_slice name)
+{
+    uint32_t cursors = 0;
+    for (uint32_t i = 0; i < fences->count; i++)
+        cursors += myco_is_cursor(myco_str(fences->items[i].name));
+    if (myco_is_cursor(name)) return cursors < MYCO_CURSORS_MAX;
+    return fences->count - cursors < MYCO_FENCES_MAX;
+}
+
 int myco__fence_judge(struct myco_hypha *hypha, const struct myco_write *write, bool *raises,
     uint64_t *newest, struct myco__record **by)
 {
     struct myco__fence *fence = find(&hypha->fences, write->fence);
     *by = NULL;
     *newest = 0;
-    if (fence == NULL && hypha->fences.count >= MYCO_FENCES_MAX) return MYCO_ETOOBIG;
+    if (fence == NULL && !has_room(&hypha->fences, write->fence)) return MYCO_ETOOBIG;
     if (fence == NULL) fence = make(&hypha->fences, write->fence);
     if (fence == NULL) return MYCO_ENOMEM;
     *newest = newest_of(fence);
@@ -134,6 +147,10 @@ int myco__fence_apply(struct myco_hypha *hypha, struct myco__record *record)
     if (rc != 0) return rc;
     struct myco__fence *fence = find(&hypha->fences, record->write.fence);
     if (fence->by == record) fence->by = NULL;
+    if (fence->epoch == MYCO_CURSOR_DELETED && myco_is_cursor(record->write.fence)) {
+        const struct myco__fence *end = hypha->fences.items + --hypha->fences.count;
+        memmove(fence, fence + 1, (size_t)(end - fence) * sizeof *fence);
+    }
     return 0;
 }
 

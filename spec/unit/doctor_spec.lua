@@ -83,6 +83,15 @@ local CLUSTER_CASES <const> = {
       facts.voters.leader, facts.nodes[2].member.id, facts.nodes[3].member.id = nil, "new-b", "new-c"
       assert.matches("mycorrizal recover", diagnosis.findings(facts)[1].advice)
     end,
+  ["carts: the write-behind writer db has not written 7 changes to its database, and the oldest is 5m old"] =
+    function(facts)
+      for i, age_ms in ipairs { 300000, 20 } do
+        facts.nodes[i].health = { unavailable = {}, failures = {}, write_behind = {
+          { septum = "carts", writer = "db", changes = 2 + i, age_ms = age_ms, full = false },
+          { septum = "carts", writer = "healthy", changes = 1000, age_ms = 900, full = false },
+        } }
+      end
+    end,
   ["doctor could not check the hyphae: timed out"] = function(facts) facts.unread = { hyphae = "timed out" } end,
   ["the workflow orders does not run: no such table"] = function(facts)
     facts.workflows = { { name = "orders", state = "failed", message = "no such table", node = "" } }

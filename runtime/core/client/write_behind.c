@@ -66,6 +66,7 @@ struct duty {
     bool under_way; /* an operation, or a batch with the host, comes back */
     bool over;      /* nobody wants it any more */
     uint64_t positions;
+    bool is_fenced; /* It reads and writes its position with a fencing token. */
     enum { FROM_LOG, REST_OF_LOG, FROM_BACKLOGS } source;
     struct core_backlog_reader *reader;
     struct core_watch *watch;
@@ -226,6 +227,7 @@ static void gather(struct duty *duty)
 
 static struct myco_fence fence_of(const struct duty *duty)
 {
+    if (!duty->is_fenced) return (struct myco_fence){0};
     return (struct myco_fence){duty->behind->election, duty->epoch};
 }
 
@@ -424,6 +426,19 @@ static bool on_page(const struct myco_watch_page *page, void *data)
     return duty->stage == GATHERS && wait_for_more(duty);
 }
 
+static void found(const struct myco_result *result, void *data);
+
+/* A shard never forgets the name of a fencing token, so only a writer with a position uses one.
+ * The marker needs none, because every writer stores the same value. */
+static void read_position(struct duty *duty, bool is_fenced)
+{
+    duty->is_fenced = is_fenced;
+    struct myco_read_options options = {.fence = fence_of(duty)};
+    duty->under_way = true;
+    myco_core_read(
+        duty->behind->core, duty->positions, myco_str(key_of(duty->behind)), &options, found, duty);
+}
+
 static void found(const struct myco_result *result, void *data)
 {
     struct duty *duty = data;
@@ -445,6 +460,10 @@ static void found(const struct myco_result *result, void *data)
         (is_marked ? gather : keep)(duty);
         return;
     }
+    if (!duty->is_fenced) {
+        read_position(duty, true);
+        return;
+    }
     if (duty->source == REST_OF_LOG && !core_registration_complete(behind->registration)) {
         duty->stage = RESTS;
         myco_timer_start(&duty->timer, RETRY_MS, 0);
@@ -462,16 +481,13 @@ static void found(const struct myco_result *result, void *data)
 static void positions_opened(const struct myco_result *result, void *data)
 {
     struct duty *duty = data;
-    struct myco_read_options options = {.fence = fence_of(duty)};
     if (!came_back(duty)) return;
     if (result->status) {
         begin_again(duty, result->message);
         return;
     }
     duty->positions = result->version;
-    duty->under_way = true;
-    myco_core_read(
-        duty->behind->core, duty->positions, myco_str(key_of(duty->behind)), &options, found, duty);
+    read_position(duty, false);
 }
 
 static void on_timer(void *data)

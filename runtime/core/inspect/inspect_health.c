@@ -1,8 +1,10 @@
-/* The topic `health`: which shards this node cannot use, and which operations failed recently. */
+/* The topic `health`: which shards this node cannot use, which operations failed recently, and
+ * which write-behind writers have a backlog. */
 #include "core/client/client_internal.h"
 #include "core/inspect/event_sources_internal.h"
 #include "core/inspect/inspect.h"
 #include "core/member/idle_sleep.h"
+#include "core/serve/backlog.h"
 #include "core/shards/replicas.h"
 
 /* Why operations on a shard would fail now, in the order in which an operation meets them. */
@@ -101,9 +103,38 @@ static void pack_failures(struct myco_core *core, msgpack_packer *pack)
     }
 }
 
+static void pack_backlog(struct myco_core *core, const struct myco_septum_record *septum,
+    const struct myco_writer *writer, msgpack_packer *pack)
+{
+    struct core_backlog_size size = {0};
+    for (uint32_t i = 0; i < septum->options.hyphae; i++) {
+        struct core_hypha *copy = core_hypha_find(core, septum->id, i);
+        if (copy) core_backlog_measure(copy, writer->id, &size);
+    }
+    msgpack_pack_map(pack, 5);
+    myco_pack_key_str(pack, "septum", septum->name);
+    myco_pack_key_str(pack, "writer", writer->name);
+    myco_pack_key_u64(pack, "changes", size.changes);
+    myco_pack_key_u64(pack, "age_ms", size.age_ms);
+    myco_pack_key_bool(pack, "full", size.is_full);
+}
+
+static void pack_backlogs(struct myco_core *core, msgpack_packer *pack)
+{
+    const struct myco_state *state = core->state;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < state->septum_count; i++) count += state->septa[i]->writer_count;
+    msgpack_pack_array(pack, count);
+    for (uint32_t i = 0; i < state->septum_count; i++)
+        for (uint32_t w = 0; w < state->septa[i]->writer_count; w++)
+            pack_backlog(core, state->septa[i], &state->septa[i]->writers[w], pack);
+}
+
 void inspect_health(struct myco_core *core, msgpack_packer *pack)
 {
-    msgpack_pack_map(pack, 2);
+    msgpack_pack_map(pack, 3);
+    myco_pack_str(pack, "write_behind");
+    pack_backlogs(core, pack);
     myco_pack_str(pack, "unavailable");
     pack_unavailable(core, pack);
     myco_pack_str(pack, "failures");

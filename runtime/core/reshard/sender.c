@@ -7,6 +7,7 @@
 #include "core/reshard/reshard.h"
 #include "core/serve/serve.h"
 #include "store/container.h"
+#include "store/shard_cursor.h"
 
 #define ROUND_SIZE    (256u * 1024)
 #define WALKERS_MAX   4       /* Shards of one node that read their tables at the same time. */
@@ -237,6 +238,7 @@ static void add_fences(struct core_sender *sender, struct round *round)
     for (uint32_t i = 0; myco_hypha_fence_at(sender->copy->hypha, i, &fence.key, &fence.version);
          i++) {
         uint64_t limit = core_fence_limit(sender->core, fence.key);
+        if (myco_is_cursor(fence.key)) continue; /* Its writer was removed. */
         if (!fence.version || (limit && fence.version > limit)) continue;
         for (uint32_t shard = 0; shard < round->target->options.hyphae; shard++)
             add(round, shard, MYCO_OP_NOOP, &fence, myco_bytes(NULL, 0));

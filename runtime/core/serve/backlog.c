@@ -1,7 +1,7 @@
 /* The write-behind backlog at a shard's primary: see backlog.h.
  *
- * To serve a writer in commit order, the primary keeps an index of that writer's unwritten keys. The
- * index is only in memory. A new primary rebuilds it from the table, a step with each request. */
+ * To serve a writer in commit order, the primary keeps an index of that writer's unwritten keys
+ * (backlog_index.h). A new primary builds it a step at a time, with each request and each tick. */
 #include "core/serve/backlog.h"
 
 #include <inttypes.h>
@@ -11,35 +11,19 @@
 
 #include "base/hash.h"
 #include "core/serve/backing.h"
+#include "core/serve/backlog_index.h"
 #include "core/serve/value_compression.h"
 #include "core/shards/replicas.h"
+#include "store/shard_cursor.h"
 
 #define CURSOR_NAME_SIZE 32
-#define REBUILD_BUCKETS  4096 /* for each request */
-
-struct pending_key {
-    struct myco_list link;
-    uint64_t version, hash;
-    uint64_t time_ms; /* of the commit, or of the rebuild that found the key */
-    size_t size;
-    char key[];
-};
-
-struct core_backlog_index {
-    struct core_backlog_index *next;
-    uint64_t writer, epoch, prefix_hash;
-    uint64_t walk_at;
-    bool complete;
-    struct myco_list keys; /* In order of version, once the index is complete. */
-    size_t count;
-    struct myco_map by_hash;
-};
+#define REQUEST_BUDGET   4096 /* Table buckets and moved keys for each read of a writer. */
 
 /* ── Cursors ── */
 
 static struct myco_slice cursor_name(uint64_t writer, char name[CURSOR_NAME_SIZE])
 {
-    snprintf(name, CURSOR_NAME_SIZE, "_write-behind/%" PRIx64, writer);
+    snprintf(name, CURSOR_NAME_SIZE, MYCO_CURSOR_PREFIX "%" PRIx64, writer);
     return myco_str(name);
 }
 
@@ -50,10 +34,45 @@ static uint64_t cursor_of(const struct core_hypha *copy, uint64_t writer)
     return myco_hypha_fence_latest(copy->hypha, cursor_name(writer, name));
 }
 
+static const struct myco_septum_record *septum_of(const struct core_hypha *copy)
+{
+    return myco_state_septum(copy->core->state, copy->septum);
+}
+
+/* Writer IDs are epochs of the consensus log. A writer with a later ID than this node has applied
+ * is not removed: only an earlier primary has heard of it so far. */
+static bool is_removed(const struct core_hypha *copy, uint64_t writer)
+{
+    const struct myco_state *state = copy->core->state;
+    return writer <= MYCO_EPOCH(state->incarnation, state->epoch_counter) &&
+           !myco_writer_by_id(septum_of(copy), writer);
+}
+
+static int delete_old_cursors(struct core_hypha *copy)
+{
+    char name[CURSOR_NAME_SIZE];
+    struct myco_slice fence;
+    uint64_t epoch;
+    for (uint32_t i = 0; myco_hypha_fence_at(copy->hypha, i, &fence, &epoch); i++) {
+        if (!myco_is_cursor(fence)) continue;
+        uint64_t writer = strtoull((const char *)fence.data + strlen(MYCO_CURSOR_PREFIX), NULL, 16);
+        if (!is_removed(copy, writer) || !cursor_of(copy, writer)) continue;
+        struct myco_write write = {.op = MYCO_OP_NOOP,
+            .fence = cursor_name(writer, name),
+            .fence_epoch = MYCO_CURSOR_DELETED};
+        int rc = myco_hypha_write(copy->hypha, &write, 0);
+        if (rc) return rc;
+    }
+    return 0;
+}
+
+/* Each new cursor first deletes those of removed writers, so they cannot accumulate. */
 static int start_cursor(struct core_hypha *copy, uint64_t writer)
 {
     char name[CURSOR_NAME_SIZE];
     if (cursor_of(copy, writer)) return 0;
+    int rc = delete_old_cursors(copy);
+    if (rc) return rc;
     struct myco_write write = {.op = MYCO_OP_NOOP,
         .fence = cursor_name(writer, name),
         .fence_epoch = myco_hypha_offset(copy->hypha) + 1};
@@ -64,11 +83,6 @@ static bool follows(const struct myco_writer *writer, struct myco_slice key)
 {
     size_t size = writer->prefix.size;
     return key.size >= size && (!size || memcmp(key.data, writer->prefix.data, size) == 0);
-}
-
-static const struct myco_septum_record *septum_of(const struct core_hypha *copy)
-{
-    return myco_state_septum(copy->core->state, copy->septum);
 }
 
 bool core_backlog_covers(const struct myco_septum_record *septum, struct myco_slice key)
@@ -151,46 +165,9 @@ void core_backlog_logged(struct core_hypha *copy, const struct myco_septum_recor
 
 /* ── The index ── */
 
-static struct myco_slice key_of(const struct pending_key *pending)
+static struct myco_slice key_of(const struct core_pending_key *pending)
 {
     return myco_bytes(pending->key, pending->size);
-}
-
-static void remove_key(struct core_backlog_index *index, struct pending_key *pending)
-{
-    if (myco_map_get(&index->by_hash, pending->hash) == pending)
-        myco_map_del(&index->by_hash, pending->hash);
-    myco_list_remove(&pending->link);
-    index->count--;
-    myco_free(pending);
-}
-
-/* After a hash collision a key can be listed twice. Reads skip the item with the older version. */
-static void append_key(
-    struct core_backlog_index *index, struct myco_slice key, uint64_t version, uint64_t time_ms)
-{
-    uint64_t hash = myco_hash(key.data, key.size);
-    struct pending_key *pending = myco_map_get(&index->by_hash, hash);
-    if (pending && pending->size == key.size && memcmp(pending->key, key.data, key.size) == 0) {
-        myco_list_remove(&pending->link);
-    } else {
-        pending = myco_alloc(sizeof *pending + key.size);
-        pending->hash = hash;
-        pending->size = key.size;
-        memcpy(pending->key, key.data, key.size);
-        myco_map_put(&index->by_hash, hash, pending);
-        index->count++;
-    }
-    pending->version = version;
-    pending->time_ms = time_ms;
-    myco_list_append(&index->keys, &pending->link);
-}
-
-static void free_index(struct core_backlog_index *index)
-{
-    MYCO_LIST_EACH (link, &index->keys) myco_free(MYCO_CONTAINER(link, struct pending_key, link));
-    myco_map_free(&index->by_hash);
-    myco_free(index);
 }
 
 static uint64_t prefix_hash(const struct myco_writer *writer)
@@ -209,7 +186,7 @@ static void drop_outdated_indexes(struct core_hypha *copy)
             continue;
         }
         *at = index->next;
-        free_index(index);
+        core_backlog_index_free(index);
     }
 }
 
@@ -220,64 +197,83 @@ static struct core_backlog_index *index_for(
     struct core_backlog_index *index = copy->backlog;
     while (index && index->writer != writer->id) index = index->next;
     if (index) return index;
-    index = myco_alloc(sizeof *index);
+    index = core_backlog_index_new(core_expiry_now(copy));
     index->next = copy->backlog;
     index->writer = writer->id;
     index->epoch = myco_hypha_set(copy->hypha)->epoch;
     index->prefix_hash = prefix_hash(writer);
-    myco_list_init(&index->keys);
     return copy->backlog = index;
 }
 
 struct rebuild {
     struct core_backlog_index *index;
     const struct myco_writer *writer;
-    uint64_t cursor, now_ms;
+    uint64_t cursor;
 };
 
 static bool add_if_unwritten(const struct myco_table_item *item, void *data)
 {
     const struct rebuild *rebuild = data;
     if (item->version > rebuild->cursor && !item->loaded && follows(rebuild->writer, item->key))
-        append_key(rebuild->index, item->key, item->version, rebuild->now_ms);
+        core_backlog_index_found(rebuild->index, item->key, item->version);
     return true;
 }
 
-struct sort_item {
-    uint64_t version;
-    size_t position; /* Breaks ties, so that the order does not depend on the C library. */
-    struct myco_list *link;
-};
-
-static int compare_items(const void *left, const void *right)
+static void rebuild_some(struct core_hypha *copy, const struct myco_writer *writer,
+    struct core_backlog_index *index, size_t *budget)
 {
-    const struct sort_item *a = left, *b = right;
-    if (a->version != b->version) return a->version < b->version ? -1 : 1;
-    return (a->position > b->position) - (a->position < b->position);
-}
-
-static void sort_keys(struct core_backlog_index *index)
-{
-    struct sort_item *items = myco_alloc((index->count + 1) * sizeof *items);
-    for (size_t i = 0; i < index->count; i++) {
-        struct myco_list *link = myco_list_pop(&index->keys);
-        items[i] =
-            (struct sort_item){MYCO_CONTAINER(link, struct pending_key, link)->version, i, link};
-    }
-    qsort(items, index->count, sizeof *items, compare_items);
-    for (size_t i = 0; i < index->count; i++) myco_list_append(&index->keys, items[i].link);
-    myco_free(items);
-}
-
-static void rebuild_some(
-    struct core_hypha *copy, const struct myco_writer *writer, struct core_backlog_index *index)
-{
-    struct rebuild rebuild = {index, writer, cursor_of(copy, writer->id), core_expiry_now(copy)};
-    for (unsigned i = 0; i < REBUILD_BUCKETS && !index->complete; i++) {
+    struct rebuild rebuild = {index, writer, cursor_of(copy, writer->id)};
+    for (; *budget > 0 && index->stage == CORE_INDEX_WALKING; --*budget) {
         index->walk_at = myco_table_walk(
             myco_hypha_table(copy->hypha), index->walk_at, add_if_unwritten, &rebuild);
-        index->complete = index->walk_at == 0;
-        if (index->complete) sort_keys(index);
+        if (index->walk_at == 0) index->stage = CORE_INDEX_SORTING;
+    }
+    core_backlog_index_sort(index, budget);
+}
+
+/* An acknowledgement leaves keys in the index if the shard refuses to remove their tombstones. */
+static void drop_written_keys(struct core_backlog_index *index, uint64_t cursor, size_t *budget)
+{
+    for (; *budget > 0; --*budget) {
+        struct core_pending_key *first = core_backlog_index_first(index);
+        if (!first || first->version > cursor) return;
+        core_backlog_index_remove(index, first);
+    }
+}
+
+void core_backlog_tick(struct core_hypha *copy, size_t *budget)
+{
+    const struct myco_septum_record *septum = septum_of(copy);
+    if (copy->backlog) drop_outdated_indexes(copy);
+    if (!septum || copy->loading_epoch || !myco_hypha_serving(copy->hypha)) return;
+    for (uint32_t i = 0; i < septum->writer_count; i++) {
+        const struct myco_writer *writer = &septum->writers[i];
+        uint64_t cursor = cursor_of(copy, writer->id);
+        if (!cursor) continue;
+        struct core_backlog_index *index = index_for(copy, writer);
+        rebuild_some(copy, writer, index, budget);
+        drop_written_keys(index, cursor, budget);
+    }
+}
+
+bool core_backlog_pending(const struct core_hypha *copy)
+{
+    for (const struct core_backlog_index *index = copy->backlog; index; index = index->next)
+        if (index->count || index->stage != CORE_INDEX_COMPLETE) return true;
+    return false;
+}
+
+void core_backlog_measure(struct core_hypha *copy, uint64_t writer, struct core_backlog_size *size)
+{
+    for (const struct core_backlog_index *index = copy->backlog; index; index = index->next) {
+        if (!index->count || (writer && index->writer != writer)) continue;
+        uint64_t now_ms = core_expiry_now(copy);
+        uint64_t oldest_ms = index->stage == CORE_INDEX_COMPLETE
+                                 ? core_backlog_index_first(index)->time_ms
+                                 : index->created_ms;
+        if (now_ms > oldest_ms + size->age_ms) size->age_ms = now_ms - oldest_ms;
+        size->changes += index->count;
+        size->is_full |= copy->backlog_full;
     }
 }
 
@@ -288,14 +284,14 @@ void core_backlog_committed(
     drop_outdated_indexes(copy);
     for (struct core_backlog_index *index = copy->backlog; index; index = index->next)
         if (follows(myco_writer_by_id(septum_of(copy), index->writer), write->key))
-            append_key(index, write->key, offset, time_ms);
+            core_backlog_index_committed(index, write->key, offset, time_ms);
 }
 
 void core_backlog_gone(struct core_hypha *copy)
 {
     for (struct core_backlog_index *index; (index = copy->backlog);) {
         copy->backlog = index->next;
-        free_index(index);
+        core_backlog_index_free(index);
     }
 }
 
@@ -337,7 +333,8 @@ struct page {
     uint64_t offset; /* The cursor after this page. */
 };
 
-static int add_event(struct page *page, struct core_hypha *copy, const struct pending_key *pending)
+static int add_event(
+    struct page *page, struct core_hypha *copy, const struct core_pending_key *pending)
 {
     struct myco_table_item item;
     struct myco_slice value = {NULL, 0};
@@ -374,10 +371,10 @@ static int fill_page(struct page *page, struct core_hypha *copy, struct core_bac
     uint64_t cursor = page->offset, replicated = replicated_offset(copy);
     *rest = CORE_BACKLOG_EMPTY;
     MYCO_LIST_EACH (link, &index->keys) {
-        struct pending_key *pending = MYCO_CONTAINER(link, struct pending_key, link);
+        struct core_pending_key *pending = MYCO_CONTAINER(link, struct core_pending_key, link);
         bool is_full = page->count >= page->count_max || page->events.size >= page->size_max;
         if (pending->version <= cursor) {
-            remove_key(index, pending);
+            core_backlog_index_remove(index, pending);
             continue;
         }
         if (pending->version > replicated || (is_full && pending->version != page->offset)) {
@@ -404,8 +401,9 @@ int core_backlog_read(
     struct core_backlog_index *index = index_for(copy, writer);
     enum core_backlog_rest rest = CORE_BACKLOG_LATER;
     page.offset = cursor_of(copy, id);
-    rebuild_some(copy, writer, index);
-    if (index->complete) rc = fill_page(&page, copy, index, &rest);
+    size_t budget = REQUEST_BUDGET;
+    rebuild_some(copy, writer, index, &budget);
+    if (index->stage == CORE_INDEX_COMPLETE) rc = fill_page(&page, copy, index, &rest);
 
     struct myco_buf out = {0};
     myco_buf_u64(&out, index->epoch);
@@ -427,7 +425,7 @@ static void release_written(
     struct core_hypha *copy, struct core_backlog_index *index, uint64_t offset)
 {
     MYCO_LIST_EACH (link, &index->keys) {
-        struct pending_key *pending = MYCO_CONTAINER(link, struct pending_key, link);
+        struct core_pending_key *pending = MYCO_CONTAINER(link, struct core_pending_key, link);
         struct myco_table_item item, latest;
         if (pending->version > offset) break;
         struct myco_write removal = {.op = MYCO_OP_DEL,
@@ -441,7 +439,7 @@ static void release_written(
             !core_backlog_holds(copy, &item) &&
             core_give_token(copy->core, copy, &removal, &(struct core_token){0}))
             return;
-        remove_key(index, pending);
+        core_backlog_index_remove(index, pending);
     }
 }
 

@@ -39,6 +39,20 @@ int core_backlog_read(struct core_hypha *copy, uint64_t writer, struct myco_slic
 int core_backlog_acknowledge(struct core_hypha *copy, uint64_t writer, struct myco_slice position,
     const struct core_token *token);
 
+struct core_backlog_size {
+    uint64_t changes; /* A key counts once for each writer that has yet to write it. */
+    uint64_t age_ms;  /* of the oldest, but at most since this node became the primary */
+    bool is_full;     /* A write found only unwritten entries to evict. */
+};
+
+/* Continues to build the primary's indexes, also for writers that run on no node. It subtracts its
+ * work, in table buckets and keys, from `*budget`. */
+void core_backlog_tick(struct core_hypha *copy, size_t *budget);
+/* Whether the shard has unwritten entries, or is still looking for them. */
+bool core_backlog_pending(const struct core_hypha *copy);
+/* Adds the backlog of one writer to `size`, or that of all writers if `writer` is 0. */
+void core_backlog_measure(struct core_hypha *copy, uint64_t writer, struct core_backlog_size *size);
+
 void core_backlog_committed(
     struct core_hypha *copy, const struct myco_write *write, uint64_t offset, uint64_t time_ms);
 void core_backlog_gone(struct core_hypha *copy);

@@ -10,6 +10,7 @@
 #include "core/internal.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
+#include "store/shard_cursor.h"
 
 void core_token_free(struct core_token *token)
 {
@@ -59,6 +60,12 @@ int core_fence_check(const struct myco_core *core, const struct myco_fence *fenc
         snprintf(message, size,
             "a fencing token requires a name of 1 to %d bytes and an epoch above 0",
             MYCO_FENCE_NAME_SIZE_MAX);
+        return MYCO_EINVAL;
+    }
+    if (myco_is_cursor(myco_str(fence->name))) {
+        snprintf(message, size,
+            "fencing token names that start with " MYCO_CURSOR_PREFIX
+            " are reserved: use another name");
         return MYCO_EINVAL;
     }
     if (septum->options.kind != MYCO_SEPTUM_DURABLE) {

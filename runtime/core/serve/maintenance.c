@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "core/backup/backup.h"
+#include "core/serve/backlog.h"
 #include "core/serve/serve.h"
 #include "core/serve/table_scan.h"
 #include "core/shards/active.h"
@@ -13,6 +14,7 @@
 #define VISIT_TICKS   5    /* Each active copy is visited on one tick in this many. */
 #define LINGER_MS     2000 /* A copy stays active for this long after its last use. */
 #define CLOCK_JUMP_MS 1000
+#define INDEX_BUDGET  8192 /* For all write-behind indexes in one tick: see core_backlog_tick(). */
 
 void core_maintenance_open(struct myco_core *core)
 {
@@ -64,7 +66,7 @@ static bool has_work(struct core_hypha *copy)
     return copy->loading_epoch || copy->frozen || copy->offered ||
            !myco_list_empty(&copy->parked) || !myco_hypha_idle(copy->hypha) ||
            myco_hypha_sealed(copy->hypha) || myco_hypha_locked(copy->hypha) ||
-           primary_has_work(copy);
+           core_backlog_pending(copy) || primary_has_work(copy);
 }
 
 static void deactivate_if_idle(struct core_hypha *copy, uint64_t now_ms)
@@ -101,14 +103,20 @@ static void follow_wall_clock(struct myco_core *core, uint64_t now_ms)
 void core_serve_sweep(struct myco_core *core)
 {
     uint64_t turn = core->serve->sweep_turn++ % VISIT_TICKS, now_ms = myco_now_ms(core->env);
+    struct core_backlog_size backlog = {0};
+    size_t index_budget = INDEX_BUDGET;
     follow_wall_clock(core, now_ms);
     CORE_EACH_ACTIVE (copy, core) {
         core_expire_tick(copy);
+        core_backlog_tick(copy, &index_budget);
+        core_backlog_measure(copy, 0, &backlog);
         if (copy->index % VISIT_TICKS == turn) visit(copy);
         /* One tick later, the work that the visit deferred has run. */
         if ((copy->index + 1) % VISIT_TICKS == turn) deactivate_if_idle(copy, now_ms);
     }
     core_compact_tick(core);
     MYCO_METRIC_SET(core->env->metrics, KEYS, core->serve->swept_keys);
+    MYCO_METRIC_SET(core->env->metrics, WRITE_BEHIND_CHANGES, backlog.changes);
+    MYCO_METRIC_SET(core->env->metrics, WRITE_BEHIND_AGE_MS, backlog.age_ms);
     if (turn == VISIT_TICKS - 1) core_streams_measure(core);
 }

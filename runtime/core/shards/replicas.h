@@ -26,7 +26,7 @@ struct core_hypha {
     uint64_t operations;                  /* Reads and writes since the last load report. */
     bool counted_as_primary;              /* It was the primary at the last load report. */
     struct core_expiry expiry;
-    struct core_backlog_index *backlog; /* One for each writer that has read (serve/backlog.c). */
+    struct core_backlog_index *backlog; /* At a primary, one for each writer (serve/backlog.c). */
     bool backlog_full;                  /* The last eviction found only unwritten entries. */
     bool granted_leases;                /* A loader has used it (serve/backing.c). */
     bool moving;

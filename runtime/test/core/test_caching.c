@@ -12,6 +12,7 @@
 #include "core/reshard/reshard.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/key_update.h"
+#include "core/shards/replicas.h"
 #include "core_kit.h"
 
 #define KEYS     24
@@ -267,7 +268,7 @@ static void start_world(uint64_t seed, const char *spec, uint64_t masked)
 
 /* ── Operations ── */
 
-enum operation { PUT, PUT_WITH_TTL, DEL, DEL_AS_CHANGE, INVALIDATE };
+enum operation { PUT, PUT_WITH_TTL, DEL, DEL_AS_CHANGE, DEL_BY_REDIS, INVALIDATE };
 
 static struct answer attempt(unsigned host, enum operation operation, const struct key *key)
 {
@@ -275,12 +276,15 @@ static struct answer attempt(unsigned host, enum operation operation, const stru
     struct myco_slice name = myco_str(key->name);
     struct myco_put_options options = {.ttl_ms = operation == PUT_WITH_TTL ? 1 + below(200) : 0};
     struct myco_change change = {.kind = MYCO_CHANGE_DEL, .key = name};
-    char text[16];
+    char text[16], command[48];
     snprintf(text, sizeof text, "%u", key->history[key->count - 1]);
+    snprintf(command, sizeof command, "*2\r\n$3\r\nDEL\r\n$%zu\r\n%s\r\n", name.size, key->name);
     if (operation == DEL)
         myco_core_del(core_of(host), world.septum, name, NULL, on_answer, &answer);
     else if (operation == DEL_AS_CHANGE)
         myco_core_change(core_of(host), world.septum, &change, 0, NULL, on_answer, &answer);
+    else if (operation == DEL_BY_REDIS)
+        myco_core_redis(core_of(host), world.septum, myco_str(command), 0, 0, on_answer, &answer);
     else if (operation == INVALIDATE)
         core_invalidate(core_of(host), world.septum, name, 0, on_answer, &answer);
     else
@@ -436,7 +440,130 @@ static void test_slow_load(void)
         start_read(2, key);
         run(1000);
     }
-    ok(!world.violations && world.reads == 9, "without a writer, a slow load undoes no deletion");
+    ok(!world.violations && world.reads == 12, "without a writer, a slow load undoes no deletion");
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_late_load(void)
+{
+    struct answer answer = {0};
+    start_world(8, "kind=cache hyphae=1", 0);
+    start_read(0, &world.keys[3]); /* The first load creates the septum of claims. */
+    run(3000);
+    struct core_loader *loader = core_loader_new(
+        core_of(0), world.septum, &(struct myco_loader_options){.timeout_ms = 100}, on_load, NULL);
+    core_loader_get(loader, myco_str("1"), on_answer, &answer);
+    myco_sim_run(world.trio.sim, 200);
+    ok(world.load_count == 1 && answer.status == MYCO_ETIMEDOUT, "a slow load times out");
+    core_load_answer(world.loads[0].load, 0, "", myco_str("7"), 0);
+    core_loader_get(loader, myco_str("1"), on_answer, &answer);
+    myco_sim_run(world.trio.sim, 50);
+    if (world.load_count == 2) core_load_answer(world.loads[1].load, 0, "", myco_str("8"), 0);
+    myco_sim_run(world.trio.sim, 50);
+    ok(!answer.status && answer.value == 8, "its result is dropped, and the key is loaded again");
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_redis_delete(void)
+{
+    start_world(5, "kind=cache hyphae=1 idle=1s", 0);
+    start_writer(0);
+    change(0, PUT, &world.keys[0]);
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        change(host, DEL_BY_REDIS, &world.keys[2 * host + 1]);
+    ok(converges(), "a Redis DEL of an uncached key deletes the row");
+    world.database_down = true;
+    change(0, PUT, &world.keys[0]);
+    run(3000);
+    world.keys[0].history[world.keys[0].count++] = 0;
+    is_int(attempt(0, DEL_BY_REDIS, &world.keys[0]).status, 0, "so does one of an idle key");
+    ok(converges(), "whose earlier value is still unwritten");
+    myco_sim_free(world.trio.sim);
+}
+
+static uint64_t sum_of_metric(int metric)
+{
+    uint64_t sum = 0;
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        if (world.loaders[host]) sum += core_of(host)->env->metrics->values[metric];
+    return sum;
+}
+
+static void test_backlog_metrics(void)
+{
+    start_world(7, "kind=durable hyphae=1", 0);
+    start_writer(0);
+    change(0, PUT, &world.keys[0]);
+    converges();
+    run(1000);
+    is_int(sum_of_metric(MYCO_METRIC_WRITE_BEHIND_CHANGES), 0, "written changes are no backlog");
+    core_behind_free(world.writers[0]);
+    for (unsigned i = 0; i < 8; i++) change(0, i < 6 ? PUT : DEL, &world.keys[i % 5]);
+    run(30000);
+    is_int(sum_of_metric(MYCO_METRIC_WRITE_BEHIND_CHANGES), 5, "a closed writer has a backlog");
+    uint64_t age_ms = sum_of_metric(MYCO_METRIC_WRITE_BEHIND_AGE_MS);
+    ok(age_ms > 25000 && age_ms < 31000, "which is %llu ms old", (unsigned long long)age_ms);
+    myco_sim_crash(
+        world.trio.sim, (unsigned)core_trio_primary(&world.trio, world.septum), MYCO_SIM_KILL);
+    run(15000);
+    is_int(sum_of_metric(MYCO_METRIC_WRITE_BEHIND_CHANGES), 5, "a new primary finds the backlog");
+    start_writer(any_host());
+    ok(converges(), "and delivers it");
+    run(1000);
+    is_int(sum_of_metric(MYCO_METRIC_WRITE_BEHIND_CHANGES) +
+               sum_of_metric(MYCO_METRIC_WRITE_BEHIND_AGE_MS),
+        0, "then both metrics are 0");
+    myco_sim_free(world.trio.sim);
+}
+
+static int put_with_fence(const char *name)
+{
+    struct answer answer = {0};
+    struct myco_put_options options = {.fence = {name, 1}};
+    myco_core_put(
+        core_of(0), world.septum, myco_str("0"), myco_str("0"), &options, on_answer, &answer);
+    return await(&answer);
+}
+
+/* The largest number of fences on any copy of a septum with one shard. */
+static unsigned count_fences(const char *septum)
+{
+    uint64_t id = myco_state_septum_named(core_of(0)->state, septum)->id, epoch;
+    struct myco_slice name;
+    unsigned count = 0;
+    for (unsigned host = 0; host < CORE_TRIO; host++) {
+        struct core_hypha *copy = core_hypha_find(core_of(host), id, 0);
+        while (copy && myco_hypha_fence_at(copy->hypha, count, &name, &epoch)) count++;
+    }
+    return count;
+}
+
+static void test_fence_names(void)
+{
+    struct answer answer = {0};
+    unsigned accepted = 0;
+    char name[16];
+    start_world(6, "kind=durable hyphae=1", 0);
+    start_writer(0);
+    is_int(put_with_fence("_write-behind/1"), MYCO_EINVAL, "a fencing token cannot name a cursor");
+    change(0, PUT, &world.keys[2]);
+    world.keys[0].history[world.keys[0].count++] = 0;
+    for (unsigned i = 0; i <= MYCO_FENCES_MAX; i++) {
+        snprintf(name, sizeof name, "token%u", i);
+        accepted += put_with_fence(name) == 0;
+    }
+    is_int(accepted, MYCO_FENCES_MAX, "a writer leaves all fence names to the application");
+    for (unsigned i = 0; i < 3 && converges(); i++) {
+        core_behind_free(world.writers[0]);
+        core_writer_remove(core_of(0), world.septum, "db", on_answer, &answer);
+        await(&answer);
+        start_writer(0);
+        world.keys[2].history[world.keys[2].count++] = ++world.next_value;
+        is_int(attempt(0, PUT, &world.keys[2]).status, 0, "a new writer needs no free fence name");
+    }
+    ok(converges(), "each writer receives its changes");
+    is_int(count_fences("rows"), MYCO_FENCES_MAX + 1, "the cursors of removed writers are deleted");
+    is_int(count_fences("write-behind"), 0, "no fence name remains in the septum of positions");
     myco_sim_free(world.trio.sim);
 }
 
@@ -542,6 +669,10 @@ int main(int argc, char **argv)
     uint64_t count = argc > 2 ? strtoull(argv[2], NULL, 10) : 6;
     for (uint64_t seed = first; seed < first + count; seed++) test_history(seed);
     test_slow_load();
+    test_late_load();
+    test_redis_delete();
+    test_backlog_metrics();
+    test_fence_names();
     test_full_and_removed();
     test_upgrade();
     test_idle("hyphae=1 idle=2s read=local replicas=2");

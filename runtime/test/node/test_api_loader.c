@@ -42,8 +42,11 @@ static struct myco_load *load_number(struct host *host, unsigned number)
 static void open_loader(
     struct host *host, struct myco_septum *septum, const struct myco_loader_options *options)
 {
+    struct myco_loader_options patient = {.size = sizeof patient};
+    if (options) patient = *options;
+    if (!patient.timeout_ms) patient.timeout_ms = KIT_WAIT_MS;
     *host = (struct host){0};
-    if (myco_loader(septum, options, on_load, host, &host->loader, &err))
+    if (myco_loader(septum, &patient, on_load, host, &host->loader, &err))
         bail_out("%s", err.message);
 }
 
@@ -151,20 +154,17 @@ static void test_failure(struct myco_septum *septum)
     myco_loader_close(host.loader, NULL, NULL);
 }
 
+/* On a busy machine the timeout can expire before the load begins. Whatever depends on that order is
+ * checked in virtual time, by test_late_load() in test_caching.c. */
 static void test_late(struct myco_septum *septum)
 {
-    struct host host;
+    static struct host host; /* Closing the loader is asynchronous. */
     struct kit_result result;
     struct myco_loader_options options = {.size = sizeof options, .timeout_ms = 100};
     open_loader(&host, septum, &options);
     ask(&host, "late", &result);
-    struct myco_load *load = load_number(&host, 1);
-    is_int(kit_result_wait(&result), MYCO_ETIMEDOUT, "not answered: %s", result.message);
-    myco_loaded(load, myco_str("old"), 0);
-    ask(&host, "late", &result);
-    myco_loaded(load_number(&host, 2), myco_str("new"), 0);
-    is_int(kit_result_wait(&result), 0, "who asks again: %s", result.message);
-    is_str(result.value, "new", "gets a new one");
+    int status = kit_result_wait(&result);
+    ok(status == MYCO_ETIMEDOUT || status == MYCO_EUNAVAILABLE, "not answered: %s", result.message);
     myco_loader_close(host.loader, NULL, NULL);
 }
 

@@ -1,0 +1,146 @@
+/* The index of a writer's unwritten keys: see backlog_index.h.
+ *
+ * The sort is a radix sort that moves keys between lists. It holds no pointer to a key between steps,
+ * so a key can be written again, or removed, at any time. */
+#include "core/serve/backlog_index.h"
+
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/mem.h"
+
+#define DIGIT_BITS 8
+#define BUCKETS    (1u << DIGIT_BITS)
+
+static struct core_pending_key *pending_of(struct myco_list *link)
+{
+    return MYCO_CONTAINER(link, struct core_pending_key, link);
+}
+
+struct core_backlog_index *core_backlog_index_new(uint64_t now_ms)
+{
+    struct core_backlog_index *index = myco_alloc(sizeof *index);
+    index->created_ms = now_ms;
+    index->found_min = index->first_commit = UINT64_MAX;
+    myco_list_init(&index->keys);
+    myco_list_init(&index->found);
+    return index;
+}
+
+static void free_keys(struct myco_list *keys)
+{
+    MYCO_LIST_EACH (link, keys) myco_free(pending_of(link));
+}
+
+void core_backlog_index_free(struct core_backlog_index *index)
+{
+    free_keys(&index->keys);
+    free_keys(&index->found);
+    for (unsigned i = 0; index->buckets && i < BUCKETS; i++) free_keys(&index->buckets[i]);
+    myco_free(index->buckets);
+    myco_map_free(&index->by_hash);
+    myco_free(index);
+}
+
+void core_backlog_index_remove(struct core_backlog_index *index, struct core_pending_key *pending)
+{
+    if (myco_map_get(&index->by_hash, pending->hash) == pending)
+        myco_map_del(&index->by_hash, pending->hash);
+    myco_list_remove(&pending->link);
+    index->count--;
+    myco_free(pending);
+}
+
+struct core_pending_key *core_backlog_index_first(const struct core_backlog_index *index)
+{
+    return myco_list_empty(&index->keys) ? NULL : pending_of(index->keys.next);
+}
+
+/* After a hash collision a key can be listed twice. Reads skip the item with the older version. */
+static void append(struct core_backlog_index *index, struct myco_list *list, struct myco_slice key,
+    uint64_t version, uint64_t time_ms)
+{
+    uint64_t hash = myco_hash(key.data, key.size);
+    struct core_pending_key *pending = myco_map_get(&index->by_hash, hash);
+    if (pending && pending->size == key.size && memcmp(pending->key, key.data, key.size) == 0) {
+        myco_list_remove(&pending->link);
+    } else {
+        pending = myco_alloc(sizeof *pending + key.size);
+        pending->hash = hash;
+        pending->size = key.size;
+        memcpy(pending->key, key.data, key.size);
+        myco_map_put(&index->by_hash, hash, pending);
+        index->count++;
+    }
+    pending->version = version;
+    pending->time_ms = time_ms;
+    myco_list_append(list, &pending->link);
+}
+
+void core_backlog_index_committed(
+    struct core_backlog_index *index, struct myco_slice key, uint64_t version, uint64_t time_ms)
+{
+    if (version < index->first_commit) index->first_commit = version;
+    append(index, &index->keys, key, version, time_ms);
+}
+
+/* A large transaction is applied in steps, so the index may have missed the first keys of
+ * `first_commit`. It has all keys of later versions. */
+void core_backlog_index_found(
+    struct core_backlog_index *index, struct myco_slice key, uint64_t version)
+{
+    if (version > index->first_commit) return;
+    if (version < index->found_min) index->found_min = version;
+    if (version > index->found_max) index->found_max = version;
+    append(index, &index->found, key, version, index->created_ms);
+}
+
+/* Moves all items of `from` to the front of `to`. */
+static void prepend_all(struct myco_list *to, struct myco_list *from)
+{
+    if (myco_list_empty(from)) return;
+    from->prev->next = to->next;
+    to->next->prev = from->prev;
+    from->next->prev = to;
+    to->next = from->next;
+    myco_list_init(from);
+}
+
+static void finish_sort(struct core_backlog_index *index)
+{
+    prepend_all(&index->keys, &index->found);
+    myco_free(index->buckets);
+    index->buckets = NULL;
+    index->stage = CORE_INDEX_COMPLETE;
+}
+
+static void finish_pass(struct core_backlog_index *index)
+{
+    for (unsigned i = BUCKETS; i-- > 0;) prepend_all(&index->found, &index->buckets[i]);
+    index->shift += DIGIT_BITS;
+    if (index->shift >= 64 || (index->found_max - index->found_min) >> index->shift == 0)
+        finish_sort(index);
+}
+
+void core_backlog_index_sort(struct core_backlog_index *index, size_t *budget)
+{
+    if (index->stage != CORE_INDEX_SORTING) return;
+    if (!index->buckets && myco_list_empty(&index->found)) {
+        finish_sort(index);
+        return;
+    }
+    if (!index->buckets) {
+        index->buckets = myco_alloc(BUCKETS * sizeof *index->buckets);
+        for (unsigned i = 0; i < BUCKETS; i++) myco_list_init(&index->buckets[i]);
+    }
+    while (index->buckets && *budget > 0) {
+        struct myco_list *link = myco_list_pop(&index->found);
+        if (!link) {
+            finish_pass(index);
+            continue;
+        }
+        uint64_t digit = (pending_of(link)->version - index->found_min) >> index->shift;
+        myco_list_append(&index->buckets[digit % BUCKETS], link);
+        --*budget;
+    }
+}

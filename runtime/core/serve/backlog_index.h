@@ -1,0 +1,52 @@
+/* The unwritten keys of one writer in one shard, in commit order. The index is only in memory.
+ *
+ * A new primary builds it in steps of bounded work. It first adds the unwritten entries that it finds
+ * in the table, and then sorts them by version. Writes that commit in the meantime are newer than
+ * all of those entries, so they are appended to a list that needs no sorting. */
+#ifndef MYCO_CORE_SERVE_BACKLOG_INDEX_H
+#define MYCO_CORE_SERVE_BACKLOG_INDEX_H
+
+#include "base/buf.h"
+#include "base/list.h"
+#include "base/map.h"
+
+struct core_pending_key {
+    struct myco_list link;
+    uint64_t version, hash;
+    uint64_t time_ms; /* of the commit, or of the creation of the index if the key was found */
+    size_t size;
+    char key[];
+};
+
+struct core_backlog_index {
+    struct core_backlog_index *next;
+    uint64_t writer, epoch, prefix_hash;
+    uint64_t created_ms, walk_at;
+    enum { CORE_INDEX_WALKING, CORE_INDEX_SORTING, CORE_INDEX_COMPLETE } stage;
+    struct myco_list keys; /* In order of version. The found keys join them after the sort. */
+    size_t count;
+    /* private */
+    struct myco_map by_hash;
+    struct myco_list found;
+    struct myco_list *buckets; /* Only during the sort. */
+    unsigned shift;
+    uint64_t found_min, found_max, first_commit; /* versions */
+};
+
+struct core_backlog_index *core_backlog_index_new(uint64_t now_ms);
+void core_backlog_index_free(struct core_backlog_index *index);
+
+void core_backlog_index_committed(
+    struct core_backlog_index *index, struct myco_slice key, uint64_t version, uint64_t time_ms);
+/* Adds an unwritten entry of the table, in any order. Only while the stage is WALKING. */
+void core_backlog_index_found(
+    struct core_backlog_index *index, struct myco_slice key, uint64_t version);
+/* Continues the sort while the stage is SORTING. It moves at most `*budget` keys, and subtracts
+ * their number. */
+void core_backlog_index_sort(struct core_backlog_index *index, size_t *budget);
+void core_backlog_index_remove(struct core_backlog_index *index, struct core_pending_key *pending);
+
+/* Returns the first of `keys`, or NULL. */
+struct core_pending_key *core_backlog_index_first(const struct core_backlog_index *index);
+
+#endif

@@ -1,0 +1,22 @@
+/* Cursors: fences that store the progress of write-behind writers (core/serve/backlog.h).
+ *
+ * A cursor is a fence whose name starts with MYCO_CURSOR_PREFIX. Cursors have their own limit, so
+ * they do not count towards MYCO_FENCES_MAX. Unlike other fences, a cursor can be deleted. */
+#ifndef MYCO_STORE_SHARD_CURSOR_H
+#define MYCO_STORE_SHARD_CURSOR_H
+
+#include <string.h>
+
+#include "base/buf.h"
+
+#define MYCO_CURSOR_PREFIX  "_write-behind/"
+#define MYCO_CURSORS_MAX    1024       /* in one shard, including those that await deletion */
+#define MYCO_CURSOR_DELETED UINT64_MAX /* Committing this epoch deletes the cursor. */
+
+static inline bool myco_is_cursor(struct myco_slice name)
+{
+    size_t size = sizeof MYCO_CURSOR_PREFIX - 1;
+    return name.size >= size && memcmp(name.data, MYCO_CURSOR_PREFIX, size) == 0;
+}
+
+#endif

@@ -14,4 +14,13 @@ function M.cluster.policy_rolled_back(report, facts)
   end
 end
 
+function M.node.placement_blocked(report, node)
+  local count <const> = node.said and node.said.metrics.mycorrizal_placement_blocked_shards or 0
+  if count == 0 then return end
+  report("warning", ("the placement policy fails, or allows no available node, for %d shard%s; the cluster does not "
+    .. "place or move those shards, and does not replace their lost replicas"):format(count, count == 1 and "" or "s"),
+    "start a node that the policy allows, or apply a corrected policy with pulse policy apply FILE; "
+      .. "pulse events --all --kind policy shows the policy's error")
+end
+
 return M

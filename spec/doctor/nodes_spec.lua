@@ -23,6 +23,22 @@ local function apply_policy(cluster, statement)
   pulse(cluster, "a", "policy", "apply", helper.write(cluster.folder .. "/plan.lua", POLICY:format(statement)))
 end
 
+-- A placement policy that fails closed, and runs one more statement for the septum `orders`.
+local PLACEMENT <const> = [[
+return {
+  kind = "placement", doc = "A test.", fail_closed = true,
+  place = function(world)
+    if world.septum == "orders" then %s end
+    return rendezvous(world, world.members, world.copies)
+  end,
+  examples = { { given = { septum = "s", hyphae = 1, copies = 1, members = { { id = "a" } } }, expect = { { "a" } } } },
+}
+]]
+
+local function apply_placement(cluster, statement)
+  pulse(cluster, "a", "policy", "apply", helper.write(cluster.folder .. "/place.lua", PLACEMENT:format(statement)))
+end
+
 local function write_workflow(cluster, options)
   local source <const> = 'return { %s { "file", path = %q }, { "file", path = %q } }'
   return helper.write(cluster.folder .. "/copy.lua",
@@ -104,6 +120,19 @@ local FAULTS <const> = {
       local version = finding.advice:match "(%d+) prints"
       assert.matches("no plan", pulse(cluster, "a", "policy", "show", "persistence", version))
       apply_policy(cluster, "")
+    end,
+  },
+  {
+    name = "a placement policy that fails closed", nodes = ONE_NODE,
+    prepare = function(cluster)
+      pulse(cluster, "a", "septum", "create", "orders", "--replicas", "0", "--hyphae", "4")
+    end,
+    inject = function(cluster) apply_placement(cluster, "error 'no region'") end,
+    code = "placement_blocked", finding = "for 4 shards",
+    metric = { name = "mycorrizal_placement_blocked_shards" },
+    repair = function(cluster)
+      assert.matches("no region", pulse(cluster, "a", "events", "--all", "--kind", "policy"))
+      apply_placement(cluster, "")
     end,
   },
   {

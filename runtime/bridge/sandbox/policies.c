@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "env/cpu_clock.h"
+#include "sandbox/background.h"
 #include "sandbox/contract.h"
 #include "sandbox/msgpack.h"
 #include "sandbox/sandbox.h"
@@ -43,8 +44,9 @@ struct policy {
 
 struct myco_policies {
     struct myco_log *log;
-    uint64_t (*cpu_ns)(void); /* NULL: they are not timed */
-    bool loaded;              /* the defaults have been loaded */
+    uint64_t (*cpu_ns)(void);            /* NULL: they are not timed */
+    bool loaded;                         /* the defaults have been loaded */
+    struct myco__evaluation *background; /* NULL: none is running or uncollected. */
     struct policy current[MYCO_POLICY_KIND_COUNT];
     struct policy
         initial[MYCO_POLICY_KIND_COUNT]; /* the defaults, for when all others were rolled back */
@@ -253,6 +255,31 @@ static int policies_ask(
         err);
 }
 
+static int policies_start(int kind, struct myco_slice world, void *data)
+{
+    struct myco_policies *policies = data;
+    if (check_kind(kind, NULL) || !policies->current[kind].name[0]) return MYCO_EINVAL;
+    if (policies->background && !myco__evaluation_done(policies->background)) return MYCO_EBUSY;
+    const struct policy *policy = &policies->current[kind];
+    myco__evaluation_free(policies->background);
+    policies->background =
+        myco__evaluation_start(kind, policy->name, myco_buf_as_slice(&policy->source), world);
+    return policies->background ? 0 : MYCO_ENOMEM;
+}
+
+static int policies_finish(int kind, struct myco_buf *answer, struct myco_err *err, void *data)
+{
+    struct myco_policies *policies = data;
+    if (!policies->background)
+        return myco_err(err, MYCO_EINVAL, "no evaluation of the %s policy was started",
+            myco_policy_kind_name(kind));
+    if (!myco__evaluation_done(policies->background)) return MYCO_EBUSY;
+    int status = myco__evaluation_result(policies->background, answer, err);
+    myco__evaluation_free(policies->background);
+    policies->background = NULL;
+    return status;
+}
+
 static int work_traits(lua_State *L)
 {
     struct use *use = lua_touserdata(L, 1);
@@ -275,6 +302,10 @@ struct myco_policy_port myco_policies_port(struct myco_policies *policies)
 {
     struct myco_policy_port port = {
         policies_set, policies_check, policies_ask, policies, policies_traits};
+    if (policies->cpu_ns) { /* A thread would make the simulator nondeterministic. */
+        port.start = policies_start;
+        port.finish = policies_finish;
+    }
     return port;
 }
 
@@ -336,6 +367,7 @@ void myco_policies_time(struct myco_policies *policies)
 void myco_policies_free(struct myco_policies *policies)
 {
     if (!policies) return;
+    myco__evaluation_free(policies->background);
     for (int kind = 0; kind < MYCO_POLICY_KIND_COUNT; kind++) {
         myco_buf_free(&policies->current[kind].source);
         myco_buf_free(&policies->initial[kind].source);

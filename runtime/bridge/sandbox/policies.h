@@ -12,8 +12,8 @@ struct myco_policies;
  * is missing. */
 int myco_policies_new(const char *folder, struct myco_log *log, struct myco_policies **policies,
     struct myco_err *err);
-/* From here on one that takes too much processor time is cut, too. Not in the simulator, whose runs
- * are the same each time. */
+/* From here on one that takes too much processor time is cut, too, and the port can evaluate
+ * in the background. Not in the simulator, whose runs are the same each time. */
 void myco_policies_time(struct myco_policies *policies);
 void myco_policies_free(struct myco_policies *policies);
 struct myco_policy_port myco_policies_port(struct myco_policies *policies);

@@ -285,6 +285,7 @@ static void sit(void *data)
     const struct myco_council_options *options = &council->options;
     if (!myco_rlog_is_established(options->log)) {
         myco_timer_stop(&council->timer); /* until it is poked */
+        MYCO_METRIC_SET(options->env->metrics, PLACEMENT_BLOCKED, 0);
         return;
     }
     if (!options->state->cluster) return;

@@ -107,6 +107,8 @@ struct myco_council {
     unsigned calm_rounds;          /* since something changed */
     uint64_t term, outstanding, outstanding_ns;
     uint64_t placed_hash, septa_placed; /* of what the placement policy was last asked about */
+    uint64_t evaluating;      /* Hash of the input that is evaluated in the background. 0: none. */
+    uint64_t blocked_shards;  /* For which the policy has failed closed in the current pass. */
     uint64_t place_again_ms;  /* When all septa are placed again without a change. 0: never. */
     struct myco_map withheld; /* Septum ID → uint32_t: the shards that the policy left unplaced. */
     uint64_t reign_began_ms;

@@ -11,6 +11,8 @@
 #define JOINS_MS     2000 /* so long a member that started again may take to say so in the log */
 #define ROUND_SHARDS 1024 /* A round asks the policy about this many placed shards at most. */
 #define RETRY_MS     5000 /* After the failure of a policy that fails closed. */
+#define INLINE_PAIRS 8192 /* With more shards times members, the policy runs in the background. */
+#define MEMBERS_MIN  16   /* A shard costs about as much as this many pairs in any cluster. */
 
 static void pack_members(msgpack_packer *pack, const struct myco_council *council, bool measured)
 {
@@ -149,23 +151,72 @@ static bool fails_closed(const struct myco_council *council)
     return council->options.placement && council->options.placement->fail_closed;
 }
 
-bool myco__council_ask(struct myco_council *council, int kind, struct myco_buf *world,
-    msgpack_unpacked *doc, struct myco_buf *answer)
+/* Returns false after it has reported the failure of the policy. */
+static bool unpack_answer(struct myco_council *council, int kind, int status,
+    const struct myco_err *err, const struct myco_buf *answer, msgpack_unpacked *doc)
 {
-    struct myco_err err = {0};
-    const struct myco_policy_port *policy = &council->options.policy;
-    if (!policy->ask) return false;
-    if (policy->ask(kind, myco_buf_as_slice(world), answer, &err, policy->data) == 0 &&
-        msgpack_unpack_next(doc, (const char *)answer->data, answer->size, NULL) ==
-            MSGPACK_UNPACK_SUCCESS)
+    if (status == 0 && msgpack_unpack_next(doc, (const char *)answer->data, answer->size, NULL) ==
+                           MSGPACK_UNPACK_SUCCESS)
         return true;
     MYCO_METRIC_ADD(council->options.env->metrics, POLICY_REFUSED, 1);
     if (kind == MYCO_POLICY_PLACEMENT && fails_closed(council))
         return false; /* It is reported as an event. */
     MYCO_WARN(council->options.env->log, "policy",
         "a policy failed; existing assignments are unchanged, and new ones use the built-in rule",
-        "kind=%s reason=\"%s\"", myco_policy_kind_name(kind), err.message);
+        "kind=%s reason=\"%s\"", myco_policy_kind_name(kind), err->message);
     return false;
+}
+
+bool myco__council_ask(struct myco_council *council, int kind, struct myco_buf *world,
+    msgpack_unpacked *doc, struct myco_buf *answer)
+{
+    struct myco_err err = {0};
+    const struct myco_policy_port *policy = &council->options.policy;
+    if (!policy->ask) return false;
+    int status = policy->ask(kind, myco_buf_as_slice(world), answer, &err, policy->data);
+    return unpack_answer(council, kind, status, &err, answer, doc);
+}
+
+/* Covers the policy and its input, except for the measured sizes and loads, which always change. */
+static uint64_t input_hash(
+    const struct myco_council *council, const struct myco_septum_record *septum)
+{
+    uint64_t hash = myco_hash_mix(myco_hash_mix(council->placed_hash, council->term), septum->id);
+    for (uint32_t h = 0; h < septum->options.hyphae; h++)
+        for (uint8_t i = 0; i < septum->hyphae[h].target_count; i++)
+            hash = myco_hash_mix(hash, septum->hyphae[h].targets[i] + h);
+    return hash | 1;
+}
+
+static bool is_large(const struct myco_council *council, const struct myco_septum_record *septum)
+{
+    size_t members = council->member_count > MEMBERS_MIN ? council->member_count : MEMBERS_MIN;
+    return septum->options.hyphae * members > INLINE_PAIRS;
+}
+
+/* Returns EBUSY while the policy runs in the background. A later round collects the result, unless
+ * the input has changed in the meantime. */
+static int evaluate(struct myco_council *council, const struct myco_septum_record *septum,
+    struct myco_buf *answer, struct myco_err *err)
+{
+    const struct myco_policy_port *policy = &council->options.policy;
+    uint64_t input = policy->start && is_large(council, septum) ? input_hash(council, septum) : 0;
+    int status = MYCO_ENOTSUP;
+    if (input && input == council->evaluating) {
+        status = policy->finish(MYCO_POLICY_PLACEMENT, answer, err, policy->data);
+        if (status != MYCO_EBUSY) council->evaluating = 0;
+        return status;
+    }
+    struct myco_buf world = {0};
+    pack_placement_world(&world, council, septum, myco__load_ready(council));
+    struct myco_slice bytes = myco_buf_as_slice(&world);
+    if (input) status = policy->start(MYCO_POLICY_PLACEMENT, bytes, policy->data);
+    if (input && status != MYCO_EBUSY) council->evaluating = status ? 0 : input;
+    if (status == 0) status = MYCO_EBUSY;
+    if (status != MYCO_EBUSY)
+        status = policy->ask(MYCO_POLICY_PLACEMENT, bytes, answer, err, policy->data);
+    myco_buf_free(&world);
+    return status;
 }
 
 static bool is_empty(const msgpack_object *list)
@@ -203,14 +254,23 @@ static bool will_be_replaced(const struct myco_council *council)
            myco_state_feature(state, MYCO_FEATURE_POLICY_HISTORY);
 }
 
-static uint32_t place_septum(
+struct outcome {
+    bool is_pending;         /* The policy is still running. */
+    uint32_t moved, blocked; /* shards */
+};
+
+static struct outcome place_septum(
     struct myco_council *council, const struct myco_septum_record *septum, struct myco_buf *body)
 {
-    struct myco_buf world = {0}, answer = {0};
+    struct myco_buf answer = {0};
+    struct myco_err err = {0};
+    bool has_policy = council->options.policy.ask != NULL;
+    int status = has_policy ? evaluate(council, septum, &answer, &err) : 0;
+    if (status == MYCO_EBUSY) return (struct outcome){.is_pending = true};
     msgpack_unpacked doc;
     msgpack_unpacked_init(&doc);
-    pack_placement_world(&world, council, septum, myco__load_ready(council));
-    bool answered = myco__council_ask(council, MYCO_POLICY_PLACEMENT, &world, &doc, &answer);
+    bool answered =
+        has_policy && unpack_answer(council, MYCO_POLICY_PLACEMENT, status, &err, &answer, &doc);
     const msgpack_object *map = answered && doc.data.type == MSGPACK_OBJECT_ARRAY &&
                                         doc.data.via.array.size == septum->options.hyphae
                                     ? &doc.data
@@ -232,9 +292,8 @@ static uint32_t place_septum(
             "moved until an allowed node joins",
             "septum=%s count=%u", septum->name, refused);
     msgpack_unpacked_destroy(&doc);
-    myco_buf_free(&world);
     myco_buf_free(&answer);
-    return moved;
+    return (struct outcome){.moved = moved, .blocked = closed ? septum->options.hyphae : refused};
 }
 
 static uint64_t placement_hash(const struct myco_council *council)
@@ -333,15 +392,26 @@ static bool awaits_members(const struct myco_council *council)
     return false;
 }
 
+/* The metric changes at the end of a pass, so that it does not drop while a policy is retried. */
+static void advance_pass(struct myco_council *council, uint32_t septa_placed, uint32_t blocked)
+{
+    council->septa_placed = septa_placed;
+    council->blocked_shards = septa_placed ? council->blocked_shards + blocked : 0;
+    if (septa_placed >= council->options.state->septum_count)
+        MYCO_METRIC_SET(council->options.env->metrics, PLACEMENT_BLOCKED, council->blocked_shards);
+}
+
 /* One septum a round: its command stays small, and a change of members in between is seen. */
 bool myco__council_place(struct myco_council *council)
 {
     const struct myco_state *state = council->options.state;
     bool early = awaits_members(council);
     uint64_t hash = placement_hash(council);
-    if (hash != council->placed_hash || is_due_again(council)) {
+    bool must_recount = council->blocked_shards && council->septa_placed > state->septum_count;
+    if (hash != council->placed_hash || is_due_again(council) || must_recount) {
         council->placed_hash = hash;
-        council->septa_placed = council->place_again_ms = 0;
+        council->place_again_ms = 0;
+        advance_pass(council, 0, 0);
         myco__council_forget_withheld(council);
     }
     bool all_asked = early || council->septa_placed >= state->septum_count;
@@ -358,11 +428,15 @@ bool myco__council_place(struct myco_council *council)
         if (placed) asked_shards += state->septa[s]->options.hyphae;
         if (waits_for_members(council, state->septa[s])) return false;
         struct myco_buf body = {0};
-        uint32_t moved = place_septum(council, state->septa[s], &body);
-        if (!early && s >= council->septa_placed) council->septa_placed = s + 1;
-        if (moved) {
+        struct outcome outcome = place_septum(council, state->septa[s], &body);
+        if (outcome.is_pending) {
+            council->calm_rounds = 0;
+            return false;
+        }
+        if (!early && s >= council->septa_placed) advance_pass(council, s + 1, outcome.blocked);
+        if (outcome.moved) {
             MYCO_INFO(council->options.env->log, "nodosum", "assigning shards to nodes",
-                "septum=%s count=%u", state->septa[s]->name, moved);
+                "septum=%s count=%u", state->septa[s]->name, outcome.moved);
             myco__council_propose(council, MYCO_COMMAND_PLACE, &body);
             return true;
         }

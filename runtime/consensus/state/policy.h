@@ -77,6 +77,11 @@ struct myco_policy_port {
     /* Reads the traits from a placement policy's source. NULL: policies have none. */
     int (*traits)(const char *name, struct myco_slice source, struct myco_policy_traits *traits,
         struct myco_err *err);
+    /* `ask` in two halves, for an input that would stall the event loop. Both are NULL if the port
+     * cannot evaluate in the background. `start` discards an uncollected result. Both return EBUSY
+     * while an evaluation is running. If `start` fails otherwise, use `ask`. */
+    int (*start)(int kind, struct myco_slice world, void *data);
+    int (*finish)(int kind, struct myco_buf *answer, struct myco_err *err, void *data);
 };
 
 /* The worlds and answers of those that the core asks today. Members and candidates of placement,

@@ -151,6 +151,23 @@ static int ask(
     return status;
 }
 
+/* A policy that could not be loaded is left to ask(), which reloads it or reports the failure. */
+static int start(int kind, struct myco_slice world, void *data)
+{
+    struct core_policy *policy = data;
+    bool must_reload = policy->placement_stale && policy->core->member->placement.fail_closed;
+    if (!policy->given.start || must_reload) return MYCO_ENOTSUP;
+    return policy->given.start(kind, world, policy->given.data);
+}
+
+static int finish(int kind, struct myco_buf *answer, struct myco_err *err, void *data)
+{
+    struct core_policy *policy = data;
+    int status = policy->given.finish(kind, answer, err, policy->given.data);
+    if (status == MYCO_EPOLICY) failed(policy, kind, err->message);
+    return status;
+}
+
 int myco_core_ask_policy(struct myco_core *core, const char *kind, struct myco_slice world,
     struct myco_buf *answer, struct myco_err *err)
 {
@@ -167,7 +184,8 @@ void core_policy_open(struct myco_core *core)
     myco_timer_init(&policy->timer, core->env, tick, policy);
     core->member->policy = policy;
     if (policy->given.ask)
-        core->options.policy = (struct myco_policy_port){set, check, ask, policy};
+        core->options.policy =
+            (struct myco_policy_port){set, check, ask, policy, .start = start, .finish = finish};
 }
 
 void core_policy_close(struct myco_core *core)

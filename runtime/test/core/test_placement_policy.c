@@ -1,9 +1,12 @@
 /* Lua placement policies on three simulated nodes. */
+#include <sched.h>
+
 #include "core/shards/replicas.h"
 #include "core_kit.h"
 #include "sandbox/policies.h"
 
-#define LIMIT_MS 30000
+#define LIMIT_MS      30000
+#define BACKGROUND_MS 3000
 
 static struct core_trio trio;
 static struct myco_policies *policies;
@@ -17,6 +20,40 @@ static int count_ask(
     return lua_port.ask(kind, world, answer, err, data);
 }
 
+/* A real background evaluation that appears to take BACKGROUND_MS of virtual time. */
+static struct {
+    bool enabled;
+    struct myco_policy_port port;
+    struct myco_buf answer;
+    struct myco_err err;
+    int status;
+    uint64_t done_ms;
+    unsigned starts;
+} background;
+
+static int start_in_background(int kind, struct myco_slice world, void *data)
+{
+    if (myco_sim_now_ms(trio.sim) < background.done_ms) return MYCO_EBUSY;
+    background.done_ms = myco_sim_now_ms(trio.sim) + BACKGROUND_MS;
+    background.starts++;
+    myco_buf_clear(&background.answer);
+    int status = background.port.start(kind, world, data);
+    if (status) bail_out("cannot start an evaluation: %s", myco_strerror(status));
+    while ((background.status = background.port.finish(
+                kind, &background.answer, &background.err, data)) == MYCO_EBUSY)
+        sched_yield();
+    return 0;
+}
+
+static int finish_in_background(int kind, struct myco_buf *answer, struct myco_err *err, void *data)
+{
+    (void)kind, (void)data;
+    if (myco_sim_now_ms(trio.sim) < background.done_ms) return MYCO_EBUSY;
+    myco_buf_bytes(answer, background.answer.data, background.answer.size);
+    *err = background.err;
+    return background.status;
+}
+
 static void await(bool (*met)(void *data), void *data, const char *what)
 {
     if (!myco_sim_run_until(trio.sim, met, data, LIMIT_MS)) bail_out("timed out: %s", what);
@@ -26,7 +63,12 @@ static void start_cluster(void)
 {
     struct myco_err err = {0};
     if (myco_policies_new(POLICY_DIR, NULL, &policies, &err)) bail_out("%s", err.message);
-    lua_port = myco_policies_port(policies);
+    if (background.enabled) myco_policies_time(policies);
+    background.port = lua_port = myco_policies_port(policies);
+    if (background.enabled) {
+        lua_port.start = start_in_background;
+        lua_port.finish = finish_in_background;
+    }
     trio = (struct core_trio){.policy = lua_port};
     trio.policy.ask = count_ask;
     core_trio_start(&trio, 7);
@@ -101,6 +143,15 @@ static bool n1_is_ready(void *data)
     return myco_core_ready(trio.nodes[1].core);
 }
 
+static uint64_t blocked_shards(void)
+{
+    uint64_t sum = 0;
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        if (trio.nodes[host].core)
+            sum += trio.nodes[host].core->env->metrics->values[MYCO_METRIC_PLACEMENT_BLOCKED];
+    return sum;
+}
+
 static void test_residency(const char *what, const char *source, unsigned evaluations_max)
 {
     start_cluster();
@@ -117,6 +168,7 @@ static void test_residency(const char *what, const char *source, unsigned evalua
     evaluations = 0;
     myco_sim_run(trio.sim, 10000);
     ok(evaluations <= evaluations_max, "%s: %u evaluations in 10 s", what, evaluations);
+    is_int(blocked_shards(), 12, "%s: a metric counts the blocked shards", what);
     myco_sim_crash(trio.sim, 1, MYCO_SIM_KILL);
     myco_sim_start(trio.sim, 1);
     ok(myco_sim_run_until(trio.sim, n1_is_ready, NULL, LIMIT_MS),
@@ -126,6 +178,7 @@ static void test_residency(const char *what, const char *source, unsigned evalua
     myco_sim_run(trio.sim, 5000);
     ok(is_only_on_n2("old") && is_only_on_n2("new") && is_only_on_n2("cache"),
         "%s: all shards are on the allowed node after its return", what);
+    is_int(blocked_shards(), 0, "%s: and none is blocked", what);
     const struct myco_policy_version *active =
         myco_state_policy(first()->state, MYCO_POLICY_PLACEMENT);
     ok(active && active->version == 1, "%s: the policy was not rolled back", what);
@@ -229,11 +282,38 @@ static void test_size(void)
     stop_cluster();
 }
 
+static void test_background(void)
+{
+    background.enabled = true;
+    start_cluster();
+    create("small", "kind=cache hyphae=4");
+    is_int(background.starts, 0, "a small septum is placed immediately");
+    evaluations = 0;
+    create("large", "kind=cache hyphae=520 replicas=0");
+    ok(background.starts == 1 && !evaluations, "a large septum is not evaluated on the event loop");
+    apply(ONLY_N2("", ""));
+    myco_sim_run(trio.sim, 1000);
+    is_int(copies_on("large", 0) + copies_on("large", 1), 0,
+        "the result of a policy that was replaced in the meantime is discarded");
+    myco_sim_run(trio.sim, 2 * BACKGROUND_MS);
+    is_int(copies_on("large", 2), 520, "the result of the new policy is applied");
+    apply("return { kind = 'placement', doc = 'Fails.', place = function(world)\n"
+          "  assert(world.hyphae < 500) return rendezvous(world, world.members, 1) end,\n"
+          "  examples = { { given = { septum = 's', hyphae = 1, copies = 1,\n"
+          "    members = { { id = 'a' } } }, expect = { { 'a' } } } } }");
+    myco_sim_run(trio.sim, 3 * BACKGROUND_MS);
+    is_int(myco_state_policy(first()->state, MYCO_POLICY_PLACEMENT)->version, 3,
+        "a policy that fails in the background is rolled back");
+    stop_cluster();
+    myco_buf_free(&background.answer);
+}
+
 int main(void)
 {
     test_residency("empty lists", ONLY_N2("", ""), 0);
     test_residency("fail_closed", ONLY_N2("fail_closed = true,", "error('n2 is down')"), 12);
     test_load();
     test_size();
+    test_background();
     return plan_done();
 }

@@ -1,0 +1,21 @@
+/* Evaluates one policy at a time on a separate thread, so that a large input does not stall the event
+ * loop. A policy is a pure function, so the thread needs only copies of its source and its input. */
+#ifndef MYCO_SANDBOX_BACKGROUND_H
+#define MYCO_SANDBOX_BACKGROUND_H
+
+#include "base/buf.h"
+#include "base/err.h"
+
+struct myco__evaluation;
+
+/* Copies its arguments. Returns NULL if there is no memory or no thread can be created. */
+struct myco__evaluation *myco__evaluation_start(
+    int kind, const char *name, struct myco_slice source, struct myco_slice world);
+bool myco__evaluation_done(const struct myco__evaluation *evaluation);
+/* Returns the policy's status, and appends its result to `answer`. Only after it is done. */
+int myco__evaluation_result(
+    const struct myco__evaluation *evaluation, struct myco_buf *answer, struct myco_err *err);
+/* Waits for the thread, whose work is bounded by the sandbox. `evaluation` may be NULL. */
+void myco__evaluation_free(struct myco__evaluation *evaluation);
+
+#endif

@@ -93,7 +93,7 @@ local function new_require(name, folder, env)
     if wanted == "mycorrizal" or wanted:find("^mycorrizal%.") then return require(wanted) end
     local path = find_own(name, folder, wanted)
     if not path then
-      error(("cannot require '%s': a module can load only mycorrizal.* and its own files, %s.*")
+      error(("cannot require '%s': a module can load only the library (mycorrizal.*) and its own files (%s.*)")
         :format(wanted, name), 2)
     end
     if loaded[wanted] == nil then
@@ -258,8 +258,8 @@ function M.settle(module, given)
         module.name, tostring(name), describe_options(module)), "EINVAL"
     end
     if not fits(described.type, value) then
-      return nil, ("module %s: option %s is %s, not of type %s"):format(
-        module.name, name, math.type(value) or type(value), described.type), "EINVAL"
+      return nil, ("module %s: option %s must be of type %s, not %s"):format(
+        module.name, name, described.type, math.type(value) or type(value)), "EINVAL"
     end
     options[name] = value
   end

@@ -8,7 +8,8 @@ function M.cluster.policy_rolled_back(report, facts)
     if policy.current and policy.failed > 0 then
       report("warning", ("version %d of the %s policy failed and was rolled back: %s"):format(
         policy.failed, policy.kind, policy.reason),
-        ("apply a corrected policy with pulse policy apply FILE; pulse policy show %s %d prints the failed one"):format(
+        ("apply a corrected policy with `pulse policy apply FILE`. To see the version that failed, run pulse policy "
+          .. "show %s %d"):format(
           policy.kind, policy.failed))
     end
   end

@@ -58,7 +58,8 @@ function M.cluster.daemon_offline(report, facts)
   for _, daemon in ipairs(facts.daemons or {}) do
     if daemon.state == "away" then
       report("warning", "this daemon is offline",
-        "check its machine and its network; if it will not return: pulse daemon revoke " .. daemon.name,
+        "check the daemon's machine and its network. If the daemon is permanently lost, run: pulse daemon "
+          .. "revoke " .. daemon.name,
         { node = daemon.name, daemon = daemon.name })
     end
   end

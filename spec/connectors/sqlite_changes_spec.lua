@@ -74,15 +74,15 @@ describe("changes of SQLite", function()
   it("stop where what notes them is gone, until somebody decides", function()
     ask "create table t (id integer primary key, n int); insert into t values (1, 1)"
     local _, said, status = run 'tables = { "t" }'
-    assert.matches("requires triggers = true, which modifies shop.db: it adds a change table "
-      .. "mycorrizal_changes_it.TABLE",
+    assert.matches("modifies the database shop.db, so you must allow it with triggers = true. For each table, the "
+      .. "connector adds three triggers and a table named mycorrizal_changes_it.TABLE",
       said, 1, true)
     assert.equal("table t", ask "select type || ' ' || name from sqlite_schema")
     assert.not_equal(0, status)
     local options <const> = 'tables = { "t" }, triggers = true'
     assert.equal('{"_op":"copy","_table":"t","id":1,"n":1}\n', (run(options)))
     ask "drop table t; create table t (id integer primary key, n int); insert into t values (2, 2)"
-    assert.matches("t: its change table or triggers were removed, so changes may be missing",
+    assert.matches("t: the triggers or the table that capture its changes were removed, so changes may be missing",
       select(2, run(options)), 1, true)
     assert.equal("", (run(options, nil, "--from", "now", "--yes")))
     assert.equal('{"_op":"copy","_table":"t","id":2,"n":2}\n', (run(options, nil, "--from", "start", "--yes")))

@@ -227,7 +227,7 @@ describe("what a daemon forwards", function()
       { "septum", septum = "users" }, { "stream", stream = "orders" },
     }]])
     local refused <const> = cluster:pulse("n1", "workflow", "apply", file)
-    assert.truthy(refused.err:find("a daemon cannot watch a septum in the control plane's cluster", 1, true),
+    assert.truthy(refused.err:find("a daemon cannot watch a septum (bucket) in the cluster", 1, true),
       refused.err)
   end)
 

@@ -117,7 +117,7 @@ local FAULTS <const> = {
     code = "policy_rolled_back", finding = "persistence policy failed and was rolled back: .*no plan",
     metric = { name = "mycorrizal_policy_failed_total" },
     repair = function(cluster, finding)
-      local version = finding.advice:match "(%d+) prints"
+      local version = finding.advice:match "(%d+)$"
       assert.matches("no plan", pulse(cluster, "a", "policy", "show", "persistence", version))
       apply_policy(cluster, "")
     end,

@@ -75,7 +75,7 @@ describe("a module", function()
         .. "often (number), word (string)", message)
       for option, value in pairs { word = 7, count = 1.5, often = "2", loud = "yes" } do
         _, message = module.settle(kind, { [option] = value })
-        assert.matches(("^module plain: option %s is %%a+, not of type %%a+$"):format(option), message)
+        assert.matches(("^module plain: option %s must be of type %%a+, not %%a+$"):format(option), message)
       end
     end)
 
@@ -91,7 +91,8 @@ describe("a module", function()
         "the default is not of type 'string'",
       ["return {"] = "unexpected symbol near",
       ["error('boom')"] = "boom",
-      ["require 'luv'"] = "cannot require 'luv': a module can load only mycorrizal.* and its own files, broken.*",
+      ["require 'luv'"] =
+        "cannot require 'luv': a module can load only the library (mycorrizal.*) and its own files (broken.*)",
       ["os.exit(1)"] = "a module must not exit the process",
       ["debug.traceback()"] = "attempt to index a nil value",
     } do

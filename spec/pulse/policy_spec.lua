@@ -139,7 +139,7 @@ return {
     assert.matches("every_ms = 800", pulse("policy", "show", "persistence", tostring(newest.version)).out)
     local default = pulse("policy", "rollback", "persistence", "--to", "0")
     assert.matches("steady is active again", default.out)
-    assert.equal("back to the built-in one", ask("policy", "history", "persistence")[1].event)
+    assert.equal("back to the built-in policy", ask("policy", "history", "persistence")[1].event)
     assert.equal(2, pulse("policy", "rollback", "persistence", "--to", "999").status)
     assert.equal(1, pulse("policy", "history", "weather").status)
     assert.equal(2, pulse("policy", "diff", "persistence").status)

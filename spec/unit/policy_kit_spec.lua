@@ -68,7 +68,7 @@ return { kind = 'balance', doc = 'd', options = { n = { type = 'integer', defaul
     local world = kit.world("voters", { nodes = 6, zones = 2, labels = { n4 = voter, n5 = voter, n6 = voter } })
     assert.same({ zone = "b", voter = "true" }, world.members[4].labels)
     assert.same({ "n4", "n5", "n6" }, assert(kit.load(PATH:format("voters", "labelled"))):ask(world).voters)
-    assert.error_matches(function() kit.world("voters", { labels = { n9 = voter } }) end, "cannot label 'n9'")
+    assert.error_matches(function() kit.world("voters", { labels = { n9 = voter } }) end, "set labels on 'n9'")
   end)
 
   it("measures placements", function()

@@ -193,7 +193,8 @@ end
 local function move(fleet, args, flags)
   local owner, message, code = fleet:move(args.name, args.daemon, flags.force)
   if not owner then return nil, message, code end
-  local note = owner.to and ("workflow %s will move to %s as soon as %s reports its position\n"):format(
+  local note = owner.to and ("workflow %s will move to daemon %s as soon as daemon %s reports the workflow's "
+    .. "position\n"):format(
     args.name, owner.to, owner.daemon) or ""
   return { value = { name = args.name, daemon = args.daemon, has_moved = owner.daemon == args.daemon }, text = note }
 end
@@ -274,8 +275,8 @@ return {
     args = {}, flags = { json = JSON }, run = with(list),
   },
   {
-    name = "daemon show", summary = "Shows a daemon's state, its workflows, and how many records it has yet to "
-      .. "forward.",
+    name = "daemon show", summary = "Shows a daemon's state, its workflows, and its backlog of records for the "
+      .. "cluster.",
     doc = "The output is the daemon's last report, which may be out of date if the daemon is offline.",
     args = { { "name", names = "daemons" } }, flags = { json = JSON }, missing = MISSING, run = with(show),
   },

@@ -215,7 +215,7 @@ local MANY <const> = {
   json = JSON,
   all = {
     false,
-    "Select all failed records. If a workflow name is given instead of KEY, select only that workflow's records.",
+    "Select all failed records. To limit this to one workflow, pass the workflow's name as the argument.",
   },
   step = STEP,
   reason = REASON,
@@ -278,13 +278,13 @@ return {
     name = "failed retry", summary = "Sends failed records through their workflow again.",
     doc = "A running workflow retries the records within a second, in their original order. A stopped workflow retries "
       .. "them when it starts.",
-    args = { { "key", "Key of the failed record. With --all, the name of a workflow.", optional = true } },
+    args = { { "key", "Key of the failed record, or the name of a workflow if you pass --all.", optional = true } },
     flags = MANY, missing = "the failed record does not exist",
     run = at("failed retry", retry),
   },
   {
     name = "failed discard", summary = "Deletes failed records without retrying them.",
-    args = { { "key", "Key of the failed record. With --all, the name of a workflow.", optional = true } },
+    args = { { "key", "Key of the failed record, or the name of a workflow if you pass --all.", optional = true } },
     flags = MANY, missing = "the failed record does not exist",
     run = at("failed discard", discard),
   },

@@ -102,7 +102,7 @@ end
 
 -- What happened, besides that it is in force from then on.
 local function event(policy)
-  local back = policy.source == "" and "back to the built-in one"
+  local back = policy.source == "" and "back to the built-in policy"
     or policy.restores > 0 and ("back to %d"):format(policy.restores)
   return policy.failed > 0 and ("%d failed, %s"):format(policy.failed, back) or back or "applied"
 end
@@ -162,7 +162,7 @@ local function wanted(context, args)
     return source, source and args.what or kind, code or kind
   end
   if args.from then return ask_for(context, args.what, args.to) end
-  return nil, ("policy diff %s: specify a version to compare with, or pass a policy file instead of "
+  return nil, ("policy diff %s: nothing to compare. Add a version number, or pass a policy file instead of "
     .. "%s"):format(args.what, args.what),
     "EINVAL"
 end
@@ -332,11 +332,11 @@ return {
   },
   {
     name = "policy diff", summary = "Compares a policy file or version with another version.",
-    doc = "policy diff FILE [VERSION] compares a stored version (default: the active one) with the file.\npolicy diff "
-      .. "KIND VERSION [VERSION] compares the first version with the second (default: the active one).\nVersion 0 is "
-      .. "the built-in policy.",
+    doc = "`policy diff FILE [VERSION]` compares the file with a stored version, by default the active one.\n`policy "
+      .. "diff KIND VERSION [VERSION]` compares two stored versions; the second defaults to the active one.\nVersion 0 "
+      .. "is the built-in policy.",
     args = {
-      { "what", "Policy file, or kind of policy." },
+      { "what", "Path of a policy file, or a policy kind such as placement." },
       { "from", "Version to compare from.", optional = true },
       { "to", "Second policy version to compare. Used only when the first argument is a policy kind, such as "
         .. "placement.", optional = true },

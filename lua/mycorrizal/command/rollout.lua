@@ -44,9 +44,9 @@ end
 return {
   {
     name = "workflow rollouts", summary = "Shows the progress of rolling out new workflow versions to daemons.",
-    doc = "STATE is one of these: trying (the version runs on one daemon, the canary), spreading (it runs on all "
-      .. "daemons and is still monitored), done, or back (it was rolled back). The rollout policy decides when the "
-      .. "state changes.",
+    doc = "The column STATE shows 'trying' while the version runs on one daemon (the canary), and 'spreading' while it "
+      .. "runs on all daemons but is still monitored. It ends as 'done', or as 'back' after a rollback. The rollout "
+      .. "policy decides when the state changes.",
     args = {}, flags = { json = FLAGS.json }, run = list,
   },
   {

@@ -8,7 +8,8 @@ local M <const> = {}
 --- Whether a source is the daemon's own.
 M.HERE = {
   type = "boolean", default = false,
-  doc = "if the workflow runs on a daemon, use that daemon's own stream or septum instead of the cluster's",
+  doc = "if the workflow runs on a daemon, use the daemon's local stream or septum (bucket) instead of the one in the "
+    .. "cluster",
 }
 
 --- Each side by which a workflow reads: its sources, and what its steps look up.
@@ -85,8 +86,9 @@ end
 function M.check_for_daemons(steps, wrong)
   for _, reader in ipairs(readers(steps)) do
     if reader.side and reader.side.is_followed and not (reader.options or {}).here then
-      local sentence <const> = "%s: a daemon cannot watch a septum in the control plane's cluster. Look up its values "
-        .. "with `enrich`, or read them from a stream. To use the daemon's local septum, set here = true"
+      local sentence <const> = "%s: a workflow on a daemon cannot watch a septum (bucket) in the cluster. Look up the "
+        .. "values with an `enrich` step, or read them from a stream. To watch a septum on the daemon itself, set here "
+        .. "= true"
       wrong(reader.step, sentence:format(reader.step.name))
     end
   end

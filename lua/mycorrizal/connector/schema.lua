@@ -34,15 +34,15 @@ M.OPTIONS = {
   },
   failures = {
     type = "string", choices = { "wait", "keep" },
-    doc = "what to do with a record that the table rejects. 'wait' pauses the workflow until the table is fixed. "
-      .. "'keep' stores the record as failed, and does the same with later records that have the same key. Change "
-      .. "records always use 'wait' (default: 'wait' if there is a key, otherwise 'keep')",
+    doc = "what to do with a record that the table rejects. 'wait' pauses the workflow until you fix the table. 'keep' "
+      .. "sets the record aside as failed, along with later records that have the same key. CDC records always use "
+      .. "'wait' (default: 'wait' if there is a key, otherwise 'keep')",
   },
   create = { type = "boolean", default = false, essential = true, doc = "create the table if it does not exist" },
   columns = {
     type = "string", choices = { "stop", "add", "ignore" },
-    doc = "what to do when a field has no column, or its value is too wide for the column (default: 'add' if `create` "
-      .. "is set, otherwise 'stop')",
+    doc = "what to do when the table has no column for a field, or the column is too narrow for the value (default: "
+      .. "'add' if `create` is set, otherwise 'stop')",
   },
 }
 
@@ -117,7 +117,8 @@ end
 function M.no_table(names, name)
   local nearest = core.nearest(names, name)
   return ("there is no table '%s': %s"):format(name,
-    nearest and ("did you mean '%s'?"):format(nearest) or "create it, or set create = true")
+    nearest and ("did you mean '%s'?")
+      :format(nearest) or "create the table, or set create = true to have it created automatically")
 end
 
 --- Names of fields whose type is known, in the order in which they came.
@@ -145,8 +146,8 @@ end
 
 local function create(self, batch, ...)
   if not self.options.key then
-    return nil, ("there is no table '%s', and change records do not specify its primary key: create the table, "
-      .. "or set `key`"):format(
+    return nil, ("there is no table '%s', and it cannot be created automatically because its primary key is unknown: "
+      .. "create the table, or set the option `key`"):format(
       self.options.table), "ENOTFOUND"
   end
   self.made = true

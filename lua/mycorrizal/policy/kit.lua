@@ -121,7 +121,9 @@ local function members(given)
   for _, member in ipairs(list) do by_name[member.name] = member end
   for name, labels in pairs(given.labels or {}) do
     local member, merged = by_name[name], {}
-    if not member then error(("kit.world: cannot label '%s': no node has that name"):format(name), 0) end
+    if not member then
+      error(("kit.world: cannot set labels on '%s': the test cluster has no node with that name"):format(name), 0)
+    end
     for key, value in pairs(member.labels) do merged[key] = value end
     for key, value in pairs(labels) do merged[key] = tostring(value) end -- A node's labels are always strings.
     member.labels = merged

@@ -39,7 +39,8 @@ local active ---@type myco.testing.scope? The scope of the running test or hook.
 ---@param caller string The function's name, for the error message.
 ---@return myco.testing.scope
 function M.current(caller)
-  return active or error(("cannot call testing.%s() here: call it in a test or a hook such as setup"):format(caller), 3)
+  return active or error(("cannot call testing.%s() here: call it inside a test, or inside a hook such as setup()")
+    :format(caller), 3)
 end
 
 --- Sets the time limit of the tests and hooks that start in the innermost scope from now on.

@@ -218,7 +218,7 @@ local writers <const> = {}
 local function check_place(path, folder)
   local writer, stat = writers[path], file.stat(folder)
   if writer then
-    return nil, ("%s is already written by a destination of workflow %s: give each destination its own file")
+    return nil, ("%s is already being written by workflow %s: give each destination its own file")
       :format(path, writer.name), "EINVAL"
   end
   if glob.is_pattern(path) and not file.stat(path) then

@@ -19,7 +19,7 @@ local OPTIONS <const> = {
   },
   many = {
     type = "integer", default = 100, min = 1, max = 10000,
-    doc = "maximum number of records per request, for a JSON array or lines",
+    doc = "maximum number of records per request, if the body is a JSON array or JSON lines",
   },
   headers = {
     type = "table", default = {}, address = true, doc = 'additional request headers, such as { ["X-Shop"] = "berlin" }',

@@ -38,7 +38,8 @@ local OPTIONS <const> = {
   },
   token = {
     type = "list", secret = true,
-    doc = "token that senders must present as a bearer token or Basic password; give a list while rotating tokens",
+    doc = "token that senders must present, as a bearer token or as the password of HTTP Basic authentication. To "
+      .. "rotate tokens, list both the old and the new one",
   },
   token_header = { type = "string", default = "Authorization", doc = "request header that contains the token" },
   signature = {
@@ -47,7 +48,8 @@ local OPTIONS <const> = {
       .. "custom scheme",
   },
   secret = {
-    type = "list", secret = true, doc = "secret for verifying signatures; give a list while rotating secrets",
+    type = "list", secret = true, doc = "secret for verifying webhook signatures. To rotate secrets, list both the old "
+      .. "and the new one",
   },
   headers = {
     type = "table", default = {},
@@ -56,8 +58,8 @@ local OPTIONS <const> = {
   number = { type = "string", doc = "field in which to store each record's position in its request (1, 2, …)" },
   challenge = {
     type = "string",
-    doc = "field used for webhook verification: if a request has this field, the connector replies with its value and "
-      .. "does not store the request",
+    doc = "name of the challenge field that a webhook sender uses to verify this endpoint. The connector echoes the "
+      .. "field's value, and does not store that request",
   },
   body = {
     type = "size", default = "10MiB", min = 1, doc = "maximum size of a request body, before and after decompression",

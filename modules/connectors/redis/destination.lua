@@ -24,8 +24,8 @@ M.options = {
   prefix = { type = "string", default = "", doc = "prefix to add to each key" },
   as = {
     type = "string", choices = { "json", "fields" },
-    doc = "storage format: a JSON string, or separate fields of a hash or stream entry (default: fields for a stream, "
-      .. "otherwise JSON)",
+    doc = "how to store each record: as one JSON string, or as separate fields of a hash or stream entry (default: "
+      .. "fields for a stream, otherwise JSON)",
   },
   ttl = { type = "duration", default = 0, doc = "TTL of each stored key; 0 means no expiry" },
   length = {

@@ -19,8 +19,8 @@ source.options = {
   every = { type = "duration", default = "1m", doc = "interval between checks for new objects" },
   late = {
     type = "duration", default = "24h",
-    doc = "how far back to look for slow uploads, which can appear after newer objects were already read. Each object "
-      .. "in this period adds 16 bytes to the stored position",
+    doc = "how far back to check for objects that appear late because their upload was slow. Each object in this "
+      .. "period adds 16 bytes to the workflow's stored position",
   },
   record_max = {
     type = "size", default = 16 << 20, doc = "maximum line length; a longer line becomes a failed record",

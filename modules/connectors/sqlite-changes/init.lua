@@ -27,7 +27,7 @@ local OPTIONS <const> = {
   copy = { type = "boolean", default = true, doc = "copy the existing rows before reading changes" },
   slot = {
     type = "string",
-    doc = "name used for the change tables and triggers, as in mycorrizal_changes_SLOT.TABLE (default: the "
+    doc = "name that identifies this workflow's change tables and triggers in the SQLite database (default: the "
       .. "workflow's name)",
   },
   every = { type = "duration", default = "1s", doc = "interval between checks for changes" },
@@ -84,8 +84,9 @@ local function begin(handle, noted, is_noted)
   if is_noted then latest, message, code = notes.latest(session, noted) end
   if not latest then return nil, message, code end
   if known and (not is_noted or latest < known.number) then
-    return nil, ("%s: its change table or triggers were removed, so changes may be missing. Use --from start to copy "
-      .. "the table again, or --from now to continue without the missing changes"):format(noted.name), "EINVAL"
+    return nil, ("%s: the triggers or the table that capture its changes were removed, so changes may be missing. Use "
+      .. "--from start to copy the table again, or --from now to continue without the missing "
+      .. "changes"):format(noted.name), "EINVAL"
   end
   if not is_noted and not context.dry then
     local done
@@ -125,7 +126,8 @@ local function check_parts(handle)
     local noted, is_noted, code = notes.find(handle.session, handle.slot, part.noted.name)
     if not noted then return nil, is_noted, code end
     if not is_noted then
-      return nil, ("%s: its change table or triggers no longer exist"):format(noted.name), "EINVAL"
+      return nil, ("%s: the triggers or the table that capture its changes no longer exist")
+        :format(noted.name), "EINVAL"
     end
     part.noted = noted
   end
@@ -167,8 +169,9 @@ local function open(options, context)
   if not library then return nil, message, code end
   local slot <const> = options.slot or context.name
   if not options.triggers and not context.dry then
-    return nil, ("capturing SQLite changes requires triggers = true, which modifies %s: it adds a change table %sTABLE "
-      .. "and three triggers for each table"):format(options.path, notes.prefix(slot)), "EINVAL"
+    return nil, ("capturing SQLite changes modifies the database %s, so you must allow it with triggers = true. For "
+      .. "each table, the connector adds three triggers and a table named "
+      .. "%sTABLE"):format(options.path, notes.prefix(slot)), "EINVAL"
   end
   local path <const> = options.path:find("^/") and options.path or ("%s/%s"):format(context.base or ".", options.path)
   local handle <const> = {

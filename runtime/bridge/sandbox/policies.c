@@ -123,7 +123,7 @@ static int work_describe(lua_State *L)
     myco__sandbox_load(L, use->name, use->source);
     myco__sandbox_of(L)->strings_limited = false; /* its source */
     int policy = lua_gettop(L);
-    if (!lua_istable(L, policy)) return luaL_error(L, "does not return a policy table");
+    if (!lua_istable(L, policy)) return luaL_error(L, "the file does not return a policy table");
     static const char *const fields[] = {"kind", "doc", "options"};
     lua_newtable(L);
     for (int i = 0; i < 3; i++) {
@@ -284,7 +284,7 @@ static int work_traits(lua_State *L)
 {
     struct use *use = lua_touserdata(L, 1);
     myco__sandbox_load(L, use->name, use->source);
-    if (!lua_istable(L, -1)) return luaL_error(L, "does not return a policy table");
+    if (!lua_istable(L, -1)) return luaL_error(L, "the file does not return a policy table");
     *use->traits = myco__contract_traits(L, lua_gettop(L));
     return 0;
 }

@@ -288,8 +288,8 @@ static struct outcome place_septum(
         place_again_in(council, council->options.placement->measure_ms);
     if (refused)
         MYCO_WARN(council->options.env->log, "policy",
-            "the placement policy allows no available node for some shards; they are not placed or "
-            "moved until an allowed node joins",
+            "some shards cannot be placed, because the placement policy allows none of the "
+            "available nodes. They stay as they are until an allowed node joins",
             "septum=%s count=%u", septum->name, refused);
     msgpack_unpacked_destroy(&doc);
     myco_buf_free(&answer);

@@ -84,7 +84,8 @@ int myco__apply_writer(struct myco__apply *apply)
     myco_buf_bytes(&writer->prefix, prefix.data, prefix.size);
     /* Resharding does not carry cursors, and the database matters more than the new layout. */
     if (septum->reshard && septum->reshard->phase != MYCO_RESHARD_RETIRE) {
-        myco__reshard_end(apply->state, septum, "a write-behind writer was started on the septum");
+        myco__reshard_end(apply->state, septum,
+            "resharding was cancelled because a write-behind writer was started on the septum");
         if (apply->state->events.on_septum)
             apply->state->events.on_septum(septum, apply->state->events.data);
     }

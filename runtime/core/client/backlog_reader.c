@@ -185,7 +185,8 @@ static void check(void *data)
         return;
     }
     if (!is_current(reader, myco_writer_by_id(septum, reader->writer))) {
-        reader->events.failed("the writer was removed or changed", reader->events.data);
+        reader->events.failed(
+            "the write-behind writer was removed or changed", reader->events.data);
         return;
     }
     for (uint32_t i = 0; i < reader->shard_count; i++)

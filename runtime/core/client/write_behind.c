@@ -312,7 +312,8 @@ static void deliver(struct duty *duty)
         return;
     }
     if (duty->source == FROM_LOG && !core_registration_uses_log(duty->behind->registration)) {
-        begin_again(duty, "all members now support write-behind backlogs");
+        begin_again(
+            duty, "all nodes now support storing pending write-behind changes in the shards");
         return;
     }
     take_token(duty);
@@ -386,7 +387,7 @@ static void read_backlogs(struct duty *duty)
     duty->source = FROM_BACKLOGS;
     duty->reader = core_backlog_reader_new(behind->core, behind->septum,
         core_registration_id(behind->registration), &behind->options, &events);
-    if (!duty->reader) begin_again(duty, "the writer is not registered");
+    if (!duty->reader) begin_again(duty, "the write-behind writer is not registered");
 }
 
 /* Nothing that is older than the backlogs is still being written, and a shard retains about one page

@@ -53,8 +53,9 @@ static void report_closed(
     chronicle_field(&note, "name", version->name);
     chronicle_field(&note, "node", core->name);
     chronicle_tell(core->look->chronicle, &note,
-        "placement policy: version %llu failed on %s and stays active, because it fails closed. "
-        "The affected shards are not placed or moved until it succeeds or is replaced: %s",
+        "placement policy: version %llu failed on %s, and is not rolled back because it sets "
+        "fail_closed. The affected shards are not placed or moved until it succeeds or is "
+        "replaced: %s",
         (unsigned long long)version->version, core->name, reason);
 }
 

@@ -198,8 +198,8 @@ static void tell_use(struct redis_call *call)
                 : !core_limits_latest(run->core, run->copy, key, &item))
         myco_resp_null(call->out, run->version);
     else if (!myco_table_hinted(table))
-        myco_resp_error(call->out, "ERR key access is not tracked: the septum of this database has "
-                                   "neither eviction nor an idle timeout");
+        myco_resp_error(call->out, "ERR key access times are not tracked, because this database "
+                                   "has neither eviction nor an idle timeout");
     else if (drafted || !myco_table_find(table, key, &item) || !item.hint)
         myco_resp_integer(call->out, 0);
     else

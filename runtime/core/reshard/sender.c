@@ -15,7 +15,8 @@
 #define REQUESTS_MAX  4096    /* In flight on one node, before a further round starts. */
 #define BACKLOG_EXTRA 1000000 /* Queued keys beyond the number of keys in the table. */
 
-static const char no_memory[] = "a node lacks the memory for a second copy of the keys";
+static const char no_memory[] =
+    "a node does not have enough memory for the second copy of the keys that resharding needs";
 
 struct request {
     struct core_sender *sender;
@@ -68,7 +69,7 @@ void core_sender_queue(struct core_sender *sender, struct myco_slice key)
     if (!had) myco_buf_slice(&sender->queue, key);
     if (rc || sender->queue.failed) sender->failure = no_memory;
     if (myco_table_count(sender->queued) > myco_table_count(table_of(sender)) + BACKLOG_EXTRA)
-        sender->failure = "keys change faster than they can be copied: retry under less load";
+        sender->failure = "keys change faster than resharding can copy them: retry under less load";
 }
 
 static bool queue_item(const struct myco_table_item *item, void *data)
@@ -116,10 +117,11 @@ static void on_answer(const struct myco_result *result, void *data)
     /* ECLOSED: this node is leaving, or the new shards were discarded. Either ends the attempt. */
     sender->has_lost_round |= status != 0;
     if (status && status != MYCO_ECLOSED && !is_transient)
-        sender->failure = status == MYCO_ENOMEM ? no_memory
-                          : status == MYCO_ETOOBIG
-                              ? "a new shard would have to track over 1,024 fencing token names"
-                              : myco_strerror(status);
+        sender->failure =
+            status == MYCO_ENOMEM ? no_memory
+            : status == MYCO_ETOOBIG
+                ? "a new shard would exceed the limit of 1,024 distinct fencing token names"
+                : myco_strerror(status);
     myco_buf_free(&request->entries);
     myco_free(request);
     sender->core->reshard->requests--;

@@ -61,7 +61,7 @@ local FIELDS <const> = {
       .. "workflow",
   },
   on = { type = "table", doc = 'labels of the daemons that run the published workflow, such as { site = "berlin" }' },
-  steps = { type = "list", doc = "list of steps, as an alternative to listing them directly in the workflow's table" },
+  steps = { type = "list", doc = "list of steps; you can also write the steps directly in the workflow definition" },
 }
 local OF_EVERY_STEP <const> = { [1] = true, use = true, name = true, after = true, doc = true }
 
@@ -145,7 +145,7 @@ local function follow(reading, step, names)
   for _, name in ipairs(type(names) == "table" and names or { names }) do
     local before = reading.by_name[name]
     if before == step then
-      wrong(reading, ("step '%s' lists itself in `after`"):format(step.name), step.index, "after")
+      wrong(reading, ("step '%s' cannot list itself as its input in `after`"):format(step.name), step.index, "after")
     elseif before then
       step.after[#step.after + 1] = before
     else

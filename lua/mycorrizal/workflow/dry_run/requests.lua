@@ -37,7 +37,7 @@ local function open(self)
     end
     if self.runner ~= runner then return end
     self.runner = nil
-    for _, callback in pairs(self.asked) do callback { message = "the thread that runs workflow trials has stopped",
+    for _, callback in pairs(self.asked) do callback { message = "the thread that runs workflow dry runs has stopped",
       code = "ECLOSED" } end
   end)
   self.runner = runner
@@ -64,7 +64,7 @@ end
 ---@return string? code
 function Tries:run(told)
   if self.count >= AT_ONCE then
-    return nil, "too many workflow trials are running on this node: retry shortly", "EBUSY"
+    return nil, "too many workflow dry runs are in progress on this node: retry shortly", "EBUSY"
   end
   local done, message, code = open(self)
   if not done then return nil, message, code end

@@ -22,7 +22,7 @@ local task <const> = require "mycorrizal.task"
 local M <const> = {}
 
 local LINES_MAX <const>, FAILURES_SAID <const> = 500, 10 -- the latter of one run; the others are counted
-local LEAVING <const> = "the workflow has moved to another daemon; records buffered here are still delivered"
+local LEAVING <const> = "the workflow has moved to another daemon; this daemon still delivers its buffered records"
 
 ---@alias myco.workflow.state
 ---| "running" | "stopping"

@@ -187,8 +187,8 @@ function Runner:follow(told)
     local known = found[name]
     if publication and publication.on and not publication.from_control then publication = nil end -- it is for daemons
     if told.own[name] then
-      core.warned("workflow", ("the published workflow %s is ignored on this node, because its configuration defines "
-        .. "one with the same name: %s"):format(
+      core.warned("workflow", ("the published workflow %s is ignored on this node, because the node's configuration "
+        .. "defines a workflow with the same name: %s"):format(
         name, told.own[name]))
     elseif not publication then
       found[name] = nil

@@ -243,7 +243,8 @@ function Link:receive(request)
   local daemon, body, why = admit(fleet, request)
   if not daemon then return problem.new(why, body) end
   if type(body.workflow) ~= "string" or math.type(body.epoch) ~= "integer" or type(body.kept) ~= "string" then
-    return problem.new("EINVAL", "invalid checkpoint: the fields 'workflow', 'epoch' and 'kept' are required")
+    return problem.new("EINVAL",
+      "invalid checkpoint from a daemon: the fields 'workflow', 'epoch' and 'kept' are required")
   end
   local done
   done, message, code = fleet:receive(body.workflow, {

@@ -135,7 +135,7 @@ function M.serve(context, request)
     if not asked then return nil, unread, wrong end
     local writes <const> = judge(asked.commands)
     if writes == nil then
-      return nil, "invalid import request: it contains commands that an import does not use", "EINVAL"
+      return nil, "invalid import request: it contains Redis commands that are not allowed in an import", "EINVAL"
     end
     local replies <const>, message, code = run(septum, asked.commands, writes)
     local bytes <const>, large = frame.encode { replies = replies, failure = message, code = code }

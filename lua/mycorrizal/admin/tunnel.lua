@@ -57,7 +57,9 @@ end
 
 local function receive(self, message)
   self.silent = 0
-  if message.n ~= self.received + 1 then return finish(self, "the connection between the nodes lost a message") end
+  if message.n ~= self.received + 1 then
+    return finish(self, "the admin connection that is relayed between the nodes lost a message")
+  end
   self.received = message.n
   if type(message.bytes) == "string" then self.intake:put(message.bytes) end
   if message.close then return finish(self, "the peer closed the connection") end

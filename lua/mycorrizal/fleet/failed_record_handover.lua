@@ -95,7 +95,7 @@ function M.took(fleet, daemon, body)
   for i, key in ipairs(body.took) do
     keys[i] = tostring(key)
     if keys[i]:sub(1, #body.workflow + 1) ~= body.workflow .. "/" then
-      return nil, "a failed record in the request has a key that belongs to another workflow", "EINVAL"
+      return nil, "request rejected: one of its failed records belongs to a different workflow", "EINVAL"
     end
   end
   local done, message, code = septum:del_many(keys)

@@ -127,7 +127,8 @@ function Forwarded:take(daemon, into, body)
   if not done then return nil, message, code end
   local after, messages = body.after or 0, read_messages(body.messages or {}, daemon.name)
   if not messages or math.type(after) ~= "integer" then
-    return nil, "invalid request: each message must be { number, subject, data, key }, and the numbers must increase",
+    return nil, "invalid request from a daemon: each forwarded message needs a number, subject, data and key, and the "
+      .. "numbers must increase",
       "EPROTO"
   end
   local kind, name = into:match "^(%l+)/(.+)$"

@@ -228,12 +228,12 @@ local function uninstall()
   print(("  %s\n  %s\n    the daemon's configuration, positions and records: delete them when you no longer need them")
     :format(place.config, place.data))
   if place.user then print(("  the user %s. To remove it, run: userdel %s"):format(place.user, place.user)) end
-  print(("  its registration in the control plane. To remove it, run: pulse daemon revoke %s")
+  print(("  the daemon's registration in the control plane. To remove it, run: pulse daemon revoke %s")
     :format(left and left.name or "NAME"))
   for _, thing in ipairs(left or {}) do print("  " .. thing) end
   if not left then
-    print("  anything that its workflows created elsewhere, such as replication slots (not listed, because the daemon "
-      .. "was not running)")
+    print("  anything that the daemon's workflows created elsewhere, such as replication slots (these cannot be "
+      .. "listed, because the daemon was not running)")
   end
 end
 

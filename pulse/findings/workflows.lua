@@ -48,8 +48,8 @@ function M.cluster.workflow_permissions(report, facts)
     if publication.would_be_refused then
       report("warning", ("the workflow %s was published by an older version and still runs, but would be refused "
         .. "now: %s"):format(publication.name, publication.would_be_refused),
-        "review it with `pulse workflow source " .. publication.name .. "`, and then remove it, or publish it again as "
-          .. "a user who has the permissions that it needs", { workflow = publication.name })
+        ("review the workflow with `pulse workflow source %s`. Then remove it, or publish it again as a user who has "
+          .. "the permissions that it needs"):format(publication.name), { workflow = publication.name })
     end
   end
 end

@@ -121,7 +121,7 @@ describe("single sign-on", function()
   end)
 
   it("rejects an account without a role, and creates no user for it", function()
-    local reasons = { [{ "admin", "typo" }] = "lists none of its groups", [false] = "sent no claim 'groups'" }
+    local reasons = { [{ "admin", "typo" }] = "lists none of the user's groups", [false] = "sent no claim 'groups'" }
     for groups, reason in pairs(reasons) do
       set_account("3", { preferred_username = "<b>cy", groups = groups or nil })
       local get = new_browser()

@@ -46,7 +46,7 @@ describe("scale-in", function()
     start { "a", "b", "c" }
     local drained = cluster:pulse("a", "drain", "c")
     assert.equal("c is drained: it holds no data and is not a Raft voter\n", drained.out, drained.err)
-    assert.matches("c still holds %d+ copies", drained.err)
+    assert.matches("c still holds %d+ shard copies", drained.err)
     cluster:stop("c", "sigkill")
     assert_all_keys()
     assert.matches("there is no member 'x'", cluster:pulse("a", "drain", "x").err, 1, true)

@@ -33,10 +33,12 @@ local function fits(key, header)
 end
 
 local function check_signature(token, header, keys)
-  if not KEY_TYPES[header.alg] then return "its signature algorithm is not supported: use RS256, PS256 or ES256" end
-  if header.crit ~= nil then return "it requires an unsupported extension" end
+  if not KEY_TYPES[header.alg] then
+    return "the token's signature algorithm is not supported: use RS256, PS256 or ES256"
+  end
+  if header.crit ~= nil then return "the token requires an unsupported extension" end
   local jose <const> = assert(native.load "jose")
-  local reason = "the provider does not publish the key that signed it"
+  local reason = "the provider does not publish the key that signed the token"
   for _, key in ipairs(keys) do
     if fits(key, header) then
       local is_valid
@@ -57,16 +59,16 @@ local function is_for(claims, client_id)
 end
 
 local function check_claims(claims, expected)
-  if claims.iss ~= expected.issuer then return "it is from another issuer" end
-  if not is_for(claims, expected.client_id) then return "it was issued to another client" end
-  if claims.nonce ~= expected.nonce then return "it belongs to another sign-in attempt" end
-  if type(claims.sub) ~= "string" or claims.sub == "" then return "it has no subject" end
+  if claims.iss ~= expected.issuer then return "the token is from another issuer" end
+  if not is_for(claims, expected.client_id) then return "the token was issued to another client" end
+  if claims.nonce ~= expected.nonce then return "the token belongs to another sign-in attempt" end
+  if type(claims.sub) ~= "string" or claims.sub == "" then return "the token has no subject" end
   local not_before <const> = claims.nbf or claims.iat
   if type(claims.exp) ~= "number" or type(claims.iat) ~= "number" or type(not_before) ~= "number" then
-    return "it has no period of validity"
+    return "the token has no period of validity"
   end
-  if claims.exp + CLOCK_SKEW_S < expected.now_s then return "it has expired: check the clocks" end
-  if not_before - CLOCK_SKEW_S > expected.now_s then return "it is not valid yet: check the clocks" end
+  if claims.exp + CLOCK_SKEW_S < expected.now_s then return "the token has expired: check the clocks" end
+  if not_before - CLOCK_SKEW_S > expected.now_s then return "the token is not valid yet: check the clocks" end
   return nil
 end
 
@@ -80,7 +82,7 @@ end
 function M.verify(token, keys, expected)
   local first <const>, second = token:match "^([%w_-]+)%.([%w_-]+)%.[%w_-]*$"
   local header <const>, claims = decode(first), decode(second)
-  local reason <const> = not (header and claims) and "it is not a signed JWT"
+  local reason <const> = not (header and claims) and "the token is not a signed JWT"
     or check_signature(token, header, keys) or check_claims(claims, expected)
   if reason then return nil, "the identity provider's ID token was rejected, because " .. reason, "EDENIED" end
   return claims

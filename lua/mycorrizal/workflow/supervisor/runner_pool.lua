@@ -53,7 +53,7 @@ function M.resolve(declared)
   local wanted = { runners = declared.runners or 1, files = {} }
   for key, value in pairs(declared) do
     if math.type(key) == "integer" then
-      if type(value) ~= "string" then return refuse("each workflow in the list must be a file name, not a %s", type(value)) end
+      if type(value) ~= "string" then return refuse("each workflow must be a file name, not a %s", type(value)) end
     elseif key ~= "runners" and key ~= "stop" and key ~= "published" and key ~= "stalled_after" then
       return refuse("unknown option %s; valid options: files, published, runners, stalled_after, stop", tostring(key))
     end

@@ -52,7 +52,10 @@ local function for_users(node, who_asks, calls)
     local who, refusal = who_asks:who(request)
     if refusal and refusal.status ~= 401 then return refusal end
     local has_users <const> = node.access:is_secured()
-    return answer { signed_in = who ~= nil, has_users = has_users, node = not has_users and node.name or nil }
+    return answer {
+      signed_in = who ~= nil, has_users = has_users, node = not has_users and node.name or nil,
+      oidc_url = who_asks.single_sign_on and who_asks.single_sign_on.url,
+    }
   end
   return {
     { "GET", "/sign-in", "Reports whether the client is signed in, and whether the cluster has users.", sign_in_state },

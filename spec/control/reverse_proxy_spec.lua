@@ -63,7 +63,7 @@ describe("a control plane behind nginx", function()
   setup(function()
     local api
     node, api, stop = control.start(nil,
-      'trusted_proxies = "127.0.0.1, fd00::/8", public_url = "http://myco.test/public"')
+      'trusted_proxies = "127.0.0.1, fd00::/8", public_url = "http://myco.test/public", advertise = "none"')
     local servers = {}
     for name, text in pairs(SERVERS) do servers[name] = text:gsub("NODE", api.api:match "^http://[^/]+") end
     proxy = nginx.start(servers)

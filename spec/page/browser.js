@@ -13,8 +13,9 @@ const FLAGS = [
   "--disable-sync",
 ];
 
-export const openBrowser = () =>
-  chromium.launch({ executablePath: process.env.CHROMIUM || "/usr/bin/chromium", args: FLAGS });
+/** @param {string[]} [flags] further command-line flags */
+export const openBrowser = (flags = []) =>
+  chromium.launch({ executablePath: process.env.CHROMIUM || "/usr/bin/chromium", args: [...FLAGS, ...flags] });
 
 /** @type {string[]} the errors of all pages since the last test ended */
 const errors = [];

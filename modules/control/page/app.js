@@ -10,6 +10,7 @@ import { failure, head, notAllowed } from "./parts/controls.js";
 import { attempt } from "./parts/dialog.js";
 import { ROUTES, address, place } from "./routes.js";
 import { signInAgain, signInPage } from "./screens/signin.js";
+import { configureSingleSignOn } from "./screens/single-sign-on.js";
 import { look, may, signOut } from "./session.js";
 
 const app = document.getElementById("app");
@@ -103,6 +104,7 @@ arrange({
 listenToKeys();
 try {
   const state = await get("/sign-in");
+  configureSingleSignOn(state);
   if (state.signed_in) {
     await look();
     begin();

@@ -3,6 +3,7 @@
 import { h } from "../dom.js";
 import { field, mark } from "../parts/controls.js";
 import { signIn } from "../session.js";
+import { singleSignOn } from "./single-sign-on.js";
 import { threads } from "./threads.js";
 
 /** @typedef {{ has_users?: boolean, node?: string }} SignInState */
@@ -67,6 +68,7 @@ function form(title, done, state = {}) {
     field("Your token", token, { doc: [help.doc, h("code", { class: "line" }, help.line)] }),
     wrong,
     go,
+    singleSignOn(),
     h("p", { class: "doc" }, help.more),
   );
 }

@@ -63,6 +63,18 @@ function M.septum(node, name)
   return (node:inspect("septa/" .. name))
 end
 
+--- Returns whether a septum stores a stream.
+---@param node myco.node
+---@param name any
+---@return boolean
+function M.is_stream(node, name)
+  local septum <const> = M.septum(node, name)
+  for _, option in ipairs(septum and septum.options or {}) do
+    if option.option == "stream" then return option.value == "yes" end
+  end
+  return false
+end
+
 --- Passes a long list to `send` in pages, pausing after each. Returns the rows that were not sent.
 ---@param list table[]
 ---@param send fun(page: table[])

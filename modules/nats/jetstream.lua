@@ -54,7 +54,9 @@ for name, route in pairs(ROUTES) do
   assert(method ~= nil, "a JetStream request has no row in the permission table")
   route.right = method or nil
 end
-local PUT <const> = { run = streams.put, right = protocol_rights.JETSTREAM["$KV"], type = "pub_ack", is_frequent = true }
+local PUT <const> = {
+  run = streams.put, right = protocol_rights.JETSTREAM["$KV"] or nil, type = "pub_ack", is_frequent = true,
+}
 local UNKNOWN <const> = {
   run = function(request) refusal.raise("bad_request", "%.99s is not supported", request.subject) end, type = "error",
 }

@@ -90,6 +90,27 @@ describe("access control", function()
       end
     end)
 
+    it("does not read a stream that is created later under the name of its septum", function()
+      local body <const> = { path = text("team-late", "{ 'septum', septum = 'late' }", OUT) }
+      assert.equal(200, (post(publisher("guest", "mycel:read:*", "cytoplasm:write:out"), "/definitions", body)))
+      site:pulse("stream", "create", "late")
+      assert.matches("late is a stream", site:wait_for("team-late", "failed").message)
+    end)
+
+    it("warns about inline secrets, and hides them from users who cannot change it", function()
+      local send <const> = "{ 'http-send', url = 'http://127.0.0.1:1/in?key=URLSECRET', token = 'BEARERSECRET' }"
+      local file <const> = helper.write(site.folder .. "/inline.lua", ("return { %s, %s }"):format(GENERATE, send))
+      local applied <const> = helper.pulse(site.node, { "workflow", "apply", file })
+      assert.equal(0, applied.status)
+      assert.matches("option token of step 'http%-send'.*option url of step", applied.err)
+      assert.is_nil(applied.err:find "SECRET")
+      local reader <const> = site:user("guest", "hypha:read:workflows")
+      for route, field in pairs { ["/definitions/inline"] = "source", ["/definitions/inline/diff"] = "diff" } do
+        assert.matches("key=***', token = '***'", select(2, reader:ask("GET", route))[field], 1, true)
+        assert.matches("URLSECRET", select(2, site.admin:ask("GET", route))[field])
+      end
+    end)
+
     for name, where in pairs { ["team-node"] = "doc = 'on the node'", ["team-daemon"] = "on = { site = 'a' }" } do
       it("stops while its publisher lacks a permission, and resumes when another user takes over: " .. name, function()
         local body <const> = { path = text(name, where, "{ 'generate', rate = 20 }", OUT) }

@@ -59,14 +59,6 @@ function M.covers(rights, system, method, name, group)
   return false
 end
 
-local function is_stream(node, name)
-  local septum = listing.septum(node, name)
-  for _, option in ipairs(septum and septum.options or {}) do
-    if option.option == "stream" then return option.value == "yes" end
-  end
-  return false
-end
-
 --- Like covers(), for the objects of a node. A stream is stored as a septum, but always needs a cytoplasm permission.
 ---@param node myco.node
 ---@param rights table[]
@@ -76,7 +68,7 @@ end
 ---@param group string?
 ---@return boolean
 function M.covers_on(node, rights, system, method, name, group)
-  if system == "mycel" and is_stream(node, name) then system = "cytoplasm" end
+  if system == "mycel" and listing.is_stream(node, name) then system = "cytoplasm" end
   return M.covers(rights, system, method, name or "", group)
 end
 

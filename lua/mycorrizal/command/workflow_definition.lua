@@ -2,6 +2,7 @@
 
 local definitions <const> = require "mycorrizal.workflow.definition.load"
 local diff <const> = require "mycorrizal.diff"
+local inline_secrets <const> = require "mycorrizal.workflow.definition.inline_secrets"
 local judged <const> = require "mycorrizal.workflow.definition.validate"
 local publications <const> = require "mycorrizal.workflow.definition.published"
 local text <const> = require "mycorrizal.text"
@@ -135,7 +136,7 @@ local function check_one(_, args)
   return {
     value = {
       name = plan and plan.name, doc = plan and plan.doc, on = plan and plan.on, problems = judgement.problems,
-      steps = steps,
+      steps = steps, warnings = plan and inline_secrets.warnings(plan),
     },
     text = plan and ("%s: no problems found\n"):format(file) or judged.text(judgement.problems) .. "\n",
     status = plan and 0 or 1,
@@ -180,7 +181,8 @@ local function compare(context, args)
     end
   end
   local names = { ("%s version %d"):format(args.name, from), ("%s version %d"):format(args.name, to) }
-  local shown = diff.unified(by_version[from].source, by_version[to].source, names[1], names[2])
+  local shown = diff.unified(inline_secrets.source_for(context, by_version[from]),
+    inline_secrets.source_for(context, by_version[to]), names[1], names[2])
   return {
     value = { name = args.name, from = from, to = to, differs = shown ~= "", diff = shown },
     text = text.printable(shown), status = shown ~= "" and 1 or 0,

@@ -3,6 +3,7 @@
 local expected <const> = require "mycorrizal.command.if_version"
 local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 local folder <const> = require "mycorrizal.workflow.cli.apply_export"
+local inline_secrets <const> = require "mycorrizal.workflow.definition.inline_secrets"
 local judged <const> = require "mycorrizal.workflow.definition.validate"
 local listing <const> = require "mycorrizal.shard_listing"
 local permissions <const> = require "mycorrizal.workflow.definition.permissions"
@@ -68,9 +69,10 @@ local function put(published, context, args, flags)
   -- Publishing the same text again takes over a workflow whose publisher lacks a permission.
   local is_same = before ~= nil and before.source == source and before.file == file
     and not permissions.objection(context.node, before)
+  local warnings <const> = inline_secrets.warnings(plan)
   if flags["dry-run"] or is_same then
     local what = is_same and "unchanged" or before and "would change" or "would be new"
-    return { value = { name = plan.name, version = before and before.version, what = what } }
+    return { value = { name = plan.name, version = before and before.version, what = what, warnings = warnings } }
   end
   local fresh
   fresh, why, code = publish(published, context, before, {
@@ -79,7 +81,8 @@ local function put(published, context, args, flags)
     grant = grant, is_forced = true,
   }, { if_version = math.tointeger(flags["if-version"]), to = flags.to, at_once = flags["at-once"] })
   if not fresh then return nil, why, code end
-  return { value = { name = plan.name, version = fresh.version, what = before and "changed" or "new" } }
+  local what <const> = before and "changed" or "new"
+  return { value = { name = plan.name, version = fresh.version, what = what, warnings = warnings } }
 end
 
 -- ── What there is ──
@@ -116,7 +119,7 @@ local function versions(published, _, args)
   return as_rows(found)
 end
 
-local function source(published, _, args)
+local function source(published, context, args)
   local version = args.version and math.tointeger(tonumber(args.version))
   if args.version and not version then
     return nil, "the version must be a number; see `pulse workflow versions`", "EINVAL"
@@ -124,8 +127,8 @@ local function source(published, _, args)
   local found, message, code = published:get(args.name, version)
   if not found then return nil, message, code end
   local value = shown(found)
-  value.source = found.source
-  return { value = value, bytes = found.source }
+  value.source = inline_secrets.source_for(context, found)
+  return { value = value, bytes = value.source }
 end
 
 -- ── Back ──

@@ -194,7 +194,17 @@ function M.stat(path)
   return as_stat(found)
 end
 
---- The same of an open file.
+--- Returns the absolute path without symbolic links, or nil if nothing exists at the path.
+---@param path string
+---@return string?
+function M.real_path(path) return (uv.fs_realpath(path)) end
+
+--- Returns whether the last name of a path is a symbolic link.
+---@param path string
+---@return boolean
+function M.is_link(path) return uv.fs_readlink(path) ~= nil end
+
+--- Like stat(), for an open file.
 ---@param descriptor integer
 ---@return myco.io.stat?
 ---@return string? message

@@ -3,6 +3,7 @@
 local base64 <const> = require "mycorrizal.base64"
 local hosts <const> = require "mycorrizal.io.connect"
 local loop <const> = require "mycorrizal.io.loop"
+local redact <const> = require "mycorrizal.redact"
 local secured <const> = require "mycorrizal.io.tls"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -20,22 +21,38 @@ local WAIT_MAX <const> = 3600 -- seconds that a server may ask for
 ---@field body string
 ---@field private is_old boolean HTTP/1.0
 
---- Host, port and target of an address.
+-- A URL that cannot be parsed cannot be redacted reliably either, so all that may be a login or a query is left out.
+local function invalid_url(url)
+  local shown <const> = redact.text((url:gsub("^([^@]-//).*@", "%1"):gsub("^[^/]*@", ""):gsub("%?.*", "?…")))
+  return ("'%s' is not a valid URL: use http://HOST:PORT/…"):format(shown), "EINVAL"
+end
+
+local function basic_authorization(login)
+  login = login:gsub("%%(%x%x)", function(digits) return string.char(tonumber(digits, 16)) end)
+  return "Basic " .. base64.encode(login:find(":", 1, true) and login or login .. ":")
+end
+
+--- Host, port and target of an address. `authorization` is the header for a user and password in the URL.
 ---@param url string
----@return { host: string, port: integer, target: string, host_field: string, tls: boolean }?
+---@return { host: string, port: integer, target: string, host_field: string, tls: boolean, authorization: string? }?
 ---@return string? message
 ---@return string? code
 function M.parse_url(url)
   local secure, authority, target = url:match("^http(s?)://([^/?#]+)([^#]*)$")
-  if not authority then return nil, ("'%s' is not a valid URL: use http://HOST:PORT/…"):format(url), "EINVAL" end
+  if not authority then return nil, invalid_url(url) end
+  local login <const>, place = authority:match "^(.*)@(.*)$"
+  authority = place or authority
   local host, port = authority:match("^(.-):(%d+)$")
   host = (host or authority):gsub("^%[(.*)%]$", "%1")
   port = math.tointeger(tonumber(port or secure == "s" and 443 or 80))
   if target:sub(1, 1) ~= "/" then target = "/" .. target end
-  if host == "" or port < 1 or port > 65535 or url:find("[%c%s]") then
-    return nil, ("'%s' is not a valid URL: use http://HOST:PORT/…"):format(url), "EINVAL"
+  if host == "" or port < 1 or port > 65535 or url:find("[%c%s]") or not authority:find "^%[" and host:find ":" then
+    return nil, invalid_url(url)
   end
-  return { host = host, port = port, target = target, host_field = authority, tls = secure == "s" }
+  return {
+    host = host, port = port, target = target, host_field = authority, tls = secure == "s",
+    authorization = login and basic_authorization(login),
+  }
 end
 
 -- ── Reading ── a reader is {stream, bytes}, and `most` where an answer's body may be larger
@@ -147,6 +164,20 @@ local function read_date(said)
   return place and text.read_time(("%s-%02d-%sT%sZ"):format(year, (place + 2) // 3, day, clock))
 end
 
+--- Returns the secrets that a request carries, which a server may quote in its response.
+---@param url string
+---@param fields table<string, string> header fields
+---@return string[]
+function M.secrets_of(url, fields)
+  local secrets <const> = redact.secrets_in(url)
+  for name, value in pairs(fields) do
+    if redact.is_secret_name(name) then secrets[#secrets + 1] = value:match "^%a+ (%S+)$" or value end
+  end
+  local address <const> = M.parse_url(url)
+  secrets[#secrets + 1] = address and address.authorization and address.authorization:match "%S+$"
+  return secrets
+end
+
 --- Seconds that a server asks to be left alone for, in numbers or as a date; nil: it does not.
 ---@param response myco.http.response
 ---@return number?
@@ -181,9 +212,7 @@ end
 
 local function proxy_login(url)
   local login = url:match("^http://([^/@]+)@")
-  return login and "Basic " .. base64.encode((login:gsub("%%(%x%x)", function(digits)
-    return string.char(tonumber(digits, 16))
-  end))) or nil
+  return login and basic_authorization(login)
 end
 
 -- Has the proxy connect to the address: what follows goes there.
@@ -225,7 +254,7 @@ local function dial(address, url, ca, proxy, has_tunnel)
   local connection, ok = plain, true ---@type any, any
   if proxy and not address.tls and not has_tunnel then
     local login = proxy_login(proxy)
-    self.prefix = url:match("^http://[^/?#]+")
+    self.prefix = "http://" .. address.host_field
     self.fields = login and ("Proxy-Authorization: %s\r\n"):format(login) or ""
     self.fields = self.fields .. "Connection: close\r\n" -- some close it without a word
   elseif proxy then
@@ -267,10 +296,13 @@ function Session:request(method, target, body, fields)
     lines[#lines + 1] = "Content-Length: " .. #body
     if not (fields or {})["Content-Type"] then lines[#lines + 1] = "Content-Type: application/json" end
   end
+  local authorization = self.address.authorization
   for name, value in pairs(fields or {}) do
+    if name:lower() == "authorization" then authorization = nil end
     if (name .. value):find("[%c]") then return nil, "an HTTP header contains a control character", "EINVAL" end
     lines[#lines + 1] = name .. ": " .. value
   end
+  lines[#lines + 1] = authorization and "Authorization: " .. authorization
   local head = table.concat(lines, "\r\n") .. "\r\n" .. self.fields .. "\r\n"
   local ok, message, code = true, nil, nil
   if self.is_over then ok, message, code = renew(self) end
@@ -342,7 +374,7 @@ function M.request(method, url, body, fields, ca)
   if not address then return nil, message, code end
   local response
   response, message, code = task.deadline(TIMEOUT, exchange, method, address, url, body, fields, ca)
-  if not response then return nil, ("%s %s: %s"):format(method, url:gsub("%?.*", ""), message), code end
+  if not response then return nil, ("%s %s: %s"):format(method, redact.text((url:gsub("%?.*", ""))), message), code end
   return response
 end
 

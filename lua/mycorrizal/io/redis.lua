@@ -212,7 +212,7 @@ function M.parse_url(url, instead)
   local host, port = (place or authority or ""):match "^(.-):?(%d*)$"
   if not authority or host == "" or (user or ""):find(":", 1, true) then
     return nil, ("'%s' is not a valid URL: use redis://USER@HOST:PORT/DATABASE, and put the password in %s"):format(
-      url:gsub("(//[^:]*):.*@", "%1:…@"), instead), "EINVAL"
+      url:gsub("(//[^:]*):.*@", "%1:…@"):gsub("%?.*", "?…"), instead), "EINVAL"
   end
   return {
     host = host:gsub("^%[(.*)%]$", "%1"), port = tonumber(port) or 6379, tls = secure == "s",

@@ -1,6 +1,7 @@
 -- Files as they are: each record becomes one, of the name and the content that it has. It can be seen once it is whole,
 -- and one that comes twice is the same file.
 
+local confinement <const> = require "mycorrizal.connector.confinement"
 local file <const> = require "mycorrizal.io.file"
 local files <const> = require "mycorrizal.io.directory"
 
@@ -17,11 +18,15 @@ M.options = {
     doc = "field that contains the file name, or the file's path relative to the directory",
   },
   content = { type = "string", default = "content", doc = "field that contains the file's content" },
+  follow_links = confinement.OPTION,
 }
 
 function M.open(options, context)
   local folder <const> = options.path:sub(1, 1) == "/" and options.path or context.base .. "/" .. options.path
-  return { options = options, folder = folder, made = {}, changed = {} }
+  return {
+    options = options, folder = folder, made = {}, changed = {},
+    confinement = confinement.new({ folder }, options.follow_links == true, context, true),
+  }
 end
 
 -- The folders above a file, once each.
@@ -77,7 +82,14 @@ function M.write(self, batch)
   for fields, row in batch:rows() do
     local name, content = fields[options.name], fields[options.content]
     if type(name) == "number" then name = tostring(name) end
-    if is_wrong(name) then
+    local is_inside, escape = false, nil
+    if not is_wrong(name) then
+      -- The file is created in the directory, and then replaces whatever has its name, so only the directory matters.
+      is_inside, escape = self.confinement:check(("%s/%s"):format(self.folder, name):match "^(.*)/")
+    end
+    if escape then
+      failures[#failures + 1] = { row = row, reason = escape }
+    elseif not is_inside then
       local sentence = "%s: '%s' is not a valid file name inside the destination directory"
       failures[#failures + 1] = { row = row, reason = sentence:format(options.name, tostring(name)) }
     elseif type(content) ~= "string" then

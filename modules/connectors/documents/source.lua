@@ -2,6 +2,7 @@
 -- has changed. A position is how often a file came, with its size and time, so that it is known again.
 
 local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
+local confinement <const> = require "mycorrizal.connector.confinement"
 local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
 local loop <const> = require "mycorrizal.io.loop"
@@ -25,12 +26,14 @@ M.options = {
     type = "boolean", default = true,
     doc = "include the file's content in the record; with false, the record has only metadata",
   },
+  follow_links = confinement.OPTION,
 }
 
 ---@class connectors.documents.source
 ---@field private options table
 ---@field private context table
 ---@field private patterns string[]
+---@field private confinement myco.confinement
 ---@field private watch myco.io.watch
 ---@field private known table<string, { offset: integer, size: integer, changed: number }> by path
 ---@field private due { path: string, name: string, stat: myco.io.stat }[] that are new, or changed; the next one last
@@ -40,7 +43,7 @@ M.options = {
 ---@field private hash myco.record.steps
 
 -- The files under the patterns, each once. Their folders are watched.
-local function list(patterns, watching)
+local function list(patterns, watching, confined)
   local found, seen = {}, {}
   for _, pattern in ipairs(patterns) do
     local folder <const> = file.stat(pattern)
@@ -49,7 +52,7 @@ local function list(patterns, watching)
     watching:add(root)
     for _, path in ipairs(glob.find(file, pattern)) do
       local stat = not seen[path] and file.stat(path)
-      if stat and stat.type == "file" then
+      if stat and stat.type == "file" and confined:admits(path) then
         seen[path], found[#found + 1] = true, { path = path, name = path:sub(#root + 2), stat = stat }
         watching:add(path:match "^(.*)/")
       end
@@ -65,12 +68,12 @@ function M.open(options, context)
   end
   local self = {
     options = options, context = context, patterns = patterns, watch = watch.new(), known = {}, due = {},
-    is_listed = true, vanished = {}, given = {},
+    is_listed = true, vanished = {}, given = {}, confinement = confinement.new(patterns, options.follow_links, context),
     hash = assert(context.engine:steps { { "hash", fields = { "hash" } } }),
   }
   for path, position in pairs(context.positions) do self.known[path] = position end
   if context.start == "now" and next(self.known) == nil then
-    for _, found in ipairs(list(patterns, self.watch)) do
+    for _, found in ipairs(list(patterns, self.watch, self.confinement)) do
       self.known[found.path] = { offset = 0, size = found.stat.size, changed = found.stat.changed }
     end
   end
@@ -85,7 +88,7 @@ end
 -- What is new; whether something is still being written.
 local function look(self)
   local there, is_busy, due = {}, false, {}
-  for _, found in ipairs(list(self.patterns, self.watch)) do
+  for _, found in ipairs(list(self.patterns, self.watch, self.confinement)) do
     there[found.path] = true
     local is_quiet <const> = loop.wall_ms() - found.stat.changed * 1000 >= QUIET_MS
     if not is_known(self, found) then
@@ -109,6 +112,8 @@ local function content_of(self, found)
     return nil, ("the file has %d bytes, which exceeds size_max (%d bytes)")
       :format(found.stat.size, self.options.size_max)
   end
+  local is_inside <const>, escape = self.confinement:check(found.path) -- a link may have replaced it since the listing
+  if not is_inside then return nil, escape end
   local descriptor <const>, message = file.open(found.path, "r")
   if not descriptor then return nil, message end
   local _ <close> = setmetatable({}, { __close = function() file.close(descriptor) end })

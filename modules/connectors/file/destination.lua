@@ -6,6 +6,7 @@
 -- under a hidden name until the place that says it is finished is stored: who looks for files never sees a part of one.
 
 local books <const> = require "connectors.file.xlsx_output"
+local confinement <const> = require "mycorrizal.connector.confinement"
 local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
 local journal <const> = require "connectors.file.output_journal"
@@ -23,6 +24,7 @@ local HEADER_MAX <const> = 1 << 16 -- bytes in which the names of columns stand
 ---@field private context table
 ---@field private path string
 ---@field private folder string
+---@field private confinement myco.confinement
 ---@field private journal connectors.file.journal
 ---@field private format "jsonl"|"csv"|"xlsx"
 ---@field private output connectors.file.output?
@@ -105,6 +107,8 @@ end
 local function begin(self)
   local began = math.floor(loop.wall_ms() / 1000)
   local path = self.is_whole and hidden(self.path) or self.path
+  local is_inside <const>, escape, refusal = self.confinement:check(path)
+  if not is_inside then return nil, escape, refusal end
   local opened, message, code = output.open(path, began)
   if not opened then return nil, message, code end
   local ok
@@ -256,6 +260,7 @@ function M.open(options, context)
   if not ok then return nil, message, code end
   local self = {
     options = options, context = context, path = path, folder = folder, finished = {},
+    confinement = confinement.new({ folder .. "/" }, options.follow_links, context, true),
     journal = journal.open(context.folder .. "/begun"),
     format = options.format or path:find "%.xlsx$" and "xlsx" or "jsonl",
   }

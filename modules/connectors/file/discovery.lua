@@ -26,6 +26,7 @@ local COPIED_MS <const> = 5000  -- a copy that is silent for so long, and whose 
 ---@field private known connectors.file.known
 ---@field private patterns string[]
 ---@field private record_max integer
+---@field confinement myco.confinement
 ---@field sheet string? of workbooks
 ---@field private watch myco.io.watch
 ---@field private at_end boolean files that are there already begin at their end
@@ -52,7 +53,7 @@ local function new_tail(self, listed)
   local path, stat = listed.path, listed.stat
   local kind = names.packing(path)
   local made = kind and packed.new(path, stat, kind) or tail.new(path, stat)
-  made.record_max, made.sheet = self.record_max, self.sheet
+  made.record_max, made.sheet, made.confinement = self.record_max, self.sheet, self.confinement
   return made
 end
 
@@ -165,7 +166,7 @@ end
 -- were written and rotated since, and that nobody has seen.
 local function look_beside(self, path, since, seen)
   local strangers = {}
-  for _, listed in ipairs(listing.beside(path)) do
+  for _, listed in ipairs(listing.beside(path, self.confinement)) do
     local device, inode = listed.stat.dev, listed.stat.ino
     if not seen[names.key(device, inode)] and not self.known:find(device, inode) then
       strangers[#strangers + 1] = new_tail(self, listed)
@@ -248,7 +249,7 @@ end
 
 --- Looks anew which files there are.
 function Finder:look()
-  local listed, seen = listing.under(self.patterns, self.watch)
+  local listed, seen = listing.under(self.patterns, self.watch, self.confinement)
   local strangers, moved = look_at(self, listed, seen)
   self.held = 0
   strangers = recall(self, strangers)

@@ -1,11 +1,13 @@
 -- Files: read as they grow, and written.
 
+local confinement <const> = require "mycorrizal.connector.confinement"
 local destination <const> = require "connectors.file.destination"
 local form <const> = require "mycorrizal.connector.format_detection"
 local source <const> = require "connectors.file.source"
 
 source.near = "machine"
 source.options = {
+  follow_links = confinement.OPTION,
   path = {
     type = "list", required = true, address = true,
     doc = "file path or glob pattern (* ? [a-z] ** {a,b}) to read, or a list of these",
@@ -19,6 +21,7 @@ for name, option in pairs(form.options) do source.options[name] = option end
 
 destination.near = "machine"
 destination.options = {
+  follow_links = confinement.OPTION,
   path = {
     type = "string", required = true, address = true, doc = "path of the output file; its directory must exist",
   },

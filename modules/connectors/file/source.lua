@@ -1,5 +1,6 @@
 -- Files as a source, read as they grow.
 
+local confinement <const> = require "mycorrizal.connector.confinement"
 local form <const> = require "mycorrizal.connector.format_detection"
 local finder <const> = require "connectors.file.discovery"
 local known <const> = require "connectors.file.tracked_files"
@@ -55,6 +56,7 @@ function M.open(options, context)
     finder = finder.new(files, patterns, options.record_max, context, watching),
   }
   self.finder.sheet = options.sheet
+  self.finder.confinement = confinement.new(patterns, options.follow_links, context)
   look(self)
   return self
 end

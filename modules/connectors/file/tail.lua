@@ -19,6 +19,7 @@ local HOLE <const> = ("\0"):rep(16) -- letters of UTF-16 have one zero
 
 ---@class connectors.file.tail
 ---@field path string
+---@field confinement myco.confinement
 ---@field device integer
 ---@field inode integer
 ---@field size integer when it was looked at last
@@ -91,6 +92,8 @@ end
 ---@return string? code
 function Tail:open()
   if self.descriptor then return true end
+  local is_inside <const>, escape, refusal = self.confinement:check(self.path) -- a link may have replaced the file
+  if not is_inside then return nil, escape, refusal end
   local descriptor, message, code = file.open(self.path, "r")
   if not descriptor then return nil, message, code end
   self.descriptor = descriptor

@@ -15,6 +15,7 @@ local http <const> = require "mycorrizal.io.http"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local record <const> = require "mycorrizal.record"
+local redact <const> = require "mycorrizal.redact"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -120,7 +121,7 @@ local function next_of(self, url, response)
   if not named then return nil end
   local address <const> = follow(url, named)
   return address, not address and ("the link to the next page points to a different server and is not followed: %s")
-    :format(named) or nil
+    :format(redact.text(named)) or nil
 end
 
 -- ── Asking ──
@@ -138,15 +139,17 @@ end
 -- A page; false: nothing has changed.
 local function get(self, url)
   local response <const>, message, code = task.deadline(self.options.timeout, ask, self, url)
-  if not response then return nil, ("%s: %s"):format(url, message), code end
+  if not response then return nil, ("%s: %s"):format(redact.text(url), message), code end
   local status <const> = response.status
   if status == 200 then return response end
   if status == 304 or status == 204 then return false end
-  local words <const> = text.printable((response.body:gsub("%s+", " "):sub(1, WORDS_MAX)))
+  local body <const> = redact.text(response.body, http.secrets_of(url, self.fields))
+  local words <const> = text.printable((body:gsub("%s+", " "):sub(1, WORDS_MAX)))
   local wait <const> = tonumber(response.fields["retry-after"])
   if wait then self.due_ms = loop.now_ms() + math.min(wait, 3600) * 1000 end
   local is_passing <const> = status == 408 or status == 429 or status >= 500
-  return nil, ("%s returned status %d: %s"):format(url, status, words), is_passing and "EBUSY" or "EDENIED"
+  return nil, ("%s returned status %d: %s"):format(redact.text(url), status, words),
+    is_passing and "EBUSY" or "EDENIED"
 end
 
 -- ── Records ──
@@ -160,7 +163,8 @@ local function parse(self, body)
   local found
   found, message, code = sniff:found()
   if not found then
-    return nil, ("cannot detect the format of the response from %s: %s"):format(self.options.url, message), code
+    return nil, ("cannot detect the format of the response from %s: %s"):format(redact.text(self.options.url), message),
+      code
   end
   local batch <const> = self.batch
   batch:turn()

@@ -10,6 +10,7 @@
 local beside <const> = require "mycorrizal.connector.relative_path"
 local http <const> = require "mycorrizal.io.http"
 local loop <const> = require "mycorrizal.io.loop"
+local redact <const> = require "mycorrizal.redact"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -24,6 +25,8 @@ local FOR_PEOPLE <const> = { [401] = true, [403] = true, [404] = true, [405] = t
 ---@field private options table
 ---@field private ca string?
 ---@field private target string
+---@field private shown string the URL without its secrets
+---@field private secrets string[]
 ---@field private fields table<string, string>
 ---@field private session myco.http.session?
 ---@field private until_ms number not before
@@ -44,13 +47,14 @@ function M.new(options, context)
   if options.token then fields.Authorization = "Bearer " .. options.token end
   local self = setmetatable({
     options = options, ca = beside(options.ca, context), target = address.target, fields = fields, until_ms = 0,
+    shown = redact.text(options.url), secrets = http.secrets_of(options.url, fields),
   }, Requests)
   return self
 end
 
 -- What a server says in an answer, as a part of a sentence.
-local function words_of(response)
-  local words <const> = text.printable((response.body:gsub("%s+", " "):sub(1, WORDS_MAX)))
+local function words_of(self, response)
+  local words <const> = text.printable((redact.text(response.body, self.secrets):gsub("%s+", " "):sub(1, WORDS_MAX)))
   return words ~= "" and ("%d: %s"):format(response.status, words) or tostring(response.status)
 end
 
@@ -78,19 +82,19 @@ function Requests:send(body, kind, key)
   local response <const>, message, code = task.deadline(self.options.timeout, ask, self, body, fields)
   if not response then
     self:close()
-    return nil, ("%s: %s"):format(self.options.url, message), code
+    return nil, ("%s: %s"):format(self.shown, message), code
   end
   local status <const> = response.status
   if status >= 200 and status < 300 then return true end
-  local words <const> = words_of(response)
+  local words <const> = words_of(self, response)
   if PASSING[status] or status >= 500 then
     self.until_ms = loop.now_ms() + (http.retry_after(response) or 0) * 1000
-    self.refusal = ("the endpoint %s answers %s"):format(self.options.url, words)
+    self.refusal = ("the endpoint %s answers %s"):format(self.shown, words)
     return nil, self.refusal, "EBUSY"
   elseif FOR_PEOPLE[status] or status < 400 then
-    local to <const> = response.fields.location
+    local to <const> = redact.text(response.fields.location, self.secrets)
     return nil, ("the endpoint %s answers %s%s")
-      :format(self.options.url, words, to and ", with a redirect to " .. to or ""),
+      :format(self.shown, words, to and ", with a redirect to " .. to or ""),
       "EDENIED"
   end
   return false, words
@@ -104,9 +108,9 @@ function Requests:probe()
   local session <close>, message = http.dial(self.options.url, self.ca)
   local response
   if session then response, message = session:request("OPTIONS", self.target, nil, self.fields) end
-  if not response then return nil, ("%s: %s"):format(self.options.url, message) end
+  if not response then return nil, ("%s: %s"):format(self.shown, message) end
   if response.status ~= 401 and response.status ~= 407 then return true end
-  return nil, ("the endpoint %s rejects the credentials with status %s"):format(self.options.url, words_of(response))
+  return nil, ("the endpoint %s rejects the credentials with status %s"):format(self.shown, words_of(self, response))
 end
 
 function Requests:close()

@@ -1,6 +1,8 @@
 -- Which bucket is meant, and how it is reached: the URL that a node's --store has, too, with what stands beside it in
 -- the definition.
 
+local redact <const> = require "mycorrizal.redact"
+
 local M <const> = {}
 
 M.options = {
@@ -38,7 +40,7 @@ local function read_url(url)
   if not url then return {}, "" end
   local rest, query = url:match("^s3://([^?]*)%??(.*)$")
   if not rest or rest == "" or rest:match("^/") then
-    return nil, ("url: '%s' must have the form s3://BUCKET/PREFIX"):format(url)
+    return nil, ("url: '%s' must have the form s3://BUCKET/PREFIX"):format(redact.text(url))
   end
   return { bucket = rest:match("^[^/]+"), prefix = rest:match("^[^/]+/(.*)$") }, query
 end

@@ -11,6 +11,7 @@
 local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
 local inside <const> = require "mycorrizal.connector.cluster_data"
 local items <const> = require "mycorrizal.connector.record_encoding"
+local listing <const> = require "mycorrizal.shard_listing"
 local task <const> = require "mycorrizal.task"
 local value <const> = require "mycorrizal.value"
 
@@ -83,6 +84,10 @@ end
 function M.open(options, context)
   local septum, message, code = context.node.mycel:septum(options.septum)
   if not septum then return nil, message, code end
+  -- The stream may have been created after the publisher's permissions were checked for a septum of this name.
+  if listing.is_stream(context.node, options.septum) then
+    return nil, ("%s is a stream, not a septum: read it with the connector `stream`"):format(options.septum), "EINVAL"
+  end
   local before <const> = context.positions[PART] or {}
   local self = {
     septum = septum, options = options, context = context, number = before.number or 0, token = before.token,

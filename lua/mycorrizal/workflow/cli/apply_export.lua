@@ -163,6 +163,7 @@ local function apply_definitions(context, texts, flags, rows)
   for _, text in ipairs(texts) do
     local result, message, code = ask(context, "workflow apply", { path = text }, passed)
     if not result then return nil, message, code end
+    for _, warning in ipairs(result.value.warnings or {}) do context.note("warning: " .. warning) end
     rows[#rows + 1] = result.value
   end
   return true

@@ -90,6 +90,7 @@ function M.merge(connections, step, given, reach, wrong)
       return merged
     end
   end
+  if options.follow_links then merged.follow_links = false end
   if connection and connection.is_unknown then return merged, true end
   if not connection then
     wrong("connection", unknown(connections, tostring(name)))

@@ -10,6 +10,7 @@ local connections <const> = require "mycorrizal.workflow.definition.named_connec
 local definitions <const> = require "mycorrizal.workflow.definition.load"
 local nodes <const> = require "mycorrizal.node"
 local plans <const> = require "mycorrizal.workflow.definition.plan"
+local redact <const> = require "mycorrizal.redact"
 local task <const> = require "mycorrizal.task"
 local trial <const> = require "mycorrizal.workflow.dry_run.run"
 
@@ -38,12 +39,12 @@ local function try(node, told)
   local options <const> = {
     records = told.records, size_max = told.size_max, given = told.given, failed = told.failed,
     limits = FUNCTIONS, node = node,
-    log = function(sentence) messages[#messages + 1] = sentence end,
+    log = function(sentence) messages[#messages + 1] = redact.text(sentence) end,
   }
   for _, step in ipairs(plan.steps) do
     if step.role == "source" and (not told.failed or told.failed.source == step.name) then
       local found, why = trial.run(plan, step, options)
-      is_there = true
+      is_there, why = true, redact.text(why)
       table.move(found or {}, 1, #(found or {}), #records + 1, records)
       messages[#messages + 1], errors[#errors + 1] = why, why
     end
@@ -61,7 +62,7 @@ return function(handle, tell, finish)
     task.start(function()
       local ok, answer, message, code = xpcall(try, debug.traceback, node, told)
       if not ok then answer, message, code = nil, answer, "ELUA" end
-      tell { id = told.id, answer = answer, message = message, code = code }
+      tell { id = told.id, answer = answer, message = redact.text(message), code = code }
     end)
   end
 end

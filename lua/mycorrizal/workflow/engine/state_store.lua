@@ -8,6 +8,7 @@
 
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
+local redact <const> = require "mycorrizal.redact"
 
 local M <const> = {}
 
@@ -212,7 +213,7 @@ function Store:fail(workflow, at, failures)
     local line = failure.line or ""
     list[i] = { M.name_failed(workflow, at, failure.row or i, failure.edge), {
       workflow = workflow, source = at.source, part = at.part, found = at.to.found, step = failure.step,
-      edge = failure.edge, record = line:sub(1, RECORD_MAX), size = #line, reason = failure.reason,
+      edge = failure.edge, record = line:sub(1, RECORD_MAX), size = #line, reason = redact.text(failure.reason),
       number = failure.number, offset = failure.offset, holds = failure.holds, time_ms = time_ms,
       came_once = at.came_once,
     } }

@@ -3,6 +3,7 @@
 local backoff <const> = require "mycorrizal.backoff"
 local loop <const> = require "mycorrizal.io.loop"
 local progress <const> = require "mycorrizal.workflow.engine.progress"
+local redact <const> = require "mycorrizal.redact"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -71,6 +72,7 @@ local function retry(self, name, is_read, fn, ...)
       end
       return done, message, code
     end
+    message = redact.text(message)
     if is_over(self, since, code) then return nil, message, code end
     if message ~= said then
       self.log("warn", ("%s: %s; retrying"):format(name, message))

@@ -13,6 +13,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local paces <const> = require "mycorrizal.workflow.engine.throughput"
 local origins <const> = require "mycorrizal.workflow.definition.origin"
 local plans <const> = require "mycorrizal.workflow.definition.plan"
+local redact <const> = require "mycorrizal.redact"
 local runs <const> = require "mycorrizal.workflow.engine.run"
 local statuses <const> = require "mycorrizal.workflow.supervisor.status"
 local stores <const> = require "mycorrizal.workflow.engine.state_store"
@@ -85,12 +86,14 @@ local function keep_line(self, level, sentence)
 end
 
 function Duty:log(level, sentence)
+  sentence = redact.text(sentence)
   keep_line(self, level, sentence)
   SAY[level](("%s: %s"):format(self.name, sentence))
 end
 
 -- An event of the node says it, too: see runner_pool.lua.
 local function enter(self, state, message)
+  message = redact.text(message)
   if self.state == state and self.message == message then return end
   self.state, self.message, self.since_ms = state, message, math.floor(loop.wall_ms())
   keep_line(self, (state == "failed" or state == "wrong") and "error" or "info",
@@ -120,7 +123,7 @@ local function look_at_origin(self)
     local sentence = "%s: the workflow's name has changed; restart the node to apply the new name"
     plan, message = nil, sentence:format(self.origin.file)
   end
-  self.refused = not plan and { version = origin.version, message = message } or nil
+  self.refused = not plan and { version = origin.version, message = redact.text(message) } or nil
   if plan then
     self.fresh = plan
   elseif self.plan then

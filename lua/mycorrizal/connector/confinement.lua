@@ -1,0 +1,92 @@
+-- Keeps a connector inside the directories that its `path` names, whatever symbolic links they contain.
+
+local file <const> = require "mycorrizal.io.file"
+local glob <const> = require "mycorrizal.glob"
+
+local M <const> = {}
+
+--- The option `follow_links`. A step that uses a connection has false, unless the connection sets it.
+M.OPTION = {
+  type = "boolean", address = true,
+  doc = "follow symbolic links that lead out of the directory of `path` (default: false in a connection, and for the "
+    .. "documents destination; otherwise true)",
+}
+
+---@class myco.confinement
+---@field private patterns string[]? nil: links may lead anywhere
+---@field private are_directories boolean?
+---@field private log fun(level: string, sentence: string)
+---@field private has_warned boolean?
+local Confinement <const> = {}
+Confinement.__index = Confinement
+
+-- Where a path leads, also if its last names do not exist yet. nil: it passes through a broken link.
+local function resolve(path)
+  local missing = ""
+  while true do
+    local real <const> = file.real_path(path)
+    if real then return real:gsub("/$", "") .. missing end
+    if file.is_link(path) then return nil end
+    local parent <const>, name = path:match "^(.*)/([^/]*)$"
+    if not parent or path == "/" then return nil end
+    path, missing = parent == "" and "/" or parent, name == "" and missing or "/" .. name .. missing
+  end
+end
+
+-- Looked up each time, because the directories may be created later. As in glob.find(), a name that exists is literal.
+function Confinement:roots()
+  local roots <const> = {}
+  for _, pattern in ipairs(self.patterns) do
+    local stat <const> = file.stat(pattern)
+    if self.are_directories or stat and stat.type == "directory" then
+      roots[#roots + 1] = pattern
+    elseif stat then
+      roots[#roots + 1] = pattern:match "^.*/" or "."
+    else
+      for _, plain in ipairs(glob.expand(pattern)) do roots[#roots + 1] = glob.root(plain) end
+    end
+  end
+  return roots
+end
+
+--- Checks that a path, which need not exist, stays inside one of the directories.
+---@param path string
+---@return true?
+---@return string? message
+---@return string? code
+function Confinement:check(path)
+  if not self.patterns then return true end
+  local real <const> = resolve(path)
+  for _, root in ipairs(real and self:roots() or {}) do
+    local real_root <const> = resolve(root)
+    if real_root and (real .. "/"):sub(1, #real_root + 1) == real_root .. "/" then return true end
+  end
+  return nil, ("%s leads out of the configured directory through a symbolic link. To allow that, set follow_links = "
+    .. "true next to `path`"):format(path), "EDENIED"
+end
+
+--- Returns whether a source may read a file that it has listed. Logs the first file that it must skip.
+---@param path string
+---@return boolean
+function Confinement:admits(path)
+  local allowed <const>, message = self:check(path)
+  if not allowed and not self.has_warned then
+    self.has_warned = true
+    self.log("warn", "skipping a file, and any others like it: " .. message)
+  end
+  return allowed == true
+end
+
+--- Confines a connector to the directories that these paths or glob patterns name, or that contain them.
+---@param patterns string[]
+---@param follows_links boolean? Only false confines the connector.
+---@param context { log: fun(level: string, sentence: string) }
+---@param are_directories boolean? Each path names a directory, even if it does not exist yet.
+---@return myco.confinement
+function M.new(patterns, follows_links, context, are_directories)
+  return setmetatable({
+    patterns = follows_links == false and patterns or nil, are_directories = are_directories, log = context.log,
+  }, Confinement)
+end
+
+return M

@@ -1,0 +1,86 @@
+-- Removes secrets from text that other people can read: logs, error messages and the definitions of workflows.
+
+local M <const> = {}
+
+local MASK <const> = "***"
+local SECRET_MIN <const> = 4 -- a shorter value would match ordinary words
+local TOKEN_MIN <const> = 20
+local SECRET_WORDS <const> = { "auth", "cookie", "credential", "key", "pass", "pwd", "secret", "sig", "token" }
+
+--- Returns whether the name of a header, setting or query parameter suggests a secret.
+---@param name any
+---@return boolean
+function M.is_secret_name(name)
+  name = tostring(name):lower()
+  for _, word in ipairs(SECRET_WORDS) do
+    if name:find(word, 1, true) then return true end
+  end
+  return false
+end
+
+-- Webhook URLs often carry a random token as a segment of their path.
+local function is_token(word)
+  return #word >= TOKEN_MIN and word:find "%d" and word:find "%a" and not word:find "[^%w_:-]"
+end
+
+-- The user name and password, also if the password contains an unescaped slash. A port is not a password.
+local function split_login(rest)
+  local login, after = rest:match "^([^/?#]*)@(.*)$"
+  if login or rest:find "^[^:/]*:%d+[/?#]" or rest:find "^%[" then return login, after or rest end
+  login, after = rest:match "^([^:/]*:.*)@(.*)$"
+  return login, after or rest
+end
+
+-- Replaces each part of a URL that may be a secret with replace(part, is_likely). `rest` is what follows "://".
+local function rewrite(rest, replace, scheme_is_http)
+  local login, after = split_login(rest)
+  local authority <const>, path, query = after:match "^([^/?#]*)([^?#]*)(.*)$"
+  if login then
+    local user <const>, password = login:match "^([^:]*):?(.*)$"
+    login = (is_token(user) and replace(user, true) or user)
+      .. (password ~= "" and ":" .. replace(password, true) or "")
+  end
+  if scheme_is_http then path = path:gsub("[^/]+", function(word) return is_token(word) and replace(word, true) end) end
+  query = query:gsub("[^?&#]+", function(parameter)
+    local name <const>, value = parameter:match "^([^=]*)=(.+)$"
+    if not name then return is_token(parameter) and replace(parameter, true) end
+    return name .. "=" .. replace(value, M.is_secret_name(name) or is_token(value) or false)
+  end)
+  return (login and login .. "@" or "") .. authority .. path .. query
+end
+
+local function each_url(text, replace)
+  return (text:gsub("(%w?%w?%w?%w?%w)://([^%s\"'`<>]+)", function(scheme, rest)
+    local last = #rest
+    while last > 0 and rest:find("^[:;,.)]", last) do last = last - 1 end -- punctuation of the sentence
+    local is_http <const> = scheme:lower():find "https?$" ~= nil
+    return scheme .. "://" .. rewrite(rest:sub(1, last), replace, is_http) .. rest:sub(last + 1)
+  end))
+end
+
+--- Returns the parts of the URLs in a text that are probably secrets.
+---@param text string
+---@return string[]
+function M.secrets_in(text)
+  local found <const> = {}
+  each_url(text, function(part, is_likely)
+    if is_likely then found[#found + 1] = part end
+    return part
+  end)
+  return found
+end
+
+--- Masks the given secrets, and in every URL the password, all query values and each path segment that is a token.
+---@generic T
+---@param text T Anything other than a string is returned unchanged.
+---@param secrets string[]?
+---@return T
+function M.text(text, secrets)
+  if type(text) ~= "string" then return text end
+  for _, secret in ipairs(secrets or {}) do
+    if #secret >= SECRET_MIN then text = text:gsub(secret:gsub("%W", "%%%0"), MASK) end
+  end
+  return text:find("://", 1, true) and each_url(text, function() return MASK end) or text
+end
+
+return M

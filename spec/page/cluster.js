@@ -114,9 +114,10 @@ export class Cluster {
    * Like startNodes(), but creates no user. Returns the one-time token from the first node's log.
    * @param {string[]} names
    * @param {string} [more]
+   * @param {string} [options] further options of the control module, in Lua
    */
-  async startWithoutUsers(names, more = "") {
-    const control = 'modules = { { "control", listen = "127.0.0.1:0" } }';
+  async startWithoutUsers(names, more = "", options = "") {
+    const control = `modules = { { "control", listen = "127.0.0.1:0", ${options} } }`;
     let first = "";
     for (const name of names) {
       const config = this.write(`${name}.lua`, `return { ${control}, ${first ? "" : more} }`);
@@ -124,7 +125,7 @@ export class Cluster {
       this.start(name, ["run", "--name", name, "--listen", "127.0.0.1:0", "--config", config, ...others]);
       first ||= (await this.said(name, /"listen":"([^"]+)"/))[1];
     }
-    this.url = (await this.said(names[0], /control: listening on (http:\S+)\/api/))[1];
+    this.url = (await this.said(names[0], /control: listening on (https?:\S+)\/api/))[1];
     return (await this.said(names[0], /with the token (\w+)/))[1];
   }
 

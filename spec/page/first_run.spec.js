@@ -16,7 +16,12 @@ let browser;
 let firstToken = "";
 
 before(async () => {
-  [browser, firstToken] = await Promise.all([openBrowser(), cluster.startWithoutUsers(["n1"])]);
+  // The control plane has a self-signed certificate, so the daemon connects only if its command names the CA.
+  const request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout web.key -out web.pem";
+  const subject = ["-subj", "/CN=control", "-addext", "subjectAltName=IP:127.0.0.1"];
+  execFileSync("openssl", [...request.split(" "), ...subject], { cwd: cluster.folder, stdio: "pipe" });
+  browser = await openBrowser();
+  firstToken = await cluster.startWithoutUsers(["n1"], "", 'certificate = "web.pem", key = "web.key"');
 });
 after(() => Promise.all([browser?.close(), cluster.close()]));
 
@@ -25,7 +30,7 @@ test("a first-time user moves records from a CSV file into a database", async ()
   const database = join(cluster.folder, "shop.db");
   const query = (/** @type {string} */ sql) =>
     execFileSync("sqlite3", ["-cmd", ".timeout 10000", database, sql], { encoding: "utf8" }).trim();
-  const { page } = await openPage(browser, cluster.url);
+  const { page } = await openPage(browser, cluster.url, { ignoreHTTPSErrors: true });
   const click = (/** @type {string} */ name) => page.getByRole("button", { name, exact: true }).click();
   const follow = (/** @type {string} */ name) => page.getByRole("link", { name, exact: true }).last().click();
   const field = (/** @type {string} */ name) => page.getByLabel(name, { exact: true });
@@ -48,12 +53,13 @@ test("a first-time user moves records from a CSV file into a database", async ()
   await follow("Create the administrator");
   await field("Name").fill("ada");
   await click("Create administrator");
-  cluster.credential = await dialog.locator(".command code").textContent();
+  const credential = await dialog.locator(".command code").textContent();
   await screenshot(page, "first-token");
   await click("I have saved the token");
   await page.getByText("Create the administrator: done").waitFor();
   assert.match(await page.locator(".who").textContent(), /^ada/);
-  assert.equal((await cluster.ask("GET", "/users/ada")).roles, "admin");
+  const headers = { authorization: `Bearer ${credential}` };
+  assert.equal((await (await page.request.get(`${cluster.url}/api/v1/users/ada`, { headers })).json()).roles, "admin");
 
   // The daemon's command includes its configuration, with a connection for the file and one for the database.
   await follow("Add a daemon");
@@ -69,6 +75,7 @@ test("a first-time user moves records from a CSV file into a database", async ()
     await dialog.getByText(`Enter the path of the connection ${name}.`).waitFor();
     await field("path").last().fill(path);
   }
+  await page.getByLabel("CA certificate file").fill("web.pem");
   await review("add-daemon");
   await click("Create the command");
   cluster.paste("office", await dialog.locator(".command code").textContent());

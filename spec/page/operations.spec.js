@@ -11,7 +11,8 @@ const cluster = new Cluster();
 let browser;
 
 before(async () => {
-  [browser] = await Promise.all([openBrowser(), cluster.startNodes(["n1", "n2"])]);
+  browser = await openBrowser();
+  await cluster.startNodes(["n1", "n2"]);
   for (const name of ["carts", "prices"]) await cluster.ask("POST", "/septa", { name, hyphae: 4 });
 });
 after(() => Promise.all([browser?.close(), cluster.close()]));
@@ -85,6 +86,10 @@ test("a narrow role sees “Not allowed” instead of empty tables", async () =>
     assert.equal(await page.getByRole("table").count(), 0, place);
     if (place === "data") await screenshot(page, "not-allowed");
   }
+  // Only the overview requests this. A denied request is not repeated, because each one is written to the audit log.
+  const denied = await cluster.ask("GET", "/audit?refused=true&user=nia&limit=1000");
+  const repeats = denied.filter(({ what }) => what === "metrics history");
+  assert.ok(repeats.length > 0 && repeats.length <= 3, `${repeats.length} entries`);
   await page.context().close();
 });
 

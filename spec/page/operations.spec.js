@@ -65,7 +65,7 @@ test("the Data screen opens the first septum, and another one on a click", async
 });
 
 test("a narrow role sees “Not allowed” instead of empty tables", async () => {
-  await cluster.ask("PUT", "/roles/carts-only", { right: ["mycel:read:carts"] });
+  await cluster.ask("PUT", "/roles/carts-only", { right: ["mycel:read:carts", "mycel:read:failed/orders"] });
   const { credential } = await cluster.ask("PUT", "/users/nia", { role: "carts-only" });
   const { page } = await visit("overview", credential);
   const screens = {
@@ -86,6 +86,9 @@ test("a narrow role sees “Not allowed” instead of empty tables", async () =>
     assert.equal(await page.getByRole("table").count(), 0, place);
     if (place === "data") await screenshot(page, "not-allowed");
   }
+  await page.goto(`${cluster.url}/#/failed?workflow=orders`);
+  await page.getByRole("heading", { name: "No failed records" }).waitFor();
+
   // Only the overview requests this. A denied request is not repeated, because each one is written to the audit log.
   const denied = await cluster.ask("GET", "/audit?refused=true&user=nia&limit=1000");
   const repeats = denied.filter(({ what }) => what === "metrics history");

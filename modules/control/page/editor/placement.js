@@ -24,12 +24,14 @@ const runOn = (draft, labels) =>
  * @param {Draft} draft
  * @param {Connection} connection
  */
-async function follow(draft, { name, nodes, daemons }) {
+async function follow(draft, { nodes, daemons }) {
   if (draft.plan.on || nodes.length || !may("daemon show")) return;
   const { labels } = await get(path`/daemons/${daemons[0]}`);
   if (!formatLabels(labels)) throw new Error(`The daemon ${daemons[0]} has no labels, so no workflow can select it.`);
   runOn(draft, labels);
-  toast(`The workflow will run on daemons with the labels ${formatLabels(labels)}, because ${daemons[0]} has ${name}.`);
+  toast(
+    `The workflow will run on daemons with the labels ${formatLabels(labels)}, because the daemon ${daemons[0]} has this connection.`,
+  );
 }
 
 /**

@@ -145,7 +145,7 @@ export const failure = (text, advice, retry) =>
 /**
  * Replaces content that the user's roles do not permit, so that it is not mistaken for an empty list.
  * @param {string} what such as "view the audit log"
- * @param {string} [detail] the API's error message, which names the missing permission
+ * @param {string} [detail] the API's error message, which may name the missing permission
  */
 export const notAllowed = (what, detail) =>
   h(
@@ -157,7 +157,7 @@ export const notAllowed = (what, detail) =>
       null,
       `You do not have permission to ${what}. An administrator can add the permission to one of your roles.`,
     ),
-    detail && h("p", null, h("code", null, detail)),
+    detail && detail !== "permission denied" && h("p", null, detail),
   );
 
 /**

@@ -6,10 +6,11 @@ import { button } from "./controls.js";
 /**
  * @param {string} title
  * @param {import("../dom.js").Kid} body
- * @param {{ actions?: import("../dom.js").Kid[], kind?: "" | "wide" | "side", onclose?: () => void }} [options]
+ * @param {{ actions?: import("../dom.js").Kid[], kind?: "" | "wide" | "side", onclose?: () => void, isSticky?: boolean }} [options]
+ *   isSticky: a stray click beside the dialog does not close it, because its content would be lost
  * @returns {HTMLDialogElement}
  */
-export function dialog(title, body, { actions = [], kind = "", onclose } = {}) {
+export function dialog(title, body, { actions = [], kind = "", onclose, isSticky } = {}) {
   const back = keepPlace(document.getElementById("app"));
   const box = h(
     "dialog",
@@ -22,7 +23,7 @@ export function dialog(title, body, { actions = [], kind = "", onclose } = {}) {
         onclose?.();
         back(); // what it was opened by may have been drawn anew
       },
-      onclick: (/** @type {MouseEvent} */ event) => event.target === box && box.close(),
+      onclick: (/** @type {MouseEvent} */ event) => event.target === box && !isSticky && box.close(),
     },
     h(
       "div",

@@ -151,6 +151,7 @@ export function addDaemon() {
   const go = button("Create the command", submit, { kind: "main", changes: true });
   const box = dialog("Add a daemon", [form, wrong, result], {
     kind: "wide",
+    isSticky: true,
     actions: [go],
     onclose: () => stopWatching(),
   });

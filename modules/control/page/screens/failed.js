@@ -255,9 +255,24 @@ export default function failed({ query, keep, watch }) {
     trySoon(pretty, 0);
   }
 
+  // A role may cover the records of one workflow only. The workflow's own links to this screen name it.
+  let isScoped = false;
   watch("/failed/reasons?daemons=true", (found, status) => {
+    const workflow = query.get("workflow");
+    if (isScoped) return;
+    isScoped = status === 403 && !!workflow;
+    if (isScoped) watch(`/failed/reasons?${new URLSearchParams({ daemons: "true", workflow })}`, update);
+    else update(found, status);
+  });
+
+  /** @type {import("../live.js").Hearer} */
+  function update(found, status) {
     if (status >= 500 && asked) return; // The old records stay, and the frame's banner reports the error.
-    fill(error, status !== 200 && unavailable("the failed records of all workflows", status, found.detail));
+    fill(
+      error,
+      status !== 200 &&
+        unavailable(`the failed records of ${isScoped ? "this workflow" : "all workflows"}`, status, found.detail),
+    );
     if (status !== 200) {
       calm.hidden = trio.hidden = true;
       return;
@@ -278,6 +293,6 @@ export default function failed({ query, keep, watch }) {
       reasons.find((each) => each.workflow === query.get("workflow")) ||
       reasons[0];
     choose(next);
-  });
+  }
   return screen;
 }

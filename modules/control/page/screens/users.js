@@ -46,7 +46,7 @@ function showCredential(name, credential, onclose) {
       command(credential, "The token"),
       h("p", { class: "doc" }, "The cluster stores only a hash of the token, so it cannot be shown again."),
     ],
-    { onclose, actions: [button("I have saved the token", () => box.close(), { kind: "main" })] },
+    { onclose, isSticky: true, actions: [button("I have saved the token", () => box.close(), { kind: "main" })] },
   );
 }
 

@@ -147,15 +147,16 @@ end
 --- Sends a request and waits for the reply; on_part(part) is called for what comes before it.
 ---@param message table
 ---@param on_part fun(part: table)?
+---@param in_background boolean? Client:cancel() does not apply to this request.
 ---@return table? reply
 ---@return string? message
 ---@return string? code
 ---@return string? traceback of code that was evaluated
-function Client:request(message, on_part)
+function Client:request(message, on_part, in_background)
   if self.ended then return nil, self.ended, "ENOTCONN" end
   local reply, why, code = task.await(function(callback)
     local id, wrong, number = start(self, message, callback, on_part)
-    self.running = id or self.running
+    if id and not in_background then self.running = id end
     return id, wrong, number
   end)
   if not reply then return nil, why, code end

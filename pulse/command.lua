@@ -123,10 +123,7 @@ function M.parse(words)
   return { definition = definition, args = args, flags = flags }
 end
 
--- Who reads may have gone away: then there is nobody to write for.
-local function write(text)
-  if not (io.stdout:write(text) and io.stdout:flush()) then os.exit(M.FAILED) end
-end
+local write <const> = page.write_plain
 
 -- A note is for people; what else such an item has, for programs.
 local function on_item(item, as_json)
@@ -225,7 +222,8 @@ function M.run(client, parsed)
   else
     text = (result.columns and not parsed.flags.json and paint.columns or paint.value)(texts.printable(text))
   end
-  return page.write(text) and (result.status or M.DONE) or M.FAILED
+  page.write(text)
+  return result.status or M.DONE
 end
 
 return M

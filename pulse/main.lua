@@ -126,7 +126,7 @@ end
 local function print_completion(shell)
   local script, message = completion.script(shell)
   if not script then return select(2, usage_error(message)) end
-  io.stdout:write(script)
+  page.write_plain(script)
   return command.DONE
 end
 
@@ -146,7 +146,7 @@ local function main(...)
     return command.DONE
   end
   if first == "--version" then
-    print("pulse " .. require("mycorrizal.core").version())
+    page.write_plain("pulse " .. require("mycorrizal.core").version() .. "\n")
     return command.DONE
   end
   if first == "--completion" then return print_completion(words[2]) end

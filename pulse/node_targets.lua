@@ -1,14 +1,18 @@
 -- Which nodes an evaluation goes to: "@all …", "@n1,n2 …", "@leader:mycel …"; without "@" the node of the connection.
 
+local json <const> = require "mycorrizal.json"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
 local ASK_LIMIT <const> = "5s" -- of what each node has at hand
+local WATCH_INTERVAL <const> = "1s" -- between checks that the members which have not answered are still running
+local REPLY_GRACE_S <const> = 10 -- A node enforces the time limit itself. This is how late it may report that.
 
 ---@class pulse.targets connections to other nodes, kept from one evaluation to the next
 ---@field client pulse.client
 ---@field conversing boolean? what is evaluated belongs to a conversation, and ends with it
+---@field scripted boolean? The inputs are a script, so each waits for its child tasks.
 ---@field private variables table<string, { client: pulse.client, names: string[] }> of the last session on each node
 ---@field private others table<string, pulse.client>
 local Targets <const> = {}
@@ -31,8 +35,8 @@ end
 
 -- ── Who ──
 
-local function inspect(self, topic)
-  local reply, message, code = self.client:request({ op = "inspect", topic = topic })
+local function inspect(self, topic, in_background)
+  local reply, message, code = self.client:request({ op = "inspect", topic = topic }, nil, in_background)
   if not reply then return nil, message, code end
   return reply.document
 end
@@ -63,7 +67,11 @@ local function add_named(self, found, members, word)
   return nil, ("no member is named '%s'; see `pulse nodes`"):format(name), "ENOTFOUND"
 end
 
---- The members that are meant.
+local function is_running(member)
+  return member.state == "alive" or member.state == "suspect"
+end
+
+--- The members that are meant. "all" includes dead members, but not those that have left the cluster.
 ---@param who string all, leader, leader:ELECTION, or names, with commas between
 ---@return table[]? members
 ---@return string? message
@@ -75,7 +83,7 @@ function Targets:find(who)
   local found = {}
   if who == "all" then
     for _, member in ipairs(members) do
-      if member.state == "alive" or member.state == "suspect" then found[#found + 1] = member end
+      if member.state ~= "left" then found[#found + 1] = member end
     end
     return found
   end
@@ -116,9 +124,12 @@ end
 ---@return string[]|string silent or a message
 ---@return string? code
 function Targets:ask_all(request)
-  local members, message, failure = self:find("all")
-  if not members then return nil, message, failure end
-  local running, replies, silent = {}, {}, {}
+  local all, message, failure = self:find("all")
+  if not all then return nil, message, failure end
+  local members, running, replies, silent = {}, {}, {}, {}
+  for _, member in ipairs(all) do
+    if is_running(member) then members[#members + 1] = member end
+  end
   for i, member in ipairs(members) do
     running[i] = task.spawn(function() return task.deadline(ASK_LIMIT, ask_one, self, member, request) end)
   end
@@ -153,7 +164,7 @@ function Targets:send_eval(client, request, on_part)
     if other == client then key = id end
   end
   local before = self.variables[key]
-  request.op, request.conversation = "eval", self.conversing
+  request.op, request.conversation, request.script = "eval", self.conversing, self.scripted
   request.lost = before and before.client ~= client and before.names or nil
   local reply, message, code, traceback = client:request(request, on_part)
   if not reply then return nil, message, code, traceback end
@@ -175,6 +186,9 @@ function Targets:replace(client)
 end
 
 local function ask(self, member, code, limit, structured)
+  if not member.self and not is_running(member) then
+    return { failed = ("the code was not run, because the node is %s"):format(member.state), code = "EUNAVAILABLE" }
+  end
   local client, message, failure = self:connect(member)
   if not client then return { failed = message, code = failure } end
   local out = {}
@@ -189,6 +203,24 @@ local function ask(self, member, code, limit, structured)
   return { out = table.concat(out), text = reply.count > 0 and reply.text or nil, value = reply.value }
 end
 
+-- Cancels the tasks that wait for a member which the cluster has declared dead.
+local function watch_members(self, members, tasks)
+  while true do
+    task.sleep(WATCH_INTERVAL)
+    local running, current = {}, inspect(self, "members", true)
+    for _, member in ipairs(current or {}) do running[member.id] = is_running(member) end
+    for i, member in ipairs(current and members or {}) do
+      if not member.self and not running[member.id] then tasks[i]:cancel() end
+    end
+  end
+end
+
+local function give_up(self, member)
+  if self.others[member.id] then self.others[member.id]:close() end
+  self.others[member.id] = nil
+  return { failed = "the node stopped responding; the code may have run partly or completely", code = "EUNAVAILABLE" }
+end
+
 --- Evaluates on each of these members at once; what each answered, in their order: {member, out, text, value}, or
 --- {member, out, failed, code}.
 ---@param members table[]
@@ -198,11 +230,15 @@ end
 ---@return table[]
 function Targets:evaluate(members, code, limit, structured)
   local tasks, answers = {}, {}
-  for i, member in ipairs(members) do tasks[i] = task.spawn(ask, self, member, code, limit, structured) end
+  for i, member in ipairs(members) do
+    tasks[i] = task.spawn(task.deadline, limit + REPLY_GRACE_S, ask, self, member, code, limit, structured)
+  end
+  local watcher = task.spawn(watch_members, self, members, tasks)
   for i, running in ipairs(tasks) do
-    answers[i] = running:join() or { failed = "cancelled", code = "ECANCELED" }
+    answers[i] = running:join() or give_up(self, members[i])
     answers[i].member = members[i]
   end
+  watcher:cancel()
   return answers
 end
 
@@ -246,18 +282,27 @@ function M.text(answers)
   return table.concat(lines, "\n") .. "\n"
 end
 
---- What each answered, by the names of the nodes, for --json.
+--- Returns the first result of an evaluation. A value that cannot be sent, such as a function, is given as text.
+---@param reply { value: any, text: string? }
+---@return any
+function M.first_result(reply)
+  local text = reply.text or ""
+  if reply.value ~= nil or text == "" or text == "nil" or text:find("^nil\t") then return reply.value end
+  return text
+end
+
+--- Returns a JSON object with the first result or the error of each node, by its name.
 ---@param answers table[]
----@return table
-function M.values(answers)
-  local values = {}
+---@return string
+function M.json(answers)
+  local fields, seen = {}, {}
   for _, answer in ipairs(answers) do
-    local value = answer.value
-    if answer.failed then value = { error = answer.failed, code = answer.code } end
-    if value == nil and answer.text ~= "nil" then value = answer.text end -- what can't travel is shown
-    values[answer.member.name] = value
+    local name = answer.member.name
+    local value = answer.failed and { error = answer.failed, code = answer.code } or M.first_result(answer)
+    if not seen[name] then fields[#fields + 1] = json.encode(name) .. ":" .. json.encode(value) end
+    seen[name] = true
   end
-  return values
+  return "{" .. table.concat(fields, ",") .. "}"
 end
 
 Targets.__close = Targets.close

@@ -10,6 +10,9 @@ local M <const> = {}
 local LESS <const> = "FRX" -- ends by itself when all fits, shows colours, leaves the text on the screen
 local OTHERWISE <const> = "if command -v less >/dev/null; then exec less; else exec cat; fi"
 
+local EPIPE <const> = 32
+local FAILED <const> = 2 -- exit status
+
 local wanted = true
 
 --- No pages from now on.
@@ -47,13 +50,22 @@ local function show(pager, text)
   return running and running.status
 end
 
---- Writes to stdout; on a terminal that is too small for it, a page at a time. False when nobody reads it any more.
+--- Writes to standard output without paging. If that fails, pulse exits with a failure, so that incomplete output
+--- never looks complete. A reader that has gone away, such as `head`, needs no message.
 ---@param text string
----@return boolean
+function M.write_plain(text)
+  local written, message, number = io.stdout:write(text)
+  if written then written, message, number = io.stdout:flush() end
+  if written then return end
+  if number ~= EPIPE then io.stderr:write("pulse: cannot write to standard output: ", message, "\n") end
+  os.exit(FAILED)
+end
+
+--- Like write_plain(), but shows the text a page at a time on a terminal that is too small for it.
+---@param text string
 function M.write(text)
   local pager = pager_for(text)
-  if pager and show(pager, text) == 0 then return true end
-  return io.stdout:write(text) ~= nil and io.stdout:flush() ~= nil
+  if not pager or show(pager, text) ~= 0 then M.write_plain(text) end
 end
 
 return M

@@ -102,9 +102,7 @@ function M.run_chunk(to, script, as_json)
   }
   local reply, message, code, traceback = to:send_eval(to.client, request, function(part)
     if not part.out then return end
-    local file = as_json and io.stderr or io.stdout
-    file:write(output.shown(part.out))
-    file:flush()
+    if as_json then io.stderr:write(output.shown(part.out)) else page.write_plain(output.shown(part.out)) end
   end)
   if code == "ENOTCONN" then message = message .. "; the code may have run partly or completely" end
   if not reply then return M.fail({ message = message, code = code, traceback = traceback }, as_json, script) end
@@ -113,13 +111,10 @@ function M.run_chunk(to, script, as_json)
     return M.fail(reply.failure, as_json)
   end
   if as_json then
-    local value = reply.value
-    if value == nil and reply.count > 0 and reply.text ~= "nil" then value = reply.text end -- it can't travel
-    io.stdout:write(paint.value(json.encode(value)), "\n")
+    page.write_plain(paint.value(json.encode(targets.first_result(reply))) .. "\n")
   elseif reply.count > 0 then
     write_results(to, reply, script.code)
   end
-  io.stdout:flush()
   return not reply.failure
 end
 
@@ -127,8 +122,7 @@ local function evaluate_there(to, who, code, as_json)
   local members, message, failure = to:find(who)
   if not members then return M.fail({ message = message, code = failure }, as_json) end
   local answers = to:evaluate(members, code, EVAL_LIMIT_S, as_json)
-  io.stdout:write(as_json and json.encode(targets.values(answers)) .. "\n" or output.shown(targets.text(answers)))
-  io.stdout:flush()
+  page.write_plain(as_json and targets.json(answers) .. "\n" or output.shown(targets.text(answers)))
   for _, answer in ipairs(answers) do
     if answer.failed then return false end
   end

@@ -47,7 +47,7 @@ local function run(to, script, as_json)
   -- A pipe may also carry REPL input that is not a Lua chunk, such as `:members` or several expressions.
   local inputs = script.piped and not script.arguments[1] and not repl.is_lua(script.code) and split_inputs(script.code)
   if not inputs then return repl.run_chunk(to, script, as_json) end
-  to.conversing = true
+  to.conversing, to.scripted = true, true
   for _, input in ipairs(inputs) do
     if not repl.evaluate(to, input, as_json) then return false end
   end

@@ -19,7 +19,7 @@ local text <const> = require "mycorrizal.text"
 ---@field span myco.span? Current tracing span. See mycorrizal.traces.
 ---@field private co thread
 ---@field private parent myco.task?
----@field private children myco.task[]
+---@field children myco.task[] Children that are still running. Do not modify the list.
 ---@field private guard { ends_ms: number }?
 ---@field private on_end fun()[]
 ---@field private on_cancel fun()?

@@ -26,6 +26,32 @@ describe("pulse -e", function()
     assert.same({ out = "", err = "pulse:1: no\n", status = 2 }, helper.pulse(node, { "-e", "error('no')" }))
   end)
 
+  it("waits for child tasks, and fails with their errors", function()
+    local spawn = "task.spawn(function() task.sleep '20ms' %s end)"
+    assert.same({ out = "late\n", err = "", status = 0 },
+      helper.pulse(node, { "-e", "local _ = " .. spawn:format("print 'late'") }))
+    assert.equal("late\n1\n2\n", helper.pulse(node, {}, "local t = " .. spawn:format("print 'late'") .. "\n1\n2\n").out)
+    local ran = helper.pulse(node, {}, "task.spawn(task.sleep, '1h')\n" .. spawn:format("error 'late'"))
+    assert.equal(2, ran.status)
+    assert.matches("stdin:2: late", ran.err)
+    assert.equal(0, helper.pulse(node, { "-e", "keep(task.spawn(task.sleep, '1h')) return" }).status)
+  end)
+
+  it("fails when it cannot write its output", function()
+    for _, words in ipairs { "-e 'print(1)'", "-e 1", "-e 1 --json", "-e '@all 1'", "--help", "--version", "nodes" } do
+      local line = ("%s/bin/pulse --connect %s %s >/dev/full"):format(helper.build, node.socket, words)
+      local ran = helper.run_program { "/bin/sh", "-c", line }
+      assert.equal(2, ran.status, words)
+      assert.matches("cannot write to standard output: No space left", ran.err)
+    end
+  end)
+
+  it("prints null as JSON if the first result is nil", function()
+    assert.equal("null\n", helper.pulse(node, { "-e", "nil, nil, nil", "--json" }).out)
+    assert.equal('"nil"\n', helper.pulse(node, { "-e", "'nil'", "--json" }).out)
+    assert.equal('{"api-1":null}\n', helper.pulse(node, { "-e", "@all nil, 1", "--json" }).out)
+  end)
+
   it("says what was perhaps meant", function()
     assert.equal(0, helper.pulse(node, { "septum", "create", "carts" }).status)
     for code, hint in pairs {

@@ -14,7 +14,7 @@ local M <const> = {}
 ---@field env table
 ---@field private given table what was in `env` at the start
 ---@field private begun myco.belongings what ends with the session
----@field private lasting table<any, true> what keep() was given
+---@field lasting table<any, true> what keep() was given
 ---@field private locals myco.locals Top-level locals of earlier inputs, and `_`.
 ---@field private lost table<string, true> Variables of the client's previous session.
 ---@field private node myco.node

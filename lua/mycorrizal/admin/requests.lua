@@ -195,12 +195,28 @@ function M.databases(context) return require("mycorrizal.admin.import").database
 --- Runs the commands of `pulse import` on one of them, until the client ends it.
 function M.import(context, request) return require("mycorrizal.admin.import").serve(context, request) end
 
+-- The client of a script disconnects after the reply, which cancels its tasks. So the reply waits for them, except
+-- for those that were passed to keep().
+local function join_children(session)
+  local children = task.current().children
+  local at = 1
+  while children[at] do
+    if session.lasting[children[at]] then
+      at = at + 1
+    else
+      children[at]:join()
+      at = 1
+    end
+  end
+end
+
 --- Evaluates Lua. The results are shown as text; a value that can travel is given too.
 function M.eval(context, request)
   if type(request.code) ~= "string" then return nil, "invalid eval request: the Lua code is missing", "EINVAL" end
   local _ <close> = context.session:print_to(function(text) context.tell({ out = text }) end)
   local results, message, code = context.session:eval(request)
   if not results then return nil, message, code end
+  if request.script or not request.conversation then join_children(context.session) end
   local reply = { count = results.n, failure = sessions.failure(results) }
   if request.structured and results.n > 0 and msgpack.pack(results[1]) then reply.value = results[1] end
   -- The text is brief where the whole value is available elsewhere: in `_`, or in the reply.

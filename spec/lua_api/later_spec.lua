@@ -128,6 +128,15 @@ describe("things kept for later", function()
     helper.wait_until("it to fire", 5, function() return #seen == 1 end)
     assert.same({ all = true }, seen[1].data)
     assert.matches("^c/nightly@%d+$", seen[1].id)
+    task.try(function()
+      for _ = 1, 10 do task.spawn(function() assert(schedule:fire()) end) end
+    end):result()
+    helper.wait_until("each concurrent call to fire", 5, function() return #seen == 11 end)
+    local ids = {}
+    for _, message in ipairs(seen) do
+      assert.is_nil(ids[message.id])
+      ids[message.id] = true
+    end
     assert(schedule:pause())
     assert.same({ true, 0 }, { cytoplasm:crons()[1].paused, cytoplasm:crons()[1].due_ms })
     assert(schedule:resume())

@@ -274,6 +274,14 @@ static int check_capacity(
         kind == MYCO_TIMED_CRON ? "schedule" : "delayed message", copy->index);
 }
 
+/* A schedule has one due time, and a run is identified by that time. So a request to fire it is
+ * retried until the previous run has been published, and the clock has moved on. */
+static bool is_firing_now(const struct myco_timed *timed, uint64_t now_ms)
+{
+    return timed->kind == MYCO_TIMED_CRON &&
+           ((timed->due_ms && timed->due_ms <= now_ms) || timed->last_ms == now_ms);
+}
+
 int core_serve_timed(struct myco_core *core, struct core_hypha *copy, struct myco_slice bytes,
     const struct myco_fence *fence, const struct core_token *token)
 {
@@ -289,6 +297,8 @@ int core_serve_timed(struct myco_core *core, struct core_hypha *copy, struct myc
     bool there = ask.verb == MYCO_TIMED_TAKE ? choose(copy, &ask, &item, &timed)
                                              : latest(copy, ask.key, &item, &timed);
     struct myco_timed_world world = world_of(copy);
+    if (there && ask.verb == MYCO_TIMED_NOW && is_firing_now(&timed, world.now_ms))
+        return MYCO_EFULL;
     myco_timed_step(&ask, there ? &timed : NULL, &world, &outcome);
     if (!there && outcome.op == MYCO_TIMED_PUT)
         outcome.status = check_capacity(copy, ask.key, outcome.then.kind, &outcome.err);

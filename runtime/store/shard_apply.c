@@ -57,10 +57,10 @@ static int publish_record(struct myco_hypha *hypha, struct myco__record *record,
         approach(hypha->table, record, &coming);
         if (part->superseded) continue;
         uint64_t version = write->version ? write->version : record->offset;
+        if (write->cache_only) version |= MYCO_VERSION_LOADED;
         myco__images_keep(hypha, write->key);
         if (write->version) myco__images_skip(hypha, write->key);
         if (write->op == MYCO_OP_PUT) {
-            if (write->cache_only) version |= MYCO_VERSION_LOADED;
             spend(budget, write->value.size / BYTES_PER_WORK);
             rc = myco_table_put(
                 hypha->table, write->key, write->value, version, write->expires_ms, NULL);

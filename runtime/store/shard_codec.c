@@ -10,7 +10,8 @@
  *
  *     With the flag VERSIONED in its op, a part of a group has a u64 version before its key.
  *
- *     A PUT with the flag LOADED in op stores a value that a loader has read from a database.
+ *     A PUT or EDIT with the flag LOADED in op, also as a part of a group, stores a value that the
+ *     database behind the septum already has.
  *
  *     A group with the flag MORE or FOLLOWS in op is a part of a large write: shard_large_write.c.
  *
@@ -117,6 +118,11 @@ bool myco__hypha_group_fits(size_t count, size_t size)
     return size <= MYCO_VALUE_SIZE_MAX && 4 + count * PART_FIXED + size <= GROUP_SIZE_MAX;
 }
 
+static bool can_be_loaded(unsigned op)
+{
+    return op == MYCO_OP_PUT || op == MYCO_OP_EDIT;
+}
+
 void myco__hypha_group_write(const struct myco_write *writes, size_t count, struct myco_buf *out)
 {
     size_t size = 4 + count * PART_FIXED;
@@ -125,7 +131,8 @@ void myco__hypha_group_write(const struct myco_write *writes, size_t count, stru
     myco_buf_u32(out, (uint32_t)count);
     for (size_t i = 0; i < count; i++) {
         myco_buf_u64(out, writes[i].expires_ms);
-        myco_buf_u8(out, (uint8_t)(writes[i].op | (writes[i].version ? VERSIONED : 0)));
+        unsigned loaded = writes[i].cache_only && can_be_loaded(writes[i].op) ? LOADED : 0;
+        myco_buf_u8(out, (uint8_t)(writes[i].op | loaded | (writes[i].version ? VERSIONED : 0)));
         if (writes[i].version) myco_buf_u64(out, writes[i].version);
         myco_buf_slice(out, writes[i].key);
         myco_buf_slice(out, writes[i].value);
@@ -158,7 +165,9 @@ static int group_parse(struct myco__record *record)
     for (uint32_t i = 0; i < count; i++) {
         writes[i] = (struct myco_write){.expires_ms = myco_read_u64(&reader)};
         uint8_t op = myco_read_u8(&reader);
-        writes[i].op = (enum myco_op)(op & ~VERSIONED);
+        writes[i].op = (enum myco_op)(op & ~(VERSIONED | LOADED));
+        writes[i].cache_only = op & LOADED;
+        if (writes[i].cache_only && !can_be_loaded(writes[i].op)) return MYCO_EPROTO;
         if (op & VERSIONED) writes[i].version = myco_read_u64(&reader);
         if (op & VERSIONED && (!writes[i].version || writes[i].version >= record->offset))
             return MYCO_EPROTO;
@@ -205,7 +214,7 @@ static int record_parse(struct myco__record *record)
     record->follows = op & FOLLOWS;
     record->write.cache_only = op & LOADED;
     op &= (uint8_t) ~(MORE | FOLLOWS | LOADED);
-    if (record->write.cache_only && op != MYCO_OP_PUT) return MYCO_EPROTO;
+    if (record->write.cache_only && !can_be_loaded(op)) return MYCO_EPROTO;
     if (myco__is_large(record) && (op != MYCO_OP_GROUP || record->write.fence.size > 0))
         return MYCO_EPROTO;
     if (!myco_read_done(&reader) || op > MYCO_OP_EDIT) return MYCO_EPROTO;
@@ -229,7 +238,7 @@ struct myco__record *myco__hypha_record_new(const struct myco_write *write, uint
     to = put_u64(to, commit);
     to = put_u64(to, write->expires_ms);
     bool fenced = write->fence.size > 0;
-    record->write.cache_only = write->cache_only && write->op == MYCO_OP_PUT;
+    record->write.cache_only = write->cache_only && can_be_loaded(write->op);
     *to++ = (uint8_t)(write->op | (fenced ? FENCED : 0) | (record->write.cache_only ? LOADED : 0));
     to = put_slice(to, write->key);
     to = put_slice(to, write->value);

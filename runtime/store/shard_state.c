@@ -48,7 +48,7 @@ uint64_t myco__state_write_part(
 {
     size_t begin = out->size;
     myco_buf_u8(out, 0);
-    myco_buf_u64(out, item->version);
+    myco_buf_u64(out, myco_table_marked_version(item));
     myco_buf_u64(out, item->expires_ms);
     myco_buf_slice(out, item->key);
     size_t at = out->size;
@@ -221,7 +221,7 @@ static int take_part(
     if (rc != 0) return rc;
     if (next == NULL) return MYCO_EPROTO;
     rc = myco_table_put_container(
-        staging->table, part->key, next, part->version, part->expires_ms, NULL);
+        staging->table, part->key, next, myco_table_marked_version(part), part->expires_ms, NULL);
     myco__container_drop(chunks, next);
     return rc;
 }

@@ -115,7 +115,8 @@ static struct present find_present(struct myco_hypha *hypha, struct myco_slice k
             .value = part->next != NULL ? myco_bytes(NULL, 0) : write->value,
             .version = present.by->offset,
             .expires_ms = write->expires_ms,
-            .container = part->next};
+            .container = part->next,
+            .loaded = write->cache_only};
     } else if (myco_table_find(hypha->table, key, &present.item)) {
         present.there = true;
         present.version = present.item.version;

@@ -301,6 +301,8 @@ static void look(struct load *load)
     load->asked = load->joined;
     load->stage = LOOKS;
     op->keyed = op->at_primary = true;
+    op->repeats = load->uses_leases; /* It may cache an expired entry again. */
+    if (load->uses_leases) op->put.ttl_ms = loader->options.ttl_ms;
     myco_buf_bytes(&op->key, load->key.data, load->key.size);
     core_op_start(op);
 }

@@ -166,8 +166,8 @@ static bool edit(struct redis_run *run, struct myco_slice key, struct myco_slice
     const struct myco_write *drafted = redis_draft_find(&run->draft, key);
     struct redis_edited *edited =
         drafted && drafted->op == MYCO_OP_EDIT && there ? edited_of(drafted) : NULL;
-    struct myco_write write = {
-        .key = key, .expires_ms = there ? entry.expires_ms : redis_default_expiry(run)};
+    struct myco_write write = {.key = key,
+        .expires_ms = there ? redis_inherited_expiry(run, &entry) : redis_default_expiry(run)};
     struct myco__editing editing = {.container = hold(entry.container), .string = entry.value};
     if (edited) { /* the run's reference goes, so that the edit can be made in place */
         myco__container_drop(chunks_of(run), edited->container);

@@ -86,11 +86,7 @@ static void expire(struct redis_call *call, unsigned how)
         return;
     bool sets = redis_look(run, call->arguments[1], &entry) &&
                 holds(conditions, entry.expires_ms, expires_ms);
-    if (sets && redis_is_over(run, expires_ms))
-        redis_del(run, call->arguments[1]);
-    else if (sets &&
-             !redis_put_entry(call, call->arguments[1], call->arguments[1], &entry, expires_ms))
-        return;
+    if (sets && !redis_set_expiry(call, call->arguments[1], &entry, expires_ms)) return;
     myco_resp_integer(call->out, sets);
 }
 
@@ -118,7 +114,7 @@ void redis_do_persist(struct redis_call *call)
 {
     struct redis_entry entry;
     bool sets = redis_look(call->run, call->arguments[1], &entry) && entry.expires_ms;
-    if (sets && !redis_put_entry(call, call->arguments[1], call->arguments[1], &entry, 0)) return;
+    if (sets && !redis_set_expiry(call, call->arguments[1], &entry, 0)) return;
     myco_resp_integer(call->out, sets);
 }
 

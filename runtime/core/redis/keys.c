@@ -65,7 +65,8 @@ static void rename_key(struct redis_call *call, bool if_absent)
     bool refused = if_absent && redis_look(call->run, to, &other);
     bool same = from.size == to.size && memcmp(from.data, to.data, to.size) == 0;
     if (!refused && !same) {
-        if (!redis_put_entry(call, to, from, &entry, entry.expires_ms)) return;
+        if (!redis_put_entry(call, to, from, &entry, redis_inherited_expiry(call->run, &entry)))
+            return;
         redis_del(call->run, from);
     }
     if (if_absent)
@@ -115,7 +116,9 @@ void redis_do_copy(struct redis_call *call)
     }
     bool copies =
         redis_look(call->run, from, &entry) && (!redis_look(call->run, to, &other) || replaces);
-    if (copies && !redis_put_entry(call, to, from, &entry, entry.expires_ms)) return;
+    if (copies &&
+        !redis_put_entry(call, to, from, &entry, redis_inherited_expiry(call->run, &entry)))
+        return;
     myco_resp_integer(call->out, copies);
 }
 

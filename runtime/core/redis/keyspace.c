@@ -2,8 +2,10 @@
 #include "base/mem.h"
 #include "core/redis/commit.h"
 #include "core/redis/containers.h"
+#include "core/redis/expiry.h"
 #include "core/redis/work_budget.h"
 #include "core/serve/backing.h"
+#include "core/serve/backlog.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
 #include "core/shards/replicas.h"
@@ -121,7 +123,10 @@ bool redis_look(struct redis_run *run, struct myco_slice key, struct redis_entry
     const struct myco_write *drafted = redis_draft_find(&run->draft, key);
     if (drafted) {
         bool edited = drafted->op == MYCO_OP_EDIT;
-        *entry = (struct redis_entry){.value = drafted->value, .expires_ms = drafted->expires_ms};
+        if (redis_is_over(run, drafted->expires_ms)) return false;
+        *entry = (struct redis_entry){.value = drafted->value,
+            .expires_ms = drafted->expires_ms,
+            .is_copy = drafted->cache_only};
         if (edited) entry->value = myco_bytes(NULL, 0);
         if (edited) entry->container = redis_drafted(run, drafted);
         return edited ? entry->container != NULL : drafted->op == MYCO_OP_PUT;
@@ -134,7 +139,8 @@ bool redis_look(struct redis_run *run, struct myco_slice key, struct redis_entry
         there = core_limits_find(run->core, run->copy, key, &item);
     }
     if (!there) return false;
-    *entry = (struct redis_entry){item.value, item.container, item.version, item.expires_ms};
+    *entry = (struct redis_entry){item.value, item.container, item.version, item.expires_ms,
+        run->writes && core_backing_is_copy(run->copy, run->septum, &item)};
     return item.container || load(run, &entry->value);
 }
 
@@ -167,7 +173,7 @@ void redis_del(struct redis_run *run, struct myco_slice key)
 
 void redis_del_absent(struct redis_run *run, struct myco_slice key)
 {
-    if (run->status || !is_key(key) || redis_draft_find(&run->draft, key)) return;
+    if (run->status || !is_key(key)) return;
     if (core_backing_forget(run->copy, run->septum, key)) redis_del(run, key);
 }
 
@@ -175,4 +181,45 @@ uint64_t redis_default_expiry(const struct redis_run *run)
 {
     uint64_t ttl_ms = run->septum->options.ttl_ms;
     return ttl_ms ? run->now_ms + ttl_ms : 0;
+}
+
+uint64_t redis_inherited_expiry(const struct redis_run *run, const struct redis_entry *entry)
+{
+    return core_backing_has_loader_expiry(run->septum, entry->is_copy) ? redis_default_expiry(run)
+                                                                       : entry->expires_ms;
+}
+
+bool redis_stores_expired(const struct redis_run *run, struct myco_slice key)
+{
+    return core_backlog_covers(run->septum, key);
+}
+
+bool redis_set_expiry(struct redis_call *call, struct myco_slice key,
+    const struct redis_entry *entry, uint64_t expires_ms)
+{
+    struct redis_run *run = call->run;
+    if (redis_is_over(run, expires_ms)) {
+        if (!redis_stores_expired(run, key)) {
+            redis_del(run, key);
+            return true;
+        }
+        expires_ms = run->now_ms;
+    }
+    if (!redis_put_entry(call, key, key, entry, expires_ms)) return false;
+    if (!entry->is_copy) return true;
+    struct myco_write write = *redis_draft_find(&run->draft, key);
+    write.cache_only = true;
+    redis_draft_write(&run->draft, &write);
+    return true;
+}
+
+bool redis_flush_key(
+    struct redis_call *call, struct myco_slice key, const struct redis_entry *entry)
+{
+    struct redis_run *run = call->run;
+    struct myco_write write = {.op = MYCO_OP_DEL, .key = key, .cache_only = entry->is_copy};
+    if (!entry->is_copy && run->septum->options.kind == MYCO_SEPTUM_CACHE)
+        return redis_set_expiry(call, key, entry, run->now_ms);
+    redis_draft_write(&run->draft, &write);
+    return true;
 }

@@ -28,6 +28,7 @@ struct redis_entry {
     const struct myco_container *container; /* in place of the value; or NULL */
     uint64_t version;
     uint64_t expires_ms; /* by the log's time; 0: never */
+    bool is_copy;        /* See core_backing_is_copy(). It is set only in a run that writes. */
 };
 
 /* false: absent. */
@@ -44,6 +45,18 @@ void redis_del(struct redis_run *run, struct myco_slice key); /* one that is the
 void redis_del_absent(struct redis_run *run, struct myco_slice key);
 /* The time at which what is put expires when nobody said so: by the septum's option ttl. */
 uint64_t redis_default_expiry(const struct redis_run *run);
+/* The expiry time that a new value inherits from an existing entry. */
+uint64_t redis_inherited_expiry(const struct redis_run *run, const struct redis_entry *entry);
+/* Changes only the expiry time of an existing key. Returns false after an error reply. */
+bool redis_set_expiry(struct redis_call *call, struct myco_slice key,
+    const struct redis_entry *entry, uint64_t expires_ms);
+/* Whether a key whose expiry time has passed must be stored as expired, instead of being deleted.
+ * A deletion would also delete the key's row in the database behind the septum. */
+bool redis_stores_expired(const struct redis_run *run, struct myco_slice key);
+/* Removes an existing key for FLUSHDB, which deletes no row that the septum only caches. Returns false
+ * after an error reply. */
+bool redis_flush_key(
+    struct redis_call *call, struct myco_slice key, const struct redis_entry *entry);
 void redis_edits_release(struct redis_run *run); /* drops the containers that edits have produced */
 /* Room for a value, until the run ends. NULL: there is no memory, and the run ends. */
 char *redis_make(struct redis_run *run, size_t size);

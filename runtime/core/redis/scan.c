@@ -116,7 +116,7 @@ void redis_do_clear(struct redis_call *call)
     myco_buf_free(&walk.keys);
     while (myco_read_left(&in)) {
         struct myco_slice key = myco_read_slice(&in);
-        if (redis_look(call->run, key, &entry)) redis_del(call->run, key);
+        if (redis_look(call->run, key, &entry) && !redis_flush_key(call, key, &entry)) return;
     }
     reply_cursor(call, cursor);
 }

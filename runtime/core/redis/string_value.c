@@ -86,7 +86,9 @@ bool redis_string_fits(const struct redis_call *call, size_t size)
 static bool put_copy(struct redis_call *call, struct redis_string *string, char *copy, size_t size)
 {
     struct redis_entry *entry = &string->entry;
-    if (!string->exists) entry->expires_ms = redis_default_expiry(call->run);
+    entry->expires_ms =
+        string->exists ? redis_inherited_expiry(call->run, entry) : redis_default_expiry(call->run);
+    entry->is_copy = false;
     entry->value = myco_bytes(copy, size);
     entry->container = NULL;
     string->copy = (uint8_t *)copy;

@@ -124,6 +124,7 @@ static bool put_or_drop(struct redis_call *call, struct myco_slice value, uint64
     struct redis_entry entry;
     struct myco_slice key = call->arguments[1];
     if (!redis_is_over(call->run, expires_ms)) return redis_put(call, key, value, expires_ms);
+    if (redis_stores_expired(call->run, key)) return redis_put(call, key, value, call->run->now_ms);
     if (redis_look(call->run, key, &entry)) redis_del(call->run, key);
     return true;
 }
@@ -143,7 +144,7 @@ void redis_do_set(struct redis_call *call)
     bool refused = (setting.if_absent && there) || (setting.if_present && !there) ||
                    (setting.if_equal && !(there && is_equal(entry.value, *setting.if_equal)));
     uint64_t expires_ms = setting.has_time                ? setting.expires_ms
-                          : setting.keeps_expiry && there ? entry.expires_ms
+                          : setting.keeps_expiry && there ? redis_inherited_expiry(run, &entry)
                                                           : redis_default_expiry(run);
     if (!refused && !put_or_drop(call, call->arguments[2], expires_ms)) return;
     if (setting.gives_former)
@@ -251,10 +252,7 @@ void redis_do_getex(struct redis_call *call)
     if (has_time && !redis_read_time(call, 3, how, true, &expires_ms)) return;
     if (!redis_string_open(call, call->arguments[1], &string)) return;
     bool changes = string.exists && (has_time || (persists && string.entry.expires_ms));
-    if (changes && redis_is_over(call->run, expires_ms))
-        redis_del(call->run, string.key);
-    else if (changes && !redis_put_entry(call, string.key, string.key, &string.entry, expires_ms))
-        return;
+    if (changes && !redis_set_expiry(call, string.key, &string.entry, expires_ms)) return;
     reply_value(call, string.exists, &string.entry);
 }
 

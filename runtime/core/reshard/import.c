@@ -13,6 +13,8 @@ static size_t read_entries(struct myco_slice entries, struct myco_write *writes)
     while (myco_read_left(&in) && !in.bad && count < MYCO_GROUP_MAX) {
         struct myco_write *write = &writes[count++];
         uint8_t op = myco_read_u8(&in);
+        write->cache_only = op & CORE_IMPORT_LOADED;
+        op &= (uint8_t)~CORE_IMPORT_LOADED;
         write->op = (enum myco_op)op;
         write->version = myco_read_u64(&in);
         write->expires_ms = myco_read_u64(&in);

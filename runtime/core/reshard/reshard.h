@@ -74,4 +74,6 @@ uint8_t core_sender_percent(const struct core_sender *sender);
 int core_serve_import(struct core_hypha *copy, struct myco_slice head, struct myco_slice entries,
     const struct core_token *token);
 
+#define CORE_IMPORT_LOADED 0x10 /* In the op of an imported entry: it keeps its mark as loaded. */
+
 #endif

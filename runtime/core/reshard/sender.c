@@ -149,7 +149,7 @@ static void add(struct round *round, uint32_t shard, enum myco_op op,
     struct request *request = myco_map_get(&round->requests, shard + 1);
     if (!request) myco_map_put(&round->requests, shard + 1, request = myco_alloc(sizeof *request));
     request->shard = shard;
-    myco_buf_u8(&request->entries, (uint8_t)op);
+    myco_buf_u8(&request->entries, (uint8_t)(op | (item->loaded ? CORE_IMPORT_LOADED : 0)));
     myco_buf_u64(&request->entries, item->version);
     myco_buf_u64(&request->entries, item->expires_ms);
     myco_buf_slice(&request->entries, item->key);

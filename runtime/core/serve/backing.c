@@ -114,6 +114,20 @@ void core_leases_close(struct myco_core *core)
     core->serve->leases = NULL;
 }
 
+/* ── Entries that are copies of rows ── */
+
+bool core_backing_is_copy(const struct core_hypha *copy, const struct myco_septum_record *septum,
+    const struct myco_table_item *item)
+{
+    return item->loaded || (septum->writer_count && septum->options.kind == MYCO_SEPTUM_CACHE &&
+                               !core_backlog_holds(copy, item));
+}
+
+bool core_backing_has_loader_expiry(const struct myco_septum_record *septum, bool is_loaded)
+{
+    return is_loaded && septum->options.kind == MYCO_SEPTUM_DURABLE;
+}
+
 /* ── Requests ── EFULL makes the caller retry shortly */
 
 static bool has_uncommitted_write(struct core_hypha *copy, struct myco_slice key)
@@ -131,43 +145,80 @@ static bool find_unwritten(
            core_backlog_holds(copy, item);
 }
 
+/* Makes `item->value` the plain value, which may then point into `room`. */
+static int read_value(
+    const struct myco_septum_record *septum, struct myco_table_item *item, struct myco_buf *room)
+{
+    if (item->container) return core_flatten(item, room);
+    return core_load_value(&septum->options, item->value, room, &item->value);
+}
+
 static int answer_value(struct core_hypha *copy, const struct myco_septum_record *septum,
     struct myco_table_item *item, const struct core_token *token)
 {
     struct myco_buf room = {0};
     uint64_t now_ms = core_expiry_now(copy);
+    int rc = read_value(septum, item, &room);
     struct myco_result result = {.message = "",
+        .value = item->value,
         .version = item->version,
         .expires_in_ms = item->expires_ms > now_ms ? item->expires_ms - now_ms : 0};
-    int rc = core_flatten(item, &room);
-    if (!rc && item->container)
+    if (item->container)
         result =
             (struct myco_result){.status = MYCO_EINVAL, .message = core_type_why(item->container)};
-    else if (!rc && room.size)
-        result.value = item->value;
-    else if (!rc)
-        rc = core_load_value(&septum->options, item->value, &room, &result.value);
     if (!rc) token->answered(token, &result);
     myco_buf_free(&room);
     return rc;
 }
 
-/* While an entry is unwritten, the database is outdated, so the entry answers even if it expired. */
+/* An entry of a cache has expired before it was written, so it is newer than its row. It is cached
+ * again like a loaded value, so that the caller can compute from it, and it stays unwritten. */
+static int cache_again(struct core_hypha *copy, const struct myco_septum_record *septum,
+    struct myco_table_item *item, uint64_t ttl_ms, const struct core_token *token)
+{
+    if (item->container && !core_is_paged(item)) return answer_value(copy, septum, item, token);
+    struct myco_buf plain = {0}, stored = {0};
+    struct core_outcome outcome = {.logs = true, .op = MYCO_OP_PUT, .message = ""};
+    if (!ttl_ms) ttl_ms = septum->options.ttl_ms;
+    if (ttl_ms && ttl_ms <= UINT64_MAX / 2) {
+        outcome.expires_in_ms = ttl_ms;
+        outcome.expires_ms = core_expiry_now(copy) + ttl_ms;
+    }
+    int rc = read_value(septum, item, &plain);
+    outcome.answer = item->value;
+    if (!rc) rc = core_store_value(&septum->options, item->value, &stored, &outcome.value);
+    if (!rc)
+        rc = core_give_outcome(
+            copy->core, copy, item->key, &outcome, &(struct myco_fence){0}, token);
+    myco_buf_free(&plain);
+    myco_buf_free(&stored);
+    return rc;
+}
+
+/* For an entry that reads no longer see: whether a writer has yet to delete its row. */
+static bool awaits_deletion(const struct core_hypha *copy, const struct myco_septum_record *septum,
+    const struct myco_table_item *item)
+{
+    if (core_is_tombstone(item->expires_ms)) return core_backlog_holds(copy, item);
+    return septum->options.kind == MYCO_SEPTUM_DURABLE && !item->loaded &&
+           core_backlog_covers(septum, item->key);
+}
+
+/* The database is read only if it is up to date. */
 static int serve_lease(struct core_hypha *copy, const struct myco_septum_record *septum,
-    struct myco_slice key, const struct core_token *token)
+    struct myco_slice key, uint64_t ttl_ms, const struct core_token *token)
 {
     struct myco_table_item item;
     struct myco_result miss = {.status = MYCO_ENOTFOUND, .message = ""};
     if (core_limits_find(copy->core, copy, key, &item))
         return answer_value(copy, septum, &item, token);
     if (has_uncommitted_write(copy, key)) return MYCO_EFULL;
-    if (!find_unwritten(copy, key, &item)) {
+    bool has_expired = myco_table_find(myco_hypha_table(copy->hypha), key, &item);
+    if (!has_expired || !awaits_deletion(copy, septum, &item)) {
+        if (has_expired && core_backlog_holds(copy, &item))
+            return cache_again(copy, septum, &item, ttl_ms, token);
         miss.count = 1;
         miss.version = grant_lease(copy, key);
-    } else if (core_is_tombstone(item.expires_ms)) {
-        miss.count = item.expires_ms == CORE_TOMBSTONE_EXPIRED;
-    } else {
-        return answer_value(copy, septum, &item, token);
     }
     token->answered(token, &miss);
     return 0;
@@ -180,7 +231,8 @@ static int serve_fill(struct core_hypha *copy, const struct myco_septum_record *
     struct myco_put_options put = {.if_absent = true, .ttl_ms = options->ttl_ms};
     struct core_token fill = *token;
     if (!is_leased(copy, key, options->if_version)) return MYCO_ECONFLICT;
-    fill.loads = septum->writer_count > 0;
+    /* In a durable septum, the mark also protects the row from a writer that starts later. */
+    fill.loads = septum->writer_count > 0 || septum->options.kind == MYCO_SEPTUM_DURABLE;
     int rc = core_serve_write(copy->core, copy, MYCO_REQUEST_PUT, key, value, &put, &fill);
     if (!rc) cancel_lease(copy, key); /* A fill that is retried still needs its lease. */
     return rc == MYCO_EFULL ? MYCO_ECONFLICT : rc;
@@ -203,7 +255,7 @@ int core_serve_backing(struct core_hypha *copy, uint32_t action, struct myco_sli
     uint64_t id = options->if_version;
     if (!septum) return MYCO_EUNAVAILABLE;
     switch (action) {
-    case CORE_BACKING_LEASE: return serve_lease(copy, septum, key, token);
+    case CORE_BACKING_LEASE: return serve_lease(copy, septum, key, options->ttl_ms, token);
     case CORE_BACKING_FILL: return serve_fill(copy, septum, key, value, options, token);
     case CORE_BACKING_RELEASE:
         if (!is_leased(copy, key, id)) return MYCO_ECONFLICT;

@@ -10,7 +10,7 @@
 /* The action travels in a request's `limit`, and the ID of a lease or writer in `if_version`. */
 enum core_backing_action {
     /* Returns the key's uncompressed value. Otherwise it fails with ENOTFOUND. `count` is then 1 if
-     * the database may have the key, and `version` is a lease, or 0 if a load cannot be stored. */
+     * the database may have the key, and `version` is a lease. The request's TTL is the loader's. */
     CORE_BACKING_LEASE = 1,
     /* Stores a loaded value. Fails with ECONFLICT if a write cancelled the lease, or if the shard
      * has no room at present. */
@@ -38,6 +38,14 @@ enum core_backlog_rest {
 int core_serve_backing(struct core_hypha *copy, uint32_t action, struct myco_slice key,
     struct myco_slice value, const struct myco_put_options *options,
     const struct core_token *token);
+
+/* Whether an entry is only a copy of its row: a loader stored it, or it is in a cache and the writers
+ * have written it. A change of its expiry time must not reach the database, whose row may be newer. */
+bool core_backing_is_copy(const struct core_hypha *copy, const struct myco_septum_record *septum,
+    const struct myco_table_item *item);
+/* Whether a new value must not inherit an entry's expiry time. That of a loaded value only limits how
+ * stale the copy can get, whereas a written entry of a durable septum takes its row with it. */
+bool core_backing_has_loader_expiry(const struct myco_septum_record *septum, bool is_loaded);
 
 /* Cancels the leases on the keys that an application has just written. */
 void core_leases_cancel(struct core_hypha *copy, const struct myco_write *writes, size_t count);

@@ -238,12 +238,18 @@ static bool conditions_hold(const struct myco_change *change, const struct core_
     return false;
 }
 
+static bool only_sets_expiry(const struct myco_change *change)
+{
+    return change->kind == MYCO_CHANGE_TOUCH || change->kind == MYCO_CHANGE_EXPIRE;
+}
+
 /* Of what is there: kept by counters and appends unless they say a time, and by keep_ttl. */
 static uint64_t expiry(const struct myco_change *change, const struct core_change_world *world)
 {
     bool grows = change->kind == MYCO_CHANGE_INCR || change->kind == MYCO_CHANGE_APPEND ||
                  change->kind == MYCO_CHANGE_PROCESS || change->kind == MYCO_CHANGE_EDIT;
     bool keeps = change->keep_ttl || (!change->ttl_ms && grows);
+    if (world->has_loader_expiry && !only_sets_expiry(change)) keeps = false;
     if (keeps && world->item) return world->item->expires_ms;
     uint64_t ttl_ms = change->ttl_ms ? change->ttl_ms : world->ttl_ms;
     if (ttl_ms == 0 || ttl_ms > UINT64_MAX / 2) return 0;
@@ -323,6 +329,7 @@ void core_change_compute(const struct myco_change *change, const struct core_cha
                  change->kind == MYCO_CHANGE_SWAP || change->kind == MYCO_CHANGE_TAKE;
     if ((out->logs && out->op != MYCO_OP_DEL) || change->kind == MYCO_CHANGE_PROCESS)
         out->expires_ms = expiry(change, world);
+    out->cache_only = world->is_copy && only_sets_expiry(change);
     if (shows && item) out->answer = item->value;
     uint64_t expires_ms = out->logs ? out->expires_ms : item ? item->expires_ms : 0;
     if (expires_ms > world->now_ms) out->expires_in_ms = expires_ms - world->now_ms;

@@ -23,6 +23,8 @@ struct core_change_world {
     uint64_t now_ms, ttl_ms;            /* the log's time; the septum's default, 0: none */
     bool types;                         /* the septum has containers */
     size_t value_size_max;
+    bool is_copy;           /* See core_backing_is_copy(). */
+    bool has_loader_expiry; /* See core_backing_has_loader_expiry(). */
 };
 
 /* What comes of it: a write, or nothing but an answer. */
@@ -31,6 +33,7 @@ struct core_outcome {
     enum myco_op op;
     struct myco_slice value; /* points into the change, the item, or `made` */
     uint64_t expires_ms;
+    bool cache_only;      /* Write-behind skips the write. */
     struct myco_buf made; /* owned */
     int status;           /* 0, or why nothing is written */
     const char *message;  /* static, or `why`; "" with 0 */

@@ -51,6 +51,7 @@ int core_give_outcome(struct myco_core *core, struct core_hypha *copy, struct my
         .key = key,
         .value = outcome->value,
         .expires_ms = outcome->expires_ms,
+        .cache_only = outcome->cache_only,
         .look = !outcome->logs,
         .fence = myco_str(fence->name),
         .fence_epoch = fence->epoch};
@@ -83,6 +84,8 @@ int core_change_look(struct myco_core *core, const struct core_hypha *copy,
         .value_size_max = core->options.value_size_max};
     if (!core_limits_latest(core, copy, change->key, &latest->item)) return 0;
     world->item = &latest->item;
+    world->is_copy = core_backing_is_copy(copy, septum, world->item);
+    world->has_loader_expiry = core_backing_has_loader_expiry(septum, world->item->loaded);
     latest->stored = latest->item.value;
     if (!needs_value(change->kind)) return 0;
     if (latest->item.container) return core_flatten(&latest->item, &latest->room);

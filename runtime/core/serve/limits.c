@@ -138,8 +138,8 @@ static int drop(
 static int put_again(
     struct myco_table *table, struct myco_slice key, const struct myco_table_item *item)
 {
-    return item->container ? myco_table_put_container(
-                                 table, key, item->container, item->version, item->expires_ms, NULL)
+    return item->container ? myco_table_put_container(table, key, item->container,
+                                 myco_table_marked_version(item), item->expires_ms, NULL)
                            : myco_table_put(table, key, item->value,
                                  myco_table_marked_version(item), item->expires_ms, NULL);
 }

@@ -88,7 +88,8 @@ static void add_write(struct commit *commit, uint32_t index, bool look)
                                                  : (struct myco_write){.op = outcome->op,
                                                        .key = commit->changes[index].key,
                                                        .value = outcome->value,
-                                                       .expires_ms = outcome->expires_ms};
+                                                       .expires_ms = outcome->expires_ms,
+                                                       .cache_only = outcome->cache_only};
 }
 
 /* Of each change: its result. Those that are written get their version with the commit. */

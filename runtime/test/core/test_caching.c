@@ -344,6 +344,99 @@ static void start_read(unsigned host, const struct key *key)
     core_loader_get(world.loaders[host], myco_str(key->name), on_read, read);
 }
 
+/* ── Operations on loaded and expired entries ── */
+
+/* `lines` has one command per line. K stands for the key, and V for its newest value in the model. */
+static int redis(const char *lines, const struct key *key)
+{
+    struct answer answer = {0};
+    struct myco_buf commands = {0};
+    char text[16];
+    snprintf(text, sizeof text, "%u", key->history[key->count - 1]);
+    for (const char *at = lines; *at;) {
+        const char *end = at + strcspn(at, "\n");
+        unsigned count = 1;
+        for (const char *c = at; c < end; c++) count += *c == ' ';
+        myco_buf_printf(&commands, "*%u\r\n", count);
+        for (; count > 0; count--) {
+            struct myco_slice word = myco_bytes(at, strcspn(at, " \n"));
+            if (word.size == 1 && (*at == 'K' || *at == 'V'))
+                word = myco_str(*at == 'K' ? key->name : text);
+            myco_buf_printf(
+                &commands, "$%zu\r\n%.*s\r\n", word.size, (int)word.size, (const char *)word.data);
+            at += strcspn(at, " \n");
+            at += *at != 0;
+        }
+    }
+    myco_core_redis(
+        core_of(any_host()), world.septum, myco_buf_as_slice(&commands), 0, 0, on_answer, &answer);
+    int status = await(&answer);
+    myco_buf_free(&commands);
+    return status;
+}
+
+static int apply(struct myco_change change, const struct key *key)
+{
+    struct answer answer = {0};
+    change.key = myco_str(key->name);
+    myco_core_change(core_of(any_host()), world.septum, &change, 0, NULL, on_answer, &answer);
+    return await(&answer);
+}
+
+static struct answer load(const struct key *key)
+{
+    struct answer answer = {0};
+    core_loader_get(world.loaders[any_host()], myco_str(key->name), on_answer, &answer);
+    await(&answer);
+    return answer;
+}
+
+static const char *const expiry_commands[] = {"PEXPIRE K 300", "PEXPIRE K 0", "PEXPIREAT K 1",
+    "PERSIST K", "GETEX K PX 300", "GETEX K PXAT 1", "GETEX K PERSIST", "PERSIST K\nPEXPIRE K 50"};
+#define EXPIRY_COMMANDS   (sizeof expiry_commands / sizeof *expiry_commands)
+#define EXPIRY_OPERATIONS (EXPIRY_COMMANDS + 2)
+
+static void set_expiry(unsigned operation, const struct key *key)
+{
+    enum myco_change_kind kind = operation % 2 ? MYCO_CHANGE_TOUCH : MYCO_CHANGE_EXPIRE;
+    if (operation < EXPIRY_COMMANDS)
+        redis(expiry_commands[operation], key);
+    else
+        apply((struct myco_change){.kind = kind, .ttl_ms = 300}, key);
+}
+
+/* The row changes behind a loaded value, whose expiry time is then set. */
+static void set_expiry_of_stale_copy(unsigned operation, struct key *key)
+{
+    insist(any_host(), INVALIDATE, key);
+    load(key);
+    key->history[key->count++] = key->row = EXTERNAL + ++world.next_value;
+    set_expiry(operation, key);
+    run(below(2) ? 0 : 1000);
+    insist(any_host(), INVALIDATE, key);
+    key->settled = key->count - 1;
+}
+
+/* Writes that keep the entry's expiry time. The key can be dropped after the load, so they require it
+ * to exist, and a plain put follows if it does not. */
+static void load_and_modify(struct key *key)
+{
+    struct answer loaded = load(key);
+    unsigned value = key->history[key->count++] = ++world.next_value;
+    char text[16];
+    snprintf(text, sizeof text, "%u", value);
+    struct myco_change increment = {
+        .kind = MYCO_CHANGE_INCR, .delta = (int64_t)value - loaded.value, .if_present = true};
+    struct myco_change put = {
+        .kind = MYCO_CHANGE_PUT, .value = myco_str(text), .keep_ttl = true, .if_present = true};
+    unsigned choice = below(3);
+    int status = loaded.status ? loaded.status
+                 : choice == 0 ? redis("SET K V KEEPTTL", key)
+                               : apply(choice == 1 ? increment : put, key);
+    if (status) insist(any_host(), PUT, key);
+    key->settled = key->count - 1;
+}
+
 static unsigned outdated_rows(void)
 {
     unsigned count = 0;
@@ -384,7 +477,13 @@ static void step(bool is_cache)
     if (below(2)) recent = below(KEYS); /* Half of the steps race with the previous one. */
     struct key *key = &world.keys[recent];
     unsigned choice = below(100);
-    if (choice < 40)
+    if (choice < 5)
+        set_expiry_of_stale_copy(below(EXPIRY_OPERATIONS), key);
+    else if (choice < 12)
+        load_and_modify(key);
+    else if (choice < 15 && is_cache)
+        set_expiry(below(EXPIRY_OPERATIONS), key);
+    else if (choice < 40)
         start_read(any_host(), key);
     else if (choice < 65)
         change(any_host(), is_cache && choice < 50 ? PUT_WITH_TTL : PUT, key);
@@ -403,6 +502,37 @@ static void step(bool is_cache)
     run(below(40));
 }
 
+static int reshard(void)
+{
+    struct answer answer = {0};
+    core_reshard_start(core_of(0), "rows", 4, false, 0, on_answer, &answer);
+    return await(&answer);
+}
+
+/* Loaded values must keep their mark in the new shards, and when they are loaded without a writer. */
+static void reshard_loaded_values(void)
+{
+    struct answer answer = {0};
+    while (!world.loaders[0] || !world.loaders[1] || !world.loaders[2]) crash_or_restart(false);
+    for (unsigned i = 0; i < KEYS; i++) insist(0, INVALIDATE, &world.keys[i]);
+    struct myco_loader_options options = {.ttl_ms = 20000};
+    struct core_loader *loader = core_loader_new(core_of(0), world.septum, &options, on_load, NULL);
+    for (unsigned i = 0; i < KEYS; i++) {
+        if (i == KEYS / 2) {
+            for (unsigned host = 0; host < CORE_TRIO; host++) core_behind_free(world.writers[host]);
+            core_writer_remove(core_of(0), world.septum, "db", on_answer, &answer);
+            await(&answer);
+        }
+        core_loader_get(loader, myco_str(world.keys[i].name), on_answer, &answer);
+        await(&answer);
+    }
+    if (reshard()) bail_out("cannot reshard");
+    run(6000);
+    if (!myco_state_septum_named(core_of(0)->state, "rows")->layout) bail_out("no new shards");
+    start_writer(0);
+    run(22000);
+}
+
 static void test_history(uint64_t seed)
 {
     static const char *const specs[] = {"kind=cache hyphae=2 entries=10",
@@ -417,6 +547,7 @@ static void test_history(uint64_t seed)
     world.reads_may_lag = false;
     for (unsigned i = 0; i < KEYS; i++) start_read(any_host(), &world.keys[i]);
     run(8000);
+    if (!strstr(spec, "cache")) reshard_loaded_values();
     ok(converges() && world.reads > STEPS / 4, "seed %llu, %s: %u reads, %u changes delivered",
         (unsigned long long)seed, spec, world.reads, world.delivered);
     myco_sim_free(world.trio.sim);
@@ -461,6 +592,110 @@ static void test_late_load(void)
     if (world.load_count == 2) core_load_answer(world.loads[1].load, 0, "", myco_str("8"), 0);
     myco_sim_run(world.trio.sim, 50);
     ok(!answer.status && answer.value == 8, "its result is dropped, and the key is loaded again");
+    myco_sim_free(world.trio.sim);
+}
+
+static struct key *key_with_row(unsigned index, unsigned row)
+{
+    struct key *key = &world.keys[index];
+    key->history[key->count++] = key->row = row;
+    return key;
+}
+
+static void expect(struct key *key, unsigned value)
+{
+    key->history[key->count++] = value;
+}
+
+static void test_modified_loaded_values(void)
+{
+    static const struct {
+        const char *command;
+        unsigned result;
+    } writes[] = {{"INCR K", 11}, {"DECRBY K 3", 7}, {"INCRBYFLOAT K 2", 12}, {"APPEND K 5", 105},
+        {"SETRANGE K 0 2", 20}, {"SETBIT K 6 1", 30}, {"SET K 9 KEEPTTL", 9}, {"GETSET K 8", 8},
+        {"PEXPIRE K 500\nINCR K", 11}};
+    unsigned count = sizeof writes / sizeof *writes;
+    start_world(9, "kind=durable hyphae=1", 0);
+    start_writer(0);
+    for (unsigned i = 0; i < count; i++) {
+        struct key *key = key_with_row(i, 10);
+        load(key);
+        expect(key, writes[i].result);
+        redis(writes[i].command, key);
+    }
+    load(key_with_row(count, 10));
+    expect(&world.keys[count], 107);
+    apply((struct myco_change){.kind = MYCO_CHANGE_APPEND, .value = myco_str("7")},
+        &world.keys[count]);
+    load(key_with_row(20, 10));
+    expect(&world.keys[20], 0);
+    expect(&world.keys[21], 10);
+    expect(&world.keys[22], 10);
+    redis("COPY K 22\nRENAME K 21", &world.keys[20]);
+    run(8000);
+    ok(converges(), "a value that is computed from a loaded one outlives the loader's TTL");
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_expiry_of_copies(const char *spec)
+{
+    start_world(10, spec, 0);
+    start_writer(0);
+    for (unsigned i = 0; i < EXPIRY_OPERATIONS; i++)
+        set_expiry_of_stale_copy(i, &world.keys[2 * i + 1]);
+    load(&world.keys[21]);
+    load(&world.keys[23]);
+    redis("PEXPIRE 21 300\nPEXPIRE 23 300", &world.keys[0]);
+    run(5000);
+    load(&world.keys[21]);
+    redis("clear 0", &world.keys[0]);
+    is_int(apply((struct myco_change){.kind = MYCO_CHANGE_GET}, &world.keys[21]), MYCO_ENOTFOUND,
+        "FLUSHDB drops a loaded value");
+    run(2000);
+    ok(converges() && !world.delivered, "%s: the TTL of a loaded value never reaches a writer",
+        spec);
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_expiry_of_written_entries(void)
+{
+    start_world(11, "kind=cache hyphae=1", 0);
+    start_writer(0);
+    for (unsigned i = 0; i < EXPIRY_OPERATIONS; i++) change(0, PUT, &world.keys[i]);
+    converges();
+    run(1000);
+    for (unsigned i = 0; i < EXPIRY_OPERATIONS; i++) set_expiry(i, key_with_row(i, EXTERNAL));
+    run(3000);
+    ok(converges(), "a new TTL for a written entry of a cache does not overwrite a newer row");
+    world.database_down = true;
+    for (unsigned i = 0; i < EXPIRY_OPERATIONS; i++) {
+        change(0, PUT, &world.keys[i]);
+        set_expiry(i, &world.keys[i]);
+    }
+    change(0, PUT, &world.keys[20]);
+    redis("clear 0", &world.keys[0]);
+    expect(&world.keys[21], 5);
+    redis("SET K V PXAT 1", &world.keys[21]);
+    ok(converges(), "an unwritten entry reaches the database, whatever ends its life in the cache");
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_load_of_expired_entry(bool is_cache)
+{
+    start_world(12, is_cache ? "kind=cache hyphae=1 compression=zstd" : "kind=durable hyphae=1", 0);
+    struct key *key = &world.keys[1];
+    start_writer(0);
+    world.database_down = true;
+    change(0, PUT_WITH_TTL, key);
+    run(1000);
+    unsigned expected = is_cache ? key->history[key->count - 1] : 0;
+    is_int(load(key).value, expected,
+        "an entry that expired while unwritten is loaded from a cache, and is absent from a "
+        "durable septum");
+    expect(key, expected + 1);
+    apply((struct myco_change){.kind = MYCO_CHANGE_INCR, .delta = 1}, key);
+    ok(converges(), "an increment continues from what the loader returned");
     myco_sim_free(world.trio.sim);
 }
 
@@ -567,13 +802,6 @@ static void test_fence_names(void)
     myco_sim_free(world.trio.sim);
 }
 
-static int reshard(void)
-{
-    struct answer answer = {0};
-    core_reshard_start(core_of(0), "rows", 4, false, 0, on_answer, &answer);
-    return await(&answer);
-}
-
 static void test_full_and_removed(void)
 {
     struct answer answer = {0};
@@ -670,6 +898,12 @@ int main(int argc, char **argv)
     for (uint64_t seed = first; seed < first + count; seed++) test_history(seed);
     test_slow_load();
     test_late_load();
+    test_modified_loaded_values();
+    test_expiry_of_copies("kind=cache hyphae=1");
+    test_expiry_of_copies("kind=durable hyphae=1");
+    test_expiry_of_written_entries();
+    test_load_of_expired_entry(true);
+    test_load_of_expired_entry(false);
     test_redis_delete();
     test_backlog_metrics();
     test_fence_names();

@@ -15,6 +15,7 @@ local check <const> = known("write_behind", { "prefix" }, { "size", "every" })
 ---@class myco.behind
 ---@field name string Name of the writer.
 ---@field private held userdata
+---@field private septum myco.septum
 local Behind <const> = {}
 Behind.__index = Behind
 Behind.__tostring = function(self) return ("write-behind %s"):format(self.name) end
@@ -36,9 +37,17 @@ local function begin(node, owed, handler, batch)
 end
 
 --- Stops the writer on this node. Another node that has registered the same name takes over. The septum keeps
---- unwritten changes until `septum:remove_write_behind()` is called.
+--- unwritten changes until `septum:remove_write_behind()` is called. In a task, the call first gives the writer of a
+--- cache up to five seconds to write the changes made so far.
 function Behind:close()
+  local node = self.septum.node
   belongings.remove(self)
+  if node.writers[self] then
+    node.writers[self] = nil
+    if task.current() and coroutine.isyieldable() and core.is_open(node.handle) then
+      task.shield(task.await, core.behind_flush, self.septum.handle)
+    end
+  end
   core.release(self.held)
 end
 
@@ -75,7 +84,9 @@ return function(methods)
       options and options.size or 0, text.optional_ms(options, "every"),
       function(owed, batch) begin(node, owed, handler, batch) end)
     if not held then return nil, message, code end
-    return belongings.add(setmetatable({ name = self.name .. "." .. name, held = held }, Behind))
+    local writer = setmetatable({ name = self.name .. "." .. name, held = held, septum = self }, Behind)
+    self.node.writers[writer] = true
+    return belongings.add(writer)
   end
 
   --- Removes a write-behind writer from the cluster, and discards the changes that it has not written. Close it on all

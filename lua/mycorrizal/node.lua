@@ -17,6 +17,7 @@ local M <const> = {}
 --- A running node, as `myco.open()` returns it. Its fields give access to the subsystems.
 ---@class myco.node
 ---@field name string Name of the node.
+---@field writers table<myco.behind, true> The open write-behind writers. Do not modify the table.
 ---@field id string ID of the node, as 16 hexadecimal digits.
 ---@field listen string Address on which the node listens for other nodes.
 ---@field admin string TCP address for pulse, or "" if there is none.
@@ -83,13 +84,15 @@ end
 
 --- Shuts the node down gracefully: hands over its work, flushes its data and frees its resources. If the node is
 --- declared as `local node <close>`, Lua closes it automatically. Fails with EUNAVAILABLE if other nodes could not take
---- over the node's data. In that case, keep the data directory and open the node again.
+--- over the node's data. In that case, keep the data directory and open the node again. It also fails if a cache
+--- loses changes that write-behind has not written.
 ---@return true?
 ---@return string? message
 ---@return string? code
 function Node:close()
   if not self.owned or not core.is_open(self.handle) then return true end
   task.shield(task.await, workers.drain, self.jobs)
+  while next(self.writers) do (next(self.writers) --[[@as myco.behind]]):close() end
   if not core.is_open(self.handle) then return true end
   if self.traces.on then task.shield(self.traces.stop, self.traces) end
   return task.shield(task.await, core.close, self.handle)
@@ -104,7 +107,7 @@ Node.__tostring = function(self) return ("node %s (%s)"):format(self.name, self.
 ---@return myco.node
 function M.new(handle, owned)
   local self = setmetatable(core.about(handle), Node)
-  self.handle, self.owned, self.modules = handle, owned, {}
+  self.handle, self.owned, self.modules, self.writers = handle, owned, {}, {}
   self.traces = traces.new(self)
   self.mycel, self.cytoplasm = mycel.new(self), cytoplasm.new(self)
   self.nodosum, self.hypha = nodosum.new(self), hypha.new(self)

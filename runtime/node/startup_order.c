@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/os.h"
 #include "base/parse_units.h"
+#include "core/client/flush_writers.h"
 #include "core/member/gossip_key_file.h"
 #include "node/advertised_address.h"
 #include "node/call.h"
@@ -327,11 +328,22 @@ int node_parts_open(struct myco *node, struct myco_err *err)
 
 /* ── stopping ── */
 
+/* Whatever the flush could not save is reported when the node leaves. */
+static void flushed(const struct myco_result *result, void *data)
+{
+    struct myco *node = data;
+    (void)result;
+    __atomic_store_n(&node->closing, true, __ATOMIC_SEQ_CST);
+    node_parts_close(node);
+}
+
 static void stopped(void *data)
 {
     struct myco *node = data;
-    __atomic_store_n(&node->closing, true, __ATOMIC_SEQ_CST);
-    node_parts_close(node);
+    if (node->core)
+        core_writers_flush(node->core, 0, flushed, node);
+    else
+        flushed(NULL, node);
 }
 
 void node_parts_stop(struct myco *node)

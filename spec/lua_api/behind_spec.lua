@@ -108,3 +108,39 @@ describe("write-behind", function()
     assert.is_false(sets:remove_write_behind("record"))
   end)
 end)
+
+describe("closing a node whose cache has unwritten changes", function()
+  local folder, node, cache, rows
+
+  local function write(batch)
+    for _, change in ipairs(batch) do rows[change.key] = change.value end
+  end
+
+  before_each(function()
+    folder, rows = helper.new_folder(), {}
+    node = helper.open_node(folder)
+    cache = assert(node.mycel:septum("users", { kind = "cache", hyphae = 2 }))
+  end)
+
+  after_each(function()
+    node:close()
+    helper.remove(folder)
+  end)
+
+  it("writes them first", function()
+    assert(cache:write_behind("db", write, { every = "1h" }))
+    assert(cache:put("ann", "Oslo"))
+    assert(node:close())
+    assert.same({ ann = "Oslo" }, rows)
+  end)
+
+  it("fails if no writer is left to write them", function()
+    local writer = assert(cache:write_behind("db", write, { every = "1h" }))
+    assert(cache:put("ann", "Oslo"))
+    writer:close()
+    assert(cache:put("bob", "Lima"))
+    local closed, message, code = node:close()
+    assert.same({ nil, "EUNAVAILABLE", { ann = "Oslo" } }, { closed, code, rows })
+    assert.matches("the cache users has changes that write-behind has not written", message, 1, true)
+  end)
+end)

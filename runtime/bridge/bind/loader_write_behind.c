@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "bridge/bind/bind.h"
+#include "bridge/flush_writers.h"
 
 /* NULL: it is closed, and what was owed to it is gone. */
 static struct myco *open_node(lua_State *L)
@@ -218,7 +219,15 @@ static int behind_remove(lua_State *L)
     return myco__started(L, myco_behind_remove_async(septum, name, on_dropped, call), call);
 }
 
-const luaL_Reg myco__bind_backing[] = {{"invalidate", invalidate}, {"behind_remove", behind_remove},
-    {"loader", loader_open}, {"loader_get", loader_get}, {"loaded", loaded},
-    {"load_failed", load_failed}, {"write_behind", write_behind}, {"written", written},
-    {NULL, NULL}};
+/* behind_flush(septum, callback): true once the writers have finished. */
+static int behind_flush(lua_State *L)
+{
+    struct myco_septum *septum = myco__check_septum(L, 1);
+    struct myco__call *call = myco__call_new(L, 2);
+    return myco__started(L, myco__flush_writers(septum, on_dropped, call), call);
+}
+
+const luaL_Reg myco__bind_backing[] = {{"behind_flush", behind_flush}, {"invalidate", invalidate},
+    {"behind_remove", behind_remove}, {"loader", loader_open}, {"loader_get", loader_get},
+    {"loaded", loaded}, {"load_failed", load_failed}, {"write_behind", write_behind},
+    {"written", written}, {NULL, NULL}};

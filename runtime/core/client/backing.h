@@ -53,6 +53,9 @@ struct core_backlog_reader *core_backlog_reader_new(struct myco_core *core, uint
     uint64_t writer, const struct myco_behind_options *options,
     const struct core_backlog_events *events);
 void core_backlog_reader_written(struct core_backlog_reader *reader);
+/* Reads without delay each shard that may have unwritten changes from before `since_ms`. Returns
+ * whether there is such a shard. */
+bool core_backlog_reader_hurry(struct core_backlog_reader *reader, uint64_t since_ms);
 void core_backlog_reader_free(struct core_backlog_reader *reader);
 
 #endif

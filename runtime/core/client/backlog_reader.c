@@ -19,6 +19,9 @@ struct shard {
     struct core_op *op;
     bool due, has_page;
     uint64_t epoch, offset; /* of the last page */
+    bool is_last_page;
+    uint64_t read_ms,
+        written_ms; /* The last read began; all changes before this time are written. */
 };
 
 struct core_backlog_reader {
@@ -86,6 +89,8 @@ static void on_page(const struct myco_result *result, void *data)
     if (events) {
         for (uint32_t i = 0; i < count; i++) reader->events.change(&events[i], reader->events.data);
         shard->has_page = count > 0;
+        shard->is_last_page = result->count == CORE_BACKLOG_EMPTY;
+        if (shard->is_last_page && !count) shard->written_ms = shard->read_ms;
         reader->received += count;
         reader->has_more |= result->count == CORE_BACKLOG_MORE;
         reader->has_later |= result->count == CORE_BACKLOG_LATER;
@@ -121,6 +126,7 @@ static void read_shards(void *data)
         myco_buf_u32(&op->value, reader->count_max / chosen);
         myco_buf_u32(&op->value, BATCH_SIZE_MAX / chosen);
         shard->due = false;
+        shard->read_ms = myco_now_ms(reader->core->env);
         left--;
         start(shard, op);
     }
@@ -133,6 +139,7 @@ static void on_acknowledged(const struct myco_result *result, void *data)
     struct shard *shard = data;
     shard->op = NULL;
     if (result->status) shard->due = true;
+    if (!result->status && shard->is_last_page) shard->written_ms = shard->read_ms;
     if (--shard->reader->waiting == 0) become_idle(shard->reader);
 }
 
@@ -152,6 +159,15 @@ void core_backlog_reader_written(struct core_backlog_reader *reader)
 }
 
 /* ── Signals ── */
+
+bool core_backlog_reader_hurry(struct core_backlog_reader *reader, uint64_t since_ms)
+{
+    bool pending = false;
+    for (uint32_t i = 0; i < reader->shard_count; i++)
+        if (reader->shards[i].written_ms <= since_ms) pending = reader->shards[i].due = true;
+    if (pending && reader->stage == IDLE) myco_timer_start(&reader->timer, 0, 0);
+    return pending;
+}
 
 static bool on_watch(const struct myco_watch_page *page, void *data)
 {

@@ -11,11 +11,13 @@ struct core_ask {
     struct myco_map requests; /* request → struct core_op, sent to a node */
     uint64_t next_request;
     struct myco_timer retry;
-    bool retrying;                  /* it runs for what waits, not only for deadlines */
-    struct myco_list watches;       /* of this node */
-    struct myco_list near;          /* near_cache.c */
-    struct myco_list loaders;       /* read_through.c */
-    struct myco_list behinds;       /* write_behind.c */
+    bool retrying;            /* it runs for what waits, not only for deadlines */
+    struct myco_list watches; /* of this node */
+    struct myco_list near;    /* near_cache.c */
+    struct myco_list loaders; /* read_through.c */
+    struct myco_list behinds; /* write_behind.c */
+    struct myco_list flushes; /* flush_writers.c */
+    uint64_t no_flush_until_ms;
     struct myco_list registrations; /* writer_registration.c */
     struct myco_list searches;      /* septa.c: septa that are being created or looked for */
     struct myco_map differences;    /* septa.c: which were told */

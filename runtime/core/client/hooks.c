@@ -2,6 +2,7 @@
 #include "core/subsystem.h"
 
 #include "core/client/client_internal.h"
+#include "core/client/flush_writers.h"
 #include "core/client/near_cache.h"
 #include "core/client/read_through.h"
 #include "core/client/write_behind.h"
@@ -20,6 +21,7 @@ static void open(struct myco_core *core)
     myco_list_init(&core->ask->near);
     myco_list_init(&core->ask->loaders);
     myco_list_init(&core->ask->behinds);
+    myco_list_init(&core->ask->flushes);
     myco_list_init(&core->ask->registrations);
     myco_list_init(&core->ask->searches);
     myco_timer_init(&core->ask->retry, core->env, retry, core);
@@ -46,6 +48,7 @@ static void septum_changed(struct myco_core *core, const struct myco_septum_reco
 /* Who asks by operations ends before these do. */
 static void stop(struct myco_core *core)
 {
+    core_writers_flush_stop(core);
     core_behinds_stop(core);
     core_watches_close(core);
     core_near_close(core);

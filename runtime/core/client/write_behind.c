@@ -576,6 +576,34 @@ void core_behind_free(struct core_behind *behind)
 
 /* ── closing ── */
 
+bool core_behinds_open(const struct myco_core *core, const struct myco_septum_record *septum)
+{
+    MYCO_LIST_EACH (link, &core->ask->behinds) {
+        const struct core_behind *behind = MYCO_CONTAINER(link, struct core_behind, link);
+        if (behind->registration &&
+            myco_state_septum_current(core->state, behind->septum) == septum)
+            return true;
+    }
+    return false;
+}
+
+bool core_behinds_hurry(struct myco_core *core, uint64_t septum_id, uint64_t since_ms)
+{
+    bool pending = false;
+    MYCO_LIST_EACH (link, &core->ask->behinds) {
+        struct core_behind *behind = MYCO_CONTAINER(link, struct core_behind, link);
+        const struct myco_septum_record *septum =
+            myco_state_septum_current(core->state, behind->septum);
+        if (!behind->duty || !septum || septum->options.kind != MYCO_SEPTUM_CACHE) continue;
+        if (septum_id && septum != myco_state_septum_current(core->state, septum_id)) continue;
+        if (behind->duty->reader)
+            pending |= core_backlog_reader_hurry(behind->duty->reader, since_ms);
+        else
+            pending |= !core_registration_uses_log(behind->registration);
+    }
+    return pending;
+}
+
 void core_behinds_stop(struct myco_core *core)
 {
     MYCO_LIST_EACH (link, &core->ask->behinds) {

@@ -5,6 +5,7 @@
 #include "core/core.h"
 
 struct core_behind;
+struct myco_septum_record;
 
 void core_behinds_stop(struct myco_core *core);  /* before its watches and operations end */
 void core_behinds_close(struct myco_core *core); /* after its elections ended */
@@ -16,6 +17,12 @@ int core_behind_check(const char *septum, const char *name,
 struct core_behind *core_behind_new(struct myco_core *core, uint64_t septum_id, const char *septum,
     const char *name, const struct myco_behind_options *options, myco_batch_cb cb, void *data);
 void core_behind_free(struct core_behind *behind);
+
+/* Whether this node has an open writer of the septum. */
+bool core_behinds_open(const struct myco_core *core, const struct myco_septum_record *septum);
+/* Makes the running writers of a cache, or of all caches if `septum` is 0, deliver without delay.
+ * Returns whether one of them may still lack a change from before `since_ms`. */
+bool core_behinds_hurry(struct myco_core *core, uint64_t septum, uint64_t since_ms);
 
 /* Takes the batch. status 0: it was written. */
 void core_batch_answer(struct myco_batch *batch, int status, const char *message);

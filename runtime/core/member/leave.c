@@ -24,6 +24,7 @@
 #include "core/member/idle_sleep.h"
 #include "core/member/member.h"
 #include "core/schedule/attempts.h"
+#include "core/serve/backlog.h"
 #include "core/shards/replicas.h"
 #include "core/shards/transfers.h"
 
@@ -294,11 +295,35 @@ static void record_lost_files(struct myco_core *core)
         path, core->joined ? count_remaining(core).durable : 0);
 }
 
+/* A cache is only in memory, so a shard that no other node holds takes its unwritten changes along. */
+static void record_unwritten_changes(struct myco_core *core)
+{
+    struct myco_err *result = &core->member->leave.result;
+    if (!core->joined) return;
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+        const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
+        if (!septum || !septum->writer_count || septum->options.kind != MYCO_SEPTUM_CACHE) continue;
+        const struct myco_set *set = &septum->hyphae[copy->index].set;
+        if (set->primary != core->identity.id || other_holder_stays(core, set)) continue;
+        if (!core_backlog_exists(copy)) continue;
+        MYCO_ERROR(core->env->log, "mycel",
+            "this node is stopping with cached changes that write-behind has not written to the "
+            "database",
+            "septum=%s shard=%u", septum->name, copy->index);
+        if (result->code) continue;
+        myco_err(result, MYCO_EUNAVAILABLE,
+            "leave: the cache %.40s has changes that write-behind has not written to the database, "
+            "and they are lost. Keep a writer open until the node closes, or use a durable septum",
+            septum->name);
+    }
+}
+
 static void say_goodbye(struct myco_core *core)
 {
     enter(core, LEAVE_GOODBYE);
     myco_timer_stop(&core->member->leave.timer);
     record_result(core);
+    record_unwritten_changes(core);
     record_lost_files(core);
     hand_over_lead(core);
     if (!core_member_failed(core)) myco_swim_leave(core->swim); /* Otherwise it counts as dead. */

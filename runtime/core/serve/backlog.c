@@ -103,6 +103,25 @@ bool core_backlog_holds(const struct core_hypha *copy, const struct myco_table_i
     return false;
 }
 
+struct search {
+    const struct core_hypha *copy;
+    bool found;
+};
+
+static bool is_written(const struct myco_table_item *item, void *data)
+{
+    struct search *search = data;
+    search->found |= core_backlog_holds(search->copy, item);
+    return !search->found;
+}
+
+bool core_backlog_exists(const struct core_hypha *copy)
+{
+    struct search search = {copy, false};
+    myco_table_each(myco_hypha_table(copy->hypha), is_written, &search);
+    return search.found;
+}
+
 /* ── Writes ── */
 
 /* Returns false if the write is to be logged as it is. */

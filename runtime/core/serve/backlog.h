@@ -50,6 +50,8 @@ struct core_backlog_size {
 void core_backlog_tick(struct core_hypha *copy, size_t *budget);
 /* Whether the shard has unwritten entries, or is still looking for them. */
 bool core_backlog_pending(const struct core_hypha *copy);
+/* Whether the shard has unwritten entries. It reads the whole table, so it is only for a shutdown. */
+bool core_backlog_exists(const struct core_hypha *copy);
 /* Adds the backlog of one writer to `size`, or that of all writers if `writer` is 0. */
 void core_backlog_measure(struct core_hypha *copy, uint64_t writer, struct core_backlog_size *size);
 

@@ -4,6 +4,8 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "bridge/flush_writers.h"
+#include "core/client/flush_writers.h"
 #include "core/client/write_behind.h"
 #include "node/call.h"
 
@@ -51,6 +53,24 @@ int myco_write_behind(struct myco_septum *septum, const char *name,
     if (rc == 0) return 0;
     *behind_out = NULL;
     return myco_err(err, rc, "write-behind %s: %s", name, myco_strerror(rc));
+}
+
+struct flush_call {
+    struct node_ask ask;
+    struct myco_septum *septum;
+};
+
+static void begin_flush(struct myco *node, struct node_ask *ask)
+{
+    const struct flush_call *call = MYCO_CONTAINER(ask, struct flush_call, ask);
+    core_writers_flush(node->core, call->septum->id, ask->cb, ask->data);
+}
+
+int myco__flush_writers(struct myco_septum *septum, myco_result_cb cb, void *data)
+{
+    struct flush_call *call = myco_alloc(sizeof *call);
+    *call = (struct flush_call){{.begin = begin_flush, .cb = cb, .data = data}, septum};
+    return node_ask(septum->node, &call->ask);
 }
 
 static int do_close(struct myco *node, void *arg)

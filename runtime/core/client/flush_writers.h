@@ -1,0 +1,14 @@
+/* Gives write-behind writers time to finish before they, or their node, close. Only caches need this:
+ * the unwritten changes of a durable septum survive a restart. */
+#ifndef MYCO_CORE_CLIENT_FLUSH_WRITERS_H
+#define MYCO_CORE_CLIENT_FLUSH_WRITERS_H
+
+#include "core/core.h"
+
+/* Waits until this node's writers have written the changes made so far, and this node's primaries
+ * have none of them left. `septum` 0 means all caches. It gives up after five seconds. `cb` receives
+ * 0, ETIMEDOUT or ECLOSED, and runs before the call returns if there is nothing to wait for. */
+void core_writers_flush(struct myco_core *core, uint64_t septum, myco_result_cb cb, void *data);
+void core_writers_flush_stop(struct myco_core *core);
+
+#endif

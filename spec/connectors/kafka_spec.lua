@@ -51,6 +51,18 @@ describe("kafka", function()
     return started:wait_end(), started.out, started.err
   end
 
+  it("fails a dry run if the broker cannot be reached", function()
+    local folder <const>, topic <const> = helper.new_folder(), new_topic()
+    finally(function() helper.remove(folder) end)
+    local function try(brokers)
+      return helper.run { "workflow", "try", helper.write(folder .. "/flow.lua",
+        ('return { { "generate", count = 2 }, { "kafka", brokers = %q, topic = %q } }'):format(brokers, topic)) }
+    end
+    local ran <const> = try(broker.brokers)
+    assert.equal(0, ran.status, ran.err)
+    assert.equal(1, try("127.0.0.1:" .. require("spec.support.cluster").free_ports(1)[1]).status)
+  end)
+
   it("holds to the contract of sources", function()
     check(conformance.source(function()
       local topic <const> = new_topic()

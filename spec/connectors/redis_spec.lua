@@ -60,6 +60,19 @@ describe("redis", function()
     end)
   end
 
+  it("fails a dry run into a key of another type, and writes nothing", function()
+    local folder <const>, name <const> = helper.new_folder(), new_name()
+    finally(function() helper.remove(folder) end)
+    local file <const> = helper.write(folder .. "/flow.lua",
+      ('return { { "generate", count = 2 }, { "redis", url = %q, list = %q } }'):format(server.url, name))
+    assert.equal(0, helper.run { "workflow", "try", file }.status)
+    assert.matches("^0", server:ask("exists", name))
+    server:ask("set", name, "text")
+    local ran <const> = helper.run { "workflow", "try", file }
+    assert.equal(1, ran.status)
+    assert.matches("already exists with a different type (string)", ran.err, 1, true)
+  end)
+
   it("holds to the contract of destinations", function()
     local connector <const> = assert(module.declaration("connectors", "redis"))
     check(conformance.destination(function()

@@ -66,8 +66,9 @@ local function list(context, _, flags)
   if not found then return nil, silent, code end
   local all, rows = {}, {}
   for i, each in ipairs(found) do all[i] = each.item end
-  local done, message, failure = add_others(context, all)
-  if not done then return nil, message, failure end
+  local notes = { silent[1] and "no response from: " .. table.concat(silent, ", ") or nil }
+  local done, message = add_others(context, all)
+  if not done then notes[#notes + 1] = "cannot list the workflows of daemons: " .. message end
   for i, item in ipairs(all) do
     rows[i] = {
       workflow = item.name, state = item.state, node = item.node ~= "" and item.node or "-", records = item.records,
@@ -77,7 +78,7 @@ local function list(context, _, flags)
   return {
     value = all, rows = rows,
     columns = { "workflow", "state", "node", "records", "written", "failed", "lag", "reason" },
-    head = silent[1] and "no response from: " .. table.concat(silent, ", ") or nil,
+    head = notes[1] and table.concat(notes, "\n"),
   }
 end
 

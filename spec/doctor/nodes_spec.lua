@@ -59,9 +59,11 @@ local function write_late_workflow(cluster, directory)
 end
 
 local function start_with_short_stall_limit(cluster)
-  local config = ('return { workflows = { %q, stalled_after = "200ms" } }'):format(
+  local config = ('return { workflows = { %q, stalled_after = "1s" } }'):format(
     write_late_workflow(cluster, cluster.folder))
-  cluster:start(ONE_NODE, { args = { "--config", helper.write(cluster.folder .. "/node.lua", config) } })
+  cluster:spawn("a", { args = { "--config", helper.write(cluster.folder .. "/node.lua", config) } })
+  cluster:start { "b", "c" }
+  cluster:wait_ready "a"
 end
 
 local function start_with_store(cluster)
@@ -150,7 +152,7 @@ local FAULTS <const> = {
     end,
   },
   {
-    name = "a workflow whose destination is missing", nodes = ONE_NODE, start = start_with_short_stall_limit,
+    name = "a workflow whose destination is missing", start = start_with_short_stall_limit,
     inject = function(cluster) write_late_workflow(cluster, cluster.folder .. "/missing") end,
     code = "workflow_stalled", finding = "late is stalled: file: the directory .*/missing does not exist",
     metric = { name = "mycorrizal_workflow_stalled", labels = { workflow = "late" } },

@@ -46,8 +46,9 @@ groups:
         annotations:
           summary: "{{ $value }} hyphae (shards) of {{ $labels.septum }} are unavailable"
           description: "Run `pulse why {{ $labels.septum }} KEY` to find the cause."
+      # A cluster of one node cannot have replicas. Members that are down still count.
       - alert: MycorrizalFewCopies
-        expr: max by (septum) (mycorrizal_septum_hyphae_under_replicated) > 0
+        expr: max by (septum) (mycorrizal_septum_hyphae_under_replicated unless on (job, instance) mycorrizal_members_alive + mycorrizal_members_dead == 1) > 0
         for: 10m
         labels: { severity: warning }
         annotations:

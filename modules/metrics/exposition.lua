@@ -88,29 +88,15 @@ local function add_hypha(tally, hypha, copies, durable)
   if durable and hypha.primary_here then tally.behind = tally.behind + math.max(0, hypha.offset - hypha.persisted) end
 end
 
--- A shard cannot have more replicas than the cluster has members, so a single node is not under-replicated. Members
--- that are down still count.
-local function replicas_possible(facts)
-  local members
-  for _, metric in ipairs(facts.metrics) do
-    if metric.name == "mycorrizal_members_alive" or metric.name == "mycorrizal_members_dead" then
-      members = (members or 0) + metric.value
-    end
-  end
-  return members or math.huge
-end
-
 local function tally_septa(facts)
-  local tallies, by_name, possible = {}, {}, replicas_possible(facts)
+  local tallies, by_name = {}, {}
   for i, septum in ipairs(facts.septa) do
     tallies[i] = new_tally()
     tallies[i].septum, by_name[septum.name] = septum, tallies[i]
   end
   for _, hypha in ipairs(facts.hyphae) do
     local tally = by_name[hypha.septum]
-    if tally then
-      add_hypha(tally, hypha, math.min(tally.septum.replicas + 1, possible), tally.septum.kind == "durable")
-    end
+    if tally then add_hypha(tally, hypha, tally.septum.replicas + 1, tally.septum.kind == "durable") end
   end
   for _, obstacle in ipairs(facts.health.unavailable) do
     local tally = by_name[obstacle.septum]
@@ -150,8 +136,7 @@ local function write_septa(out, facts)
   write_family(out, "mycorrizal_septum_hyphae_unavailable", "gauge",
     "Hyphae (shards) that this node cannot read or write now.", by_septum(tallies, "unavailable"))
   write_family(out, "mycorrizal_septum_hyphae_under_replicated", "gauge",
-    "Hyphae (shards) with fewer in-sync replicas than configured, in the whole cluster. Replicas for which the cluster "
-      .. "has too few members are not counted.", by_septum(tallies, "short"))
+    "Hyphae (shards) with fewer in-sync replicas than configured, in the whole cluster.", by_septum(tallies, "short"))
   write_family(out, "mycorrizal_septum_unpersisted_records", "gauge",
     "Records in this node's primary shards that are not yet uploaded to the object store.",
     by_septum(tallies, "behind", "durable"))

@@ -17,6 +17,19 @@ tests:
         exp_samples:
           - { labels: '{alertname="MycorrizalNodeDown",instance="n1"}', value: 1 }
           - { labels: '{alertname="MycorrizalMembersDown"}', value: 1 }
+  - name: missing replicas are a fault for the last survivor of a cluster, but not for a single node
+    interval: 1m
+    input_series:
+      - { series: 'mycorrizal_septum_hyphae_under_replicated{instance="single",septum="a"}', values: 8x20 }
+      - { series: 'mycorrizal_members_alive{instance="single"}', values: 1x20 }
+      - { series: 'mycorrizal_members_dead{instance="single"}', values: 0x20 }
+      - { series: 'mycorrizal_septum_hyphae_under_replicated{instance="survivor",septum="b"}', values: 8x20 }
+      - { series: 'mycorrizal_members_alive{instance="survivor"}', values: 1x20 }
+      - { series: 'mycorrizal_members_dead{instance="survivor"}', values: 2x20 }
+    promql_expr_test:
+      - expr: count by (septum) (ALERTS{alertname="MycorrizalFewCopies",alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{ labels: '{septum="b"}', value: 1 }]
   - name: a node never started
     interval: 1m
     input_series:

@@ -42,20 +42,6 @@ describe("an exposition", function()
     assert.is_nil(of "lease_ms")
   end)
 
-  it("counts a missing replica only if the cluster has a member for it, even one that is down", function()
-    for dead = 0, 1 do
-      local families = parse(exposition.text(facts {
-        metrics = {
-          { name = "mycorrizal_members_alive", kind = "gauge", help = "alive", value = 1 },
-          { name = "mycorrizal_members_dead", kind = "gauge", help = "dead", value = dead },
-        },
-        septa = { { name = "s", replicas = 2, kind = "durable" } },
-        hyphae = { { septum = "s", primary = "a", in_sync = { "a" } } },
-      }))
-      assert.equal(dead, value_of(families, "mycorrizal_septum_hyphae_under_replicated"))
-    end
-  end)
-
   it("counts hyphae that lack copies or a primary, and copies by their role", function()
     local function hypha(fields)
       fields.septum, fields.in_sync = "s", fields.in_sync or { "a", "b" }

@@ -69,6 +69,17 @@ install_node_tools() {
   (cd "$folder" && npm ci --no-audit --no-fund --loglevel=error >&2) || return 1
   cp "$folder/package-lock.json" "$folder/node_modules/.installed"
 }
+
+# Installs Schemathesis in build/schemathesis, at the versions in spec/openapi/requirements.txt.
+has_schemathesis() { cmp -s "$top/spec/openapi/requirements.txt" "$top/build/schemathesis/.installed"; }
+install_schemathesis() {
+  local folder=$top/build/schemathesis requirements=$top/spec/openapi/requirements.txt
+  has_schemathesis && return
+  /usr/bin/python3 -m venv --clear "$folder" >&2 || return 1
+  "$folder/bin/pip" install --quiet --no-compile --disable-pip-version-check -r "$requirements" >&2 || return 1
+  cp "$requirements" "$folder/.installed"
+}
+
 is_node_new() { have npm && [ "$(node -p 'process.versions.node.split(".")[0] >= 20' 2>/dev/null)" = true ]; }
 
 # Debian 12 has an older one: then by conda-forge, in build/.

@@ -16,6 +16,7 @@
 ---@field most string? the option that says how many items it gives: 100 unless somebody says, 1,000 at most
 ---@field only table<string, true>? of its options
 ---@field one string? the command gives a list, and the call the row whose field of this name is as in the path
+---@field json boolean? the command returns its data only with the option --json
 ---@field is_text boolean? its argument is a file's text: what pulse does before, reading files, is not for this machine
 
 ---@type control.call[]
@@ -103,7 +104,7 @@ return {
   { "POST", "/messages", "pub", only = { headers = true, delay = true, id = true } },
   { "GET", "/delayed", "delayed" },
   { "DELETE", "/delayed/:id", "delayed cancel" },
-  { "GET", "/schedules", "cron list", by = "name" },
+  { "GET", "/schedules", "cron list", by = "id" },
   { "POST", "/schedules", "cron add" },
   { "POST", "/schedules/:name/pause", "cron pause" },
   { "POST", "/schedules/:name/resume", "cron resume" },
@@ -132,5 +133,5 @@ return {
   { "PUT", "/roles/:name", "role set" },
   { "DELETE", "/roles/:name", "role remove" },
   { "GET", "/audit", "audit" },
-  { "GET", "/backups", "backup list" },
+  { "GET", "/backups", "backup list", json = true },
 }

@@ -167,6 +167,9 @@ local function admit(fleet, request)
   return { name = daemon.name, labels = labels, takes_failed = takes_failed }, body, fresh, has_ended
 end
 
+-- A plain empty table would be encoded as a JSON array.
+local function as_object(map) return next(map) and map or setmetatable({}, {}) end
+
 -- What is new for a daemon that knows as much.
 local function tell(self, daemon, known_there, ticket)
   local found, known = self.fleet.told:to(daemon)
@@ -178,7 +181,8 @@ local function tell(self, daemon, known_there, ticket)
   local seals, message, code = recalls.seals(self.fleet, found)
   if not seals then return problem.new(code, message) end
   return answer_with(ticket, {
-    known = known, definitions = found, seals = seals, asks = self.asks:take(daemon.name), nodes = self.nodes,
+    known = known, definitions = as_object(found), seals = as_object(seals),
+    asks = self.asks:take(daemon.name), nodes = self.nodes,
   })
 end
 

@@ -8,8 +8,10 @@ local inside <const> = require "mycorrizal.admin.local_client"
 local json <const> = require "mycorrizal.json"
 local list <const> = require "control.pagination"
 local problem <const> = require "control.error_response"
+local schemas <const> = require "control.response_schemas"
 local version <const> = require "control.etag"
 local watcheds <const> = require "mycorrizal.fleet.live_status"
+local zero_bytes <const> = require "control.zero_bytes"
 
 local M <const> = {}
 
@@ -21,7 +23,7 @@ local PAGE <const>, PAGE_MAX <const> = 100, 1000 -- of what has pages of its own
 --- What a call takes beside the path: the command's arguments and options by their names.
 ---@param call control.call
 ---@return table<string, { doc: string, needed: boolean?, list: boolean?, switch: boolean?, choices: string[]?,
---- lines: boolean? }>
+--- lines: boolean?, integer: boolean? }>
 function M.fields(call)
   local definition, fields = assert(command.find(call[3])), {}
   for _, argument in ipairs(definition.args) do
@@ -35,8 +37,9 @@ function M.fields(call)
   end
   for name, flag in pairs(definition.flags or {}) do
     if name ~= "json" and not flag.stdin and (not call.only or call.only[name]) then
-      fields[name] = fields[name]
-        or { doc = flag[2], switch = not flag[1] or nil, choices = flag.values, lines = flag.lines }
+      fields[name] = fields[name] or {
+        doc = flag[2], switch = not flag[1] or nil, choices = flag.values, lines = flag.lines, integer = flag.integer,
+      }
     end
   end
   return fields
@@ -55,6 +58,8 @@ local function given_in(request)
   if type(given) ~= "table" or json.is_array(given) and next(given) then
     return nil, "the request body is not a JSON object: " .. (message or "expected { … }"), code or "EINVAL"
   end
+  message = zero_bytes.find(given)
+  if message then return nil, message, "EINVAL" end
   return given
 end
 
@@ -66,7 +71,11 @@ local function as_word(field, value)
     return nil, "must be true or false"
   elseif field.list then
     if type(value) ~= "table" then value = { value } end
-    for i, item in ipairs(value) do value[i] = tostring(item) end
+    if next(value) and not json.is_array(value) then return nil, "must be a list of strings" end
+    for i, item in ipairs(value) do
+      if type(item) == "table" then return nil, "must be a list of strings" end
+      value[i] = tostring(item)
+    end
     return value
   elseif field.lines and type(value) == "table" then
     local lines = {}
@@ -124,6 +133,7 @@ local function read(call, request)
     local most = math.tointeger(tonumber(values[call.most] or PAGE))
     values[call.most] = most and math.max(1, math.min(most, PAGE_MAX)) or values[call.most]
   end
+  if call.json then values.json = true end
   local args = {}
   for _, argument in ipairs(definition.args) do args[argument[1]], values[argument[1]] = values[argument[1]], nil end
   local ok, message = command.check(definition, args, values)
@@ -186,7 +196,7 @@ local function shown(node, call, request, result)
   end
   local has_numbers = call.daemons and not request.query.fields
   if request.stays and has_numbers then see(node, call, value.items or { value }) end
-  local body = json.encode(value) .. "\n"
+  local body = json.encode(schemas.mark_objects(call, value)) .. "\n"
   local headers = { ["Content-Type"] = "application/json", ["Cache-Control"] = "no-store" }
   local number = version_of(value)
   if request.method ~= "GET" then

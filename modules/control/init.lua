@@ -24,6 +24,7 @@ local once <const> = require "control.idempotency"
 local openapi <const> = require "control.openapi"
 local page <const> = require "control.page"
 local proxies <const> = require "control.reverse_proxy"
+local problem <const> = require "control.error_response"
 local rates <const> = require "control.rate_limit"
 local revocation <const> = require "control.revocation"
 local routes <const> = require "control.routes"
@@ -31,6 +32,7 @@ local sessions <const> = require "control.authentication"
 local task <const> = require "mycorrizal.task"
 local traced <const> = require "control.tracing"
 local upkeep <const> = require "control.fleet_upkeep"
+local zero_bytes <const> = require "control.zero_bytes"
 
 local API <const> = "/api/v1"
 
@@ -39,6 +41,8 @@ local function serve(node, server, proxy, who_asks, rate)
     local handler <const> = traced.handler(node.traces, API .. path, function(request)
       local who, refusal = who_asks:who(request)
       if who then refusal = rate:refusal(who) end
+      local invalid <const> = not refusal and (zero_bytes.find(request.params) or zero_bytes.find(request.query))
+      if invalid then refusal = problem.new("EINVAL", invalid) end
       return refusal or revocation.run(node, who_asks, who, request, handle, is_stream)
     end)
     server:route(method, API .. path, limits or { body = "1MiB" }, handler)

@@ -3,12 +3,16 @@
 local answer <const> = require "control.handle_call"
 local command <const> = require "mycorrizal.command"
 local list <const> = require "control.pagination"
+local schemas <const> = require "control.response_schemas"
 
 local M <const> = {}
 
 local SAFE <const> = { GET = true }
 local BYTES <const> = "application/octet-stream"
-local ANYTHING <const> = { schema = true }
+local BINARY <const> = { schema = { type = "string", format = "binary" } }
+local ETAG <const> = {
+  ETag = { description = "The tag to send in If-Match or If-None-Match.", schema = { type = "string" } },
+}
 
 -- "/failed/records/*key" as OpenAPI writes it, and the names in it.
 local function template(path)
@@ -22,6 +26,7 @@ end
 
 local function schema(field)
   if field.switch then return { type = "boolean", description = field.doc } end
+  if field.integer then return { type = { "integer", "string" }, description = field.doc } end
   if field.lines then return { type = "array", items = { type = "object" }, description = field.doc } end
   if field.list then return { type = "array", items = { type = "string" }, description = field.doc } end
   return { type = "string", description = field.doc, enum = field.choices }
@@ -39,11 +44,13 @@ local function add_headers(call, definition, out)
   local function add(name, description)
     out[#out + 1] = { name = name, ["in"] = "header", schema = { type = "string" }, description = description }
   end
-  if call[1] == "POST" then
+  if SAFE[call[1]] then
+    add("If-None-Match", "The ETag of an earlier response. The status is 304 if the response has not changed.")
+  elseif call[1] == "POST" then
     add("Idempotency-Key", "A unique key for the request. A retry with the same key is not executed again.")
   end
-  if (definition.flags or {})["if-version"] then
-    add("If-Match", "The ETag of an earlier response. The request fails with 412 if the resource has changed.")
+  if not SAFE[call[1]] and (definition.flags or {})["if-version"] then
+    add("If-Match", "ETags of earlier responses, or * for any version. The request fails with 412 if none matches.")
     add("If-None-Match", "Set to * to write only if the resource does not exist.")
   end
   return out
@@ -64,7 +71,7 @@ local function parameters(call, names, fields)
       out[#out + 1] = { name = name, ["in"] = "query", schema = { type = kind, description = list.WORDS[name] } }
     end
   end
-  return out
+  return add_headers(call, assert(command.find(call[3])), out)
 end
 
 local function body(fields)
@@ -77,24 +84,37 @@ local function body(fields)
   return {
     required = #required > 0,
     content = { ["application/json"] = {
-      schema = { type = "object", properties = properties, required = required[1] and required or nil },
+      schema = {
+        type = "object", properties = properties, required = required[1] and required or nil,
+        additionalProperties = false,
+      },
     } },
   }
 end
 
-local function responses(call)
-  local result = { description = "Done" }
-  if SAFE[call[1]] then
-    local found = call.by and not call.whole and { ["$ref"] = "#/components/schemas/Page" } or true
-    result = { description = "The result of the request.", content = { ["application/json"] = { schema = found } } }
-  end
+local function success(route)
+  local found <const> = schemas.response(route)
+  if not found then return { description = "The request succeeded." } end
+  local named <const> = found["$ref"] and schemas.types()[found["$ref"]:match "%w+$"]
   return {
-    ["200"] = result,
+    description = found.description or named and named.description or "The result of the request.",
+    content = { ["application/json"] = { schema = found } },
+  }
+end
+
+local function responses(route, has_etag)
+  local found <const> = {
+    ["200"] = success(route),
     default = {
       description = "An error, in the problem details format.",
       content = { ["application/problem+json"] = { schema = { ["$ref"] = "#/components/schemas/Problem" } } },
     },
   }
+  if has_etag then
+    found["200"].headers = ETAG
+    found["304"] = { description = "The response still matches the ETag in If-None-Match.", headers = ETAG }
+  end
+  return found
 end
 
 local function id_of(call)
@@ -107,12 +127,16 @@ local function operation(call, names)
     operationId = id_of(call),
     summary = definition.summary, description = definition.doc, tags = { call[2]:match("^/(%w+)") },
     parameters = parameters(call, names, fields), requestBody = not SAFE[call[1]] and body(fields) or nil,
-    responses = responses(call),
+    responses = responses(call, SAFE[call[1]]),
   }
 end
 
 -- ── What is no command ──
 
+local EVENTS <const> = "A stream of server-sent events. The data of each event is JSON."
+local REDIRECT <const> = {
+  description = "A redirect for the browser to follow.", headers = { Location = { schema = { type = "string" } } },
+}
 local WHO <const> = { user = { { token = {} }, { session = {} } }, daemon = { { ticket = {} } } }
 
 local function texts(docs)
@@ -122,7 +146,7 @@ local function texts(docs)
 end
 
 local function content_of(given)
-  if given == "bytes" then return { [BYTES] = ANYTHING } end
+  if given == "bytes" then return { [BYTES] = BINARY } end
   return { ["application/json"] = { schema = {
     type = "object", properties = texts(given), required = sorted(given),
   } } }
@@ -142,17 +166,17 @@ local function described(route, names)
     local doc = (route.headers or {})[name]
     fields[#fields + 1] = { name = name, ["in"] = "header", schema = { type = "string" }, description = doc }
   end
-  local found = responses(route)
+  local found = responses(route, SAFE[route[1]] and (route.headers or {})["If-None-Match"] ~= nil)
   if route.talks then
     found["200"], found["101"] = nil, { description = "The connection is upgraded to a WebSocket." }
   end
-  if route.redirects then
-    found["200"], found["303"] = nil, { description = "A redirect to the URL in the Location header." }
-  end
-  if route.gives == BYTES then
-    found["200"].content = { [BYTES] = ANYTHING, ["application/json"] = ANYTHING }
+  if route.redirects then found["200"], found["303"] = nil, REDIRECT end
+  if route.status == 204 then found["200"], found["204"] = nil, found["200"] end
+  if route.gives == "text/event-stream" then
+    found["200"] = { description = EVENTS, content = { [route.gives] = { schema = { type = "string" } } } }
   elseif route.gives then
-    found["200"] = { description = "A stream of events, sent as they occur.", content = { [route.gives] = ANYTHING } }
+    found["200"].content = found["200"].content or {}
+    found["200"].content[route.gives] = BINARY
   end
   return {
     operationId = id_of(route), summary = route[3], tags = { route[2]:match "^/(%w+)" }, parameters = fields,
@@ -196,30 +220,7 @@ function M.document(calls, routes, version)
           description = "The session cookie from POST /session.",
         },
       },
-      schemas = {
-        Page = {
-          type = "object", required = { "items" },
-          properties = {
-            items = { type = "array" },
-            next = {
-              type = "string", description = "The cursor to pass as `after` for the next page. The last page has none.",
-            },
-            found = { type = "integer", description = "The total number of matching rows, if `skip` was given." },
-            counts = { type = "object", description = "The number of rows for each value of the field named in the "
-              .. "`count` parameter." },
-            sums = { type = "object", description = "The total of each field named in the `sum` parameter." },
-          },
-        },
-        Problem = {
-          type = "object", required = { "title", "status", "code" },
-          properties = {
-            type = { type = "string" }, title = { type = "string" }, status = { type = "integer" },
-            detail = {
-              type = "string" }, code = { type = "string", description = "The error code, such as EINVAL or ENOTFOUND.",
-            },
-          },
-        },
-      },
+      schemas = schemas.types(),
     },
   }
 end

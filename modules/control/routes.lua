@@ -30,6 +30,7 @@ local M <const> = {}
 ---@field body table<string, string>|"bytes"|nil
 ---@field headers table<string, string>?
 ---@field gives string?
+---@field status integer? 204 if a successful response has no body
 ---@field talks boolean? over a WebSocket
 ---@field redirects boolean? It responds with status 303, and is meant for a browser's navigation.
 
@@ -88,7 +89,7 @@ local function for_users(node, who_asks, calls)
         body = "4KiB" }, body = { token = "A user's credential, or the token that was logged at the first start.",
       },
     },
-    { "DELETE", "/session", "Signs out.", function(request) return who_asks:finish(request) end },
+    { "DELETE", "/session", "Signs out.", function(request) return who_asks:finish(request) end, status = 204 },
   }
 end
 

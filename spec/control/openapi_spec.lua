@@ -2,7 +2,10 @@
 
 local calls = require "spec.support.openapi_check"
 local control = require "spec.support.control"
+local fuzzer = require "spec.support.api_fuzzer"
 local helper = require "spec.support.helper"
+local json = require "mycorrizal.json"
+local tour = require "spec.support.api_tour"
 
 describe("the API's document", function()
   local api, stop, document, store
@@ -41,6 +44,13 @@ describe("the API's document", function()
     assert.same({}, calls.wrong_with(document))
   end)
 
+  it("describes the content of each successful response", function()
+    for _, one in ipairs(operations()) do
+      local success = one.about.responses["200"]
+      assert.is_true(not success or success.content ~= nil, one.where .. ": add a schema in modules/control/schemas")
+    end
+  end)
+
   it("says what each call that reads answers", function()
     local seen = 0
     for _, one in ipairs(operations()) do
@@ -54,8 +64,6 @@ describe("the API's document", function()
         local status, body, headers = api:ask("GET", one.path .. (query[1] and "?" .. table.concat(query, "&") or ""))
         assert.is_true(status < 500, ("%s: %d %s"):format(one.where, status, type(body) == "table" and body.detail))
         assert.is_true(is_described(one.about, status, headers), ("%s: %d"):format(one.where, status))
-        local schema = status == 200 and one.about.responses["200"].content["application/json"].schema
-        if type(schema) == "table" and schema["$ref"] then assert.is_table(body.items, one.where) end
         if not one.path:find("none", 1, true) and not query[1] then assert.equal(200, status, one.where) end
         seen = seen + 1
       end
@@ -87,5 +95,75 @@ describe("the API's document", function()
         assert.is_true(status == 401 or status == 403, ("%s: %d %s"):format(one.where, status, problem.detail))
       end
     end
+  end)
+end)
+
+describe("the API's schemas", function()
+  local node, api, stop, store, document_file, responses
+
+  local function run(...)
+    local process = helper.spawn { ... }
+    assert.equal(0, process:wait_end(), process.out .. process.err)
+    return process.out
+  end
+
+  local function validate(recorded)
+    local file = helper.write(node.folder .. "/responses.json", json.encode(recorded))
+    return run("build/schemathesis/bin/python", "-B", "spec/openapi/validate.py", document_file, file)
+  end
+
+  setup(function()
+    run("bash", "-c", ". scripts/lib.sh && install_schemathesis && install_node_tools spec/openapi")
+    store = helper.new_folder()
+    node, api, stop = control.start(([[store = "file:%s", workflows = { published = "connections" },
+      connections = { out = { "file", path = "%s/out.jsonl" } }]]):format(store, store), "rate = 0")
+    api:sign_in()
+    api.credential = select(2, api:ask("PUT", "/users/ada", { role = "admin" })).credential
+    document_file = helper.write(node.folder .. "/openapi.json", (select(4, api:ask("GET", "/openapi.json"))))
+    responses = tour.run(node, api, store)
+  end)
+  teardown(function()
+    stop()
+    helper.remove(store)
+  end)
+
+  it("match a real response of each operation", function()
+    assert.equal("", validate(responses))
+  end)
+
+  it("hold for input at the limits of its type", function()
+    local HUGE <const> = "4294967296"
+    for _, case in ipairs {
+      { 400, "GET", "/septa/a%00" }, { 400, "GET", "/values/a%00/key" }, { 400, "GET", "/services?name=%00" },
+      { 400, "POST", "/streams", { name = "a\0" } }, { 200, "POST", "/messages", { subject = "a", data = "\0" } },
+      { 400, "PUT", "/roles/odd", { right = { a = 1 } } }, { 200, "GET", "/audit?limit=" .. math.maxinteger },
+      { 400, "POST", "/jobs/mail", { data = "a", priority = HUGE } },
+      { 400, "POST", "/jobs/mail", { data = "a", retries = HUGE } },
+      { 400, "POST", "/jobs/mail", { data = "a", timeout = HUGE } },
+    } do
+      assert.equal(case[1], (api:ask(case[2], case[3], case[4])), json.encode(case))
+    end
+  end)
+
+  it("reject a response that has a wrong type or lacks a field", function()
+    local found = validate {
+      { method = "GET", path = "/users", status = 200, type = "application/json", body = '{"items":[{"name":7}]}' },
+    }
+    assert.matches('7 is not of type "string"', found, 1, true)
+    assert.matches('"version" is a required property', found, 1, true)
+  end)
+
+  it("give a TypeScript client precise types", function()
+    run("bash", "-c", [[. scripts/lib.sh && install_node_tools spec/openapi &&
+      cp spec/openapi/{client.ts,package.json} "$1" && ln -s "$top/spec/openapi/node_modules" "$1" && cd "$1" &&
+      node_modules/.bin/openapi-typescript openapi.json --output api.ts &&
+      node_modules/.bin/tsc --strict --noEmit --skipLibCheck --module nodenext --target es2022 client.ts]],
+      "bash", node.folder)
+  end)
+
+  it("hold for requests that Schemathesis generates, none of which gets status 500", function()
+    local process = fuzzer.run(api, node.folder)
+    assert.equal(0, process.status, process.out .. process.err)
+    assert.equal(200, (api:ask("GET", "/session")), "the fuzzer has locked itself out")
   end)
 end)

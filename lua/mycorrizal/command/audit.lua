@@ -46,7 +46,7 @@ local function show(context, _, flags)
       and not (flags.refused and entry.allowed)
     if not fits then return end
     rows[#rows + 1] = row_of(entry)
-    if #rows > 2 * limit then rows = table.move(rows, #rows - limit + 1, #rows, 1, {}) end
+    if #rows - limit > limit then rows = table.move(rows, #rows - limit + 1, #rows, 1, {}) end
   end)
   if #rows > limit then rows = table.move(rows, #rows - limit + 1, #rows, 1, {}) end
   return { value = rows, columns = { "time", "who", "from", "what", "on", "outcome" }, headings = HEADINGS }

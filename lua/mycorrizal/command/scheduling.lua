@@ -58,7 +58,12 @@ local function crons(context)
   end)
 end
 
+local MISSED_RULES <const> = { once = true, skip = true, all = true }
+
 local function add_cron(context, args, flags)
+  if flags.missed and not MISSED_RULES[flags.missed] then
+    return nil, "--missed must be once, skip or all", "EINVAL"
+  end
   local allowed, message, code = replace.may(context, "manage", args.name, true)
   if not allowed then return nil, message, code end
   local options = { data = flags.data, missed = flags.missed, fence = flags.fence }
@@ -96,7 +101,18 @@ local function jobs(context, args, flags)
   end)
 end
 
+local COUNT_MAX <const>, TIMEOUT_MS_MAX <const> = 0x7fffffff, 46 * 24 * 3600 * 1000
+
 local function push(context, args, flags)
+  for _, name in ipairs { "priority", "retries" } do
+    local value <const> = flags[name] or 0
+    if value > COUNT_MAX or value < -COUNT_MAX - 1 then
+      return nil, ("--%s %d is out of range: use a 32-bit integer"):format(name, value), "EINVAL"
+    end
+  end
+  if flags.timeout and text.duration_ms(flags.timeout) > TIMEOUT_MS_MAX then
+    return nil, "--timeout must be at most 46d", "EINVAL"
+  end
   local id, pushed, code = context.node.jobs:push(args.queue, args.data, flags)
   if not id then return nil, pushed, code end
   if not pushed then return { missing = ("job %s already exists"):format(id) } end

@@ -1,0 +1,68 @@
+-- Translates the short notation of the files in this directory into JSON Schema.
+--
+--     "integer"                  also string, number, boolean, any, and the name of a type
+--     "Node[]"                   an array
+--     "map<string>"              an object with arbitrary keys
+--     "page<Node>"               a page of a list
+--     "Node|string"              one of several types
+--     "integer?: The doc."       an optional field, with a description
+--     { "The doc.", a = … }      an object with these fields. It may have further fields.
+
+local M <const> = {}
+
+local SCALARS <const> = { string = true, integer = true, number = true, boolean = true }
+
+local compile
+
+local function page_of(item)
+  return compile {
+    items = item .. "[]: The rows. With the parameter `fields`, each row has only the requested fields.",
+    next = "string?: The cursor to pass as `after` for the next page. The last page has none.",
+    found = "integer?: The total number of matching rows, if `skip` was given.",
+    counts = "map<integer>?: The number of rows for each value of the field named in the `count` parameter.",
+    sums = "map<number>?: The total of each field named in the `sum` parameter.",
+  }
+end
+
+local function compile_name(name)
+  if name:find "|" then
+    local choices <const> = {}
+    for choice in name:gmatch "[^|]+" do choices[#choices + 1] = compile_name(choice) end
+    return { anyOf = choices }
+  end
+  if name:find "%[%]$" then return { type = "array", items = compile_name(name:sub(1, -3)) } end
+  local container <const>, item <const> = name:match "^(%l+)<(.+)>$"
+  if container == "page" then return page_of(item) end
+  if container == "map" then return { type = "object", additionalProperties = compile_name(item) } end
+  if name == "any" then return { description = "Any JSON value." } end
+  if SCALARS[name] then return { type = name } end
+  assert(name:find "^%u%w+$", "invalid type in a response schema: " .. name)
+  return { ["$ref"] = "#/components/schemas/" .. name }
+end
+
+local function compile_object(fields)
+  local properties <const>, required <const> = {}, {}
+  for name, field in pairs(fields) do
+    if name ~= 1 then
+      local schema <const>, is_optional <const> = compile(field)
+      properties[name], required[#required + 1] = schema, not is_optional and name or nil
+    end
+  end
+  table.sort(required)
+  return { type = "object", description = fields[1], properties = properties, required = required[1] and required }
+end
+
+function compile(notation)
+  if type(notation) == "table" then return compile_object(notation), false end
+  local name <const>, mark <const>, doc <const> = notation:match "^([^?:]+)(%??):? ?(.*)$"
+  local schema <const> = compile_name(name)
+  if doc ~= "" then schema.description = doc end
+  return schema, mark == "?"
+end
+
+--- Returns the JSON Schema for a type in the short notation.
+---@param notation string|table
+---@return table
+function M.compile(notation) return (compile(notation)) end
+
+return M

@@ -1,0 +1,28 @@
+-- Names and options are C strings inside the library, which treats a zero byte in them as a bug of its caller. The API
+-- therefore rejects zero bytes, except in the fields that carry arbitrary data.
+
+local M <const> = {}
+
+local BINARY <const> = {
+  key = true, keys = true, prefix = true, value = true, data = true, change = true, headers = true, record = true,
+  edit = true, given = true, path = true, file = true, password = true,
+}
+
+local function has_zero(value)
+  if type(value) ~= "table" then return type(value) == "string" and value:find("\0", 1, true) ~= nil end
+  for _, item in pairs(value) do
+    if has_zero(item) then return true end
+  end
+  return false
+end
+
+--- Returns an error message if a field has a zero byte that it must not have.
+---@param fields table<string, any> The parameters of a request, by name.
+---@return string? message
+function M.find(fields)
+  for name, value in pairs(fields) do
+    if not BINARY[name] and has_zero(value) then return ("'%s' must not contain a zero byte"):format(name) end
+  end
+end
+
+return M

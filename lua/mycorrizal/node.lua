@@ -90,7 +90,8 @@ end
 ---@return string? message
 ---@return string? code
 function Node:close()
-  if not self.owned or not core.is_open(self.handle) then return true end
+  if not core.is_open(self.handle) then return true end
+  if not self.owned then return nil, "only the program that opened this node can close it", "EDENIED" end
   task.shield(task.await, workers.drain, self.jobs)
   while next(self.writers) do (next(self.writers) --[[@as myco.behind]]):close() end
   if not core.is_open(self.handle) then return true end

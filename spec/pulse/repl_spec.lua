@@ -46,6 +46,10 @@ describe("pulse -e", function()
     end
   end)
 
+  it("does not claim to have closed the node", function()
+    assert.matches("only the program that opened this node", helper.pulse(node, { "-e", "node:close()" }).err)
+  end)
+
   it("prints null as JSON if the first result is nil", function()
     assert.equal("null\n", helper.pulse(node, { "-e", "nil, nil, nil", "--json" }).out)
     assert.equal('"nil"\n', helper.pulse(node, { "-e", "'nil'", "--json" }).out)

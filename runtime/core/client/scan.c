@@ -97,6 +97,7 @@ struct scan {
     uint32_t hypha, hyphae, limit, count;
     uint64_t origin;
     uint16_t layout;
+    bool is_invalid;
     bool has_cursor, is_outdated; /* The cursor belongs to shards that no longer serve. */
     bool *selected;               /* For each shard, whether it can hold the prefix. */
     bool keys_only;
@@ -228,7 +229,9 @@ static void scan_next(struct scan *scan)
     op->put.if_absent = true; /* and when each expires */
     myco_buf_bytes(&op->key, scan->prefix.data, scan->prefix.size);
     myco_buf_bytes(&op->value, scan->after.data, scan->after.size);
-    if (scan->is_outdated)
+    if (scan->is_invalid)
+        core_op_refuse(op, MYCO_EINVAL, "the cursor is not valid: pass one that a scan returned");
+    else if (scan->is_outdated)
         core_op_refuse(op, MYCO_ECOMPACTED, OUTDATED);
     else
         core_op_start(op);
@@ -253,7 +256,10 @@ void myco_core_scan(struct myco_core *core, uint64_t septum, struct myco_slice p
         struct myco_reader in = myco_reader(cursor.data, cursor.size);
         scan->has_cursor = true;
         scan->hypha = myco_read_u16(&in);
-        scan->is_outdated = myco_read_u16(&in) != (record ? (uint16_t)record->layout : 0) && record;
+        uint16_t layout = myco_read_u16(&in);
+        scan->is_outdated = record && layout != (uint16_t)record->layout;
+        /* The cursor's node may have applied one more resharding than this one. */
+        scan->is_invalid = record && layout > record->layout + 1;
         myco_buf_bytes(&scan->after, in.at, myco_read_left(&in));
     }
     use_layout(scan, record);

@@ -72,7 +72,11 @@ struct core_op *core_stream_ask(struct myco_core *core, uint64_t septum, uint32_
     if (asked->size && asked->data[0] >= CORE_VERB_APPEND_NUMBERED)
         op->needs = MYCO_FEATURE_PRODUCERS;
     myco_buf_move(&op->value, asked);
-    core_op_start(op);
+    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    if (record && partition >= record->options.hyphae)
+        core_op_refuse(op, MYCO_EINVAL, "the stream has no partition with this number");
+    else
+        core_op_start(op);
     return op;
 }
 

@@ -283,7 +283,8 @@ static inline int get_now(
 
 int myco_get_now(struct myco_septum *septum, struct myco_slice key, struct myco_value *value)
 {
-    return get_now(septum, key, value);
+    int rc = get_now(septum, key, value);
+    return rc == MYCO_EUNAVAILABLE && myco_septum_deleted(septum) ? MYCO_ECLOSED : rc;
 }
 
 static __attribute__((noinline)) int get_otherwise(int rc, struct myco_septum *septum,

@@ -37,6 +37,8 @@ static void test_scan(void)
     for (char key[] = "ka"; key[1] <= 'j'; key[1]++)
         if (myco_put(septum, myco_str(key), myco_str(key + 1), NULL, NULL, &err))
             bail_out("%s", err.message);
+    is_int(myco_scan(septum, myco_str(""), myco_str("garbage"), 3, false, 0, &page, &err),
+        MYCO_EINVAL, "a cursor that no scan returned is refused");
     do {
         previous = page;
         if (myco_scan(septum, myco_str("k"), previous.cursor, 3, false, 0, &page, &err))
@@ -70,6 +72,8 @@ static void test_stream_read(void)
     ok(second.count == 1 && is(second.items->msg.subject, "b"), "reading continues at `next`");
     ok(end.count == 0 && end.next == 3, "at the end, the page is empty");
     myco_kept_page_release(&first);
+    is_int(myco_stream_read(stream, 9999, MYCO_FROM_START, 0, 1, 0, &first, &err), MYCO_EINVAL,
+        "a partition that does not exist is refused");
     myco_kept_page_release(&second);
     myco_kept_page_release(&end);
 }

@@ -150,7 +150,14 @@ describe("single sign-on", function()
     set_account("6", { preferred_username = "di", groups = { "staff" } })
     local get = sign_in "6"
     assert.matches("from single sign%-on", helper.pulse(cluster.nodes.n2, { "user", "set", "sso.di", "--secret" }).err)
+    local stream = helper.spawn {
+      "curl", "-sN", "-m", "60", "--cacert", proxy.ca, "-b", cluster.folder .. "/jar" .. browsers,
+      url .. "/api/v1/subjects/news",
+    }
+    helper.wait_until("the stream to open", 10, function() return stream.out:find "event: ready" end)
     cluster:pulse("n2", "user", "remove", "sso.di")
+    stream:wait_end()
+    assert.matches("event: end", stream.out)
     helper.wait_until("the session to end", 10, function() return get(url .. "/api/v1/nodes").status == 401 end)
     assert.equal(200, sign_in "6"(url .. "/api/v1/nodes").status)
     assert.equal(401, get(url .. "/api/v1/nodes").status)

@@ -134,13 +134,13 @@ function SignIn:finish(request)
   local name, message, code = authenticate(self, request, attempt)
   if not name then
     if code == "EDENIED" then self.sessions:count_failure(request.client) end
-    self.node.audit:add({ from = request.client }, { op = "login" }, false)
+    self.node.audit:sign_in(nil, request.client, false)
     return failure(self, request, message, code)
   end
   local cookie
   cookie, message, code = self.sessions:create(name, self.settings.api_path, is_https(self))
   if not cookie then return failure(self, request, message, code) end
-  self.node.audit:add({ name = name, from = request.client }, { op = "login" }, true)
+  self.node.audit:sign_in(name, request.client, true)
   return redirect(self.settings.public_url .. "/", { cookie, attempt_cookie(self, "", 0) })
 end
 

@@ -46,8 +46,7 @@ static void read_setting(struct format *format, char letter)
         luaL_argerror(
             format->L, 1, lua_pushfstring(format->L, "invalid format option '%c'", letter));
     if (!format->align || format->align & (format->align - 1))
-        luaL_error(format->L, "invalid struct format: alignment %d is not a power of 2",
-            (int)format->align);
+        luaL_error(format->L, "alignment %d is not a power of 2", (int)format->align);
 }
 
 /* false: there is none. */
@@ -62,9 +61,8 @@ static bool next_field(struct format *format)
     format->kind = kinds[place];
     format->size = strchr("iIc", letter) ? read_size(format, sizes[place]) : sizes[place];
     if (letter != 'c' && format->size > INTEGER_MAX)
-        luaL_error(format->L,
-            "invalid struct format: an integer size of %d bytes is larger than the limit of %d",
-            (int)format->size, INTEGER_MAX);
+        luaL_error(format->L, "integral size %d is larger than limit of %d", (int)format->size,
+            INTEGER_MAX);
     return true;
 }
 
@@ -147,7 +145,7 @@ static int struct_unpack(lua_State *L)
     size_t size;
     const char *bytes = luaL_checklstring(L, 2, &size);
     size_t at = (size_t)luaL_optinteger(L, 3, 1);
-    luaL_argcheck(L, at-- > 0, 3, "the offset to unpack from must be 1 or greater");
+    luaL_argcheck(L, at-- > 0, 3, "offset must be 1 or greater");
     lua_settop(L, 2);
     for (; next_field(&format); at += format.size) {
         at += at <= size ? padding(&format, at) : 0;
@@ -173,10 +171,8 @@ static int struct_size(lua_State *L)
     struct format format = check_format(L);
     size_t size = 0;
     while (next_field(&format)) {
-        luaL_argcheck(L, format.kind != 's', 1,
-            "cannot compute the struct's size, because the format option 's' has no fixed size");
-        luaL_argcheck(L, format.kind != 'c' || format.size, 1,
-            "cannot compute the struct's size, because the format option 'c0' has no fixed size");
+        luaL_argcheck(L, format.kind != 's', 1, "option 's' has no fixed size");
+        luaL_argcheck(L, format.kind != 'c' || format.size, 1, "option 'c0' has no fixed size");
         size += padding(&format, size) + format.size;
     }
     lua_pushnumber(L, (lua_Number)size);

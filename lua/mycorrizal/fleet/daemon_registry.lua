@@ -212,7 +212,7 @@ end
 
 --- Has a daemon answer something, whichever control node it hangs on: a command of pulse, as far as its owner lets it.
 ---@param name string
----@param what { what: string, args: table, flags: table }
+---@param what { what: string, args: table, flags: table, rights: string[]? }
 ---@param on_item fun(item: table)? what it tells before its end
 ---@return table? result
 ---@return string? message

@@ -271,6 +271,7 @@ local function apply(context, args, flags)
 end
 
 local function rollback(context, args, flags)
+  if flags.to and flags.to < 0 then return nil, "--to must be a version from `pulse policy history`", "EINVAL" end
   local allowed, why, denied = may_change(context, args.kind)
   if not allowed then return nil, why, denied end
   local version, message, code = context.node.nodosum:rollback_policy(args.kind, {

@@ -93,6 +93,7 @@ describe("access control", function()
     it("does not read a stream that is created later under the name of its septum", function()
       local body <const> = { path = text("team-late", "{ 'septum', septum = 'late' }", OUT) }
       assert.equal(200, (post(publisher("guest", "mycel:read:*", "cytoplasm:write:out"), "/definitions", body)))
+      site:wait_for("team-late", "running") -- its permissions have been checked, and it waits for the septum
       site:pulse("stream", "create", "late")
       assert.matches("late is a stream", site:wait_for("team-late", "failed").message)
     end)
@@ -158,7 +159,7 @@ describe("access control", function()
 
     it("matches no wildcard", function()
       local wide <const> = site:user("guest", "*:*:*", "mycel:*:def*", "mycel:*:_*")
-      for _, name in ipairs { "definitions%00x", table.unpack(SEPTA) } do
+      for _, name in ipairs(SEPTA) do
         for _, request in ipairs {
           { "GET", "/values/%s" }, { "PUT", "/values/%s/k", "v" }, { "DELETE", "/values/%s/old" },
           { "DELETE", "/septa/%s" },

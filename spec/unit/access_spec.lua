@@ -30,6 +30,7 @@ describe("a right", function()
   it("does not mean what begins with _, unless it says so", function()
     assert.is_false(covers("*:*:*", "mycel", "read", "_timed"))
     assert.is_true(covers("mycel:read:_timed", "mycel", "read", "_timed"))
+    assert.is_false(covers("mycel:read:*", "mycel", "read", "definitions\0x"))
   end)
 
   it("is refused when it is none", function()

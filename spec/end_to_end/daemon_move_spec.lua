@@ -74,7 +74,7 @@ describe("a workflow that only one daemon may run", function()
     local address = fleet:says(from, "listening on (http://%S+)")
     for i = 1, 3 do helper.run_program { "curl", "-sS", "--data", ('{"id":%d}'):format(i), address } end
     local to = from == "d1" and "d2" or "d1"
-    assert.matches("as soon as " .. from, fleet:pulse("workflow", "move", "hooks", to))
+    assert.matches("as soon as daemon " .. from, fleet:pulse("workflow", "move", "hooks", to))
     helper.wait_until("it hears nobody any more", 20, function()
       return helper.run_program { "curl", "-sS", "--data", '{"id":4}', address }.status ~= 0
     end)

@@ -36,7 +36,7 @@ export const STATES = [
 const TROUBLES = {
   failed: "The workflow has failed",
   wrong: "The workflow cannot start",
-  stalled: "The workflow is stalled",
+  stalled: "The workflow has been stalled",
   away: "The workflow’s daemon is offline",
   waiting: "The workflow has not started",
 };

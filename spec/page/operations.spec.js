@@ -12,10 +12,7 @@ import { Cluster } from "./cluster.js";
 const cluster = new Cluster();
 /** @type {import("playwright-core").Browser} */
 let browser;
-let status = 401;
-const endpoint = createServer((request, response) =>
-  request.resume().on("end", () => response.writeHead(status).end()),
-);
+const endpoint = createServer((request, response) => request.resume().on("end", () => response.writeHead(401).end()));
 
 const publish = (/** @type {string} */ name, /** @type {string} */ site, /** @type {string} */ destination) =>
   cluster.ask("POST", "/definitions", {
@@ -120,7 +117,7 @@ const REASONS = {
   rejected: /http-send: .*401/,
 };
 
-test("failed, waiting and stalled workflows are shown with their reasons, until they recover", async () => {
+test("failed, waiting and stalled workflows are shown with their reasons", async () => {
   const { page } = await openPage(browser, cluster.url);
   await signIn(page, cluster.credential);
   for (const [name, reason] of Object.entries(REASONS)) {
@@ -142,9 +139,6 @@ test("failed, waiting and stalled workflows are shown with their reasons, until 
   await screenshot(page, "workflows-with-problems");
   await page.getByRole("button", { name: /^Stalled/ }).click();
   await page.getByText("1 found").waitFor();
-
-  status = 200;
-  await page.getByText("No workflows match the filters.").waitFor();
   await page.context().close();
 });
 

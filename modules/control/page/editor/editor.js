@@ -16,22 +16,13 @@ import { makeForm } from "./form.js";
 import { makePalette, parts } from "./parts.js";
 import { publish, versions } from "./publish.js";
 import { numbersOf } from "./numbers.js";
-import { noticesOf, troublesOf } from "./status.js";
+import { ROLLOUTS, noticesOf, troublesOf } from "./status.js";
 import { isJson, read, translate } from "./text.js";
 import { tell } from "../screens/workflows.js";
 
 /** @typedef {import("./canvas.js").Chosen} Chosen */
 
 const COMMON_SOURCES = ["source/file", "source/postgres", "source/kafka"];
-
-/** @type {Record<string, (rollout: any) => HTMLElement>} */
-const ROLLOUTS = {
-  trying: ({ version, by }) =>
-    state("starting", by ? `Testing version ${version} on ${by} first` : `Version ${version} is waiting for a daemon`),
-  spreading: ({ version }) => state("starting", `Rolling out version ${version} to all daemons`),
-  back: ({ version, before, reason }) =>
-    state("failed", `Version ${version} was rolled back to version ${before}`, reason),
-};
 
 /** @param {import("../routes.js").Context} context */
 export default function editor(context) {

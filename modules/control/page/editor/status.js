@@ -2,6 +2,7 @@
 
 import { troubleOf } from "../flows.js";
 import { some } from "../numbers.js";
+import { state } from "../parts/controls.js";
 
 /** @typedef {import("../flows.js").Flow} Flow */
 /** @typedef {{ state: string, version: number, before?: number, reason?: string, waiting?: string }} Rollout */
@@ -45,3 +46,12 @@ export function noticesOf(draft, flow, rollout) {
     ],
   ].filter(Boolean);
 }
+
+/** @type {Record<string, (rollout: any) => HTMLElement>} */
+export const ROLLOUTS = {
+  trying: ({ version, by }) =>
+    state("starting", by ? `Testing version ${version} on ${by} first` : `Version ${version} is waiting for a daemon`),
+  spreading: ({ version }) => state("starting", `Rolling out version ${version} to all daemons`),
+  back: ({ version, before, reason }) =>
+    state("failed", `Version ${version} was rolled back to version ${before}`, reason),
+};

@@ -13,7 +13,7 @@ import { pullPart } from "./drag.js";
 import { open } from "./draft.js";
 import * as edits from "./edits.js";
 import { makeForm } from "./form.js";
-import { makePalette, parts } from "./parts.js";
+import { COMMON_SOURCES, makePalette, parts } from "./parts.js";
 import { publish, versions } from "./publish.js";
 import { numbersOf } from "./numbers.js";
 import { ROLLOUTS, noticesOf, troublesOf } from "./status.js";
@@ -21,8 +21,6 @@ import { isJson, read, translate } from "./text.js";
 import { tell } from "../screens/workflows.js";
 
 /** @typedef {import("./canvas.js").Chosen} Chosen */
-
-const COMMON_SOURCES = ["source/file", "source/postgres", "source/kafka"];
 
 /** @param {import("../routes.js").Context} context */
 export default function editor(context) {

@@ -13,6 +13,9 @@ const GROUPS = /** @type {const} */ ([
   ["destination", "Destinations"],
 ]);
 
+/** The sources that an empty workflow suggests. */
+export const COMMON_SOURCES = ["source/file", "source/postgres", "source/kafka"];
+
 /** @type {Promise<Part[]> | null} the same for every workflow */
 let asked = null;
 

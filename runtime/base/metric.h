@@ -50,7 +50,7 @@
     X(ADMIN_CHATTY, "mycorrizal_admin_strangers_chatty_total", COUNTER,                            \
         "admin connections closed for sending too much data before the login")                     \
     X(ADMIN_CROWDED, "mycorrizal_admin_strangers_crowded_total", COUNTER,                          \
-        "peer connections rejected because too many were still unauthenticated")                   \
+        "admin connections rejected because too many were still unauthenticated")                  \
     X(QUEUE_FULL, "mycorrizal_peer_queue_full_total", COUNTER,                                     \
         "frames not sent because the send queue of a peer was full")                               \
     X(GOSSIP_REFUSED, "mycorrizal_gossip_refused_total", COUNTER, "gossip datagrams rejected")     \
@@ -256,7 +256,7 @@
     X(POLICY_REFUSED, "mycorrizal_policy_refused_total", COUNTER,                                  \
         "policy results rejected as invalid")                                                      \
     X(PLACEMENT_BLOCKED, "mycorrizal_placement_blocked_shards", GAUGE,                             \
-        "on the consensus leader: shards for which the placement policy fails closed")             \
+        "shards that a fail-closed placement policy cannot place (only on the Raft leader)")       \
     X(POLICY_FAILED, "mycorrizal_policy_failed_total", COUNTER,                                    \
         "policies that failed at run time and were rolled back")                                   \
     X(PEERS_OVER_HUBS, "mycorrizal_peers_over_hubs", GAUGE,                                        \

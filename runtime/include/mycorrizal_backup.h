@@ -11,9 +11,9 @@ extern "C" {
 
 /* ── Backup and recovery ─────────────────────────────────────────────────────────────────────── */
 
-/* Flag for myco_accept_loss_async(): accept the loss even if members are only unreachable and might
- * return with the data. The flag is not needed for a shard that has durability level `object` and
- * is in the backup. */
+/* Flag for myco_accept_loss_async(): accept the loss even if the nodes that hold the data are only
+ * unreachable and might return. You do not need this flag for a backed-up shard at durability level
+ * `object`, because the backup has all its acknowledged writes. */
 #define MYCO_LOSS_AWAY 1u
 
 /* Flag for myco_accept_loss_async(): only report what would happen (a dry run). */
@@ -26,8 +26,8 @@ extern "C" {
 /* Accepts data loss, to make lost shards available again. A shard is lost when all its in-sync
  * replicas are gone. Each shard continues from its most recent surviving replica, or from its
  * backup if the backup is newer. A shard that has no replica and no backup starts empty. Writes
- * that are newer than the chosen copy are lost. Afterwards, the shard uses higher epochs and
- * versions than any that were lost.
+ * that are newer than the chosen copy are lost. The epochs and versions of the lost writes are
+ * never reused: the shard continues with higher numbers.
  *
  * `hyphae` is an array of `count` shard numbers of `septum`, at most 512. If `hyphae` is NULL, the
  * call selects all lost shards, up to 512 per call. `reason` is a string of at most 127 bytes, or
@@ -52,13 +52,13 @@ extern "C" {
  *   rejected.
  *
  * Fails with MYCO_EBUSY if an in-sync member is alive. Unless MYCO_LOSS_AWAY is set, the call also
- * fails with MYCO_EBUSY if an in-sync member might return. With MYCO_EBUSY, the result still
- * contains the reports. Fails with MYCO_ENOTFOUND if the septum does not exist, and with
- * MYCO_ECONFLICT if a member returned during the call. Fails with MYCO_EUNAVAILABLE if no node can
- * take over the shard, or if the store cannot be read. Fails with MYCO_EVERSION if any cluster
- * member runs a version that is too old for this feature. A `timeout_ms` of 0 uses the node's
- * default. May be called from any thread. The callback runs once on the event-loop thread, unless
- * the call itself returns an error. */
+ * fails with MYCO_EBUSY if an in-sync member might return. Even if the call fails with MYCO_EBUSY,
+ * `result->value` contains the report of each shard. Fails with MYCO_ENOTFOUND if the septum does
+ * not exist, and with MYCO_ECONFLICT if a member returned during the call. Fails with
+ * MYCO_EUNAVAILABLE if no node can take over the shard, or if the store cannot be read. Fails with
+ * MYCO_EVERSION if any cluster member runs a version that is too old for this feature. A
+ * `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback runs once
+ * on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_accept_loss_async(struct myco *node, const char *septum, const uint32_t *hyphae,
     unsigned count, unsigned flags, const char *reason, unsigned timeout_ms, myco_result_cb cb,
     void *data);
@@ -72,17 +72,18 @@ MYCO_API int myco_accept_loss_async(struct myco *node, const char *septum, const
  * Fails with MYCO_EINVAL if the node has no store, MYCO_EWRONGCLUSTER if the store belongs to a
  * cluster with another name, and MYCO_EBUSY while shards are being loaded from the store or another
  * claim is in progress. Fails with MYCO_EUNAVAILABLE if this node has not joined a cluster yet, or
- * if a shard of a durable septum has no running in-sync replica that could upload it. Fails with
+ * if a durable shard cannot be uploaded because none of its in-sync replicas is running. Fails with
  * MYCO_EVERSION if any cluster member runs a version that is too old for this feature. A
  * `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback runs once
  * on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_store_claim_async(
     struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Lets nodes join with any object store, or with none, until the next myco_store_claim_async().
- * Fails with MYCO_EVERSION if any cluster member runs a version that is too old for this feature. A
- * `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback runs once
- * on the event-loop thread, unless the call itself returns an error. */
+/* Detaches the cluster from its object store. Nodes can then join with a different store, or
+ * without one, until the next call of myco_store_claim_async(). Fails with MYCO_EVERSION if any
+ * cluster member runs a version that is too old for this feature. A `timeout_ms` of 0 uses the
+ * node's default. May be called from any thread. The callback runs once on the event-loop thread,
+ * unless the call itself returns an error. */
 MYCO_API int myco_store_release_async(
     struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -106,8 +107,8 @@ MYCO_API int myco_restore_septum_async(struct myco *node, const char *manifest, 
  */
 #define MYCO_BACKUP_FULL 1u
 
-/* Mode of myco_backup_async(): instead of starting a backup, run this node's background check of
- * the backup now. */
+/* Mode of myco_backup_async(): do not start a backup, but check the existing backup now. This is
+ * the check that the node otherwise runs in the background. */
 #define MYCO_BACKUP_CHECK 2u
 
 /* Mode of myco_backup_async(): like MYCO_BACKUP_CHECK, but all nodes read every object of the

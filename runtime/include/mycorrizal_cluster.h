@@ -106,8 +106,8 @@ struct myco_policy_options {
     const char *reason;
     /* The version to roll back to, or MYCO_POLICY_BUILT_IN. 0 selects the previous version. */
     uint64_t version;
-    /* The policy version that is being rolled back because it failed. If a different version is
-     * active, the rollback fails with MYCO_ECONFLICT. 0 means no condition. */
+    /* Set this to a policy's version if you roll back because that version failed. If a different
+     * version is active, the rollback fails with MYCO_ECONFLICT. 0 means no condition. */
     uint64_t failed;
     /* The version that you expect to be active, or MYCO_POLICY_BUILT_IN. If a different version is
      * active, the call fails with MYCO_ECONFLICT. 0 means no condition. */
@@ -136,7 +136,7 @@ MYCO_API int myco_policy_rollback_with_async(struct myco *node, const char *kind
 
 /* ── Consensus and membership ────────────────────────────────────────────────────────────────── */
 
-/* Waits until this node has applied everything that the cluster agreed on before the call.
+/* Waits until this node has applied all Raft log entries that were committed before the call.
  * Afterwards, reads of members, elections, septa, policies and locks are linearizable. The call
  * writes a barrier entry to the consensus log, which costs one round trip and a disk write. It does
  * not rely on clocks.
@@ -161,15 +161,16 @@ MYCO_API int myco_sync_async(struct myco *node, unsigned timeout_ms, myco_result
  *
  * Fails with MYCO_ENOTFOUND if there is no such member. Without MYCO_REMOVE_FORCE, fails with
  * MYCO_EBUSY if the member is running or has the last replica of durable data. If any member runs
- * an older version that lacks permanent removal, you can remove only a dead member. That member can
- * then join again. While an older version is running, you must also call this function on the
- * consensus leader. On other nodes, the call fails with MYCO_ENOTLEADER. A `timeout_ms` of 0 uses
- * the node's default. May be called from any thread. The callback runs once on the event-loop
+ * an older version that lacks permanent removal, you can remove only a dead member. In such a
+ * mixed-version cluster, the removed member can join again. In a mixed-version cluster, you must
+ * also call this function on the Raft leader, or it fails with MYCO_ENOTLEADER. A `timeout_ms` of 0
+ * uses the node's default. May be called from any thread. The callback runs once on the event-loop
  * thread, unless the call itself returns an error. */
 MYCO_API int myco_remove_async(struct myco *node, const char *member, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Flag for myco_drain_async(): make a drained member a normal member again. */
+/* Flag for myco_drain_async(): cancel the drain, so that the member can hold data and vote
+ * again. */
 #define MYCO_DRAIN_UNDO 1u
 
 /* Starts to drain a member. `member` is its name or ID. The member keeps running, while its
@@ -209,9 +210,10 @@ MYCO_API int myco_set_lease_async(
  * durability `level`, the key's shard (`hypha`), and the shard's `primary` and `in_sync` replicas.
  * `steps` is an array that gives each step's name (`step`), `node` and time (`at_ns`). The steps
  * are "asked", "sent", "taken" (by the primary), "logged", "reached" (a replica), "held" (as the
- * durability level requires), "committed" and "answered". With MYCO_TRACE_READ, the step "found"
- * replaces "logged" and the write steps that follow it. `at_ns` is the time since the start of the
- * call, in nanoseconds. Times on other nodes are estimated from the midpoint of the round trip.
+ * durability level requires), "committed" and "answered". The trace of a read (MYCO_TRACE_READ) has
+ * the single step "found" instead of "logged" and the other write steps. `at_ns` is the time since
+ * the start of the call, in nanoseconds. The times of steps on other nodes are estimates, which
+ * assume that a message takes equally long in both directions.
  *
  * If `septum` is NULL, the call traces a message on the subject `key`. The document has these
  * fields:

@@ -33,8 +33,8 @@ typedef void (*myco_duty_cb)(const struct myco_duty *duty, void *data);
 
 /* Makes this node a candidate in the election `name`, until myco_resign() is called or the node
  * closes. The function does not wait for the outcome. `cb` always runs when the node gains or loses
- * the leadership, and may also run at other times. If the node loses the leadership, `cb` reports
- * the loss before or when the node's lease ends. `cb` may be NULL.
+ * the leadership, and may also run at other times. If the node loses the leadership, `cb` is called
+ * no later than the end of the node's lease. `cb` may be NULL.
  *
  * Fails with MYCO_EINVAL unless `name` has 1 to 63 printable characters without spaces. May be
  * called from any thread. */
@@ -63,8 +63,8 @@ struct myco_campaign_options {
 /* Like myco_campaign(), with options. `options` may be NULL. The `election` policy receives the
  * priority and the labels. The default policy, `spread`, considers priorities only when the
  * election has no leader. The policy `preferred` also moves an existing leadership to the candidate
- * with the highest priority. The options take effect once every member runs a version that supports
- * them.
+ * with the highest priority. During a rolling upgrade, these options have no effect until every
+ * member supports them.
  *
  * Fails with MYCO_EINVAL if the name, the labels or `options->size` are invalid. May be called from
  * any thread. */

@@ -13,8 +13,8 @@ extern "C" {
 /* ── Initialisers as functions ───────────────────────────────────────────────────────────────── */
 
 /* Initialises `*options` like MYCO_OPTIONS_INIT. `size` is the size of the struct as your program
- * declares it. The function writes exactly that many bytes, so your program continues to work with
- * a newer library, whose struct has more members. */
+ * declares it. The function writes exactly `size` bytes. Your program therefore keeps working if a
+ * newer library adds members to the struct. */
 MYCO_API void myco_options_init(struct myco_options *options, size_t size);
 
 /* Function form of MYCO_SIZED: zeroes `size` bytes, and stores `size` in the first member. */

@@ -36,8 +36,8 @@ struct myco_lock_state {
      * repeats. */
     uint64_t epoch;
     /* The fencing token to pass to other operations. After the lock is released or lost, operations
-     * that receive the token reject it. The token's name is "lock/NAME". For each permit of a
-     * semaphore other than the first, the name is "lock/NAME/SLOT". */
+     * that use this token are rejected. The token's name is "lock/NAME". In a semaphore, the second
+     * and later permits have token names of the form "lock/NAME/SLOT". */
     struct myco_fence fence;
     /* The status is 0 while the lock is held. If the lock was acquired and then lost, the status is
      * MYCO_ECLOSED. If the lock could not be acquired, the status is MYCO_EBUSY, MYCO_ETIMEDOUT,
@@ -127,9 +127,9 @@ MYCO_API int myco_barrier_async(struct myco *node, const char *name, unsigned pa
  *
  * Fails with MYCO_ETIMEDOUT after `wait_ms`, and with MYCO_ECONFLICT if other callers wait for a
  * different number of parties. Fails with MYCO_EUNKNOWN if the node cannot tell whether the barrier
- * was passed. This happens if the node falls behind during the wait and catches up from a consensus
- * snapshot. This function blocks. If you call it on the event-loop thread, it fails with
- * MYCO_EBUSY. */
+ * was passed. The outcome is unknown if the node falls so far behind during the wait that it must
+ * catch up from a Raft snapshot. This function blocks. If you call it on the event-loop thread, it
+ * fails with MYCO_EBUSY. */
 MYCO_API int myco_barrier(
     struct myco *node, const char *name, unsigned parties, unsigned wait_ms, struct myco_err *err);
 

@@ -17,9 +17,9 @@ struct lua_State;
  * there. Returns 1. It raises a Lua error if the Lua layer is not installed or memory is exhausted.
  *
  * Use the state only on the calling thread. `myco.run()` runs the state's luv event loop on that
- * thread. Results are copied to the state's thread, so the state and the node never block each
- * other. Your program remains responsible for closing the node. You can close the state and the
- * node in either order. Calls that are still pending fail with MYCO_ECLOSED. */
+ * thread. The node copies results to the thread of the Lua state, so your Lua code and the node
+ * never block each other. Your program remains responsible for closing the node. You can close the
+ * state and the node in either order. Calls that are still pending fail with MYCO_ECLOSED. */
 MYCO_API int myco_push(struct lua_State *L, struct myco *node);
 
 #ifdef __cplusplus

@@ -14,7 +14,7 @@ extern "C" {
 /* Flag for myco_redis(): encode replies as RESP3 instead of RESP2. */
 #define MYCO_REDIS_VERSION_3 1u
 
-/* Flag for myco_redis(): declares that all the commands are read-only. They are then answered from
+/* Flag for myco_redis(): declares that all the commands are read-only. The commands then read only
  * committed data. */
 #define MYCO_REDIS_READS 2u
 
@@ -24,9 +24,9 @@ extern "C" {
 /* Flag for myco_redis(): reject PUBLISH, also inside scripts. */
 #define MYCO_REDIS_MUTE 8u
 
-/* Flag for myco_redis(): if the commands need neither a disk nor another node, commit them and
- * reply before the call returns. Do not set this flag inside one of the node's callbacks, or if you
- * will make more calls in the same event-loop iteration. */
+/* Flag for myco_redis(): reply before the call returns, if the commands can be committed without
+ * waiting for a disk or another node. Do not set this flag inside one of the node's callbacks, or
+ * if you will make more calls in the same event-loop iteration. */
 #define MYCO_REDIS_PROMPT 16u
 
 /* Flag for myco_redis(): allow replies that are larger than 12 MiB. For such a reply,
@@ -46,8 +46,8 @@ extern "C" {
 
 /* Runs RESP-encoded Redis commands in order on the primary of a single-shard septum (hyphae=1).
  * `result->value` contains the RESP replies. `result->count` is the number of bytes at the start of
- * `commands` that were processed. The remaining commands did not run, so submit them again. A
- * `timeout_ms` of 0 uses the node's default.
+ * `commands` that were processed. Commands after the first `result->count` bytes did not run, so
+ * submit them again. A `timeout_ms` of 0 uses the node's default.
  *
  * If a single command fails, its reply contains the error, and the status is still 0. If no primary
  * was available before the timeout, no command ran, and the status is MYCO_EUNAVAILABLE. If the
@@ -61,8 +61,8 @@ MYCO_API int myco_redis(struct myco_septum *septum, struct myco_slice commands, 
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
 /* Reads keys like the GET command, without waiting. This works only if this node is the primary.
- * Returns the number of keys that were read, counted from the start of `keys`. Use myco_redis() for
- * the remaining keys. `values[i].data` is NULL if the key does not exist. The values are valid
+ * Returns a number N, which means that the first N entries of `keys` were read. Use myco_redis()
+ * for the remaining keys. `values[i].data` is NULL if the key does not exist. The values are valid
  * until the next call on this node, or until the current callback returns. Call it only on the
  * event-loop thread. */
 MYCO_API size_t myco_redis_peek(struct myco_septum *septum, const struct myco_slice *keys,

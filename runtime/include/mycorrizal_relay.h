@@ -1,6 +1,7 @@
 /* Stream access for a program that relays messages between streams and its own clients, as the
- * `nats` module does. Such a program must report the outcome of each message, and its clients may
- * acknowledge on another node. Include this header separately. */
+ * `nats` module does. These functions let the program tell a client whether its message was stored.
+ * They also let a client acknowledge a message through a node other than the one that delivered it.
+ * Include this header separately. */
 #ifndef MYCORRIZAL_RELAY_H
 #define MYCORRIZAL_RELAY_H
 
@@ -22,9 +23,10 @@ MYCO_API const char *myco_stream_keeper(struct myco *node, struct myco_slice sub
  * `if_next` is not 0, the message is appended only if the next offset equals `if_next`.
  *
  * `cb` runs once, possibly before this function returns. `result->version` is the message's offset.
- * If the status is MYCO_ECONFLICT, `result->version` is the stream's last offset instead. If the
- * stream already had a message with this ID, `result->value` is not empty. Fails with
- * MYCO_ENOTFOUND if no stream stores the subject. Call it only on the event-loop thread. */
+ * If the status is MYCO_ECONFLICT, `result->version` is the stream's last offset instead. A
+ * non-empty `result->value` means that the message was a duplicate: the stream already had a
+ * message with this ID. Fails with MYCO_ENOTFOUND if no stream stores the subject. Call it only on
+ * the event-loop thread. */
 MYCO_API int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if_next,
     myco_result_cb cb, void *data, struct myco_err *err);
 

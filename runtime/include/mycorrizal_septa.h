@@ -55,15 +55,16 @@ MYCO_API int myco_septum_async(struct myco *node, const char *name, const char *
  * myco_lock_state`, or use your own number that increases with every new holder.
  *
  * For each token name, a shard records the highest epoch that it has seen in a read or write. The
- * recorded epoch is as durable as the shard's data. The shard rejects lower epochs with
+ * shard stores that epoch with the same durability as its data. The shard rejects lower epochs with
  * MYCO_EFENCED. If the name belongs to an election or a lock, the epoch is also checked against the
  * cluster's consensus state. Messages accept tokens too: see myco_publish_with() and
- * myco_stream_publish(). Uploads to the object store are fenced automatically.
+ * myco_stream_publish(). The library fences its own uploads to the object store, so they need no
+ * token.
  *
  * A shard records at most 1,024 token names. An operation that would add another name fails with
  * MYCO_ETOOBIG. A septum of kind cache rejects all tokens with MYCO_ENOTSUP, because a cache can
  * lose the recorded epochs when its primary fails. Operations with a token fail with MYCO_EVERSION
- * while a member runs a version without fencing. */
+ * while any cluster member runs an older version that does not support fencing tokens. */
 struct myco_fence {
     const char *name; /* Name of the election, lock or other resource. NULL means no token. */
     uint64_t epoch;   /* The caller's epoch. It must not be 0. */
@@ -121,11 +122,11 @@ MYCO_API int myco_septum_alter_async(struct myco *node, const char *name, const 
 MYCO_API int myco_septum_alter_if_async(struct myco *node, const char *name, uint64_t version,
     const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Starts to redistribute a septum's keys across `hyphae` shards, using the active sharding policy.
- * The septum stays available in the meantime. If `hyphae` is 0, the number of shards does not
- * change. The call returns when the cluster has recorded the request. The cluster then completes
- * the resharding even if this node stops. Handles and watches stay valid. The field `reshard` of
- * the inspection topic "septa/NAME" shows the progress.
+/* Starts to redistribute a septum's keys across `hyphae` shards, as the active `sharding` policy
+ * specifies. The septum stays available in the meantime. If `hyphae` is 0, the number of shards
+ * does not change. The call returns when the cluster has recorded the request. The cluster then
+ * completes the resharding even if this node stops. Handles and watches stay valid. To see the
+ * progress, call myco_inspect() with the topic "septa/NAME" and read the field `reshard`.
  *
  * Fails with MYCO_EBUSY if the septum is already being resharded. Fails with MYCO_EINVAL for a
  * stream, an internal septum or a Redis database. Fails with MYCO_ENOTFOUND if the septum does not
@@ -141,9 +142,10 @@ MYCO_API int myco_septum_reshard(
 MYCO_API int myco_septum_reshard_async(struct myco *node, const char *name, uint32_t hyphae,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Cancels a resharding, and leaves the septum as it was. Fails with MYCO_ECONFLICT if no resharding
- * is in progress, or if the new shards are already serving requests. May be called from any thread.
- * The callback runs once on the event-loop thread, unless the call itself returns an error. */
+/* Cancels a resharding that is in progress. The septum keeps its old shards. Fails with
+ * MYCO_ECONFLICT if no resharding is in progress, or if the new shards are already serving
+ * requests. May be called from any thread. The callback runs once on the event-loop thread, unless
+ * the call itself returns an error. */
 MYCO_API int myco_septum_reshard_cancel_async(
     struct myco *node, const char *name, unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -169,7 +171,8 @@ MYCO_API int myco_septum_delete_async(
 MYCO_API bool myco_septum_deleted(const struct myco_septum *septum);
 
 /* Returns the number of the shard that `key` belongs to. The topic `hyphae` of myco_inspect() uses
- * the same numbers. Versions are comparable only within one shard. */
+ * the same numbers. You can compare the versions of two keys only if both keys are in the same
+ * shard. */
 MYCO_API uint32_t myco_septum_hypha(const struct myco_septum *septum, struct myco_slice key);
 
 /* ── Reading and writing keys ────────────────────────────────────────────────────────────────── */
@@ -209,8 +212,8 @@ MYCO_API int myco_count_async(
  *
  * The write is acknowledged according to the septum's durability level. By default, a durable
  * septum acknowledges a write once it is on the disk of every in-sync replica. At level `object`,
- * the write must also be in the object store. If the object store is unreachable, writes at that
- * level first fail with MYCO_EUNKNOWN. Once the node has detected the outage, they fail with
+ * the write must also be in the object store. If the object store is unreachable, writes at level
+ * `object` first fail with MYCO_EUNKNOWN. Once the node has detected the outage, they fail with
  * MYCO_EUNAVAILABLE.
  *
  * Fails with MYCO_ECONFLICT if a condition does not hold, MYCO_EFENCED if the fencing token is
@@ -223,7 +226,7 @@ MYCO_API int myco_put(struct myco_septum *septum, struct myco_slice key, struct 
 
 /* Reads the value of `key`. If this node is the key's primary, the read runs on the calling thread.
  * Otherwise, the read is sent to the primary. The read is linearizable, unless the septum's `read`
- * option allows other nodes to answer.
+ * option allows nodes other than the primary to answer.
  *
  * The caller must release `*value` with myco_value_release(). Fails with MYCO_ENOTFOUND if the key
  * does not exist. This function blocks. If you call it on the event-loop thread, it fails with
@@ -302,8 +305,8 @@ MYCO_API int myco_scan_async(struct myco_septum *septum, struct myco_slice prefi
     void *data);
 
 /* Blocking form of myco_scan_async(). The caller must release `*page` with myco_page_release().
- * `cursor` points into the previous page, so release that page only after this call. If you call
- * this function on the event-loop thread, it fails with MYCO_EBUSY. */
+ * Release the previous page only after this call, because `cursor` points into that page's memory.
+ * If you call this function on the event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_scan(struct myco_septum *septum, struct myco_slice prefix,
     struct myco_slice cursor, unsigned limit, bool keys_only, unsigned timeout_ms,
     struct myco_page *page, struct myco_err *err);

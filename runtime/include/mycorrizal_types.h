@@ -30,7 +30,8 @@ enum myco_type {
     /* A sorted set. Its members are ordered by score, and members with equal scores are ordered
      * bytewise. */
     MYCO_TYPE_SORTED,
-    /* A Redis stream: its entries in ID order, followed by the state of its consumer groups. */
+    /* A Redis stream: its elements are the stream's entries in ID order, followed by the state of
+     * its consumer groups. */
     MYCO_TYPE_STREAM,
 };
 
@@ -57,11 +58,11 @@ enum myco_edit_kind {
     /* Replaces the value at the index `place` of a list. */
     MYCO_EDIT_SET,
     /* Removes `count` elements from a list or sorted set. The removed range starts at the index
-     * `place`. A negative `place` counts from the end, and is the last index to remove instead of
-     * the first. */
+     * `place`. If `place` is negative, it counts from the end of the collection, and the removed
+     * range ends at `place`. */
     MYCO_EDIT_REMOVE,
-    /* Removes all elements. As the first edit of a call, MYCO_EDIT_CLEAR also discards an existing
-     * value of another type. */
+    /* Removes all elements. If MYCO_EDIT_CLEAR is the first edit of a call, it clears the key even
+     * if the key holds a value of another type. */
     MYCO_EDIT_CLEAR,
 };
 
@@ -142,7 +143,8 @@ struct myco_query {
     /* Maximum number of elements. 0 means no limit. */
     uint64_t max;
     /* If true, the query selects only the elements of a sorted set whose scores are from `low` to
-     * `high`. `from` then counts from the first element in that score range. */
+     * `high`. With `scored`, the index `from` is relative to the first element in the score
+     * range. */
     bool scored;
     /* The lowest score to select, if `scored` is true. */
     double low;

@@ -23,9 +23,10 @@ MYCO_API int myco_worker_open(
  * with MYCO_ETIMEDOUT. A `wait_ms` of 0 waits without a limit. To run jobs concurrently, call it
  * from several threads.
  *
- * `*job` is valid until you pass it to myco_job_finish(), or until the node closes. Until then, the
- * library keeps restarting the attempt's timeout, so a job may run for longer than that timeout.
- * When the node closes, it returns unfinished jobs to their queues, without using up an attempt.
+ * `*job` is valid until you pass it to myco_job_finish(), or until the node closes. While you hold
+ * the job, the library renews its timeout automatically, so the job may run for longer than that
+ * timeout. When the node closes, it returns unfinished jobs to their queues, without using up an
+ * attempt.
  *
  * Fails with MYCO_ECLOSED after myco_worker_stop(), and when the node closes. While the queue is
  * unavailable, the call keeps trying, and may exceed `wait_ms` by the node's default timeout. This
@@ -45,8 +46,9 @@ MYCO_API int myco_worker_next_async(
 
 /* Reports the progress of a job from myco_worker_next(), in percent. `note` may be NULL. The call
  * does not wait for the report to be stored. It fails with MYCO_ENOTFOUND once this node knows that
- * the job was cancelled, and with MYCO_EFENCED once it knows that the attempt has timed out. In
- * both cases, stop working and finish the job. May be called from any thread. */
+ * the job was cancelled, and with MYCO_EFENCED once it knows that the attempt has timed out. After
+ * either error, stop working on the job and call myco_job_finish(). May be called from any
+ * thread. */
 MYCO_API int myco_job_progress(const struct myco_job *job, unsigned percent, const char *note);
 
 /* The outcome of an attempt at a job. */
@@ -54,16 +56,16 @@ enum myco_job_outcome {
     MYCO_JOB_DONE,    /* The job is complete. */
     MYCO_JOB_RETRY,   /* The attempt failed. Any remaining retry runs after the backoff. */
     MYCO_JOB_FAIL,    /* The job failed permanently, and is not retried. */
-    MYCO_JOB_RELEASE, /* The job returns to its queue, without using up an attempt. */
+    MYCO_JOB_RELEASE, /* The job returns to its queue, and the attempt is not counted. */
 };
 
 /* Records the outcome of a job from myco_worker_next(), and frees the job. `reason` describes a
  * failure, and may be NULL. The call returns when the outcome is durable.
  *
  * Fails with MYCO_ENOTFOUND if the job was cancelled, and with MYCO_EFENCED if the attempt has
- * timed out. After another error, the job may run again. This function blocks. If you call it on
- * the event-loop thread, it fails with MYCO_EBUSY. The job is freed even if the call fails, unless
- * the error is MYCO_EBUSY or MYCO_EINVAL. */
+ * timed out. If the call fails with any other error, the job may run again. This function blocks.
+ * If you call it on the event-loop thread, it fails with MYCO_EBUSY. The job is freed even if the
+ * call fails, unless the error is MYCO_EBUSY or MYCO_EINVAL. */
 MYCO_API int myco_job_finish(const struct myco_job *job, enum myco_job_outcome outcome,
     const char *reason, struct myco_err *err);
 
@@ -73,13 +75,14 @@ MYCO_API int myco_job_finish_async(const struct myco_job *job, enum myco_job_out
     const char *reason, myco_result_cb cb, void *data);
 
 /* Stops taking jobs. Waiting and future calls of myco_worker_next() fail with MYCO_ECLOSED. A call
- * that is already taking a job may still return it: run that job, or finish it with
- * MYCO_JOB_RELEASE. The handle stays valid, so that you can join your threads before you close it.
- * May be called from any thread. */
+ * of myco_worker_next() that is in progress may still return a job. Either run that job, or give it
+ * back with MYCO_JOB_RELEASE. The handle stays valid, so that you can join your threads before you
+ * close it. May be called from any thread. */
 MYCO_API void myco_worker_stop(struct myco_worker *worker);
 
-/* Stops a worker, as myco_worker_stop() does, and frees it. Its jobs stay valid, and must still be
- * finished. A NULL handle is ignored. May be called from any thread. */
+/* Stops a worker, as myco_worker_stop() does, and frees it. Jobs that the worker has already
+ * returned stay valid, and you must still call myco_job_finish() for each. A NULL handle is
+ * ignored. May be called from any thread. */
 MYCO_API void myco_worker_close(struct myco_worker *worker);
 
 #ifdef __cplusplus

@@ -28,7 +28,7 @@
  * - member.refuted: A suspected member proved that it is running.
  * - member.dead: A member was declared dead. The field `reason` gives the cause.
  * - member.left: A member shut down gracefully.
- * - election.gained: A vacant election got a leader.
+ * - election.gained: An election that had no leader now has one.
  * - election.moved: A leadership moved to another node.
  * - election.lost: An election lost its leader.
  * - leader.changed: The consensus (Raft) group has a new leader.
@@ -42,7 +42,7 @@
  * - lease.lost: This node's lease expired, so it cannot act as a primary or leader.
  * - lease.regained: This node has a valid lease again.
  * - lease.changed: The duration of the cluster's leases changed.
- * - node.slow: This node's event-loop lag is too high for its lease.
+ * - node.slow: This node's event loop lags so much that the node risks losing its lease.
  * - node.recovered: This node's event-loop lag is back to normal.
  * - node.rejoined: This node found corrupt data, and joined again as a new member.
  * - disk.hung: This node's disk has stopped completing writes, so other nodes take over its
@@ -56,9 +56,10 @@
  *   which remain unchanged.
  * - policy.applied: A new version of a policy became active.
  * - policy.rolled_back: A policy was rolled back to an earlier version.
- * - policy.failed: An active policy failed, and the cluster rolled it back automatically, unless it
- *   fails closed.
- * - feature.activated: Every member supports a new feature. Nodes without it can no longer join.
+ * - policy.failed: An active policy failed, and the cluster rolled it back automatically. A
+ *   placement policy that is declared to fail closed is not rolled back.
+ * - feature.activated: Every member supports a new feature. Nodes that lack the feature can no
+ *   longer join.
  * - store.away: This node's uploads to the object store are failing.
  * - store.back: The object store is reachable again.
  * - keys.rotated: The gossip encryption keys changed.

@@ -37,8 +37,8 @@ local function begin(node, owed, handler, batch)
 end
 
 --- Stops the writer on this node. Another node that has registered the same name takes over. The septum keeps
---- unwritten changes until `septum:remove_write_behind()` is called. In a task, the call first gives the writer of a
---- cache up to five seconds to write the changes made so far.
+--- unwritten changes until `septum:remove_write_behind()` is called. If the septum is a cache and you call this method
+--- in a task, it first waits up to five seconds for the writer to write its pending changes.
 function Behind:close()
   local node = self.septum.node
   belongings.remove(self)
@@ -65,11 +65,11 @@ return function(methods)
   ---
   --- Delivery is at-least-once. If the handler raises an error, or returns nil and a message, the batch is retried. If
   --- the handler's node fails, another node resumes after the last completed batch. A new writer receives only the
-  --- changes that are made after it starts. The septum retains each change until the writer has written it. Evictions,
-  --- loaded values and expiries in a cache are not delivered.
+  --- changes that are made after it starts. The septum retains each change until the writer has written it. The handler
+  --- does not receive evictions, values that a read-through loader stored, or the expiry of keys in a cache.
   ---
-  --- If `batch.resync` is true, the writer has missed changes, and receives all current entries instead. This can
-  --- happen only during an upgrade.
+  --- If `batch.resync` is true, the writer has missed changes, and receives all current entries instead. A writer can
+  --- miss changes only during an upgrade of the cluster.
   ---@param name string
   ---@param handler fun(batch: table)
   ---@param options { prefix: string?, size: integer?, every: number|string? }? `size` is the approximate maximum

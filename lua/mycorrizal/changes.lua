@@ -17,7 +17,7 @@ local value <const> = require "mycorrizal.value"
 ---@field if_absent boolean? Write only if the key does not exist.
 ---@field if_present boolean? Write only if the key exists.
 ---@field timeout number|string? Timeout of the call. (default: the node's timeout)
----@field fence any Fencing token: a duty, a lock, { name =, epoch = } or "NAME:EPOCH".
+---@field fence any Fencing token: a lock, an election's `duty` object, { name =, epoch = } or "NAME:EPOCH".
 
 local M <const> = {}
 

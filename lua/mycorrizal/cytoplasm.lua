@@ -26,7 +26,7 @@ Cytoplasm.__tostring = function() return "cytoplasm" end
 --- The options of `cytoplasm:publish()`.
 ---@class myco.publish.options
 ---@field reply string? Subject on which a reply is expected.
----@field fence any Fencing token: a duty, a lock, { name =, epoch = } or "NAME:EPOCH".
+---@field fence any Fencing token: a lock, an election's `duty` object, { name =, epoch = } or "NAME:EPOCH".
 ---@field id string? Message ID for deduplication.
 ---@field headers table<string, string>? Headers of the message.
 ---@field delay number|string? Store the message durably, and publish it after this delay.
@@ -84,8 +84,8 @@ end
 -- ── Subscribing ──
 
 --- Subscribes to a subject, and calls handler(msg) for one message at a time. The handler runs in a task, so it can
---- wait. If the message is a request, the handler's return value is sent as the reply. If the handler or a child task
---- raises an error, or the handler returns nil and a message, the failure is logged and sent to the requester. The
+--- wait. If the message is a request, the handler's return value is sent as the reply. The handler fails if it returns
+--- nil and a message, or if it or a child task raises an error. A failure is logged and sent to the requester. The
 --- subscription then continues with the next message. In a subject, `*` matches one token and `>` matches all remaining
 --- tokens. The option `waiting` limits the size of the queued messages (default: 16 MiB). The option `slow` selects
 --- what happens when the queue is full: "block" (publishers wait), "drop_oldest", "drop_newest" or "disconnect".
@@ -113,11 +113,11 @@ end
 --- Publishes a message to all current subscribers, with at-most-once delivery. If a subscriber with slow = "block" has
 --- a full queue, the call waits for space. If there is still no space after the node's default timeout, the call fails
 --- with ETIMEDOUT. Outside a task, the call cannot wait, and fails with EFULL instead. `fence` is a fencing token: a
---- duty, a lock, { name =, epoch = } or "NAME:EPOCH". If this node knows a newer epoch for that token, the call fails
---- with EFENCED. If a receiving node knows a newer epoch, that node drops the message. You can safely publish a message
---- again if it has an `id` and no fencing token. Each node delivers such a message only once. `headers` maps names to
---- strings, such as { trace = "7f3a" }. If a stream stores messages on this subject, the call waits until the message
---- is stored, and returns its offset.
+--- lock, an election's `duty` object, { name =, epoch = } or "NAME:EPOCH". If this node knows a newer epoch for that
+--- token, the call fails with EFENCED. If a receiving node knows a newer epoch, that node drops the message. You can
+--- safely publish a message again if it has an `id` and no fencing token. Each node delivers such a message only once.
+--- `headers` maps names to strings, such as { trace = "7f3a" }. If a stream stores messages on this subject, the call
+--- waits until the message is stored, and returns its offset.
 ---@param subject string
 ---@param item any
 ---@param options myco.publish.options?
@@ -147,8 +147,8 @@ end
 
 --- Sends a request to all subscribers, and returns their replies as messages, in order of arrival. Returns after
 --- `count` replies, or at the timeout. Fails immediately with ENORESPONDERS if there are no subscribers. Fails with
---- ETIMEDOUT if no subscriber replies in time. If there is no reply but a handler failed, fails with that handler's
---- message and code (default: ELUA).
+--- ETIMEDOUT if no subscriber replies in time. If no subscriber replies and a subscriber's handler failed, the call
+--- fails with that handler's error message and code (default: ELUA).
 ---@param subject string
 ---@param item any
 ---@param options { count: integer?, timeout: number|string?, headers: table<string, string>? }?

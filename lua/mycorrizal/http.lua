@@ -36,8 +36,8 @@ local check_route <const> = known("route", {}, { "body", "patience" })
 ---@field requests integer? Maximum number of concurrent requests. Further requests get 503.
 ---@field head string|integer? Maximum size of a request's headers. Larger requests get 431.
 ---@field held string|integer? Maximum total size of all requests in progress. Further requests get 503.
----@field patience string|number? Time limit for receiving a request's headers. It also applies to clients that are
---- slower than 1 KB per second.
+---@field patience string|number? Time limit for receiving a request's headers. Clients that transfer less than 1 KB per
+--- second also time out after this duration.
 ---@field idle string|number? Maximum idle time between two requests on a connection.
 
 local DEFAULTS <const> = {
@@ -58,13 +58,14 @@ local DEFAULTS <const> = {
 --- The HTTP response that the handler of a route returns.
 ---@class myco.http.answer
 ---@field status integer? HTTP status. (default: 200, or 204 without a body)
----@field headers table<string, string|string[]>? The response headers. A list of values repeats the header.
+---@field headers table<string, string|string[]>? The response headers. To send a header several times, give it a list
+--- of values.
 ---@field body string|fun(send: fun(bytes: string): true?)|nil Response body. To stream the body at the client's pace,
 --- pass a function that calls send() for each part. After the client has disconnected, send() returns nil.
 ---@field later (fun(reply: fun(give: fun(): myco.http.answer)): fun())? A function that defers the response. If you set
 --- `later`, set no other field. When the response is ready, call reply(give), where `give` is a function that returns
---- the response. The server does not retain the request in the meantime. The `later` function must return a callback.
---- The server calls that callback if it stops waiting for the response.
+--- the response. The server does not keep the request in memory while it waits for the response. The `later` function
+--- must return a cancellation callback, which the server calls if it stops waiting.
 ---@field socket fun(socket: myco.http.socket)? A function that accepts a WebSocket upgrade. If you set `socket`, set no
 --- other field. The function sends and receives messages on the socket. The socket is closed when the function returns.
 ---@field listener (fun(socket: myco.http.socket): myco.http.listener)? Accepts a WebSocket upgrade like `socket`, but

@@ -67,7 +67,7 @@ end
 --- - `peers`: a list that gives each peer's `name` and `path` ("direct", "hubs" or "none"). `via` is the neighbour that
 ---   relays messages to the peer.
 ---
---- The C function myco_inspect() defines the other fields, under the topic `topology`.
+--- For the other fields, see the topic `topology` of the C function myco_inspect().
 ---@return table?
 ---@return string? message
 ---@return string? code
@@ -84,8 +84,8 @@ local TRACE_READ <const> = 1 -- MYCO_TRACE_READ
 ---
 --- To trace a message, pass { subject = "orders.7" }. The result gives the `subject`, the `stream` that stores it, and
 --- the `key` that selects the stream's partition. `nodes` lists each receiving `node`, whether it responded
---- (`answered`), the round-trip time (`took_ns`), and its matching `subscriptions`. The C function myco_trace_async()
---- documents the steps and the subscriptions.
+--- (`answered`), the round-trip time (`took_ns`), and its matching `subscriptions`. For the names of the steps and the
+--- fields of a subscription, see the C function myco_trace_async().
 ---@param what { septum: string?, key: string?, read: boolean?, subject: string?, timeout: number|string? }
 ---@return table?
 ---@return string? message

@@ -66,7 +66,7 @@ end
 ---@field retries integer? Number of retries after the first attempt. (default: 5)
 ---@field timeout number|string? An attempt fails if its worker is unresponsive for this long. (default: 60 s)
 ---@field backoff number|string? Delay before the first retry, doubled for each further retry. (default: 1 s)
----@field fence any Fencing token: a duty, a lock, { name =, epoch = } or "NAME:EPOCH".
+---@field fence any Fencing token: a lock, an election's `duty` object, { name =, epoch = } or "NAME:EPOCH".
 
 --- Adds a job to a queue, and returns the job's ID once the job is stored durably. If a job with this ID already
 --- exists, no job is added, and the second result is false.
@@ -89,8 +89,8 @@ function Jobs:push(queue, data, options)
 end
 
 --- Creates a schedule that pushes a job to `queue` at each time that the cron expression `line` matches. One worker in
---- the cluster runs each job. The job's ID is "NAME@INSTANT", with INSTANT in milliseconds since 1970. The options
---- `data` and `missed` are those of cytoplasm:cron(), which describes schedules. The other options are those of push().
+--- the cluster runs each job. The job's ID is "NAME@INSTANT", with INSTANT in milliseconds since 1970. For the options
+--- `data` and `missed`, see cytoplasm:cron(). For the other options, see jobs:push().
 ---@param name string At most 80 bytes.
 ---@param line string
 ---@param queue string
@@ -129,7 +129,7 @@ end
 local STATES <const> = { waiting = 1, running = 2, dead = 4 }
 
 --- Returns up to 1,000 jobs of a queue, or of all queues if `queue` is nil. If you pass `state`, only jobs in that
---- state are returned. The C constant MYCO_LATER_LIST defines the fields of a job.
+--- state are returned. For the fields of a job, see MYCO_LATER_LIST in the C API reference.
 ---@param queue string?
 ---@param state "waiting"|"running"|"dead"|nil
 ---@return table[]?

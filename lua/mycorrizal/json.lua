@@ -211,7 +211,8 @@ function M.decode(source)
   return value
 end
 
---- Restores binary strings in a decoded value: each {"base64": "…"} that encode() wrote becomes a string again.
+--- Restores binary strings in a decoded value: json.encode() writes a binary string as {"base64": "…"}, and this
+--- function converts each such table back to a string.
 ---@param value any
 ---@return any
 function M.restore(value)

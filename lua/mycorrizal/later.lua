@@ -147,8 +147,8 @@ function M.install(methods)
   end
 
   --- Returns the subject of the delayed message or schedule with this ID, or the queue of a schedule that pushes jobs.
-  --- If the ID does not exist, returns nil without an error message. The lookup examines up to 1,000 IDs that start
-  --- with `id`. If none of those 1,000 IDs is an exact match, the call fails with EFULL.
+  --- If the ID does not exist, returns nil without an error message. The search examines at most 1,000 IDs that start
+  --- with `id`. If it reaches that limit without finding `id` itself, the call fails with EFULL.
   ---@param id string
   ---@param schedule boolean?
   ---@return string? subject
@@ -168,10 +168,10 @@ function M.install(methods)
   --- nothing, so every instance of your program can create the schedule at startup. If you pass only a name, the call
   --- returns the existing schedule. If a daylight saving change skips a scheduled time, the schedule fires immediately
   --- after the change. If a daylight saving change repeats a scheduled time, the schedule fires only once. The option
-  --- `missed` selects what happens when the schedule is more than a minute late. With "once", the schedule fires once,
-  --- however many times it missed. With "skip", the schedule skips the missed times. With "all", the schedule fires
-  --- once for each missed time. Each message has the ID "c/NAME@INSTANT", where INSTANT is the scheduled time in
-  --- milliseconds since 1970.
+  --- `missed` selects what happens when the schedule is more than a minute late. With missed = "once", the schedule
+  --- fires once, no matter how many runs it missed. With missed = "skip", the schedule skips the missed runs. With
+  --- missed = "all", the schedule makes up every missed run. Each message has the ID "c/NAME@INSTANT", where INSTANT is
+  --- the scheduled time in milliseconds since 1970.
   ---@param name string
   ---@param line string?
   ---@param subject string?
@@ -191,10 +191,10 @@ function M.install(methods)
   ---
   --- - `id` and `line`: the schedule's name and its cron expression.
   --- - `subject`: the subject on which it publishes. A schedule that pushes jobs also has the field `queue`.
-  --- - `due_ms` and `last_ms`: the next scheduled time, and the last one that fired.
-  --- - `fired` and `skipped`: how often the schedule has fired, and how often it has skipped.
+  --- - `due_ms` and `last_ms`: the scheduled times of the next run and of the last run.
+  --- - `fired` and `skipped`: the number of runs so far, and the number of runs that were skipped.
   --- - `paused`: true if the schedule is paused.
-  --- - `missed`: the rule for missed times ("once", "skip" or "all").
+  --- - `missed`: how the schedule handles missed runs ("once", "skip" or "all").
   ---@return table[]?
   ---@return string? message
   ---@return string? code

@@ -86,18 +86,18 @@ function Mycel.alter(self, name, options, if_version)
   return task.await(core.septum_alter, rawget(self, "node").handle, name, if_version, spec(options), 0)
 end
 
---- Starts to reshard a septum with the active sharding policy, while it serves. The cluster completes the work in the
---- background. `node:inspect("septa/NAME").reshard` shows the progress.
+--- Starts to redistribute a septum's keys across shards, according to the active sharding policy. The septum stays
+--- available while the cluster moves the keys. `node:inspect("septa/NAME").reshard` shows the progress.
 ---@param name string
 ---@param hyphae integer? The new number of shards. By default, the number stays the same.
----@return integer? layout The value that `reshard.layout` has once the new shards serve.
+---@return integer? layout The value that `reshard.layout` will have once the new shards are in use
 ---@return string? message
 ---@return string? code
 function Mycel.reshard(self, name, hyphae)
   return task.await(core.septum_reshard, rawget(self, "node").handle, name, hyphae or 0, false)
 end
 
---- Cancels the resharding of a septum, unless the new shards already serve.
+--- Cancels the resharding of a septum. This is possible only until the new shards start to serve requests.
 ---@param name string
 ---@return true?
 ---@return string? message
@@ -134,13 +134,13 @@ end
 local LOSS_AWAY <const>, LOSS_LOOK <const> = 1, 2 -- MYCO_LOSS_AWAY, MYCO_LOSS_LOOK
 local LOSS_WITHOUT_STORE <const> = 4 -- MYCO_LOSS_WITHOUT_STORE
 
---- Accepts data loss, to make lost hyphae (shards) available again. A hypha is lost when all its in-sync replicas are
---- permanently gone. It continues from its newest surviving replica, or from its backup if that is newer. With neither,
---- it starts empty. The options are `septum`, `hyphae` (a list of numbers; default: all lost hyphae), `without_store`
---- (ignore the backup), `look` (dry run), `away` (include hyphae whose replicas are only unreachable, and might return
---- with their data), `reason` (recorded in the log and the events) and `timeout`. Returns one report per hypha, in
---- which `goes_on` names the node that takes over and `empty` is true if no data survives. The C function
---- myco_accept_loss_async() defines all fields. Fails with EBUSY if an in-sync replica is running or might return.
+--- Accepts data loss, to make lost hyphae (shards) available again. A shard is lost when all its in-sync replicas are
+--- permanently gone. A lost shard continues from its newest surviving replica or its backup, whichever is newer. If it
+--- has neither, the shard starts empty. `hyphae` lists shard numbers of `septum` (default: all lost shards). The option
+--- `without_store` ignores the backup, and `look` makes the call a dry run. The option `away` includes shards whose
+--- replicas are only unreachable. `reason` is recorded in the log and the events. Returns one report per shard, with
+--- the fields that are listed for myco_accept_loss_async(). Fails with EBUSY if an in-sync replica is running or might
+--- return.
 ---@param options { septum: string, hyphae: integer[]?, look: boolean?, away: boolean?, without_store: boolean?,
 ---  reason: string?, timeout: any }
 ---@return table[]?
@@ -158,8 +158,8 @@ local BACKUP_FULL <const>, BACKUP_CHECK <const>, BACKUP_VERIFY <const> = 1, 2, 3
 
 --- Backs up now, and waits until the object store holds every acknowledged write. With `full`, all data is uploaded
 --- again and older objects are re-encrypted with the current store key. Without `timeout`, the call waits for as long
---- as the backup makes progress. Returns a table with the backup's `time_ms`, its numbers of `hyphae`, `objects` and
---- `bytes`, and the numbers of older objects that were `reencrypted` or found `unreadable`.
+--- as the backup makes progress. Returns a table with the fields that are listed for the C function
+--- myco_backup_async().
 ---@param options { full: boolean?, timeout: any }?
 ---@return table?
 ---@return string? message
@@ -202,9 +202,8 @@ local META <const> = { __index = index, __names = names, __methods = Mycel, __to
 
 -- ── One key ──
 
---- Stores a value. The options are `ttl` (false or 0 for no expiry), `keep_ttl` (preserve the existing TTL),
---- `if_version`, `if_absent`, `if_present`, `timeout` and `fence` (a duty, a lock, { name =, epoch = } or
---- "NAME:EPOCH"). Fails with EFENCED if the septum has seen a newer epoch for that fencing token.
+--- Stores a value. The options are `ttl`, `keep_ttl`, `if_version`, `if_absent`, `if_present`, `timeout` and `fence`:
+--- see `change.options`. Fails with EFENCED if the septum has seen a newer epoch for the fencing token in `fence`.
 ---@param key string
 ---@param item any A string, number or boolean, or a table of such values.
 ---@param options myco.change.options?
@@ -324,7 +323,7 @@ require("mycorrizal.behind")(Septum)
 require("mycorrizal.containers")(Septum)
 
 --- Returns the number of the hypha (shard) that contains a key. To check whether a write is backed up, compare its
---- version with the `persisted` field of that hypha in node:inspect("hyphae").
+--- version with the shard's newest backed-up version, which node:inspect("hyphae") reports as `persisted`.
 ---@param key string
 ---@return integer
 function Septum:hypha_of(key) return core.hypha_of(self.handle, key) end

@@ -212,8 +212,9 @@ end
 
 -- ── What there is ──
 
---- Waits until this node has applied everything that the cluster committed before the call. Subsequent reads of cluster
---- state are therefore linearizable. The call writes a barrier entry to the Raft log, and does not depend on clocks.
+--- Waits until this node has applied all Raft log entries that were committed before the call. Subsequent reads of
+--- cluster state are therefore linearizable. The call writes a barrier entry to the Raft log, and does not depend on
+--- clocks.
 ---@param options { timeout: number|string? }?
 ---@return true?
 ---@return string? message
@@ -247,8 +248,8 @@ function Nodosum:remove(member, options)
   return task.await(core.remove, self.node.handle, member, force, text.optional_ms(options, "timeout"))
 end
 
---- Starts to drain a running member: its data and its role as a Raft voter move to other nodes. With the option `undo`,
---- a drained member becomes a normal member again.
+--- Starts to drain a running member: its data and its role as a Raft voter move to other nodes. The option `undo`
+--- cancels the drain, so that the member can hold data and vote again.
 ---@param member string Name or ID of the member.
 ---@param options { undo: boolean?, timeout: number|string? }?
 ---@return string? id
@@ -271,8 +272,8 @@ local function look(self, topic, options)
 end
 
 --- Returns the members, as a list. Each member has a `name`, `id`, `addr`, `labels` and `state` ("alive", "suspect",
---- "dead" or "left"). `generation` increases each time the member starts. `role` is its role in the Raft group, such as
---- "voter" or "standby". `self` is true for this node.
+--- "dead" or "left"). `generation` is a counter that increases each time the member starts. `role` is its role in the
+--- Raft group, such as "voter" or "standby". `self` is true for this node.
 ---@param options { linearizable: boolean?, timeout: number|string? }? With `linearizable`, the call runs sync() first,
 --- so that the result is up to date.
 ---@return table[]?
@@ -359,8 +360,8 @@ function Nodosum:apply_policy(kind, name, source, options)
 end
 
 --- Rolls back to the previously active policy, or to the version `to` (0: the built-in policy). With `if_version`, the
---- rollback happens only if that version is active. The option `failed` works like `if_version`, and also records in
---- the history that the version failed.
+--- rollback happens only if that version is active. If you roll back because a policy failed, pass its version as
+--- `failed`. The rollback then happens only if that version is active, and the policy history records the failure.
 ---@param kind string
 ---@param options { author: string?, reason: string?, to: integer?, failed: integer?, if_version: integer?,
 --- timeout: number|string? }?

@@ -39,8 +39,8 @@ local M <const> = {}
 ---@field no_rejoin boolean? If the data directory is corrupt, fail to start. By default, the node renames the directory
 --- and joins again.
 ---@field no_lua boolean? Run the node without its own Lua state. Pulse cannot connect to such a node.
----@field thread boolean? Run the node on its own thread. Long computations in your program then cannot make the node
---- lose its lease.
+---@field thread boolean? Run the node on its own thread. With its own thread, the node keeps renewing its lease even
+--- while your program runs a long computation.
 
 local SCHEMES <const> = { "static", "dns", "srv", "multicast", "consul", "store", "policy" }
 

@@ -47,8 +47,8 @@ function engine:rows(rows) end
 
 --- Compiles a list of built-in transforms and Lua functions, as in a workflow. Each Lua function receives one record,
 --- which is valid only during the call. If the function returns `false`, the record is dropped. If the function raises
---- an error, the record is marked as failed. The functions run in a separate Lua state that has no I/O. They see copies
---- of their upvalues.
+--- an error, the record is marked as failed. The functions run in a separate Lua state that has no I/O. Each function
+--- gets its own copy of the outer local variables (upvalues) that it uses.
 ---@param list (table|fun(record: myco.record): boolean?)[]
 ---@return myco.record.steps?, string? message, string? code
 function engine:steps(list) end
@@ -95,7 +95,7 @@ function sniff:feed(bytes, is_end) end
 function sniff:found() end
 
 --- The record that a Lua step receives. Read and write fields by name, assign nil to remove a field, and iterate with
---- pairs(). Numbers retain their exact digits, even when copied between fields. Lists and maps are tables. You can call
+--- pairs(). Numbers are never rounded, even when you copy them between fields. Lists and maps are tables. You can call
 --- transforms as methods of the record. If a field has the same name as a method, the name refers to the field.
 ---@class myco.record
 ---@field [string] any The value of the field with that name.
@@ -146,15 +146,15 @@ function parser:parse(batch, is_end) end
 ---@class myco.record.batch
 local batch = {}
 
---- Clears the records, and retains any unparsed input.
+--- Removes all records from the batch, but keeps any input that has not been parsed yet.
 function batch:turn() end
 
---- Clears the records like turn(), and also frees their memory.
+--- Removes all records from the batch, as batch:turn() does, and also frees their memory.
 function batch:shrink() end
 
---- Clears the records, and moves their memory to the batch `spare`. Another batch can then take that memory with
---- borrow().
----@param spare myco.record.batch A batch that is used only for this purpose.
+--- Removes all records from the batch, and hands their memory to the batch `spare` for reuse. Another batch can then
+--- take that memory with batch:borrow().
+---@param spare myco.record.batch A batch that is used only to hold memory for reuse.
 function batch:lend(spare) end
 
 --- Reuses the memory that other batches have moved to `spare` with lend(). Call it before adding input.
@@ -166,9 +166,9 @@ function batch:borrow(spare) end
 ---@param lines? integer Number of lines before that offset.
 function batch:seek(begin, lines) end
 
---- Sets the encoding of subsequent input (default: UTF-8). Positions still count the bytes of the original input,
---- before conversion. With "ascii", the batch detects the actual encoding at the first non-ASCII character. Returns the
---- previous encoding.
+--- Sets the encoding of subsequent input (default: UTF-8). Byte offsets always refer to the original input, before it
+--- is converted to UTF-8. With "ascii", the batch detects the actual encoding at the first non-ASCII character. Returns
+--- the previous encoding.
 ---@param name? string Encoding, such as "utf-16le" or "windows-1252".
 ---@return string before
 function batch:encoding(name) end
@@ -228,8 +228,9 @@ function batch:count() end
 ---@return integer
 function batch:size() end
 
---- Returns an iterator that yields each record as a table, and its row number for use with fail(). This method is
---- slower than the other batch methods. Numbers that Lua cannot represent exactly are returned as strings.
+--- Returns an iterator that yields each record as a table, together with its row number. To reject a record, pass its
+--- row number to batch:fail(). This method is slower than the other batch methods. Numbers that Lua cannot represent
+--- exactly are returned as strings.
 ---@return fun(): table?, integer?
 function batch:rows() end
 
@@ -307,10 +308,10 @@ function bulk:close() end
 ---@return myco.record.failure[]
 function batch:failures() end
 
---- Returns the input text from which a record was parsed, and the position of that text. Use it when one destination
---- rejects a record that other destinations may still accept. In the result, `line` is the text, `offset` is its byte
---- offset in the input, and `number` is its line number. If the record was not parsed from text, `line` is the record
---- as JSON, and `offset` and `number` are nil.
+--- Returns the input text from which a record was parsed, and the position of that text. Use it to report a record that
+--- one destination rejected, without marking the record as failed for the other destinations. In the result, `line` is
+--- the text, `offset` is its byte offset in the input, and `number` is its line number. If the record was not parsed
+--- from text, `line` is the record as JSON, and `offset` and `number` are nil.
 ---@param row integer
 ---@return { row: integer, line: string, offset: integer?, number: integer? }
 function batch:origin(row) end
@@ -333,7 +334,8 @@ function batch:column(field, as_json) end
 --- Copies fields from the records of `other` into this batch's records, and overwrites fields that have the same name.
 --- Both batches must belong to the same engine.
 ---@param other myco.record.batch
----@param rows table<integer, integer> Keys are row numbers in this batch, and values are row numbers in `other`.
+---@param rows table<integer, integer> A table that maps row numbers in this batch to the matching row numbers in
+--- `other`.
 ---@param anew? boolean Replace all fields of each record, instead of merging the fields of both records.
 function batch:take(other, rows, anew) end
 

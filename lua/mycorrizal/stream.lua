@@ -33,11 +33,12 @@ Stream.__tostring = function(self) return ("stream %s"):format(self.name) end
 
 -- ── Publishing and reading ──
 
---- Appends a message, and returns once the message is stored as the stream's durability level requires. The options are
---- `key` (messages with the same key stay in order; default: the subject), `id` (for deduplication, so that a retry is
---- stored only once), `headers` (a table), `if_next` (fail with ECONFLICT unless the message gets this offset), `bytes`
---- (store the string `item` as raw bytes), `timeout` and `fence` (a duty, a lock, { name =, epoch = } or "NAME:EPOCH").
---- Fails with EFENCED if the partition has seen a newer epoch for that fencing token.
+--- Appends a message, and returns once the message is stored as the stream's durability level requires. The option
+--- `key` is the partition key, and messages with the same key stay in order (default: the subject). With an `id`, a
+--- message that is sent again is stored only once. `headers` is a table of message headers. With `if_next`, the call
+--- fails with ECONFLICT unless the message gets that offset. With `bytes`, the string `item` is stored as raw bytes.
+--- `timeout` limits the call. `fence` is a fencing token: a lock, an election's `duty` object, { name =, epoch = } or
+--- "NAME:EPOCH". Fails with EFENCED if the partition has seen a newer epoch for that fencing token.
 ---@param subject string
 ---@param item any
 ---@param options { key: string?, id: string?, headers: table?, if_next: integer?, bytes: boolean?,
@@ -89,15 +90,15 @@ end
 
 --- Appends messages that the producer has numbered in sequence. Each message is stored exactly once, even if the
 --- producer sends it again much later. Each partition records the highest sequence number that it has received from the
---- producer. A partition skips any message at or below that number. `after` is the sequence number up to which the
---- producer has already sent all its messages. The call fails with ECONFLICT if the stream lacks some of those earlier
---- messages, for example after a restore from a backup.
+--- producer. A partition skips any message whose sequence number is not higher than the recorded number. `after` is the
+--- sequence number up to which the producer has already sent all its messages. The call fails with ECONFLICT if the
+--- stream lacks some of those earlier messages, for example after a restore from a backup.
 ---@param producer string
 ---@param after integer
 ---@param messages { number: integer, subject: string, data: any, key: string?, headers: table? }[] Up to 1,023
 --- messages, with increasing numbers.
----@param options { upto: integer?, bytes: boolean?, timeout: any }? `upto` is the sequence number that all partitions
---- record for the producer after the call. With `bytes`, each message's `data` is a string that is stored as raw bytes.
+---@param options { upto: integer?, bytes: boolean?, timeout: any }? After the call, every partition records `upto` as
+--- the producer's highest sequence number. With `bytes`, each message's `data` is a string that is stored as raw bytes.
 ---@return integer? mark
 ---@return string? message
 ---@return string? code
@@ -119,9 +120,9 @@ end
 
 --- Returns the highest sequence number that each partition has recorded for a producer (see `stream:carry()`). The
 --- result is a list with one table per `partition`. In each table, `number` is the sequence number, or 0 if the
---- partition has recorded nothing for this producer. `version` identifies the log record that stored `number`. The
---- producer should resume after the lowest `number` in the list. To check whether a recorded number is backed up,
---- compare `version` with the `persisted` field in node:inspect("hyphae").
+--- partition has recorded nothing for this producer. `version` is the position in the partition's log at which `number`
+--- was stored. The producer should resume after the lowest `number` in the list. To check whether `number` is backed
+--- up, compare `version` with the backed-up log position, which node:inspect("hyphae") reports as `persisted`.
 ---@param producer string
 ---@return { partition: integer, number: integer, version: integer }[]?
 ---@return string? message
@@ -185,9 +186,10 @@ function Stream:trim(offset, partition)
 end
 
 --- Records that a named reader has processed a partition up to this offset. Offset 0 means that the reader has
---- processed nothing yet. The reader's position is stored as durably as the messages. look() lists the reader among the
---- consumer groups, and reports the reader's position as `floor`. Use this method if you read with read() from a stream
---- with keep = "unread". The stream then retains the messages that the reader has not processed yet.
+--- processed nothing yet. The reader's position is stored as durably as the messages. stream:look() lists the reader
+--- among the consumer groups, and reports the reader's position as `floor`. If you use stream:read() on a stream with
+--- keep = "unread", call this method to report how far you have read. The stream then retains the messages that the
+--- reader has not processed yet.
 ---@param reader string
 ---@param offset integer
 ---@param partition integer? Partition number. (default: 0)
@@ -251,9 +253,9 @@ end
 --- - `lag`: the number of messages that the group has not finished.
 --- - `given`: the number of messages in flight.
 --- - `waiting`: the number of messages that await another delivery.
---- - `held`: the number of messages that are held back to preserve the order.
+--- - `held`: the number of messages that must wait for an earlier message, because the group delivers in order.
 --- - `dead`: the number of dead letters.
---- - `failures`: the number of failed attempts since the current node began to serve the group.
+--- - `failures`: the number of failed delivery attempts since the group last moved to another node.
 ---@return table[]?
 ---@return string? message
 ---@return string? code

@@ -114,8 +114,8 @@ local function running_task()
 end
 
 --- Calls start(…, callback), waits for the callback, and returns the callback's arguments. If `start` returns nil or
---- false, task.await() does not wait for the callback. It immediately returns the results of `start` (nil, message,
---- code).
+--- false, task.await() does not wait for the callback. Instead, it immediately returns the failure that `start`
+--- returned: nil, a message and a code.
 ---@param start fun(...): any, string?, string?
 ---@param ... any
 ---@return any ...
@@ -274,7 +274,8 @@ function M.spawn(fn, ...)
 end
 
 --- Runs fn(…) immediately as a child task, waits until it and its own children have finished, and returns that task.
---- Unlike pcall(), it also catches the errors of those children, and does not catch the cancellation of the caller.
+--- Unlike pcall(), task.try() also catches errors in tasks that `fn` spawns. If the calling task is cancelled,
+--- task.try() does not catch the cancellation.
 ---@param fn fun(...): ...
 ---@return myco.task
 function M.try(fn, ...)
@@ -296,7 +297,7 @@ function M.start(fn, ...)
 end
 
 --- Calls work(owner) repeatedly for as long as has_work(owner) returns true. The calls run in tasks that have no
---- parent. Call task.serve() whenever new work arrives. `owner.working` is the number of running tasks.
+--- parent. Call task.serve() whenever new work arrives. It stores the number of running tasks in `owner.working`.
 ---@generic T: { working: integer }
 ---@param owner T
 ---@param has_work fun(owner: T): boolean
@@ -315,7 +316,7 @@ end
 
 --- Starts a task that has no parent and cannot block the event loop. Use it for long-running code, such as REPL input.
 --- The task is suspended after every 10 ms of execution. If the task runs for longer than `limit`, it raises an error.
---- A guarded task runs more slowly than other tasks.
+--- These checks make the task run more slowly than other tasks.
 ---@param limit number|string
 ---@param fn fun(...): ...
 ---@return myco.task

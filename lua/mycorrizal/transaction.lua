@@ -141,9 +141,9 @@ return function(methods)
   --- { "swap", … }, { "append", key, … }, { "incr", key, delta }, { "process", key, name, argument }, or
   --- { kind, key, options } for get, del, take, touch, expire and check. Every operation sees the data as it was before
   --- the commit. A commit can write each key only once. Returns the commit's version and a table with the result of
-  --- each operation, by index. The result for a missing key is nil. If a condition (if_version, if_absent, if_present)
-  --- fails, nothing is changed and the call fails with ECONFLICT. With the option `raw`, a put stores a string as raw
-  --- bytes.
+  --- each operation, by index. If an operation's key does not exist, that operation's result is nil. If a condition
+  --- (if_version, if_absent, if_present) fails, nothing is changed and the call fails with ECONFLICT. With the option
+  --- `raw`, a put stores a string as raw bytes.
   ---@param items table[]
   ---@param options { timeout: number|string?, fence: any }?
   ---@return integer? version
@@ -166,10 +166,10 @@ return function(methods)
   end
 
   --- Runs body(tx) as an optimistic transaction. The body calls tx:get(key), tx:put(key, item) and tx:del(key). The
-  --- body's writes are committed atomically. If a key that the body read has changed in the meantime, the body runs
-  --- again instead. After 100 attempts, the call fails with ECONFLICT. All keys that the body uses must be in the same
-  --- hypha (shard) as `key`. Returns the body's results, or the commit's version if the body returns nothing. Nothing
-  --- is written if the body returns false or raises an error.
+  --- body's writes are committed atomically. If another writer changes a key after the body has read it, nothing is
+  --- committed, and the body runs again. After 100 attempts, the call fails with ECONFLICT. All keys that the body uses
+  --- must be in the same hypha (shard) as `key`. Returns the body's results, or the commit's version if the body
+  --- returns nothing. Nothing is written if the body returns false or raises an error.
   ---@param key string
   ---@param body fun(tx: myco.transaction): any
   ---@param options { timeout: number|string?, fence: any }?

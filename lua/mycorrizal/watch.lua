@@ -20,8 +20,8 @@ local TOKEN <const>, ANY_EPOCH <const> = "<I1i8I4i8i8", -1
 ---@field value any The key's new value, if `kind` is "put".
 ---@field version integer? Version of the change.
 ---@field time_ms integer? Unix time of the change in milliseconds.
----@field rest integer? Number of events that follow in the same batch. A watch that resumes from watch:token() does not
---- receive these events again.
+---@field rest integer? Number of events that follow in the same batch. If you resume from watch:token(), the new watch
+--- starts after the whole batch.
 ---@field message string? Reason for a "resync" or "end" event.
 ---@field code string? The error code, if the event reports a failure.
 
@@ -90,8 +90,8 @@ local function is_waiting(watch)
 end
 
 --- Returns a token for the watch's position. To resume there, pass the token to a later watch as `from`. The resumed
---- watch starts after the current batch. It does not repeat the event that is being handled, or the remaining events of
---- that batch (see `event.rest`).
+--- watch starts after the current batch. The resumed watch therefore skips the event that is being handled and the
+--- remaining events of its batch (see `event.rest`).
 ---@return string? token
 ---@return string? message
 ---@return string? code
@@ -144,8 +144,8 @@ return function(methods)
   --- a task, so it can wait. The watch sees every change from the time the call returns. If the handler is slow, each
   --- primary buffers about 256 KiB of changes per shard. If that buffer overflows, a "resync" event (ECOMPACTED)
   --- reports that changes were missed. To resume an earlier watch, pass its token as `from`. If the septum has only one
-  --- shard, you can resume from a version instead: pass the version as `after`. With `bytes = true`, values are
-  --- delivered as raw bytes.
+  --- shard, you can also resume after a given version, by passing that version as `after`. With `bytes = true`, values
+  --- are delivered as raw bytes.
   ---@param prefix string?
   ---@param handler fun(event: myco.watch.event)
   ---@param options { from: string?, after: integer?, bytes: boolean? }?

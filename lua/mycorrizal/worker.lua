@@ -67,7 +67,8 @@ local function report(job, verb, fields)
 end
 
 --- Reports the job's progress. The call fails with ENOTFOUND or EFENCED if the job was cancelled, or if this attempt
---- expired because its node was unreachable for too long. The handler is then about to be cancelled.
+--- expired because its node was unreachable for too long. After either error, the job's handler will be cancelled
+--- shortly.
 ---@param percent integer
 ---@param note string?
 ---@return true?

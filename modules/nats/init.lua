@@ -157,8 +157,8 @@ return {
     },
     advertise = {
       type = "string", default = "",
-      doc = "Address (HOST:PORT) at which clients can reach this NATS server. The other nodes advertise it to their "
-        .. "clients.",
+      doc = "Address (HOST:PORT) at which clients can reach this NATS server. The other nodes announce this address "
+        .. "to their clients.",
     },
     certificate = { type = "string", default = "", doc = "TLS certificate file (PEM). Without it, TLS is disabled." },
     key = { type = "string", default = "", doc = "TLS private key file (PEM)." },
@@ -175,7 +175,7 @@ return {
     payload = { type = "string", default = "1MiB", doc = "Maximum size of a message, up to 8MiB." },
     unread = {
       type = "string", default = "64MiB",
-      doc = "Maximum size of a client's unread messages. Above it, the client is disconnected.",
+      doc = "Maximum size of a client's unread messages. Above this size, the client is disconnected.",
     },
     patience = {
       type = "string", default = "10s",

@@ -77,12 +77,12 @@ return {
   {
     name = "hypha accept-loss",
     summary = "Makes shards available again after their last replicas are lost.",
-    doc = "Use this command for hyphae (shards) whose in-sync replicas will never return. The most advanced remaining "
-      .. "copy (by EPOCH/OFFSET) becomes the primary. If the backup in the object store is more recent, the shard is "
-      .. "loaded from the backup. If neither exists, the shard starts empty. Run with --dry-run first.\nThe command "
-      .. "is rejected while an in-sync replica is running. If the replicas are unreachable but have not been removed "
-      .. "or replaced, pass --yes to confirm that they will not return. At level=object the object store has every "
-      .. "acknowledged write, and --yes is not needed.",
+    doc = "Use this command for hyphae (shards) whose in-sync replicas will never return. The remaining copy with the "
+      .. "newest data (the highest EPOCH/OFFSET) becomes the primary. If the backup in the object store is more "
+      .. "recent, the shard is loaded from the backup. If there is no remaining copy and no backup, the shard starts "
+      .. "empty. Run with --dry-run first.\nThe command is rejected while an in-sync replica is running. If the "
+      .. "replicas are unreachable but have not been removed or replaced, pass --yes to confirm that they will not "
+      .. "return. At level=object the object store has every acknowledged write, and --yes is not needed.",
     args = {
       { "septum" },
       { "hypha", "Numbers of the hyphae (shards). Required unless you pass --all-lost.", optional = true, rest = true },

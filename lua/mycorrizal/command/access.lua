@@ -157,7 +157,7 @@ return {
     doc = "To let the node rejoin with a new certificate, run `mycorrizal token --name NODE`. To remove it "
       .. "permanently, run `pulse remove NODE`.",
     args = { { "node" } }, run = revoke,
-    flags = { json = JSON, yes = { false, "Revoke the node even if the remaining voters are not a quorum." } },
+    flags = { json = JSON, yes = { false, "Revoke the node even if the cluster then loses its quorum." } },
   },
   { name = "user list", summary = "Lists the users who can connect over the network, and their roles.", args = {},
     flags = { json = JSON }, run = user_list },
@@ -174,14 +174,16 @@ return {
         false, "Read the user's password from standard input. The credential is then NAME:PASSWORD.",
         stdin = "password",
       },
-      password = { "PASSWORD", "The user's password. In a shell, use --password-stdin, which other users cannot see." },
+      password = { "PASSWORD", "The user's password. In a shell, use --password-stdin instead, because other users "
+        .. "can see command-line arguments." },
       ["no-secret"] = { false,
         "Do not create a credential for the user, who then logs in with a token from `mycorrizal token --user`." },
     },
     run = user_set,
   },
   { name = "user remove", summary = "Removes a user. The user's open sessions lose all permissions.",
-    doc = "Workflows that the user published stop if they use a stream or septum, until another user applies them.",
+    doc = "If the user published workflows that use a stream or septum, those workflows stop. They run again once "
+      .. "another user applies them.",
     args = { { "name", names = "users" } },
     flags = {
       json = JSON, ["if-version"] = IF_VERSION,
@@ -189,10 +191,10 @@ return {
     },
     run = remove("user") },
   { name = "user open", summary = "Turns off the login requirement after you restore a backup without users.",
-    doc = "Backups from older versions contain no users or roles. After restoring one, only the account that runs a "
-      .. "node has access, through the node's Unix socket. After this command, anyone who can reach an admin port has "
-      .. "full access, as in a new cluster without certificates. To require a login instead, create a user with `pulse "
-      .. "user set`.",
+    doc = "Backups from older versions contain no users or roles. After you restore such a backup, the only way in is "
+      .. "a node's Unix socket, which is open to the system account that runs the node. After this command, anyone "
+      .. "who can reach an admin port has full access, as in a new cluster without certificates. To require a login "
+      .. "instead, create a user with `pulse user set`.",
     args = {}, flags = { json = JSON }, missing = "the cluster already has access control settings", run = user_open },
   {
     name = "role list", summary = "Lists the roles and their permissions.", args = {}, flags = { json = JSON },

@@ -275,9 +275,10 @@ return {
   },
   {
     name = "restore", summary = "Restores a whole backup for a new cluster, or one septum into this cluster.",
-    doc = PLACES .. " After a full restore, start all nodes with empty data directories. Restoring in the running "
-      .. "cluster's own object store requires --force: that cluster is fenced, and its later writes are lost. With "
-      .. "--septum, only that septum (key-value bucket) is restored, into the running cluster.",
+    doc = PLACES .. " After a full restore, start all nodes with empty data directories. If the running cluster still "
+      .. "uses the object store, a full restore requires --force. The running cluster can then no longer write to the "
+      .. "store, so its later writes are lost. With --septum, only that septum (key-value bucket) is restored, into "
+      .. "the running cluster.",
     args = {}, limit = 0, run = restore,
     flags = with_store {
       json = { false, "Print JSON." },

@@ -47,7 +47,7 @@ If a check fails, no change is applied. All keys must be in the same hypha
 (shard). To ensure that, give them the same hash tag between { and }:
   pulse commit carts 'put {u:7}.cart book' 'incr {u:7}.items']],
     args = { { "septum" }, { "change",
-      "Changes to apply atomically. The command's description lists their syntax.", rest = true } },
+      "Changes to apply atomically. For the syntax, see `pulse help commit`.", rest = true } },
     flags = {
       json = { false, "Print JSON, including the result of each change." },
       fence = require("mycorrizal.command.flags").fence,

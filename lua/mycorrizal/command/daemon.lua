@@ -340,7 +340,7 @@ return {
   },
   {
     name = "daemon remove", summary = "Removes a daemon from the cluster's list, and ends its access.",
-    doc = "Workflows that ran only on this daemon move to other daemons. To return, the daemon needs a new token.",
+    doc = "Workflows that ran only on this daemon move to other daemons. To enrol again, the daemon needs a new token.",
     args = { { "name", names = "daemons" } }, missing = MISSING, run = with(remove),
     flags = { json = JSON, force = { false, "Remove the daemon even if it is connected." } },
   },

@@ -278,11 +278,11 @@ The function runs on the key's primary, and its result is printed. Example:
   {
     name = "scan", summary = "Prints the keys and values of a septum, one pair per line.",
     doc = [[
-If more keys remain, a cursor for --cursor is printed on stderr, and with
---json also as a last line, {"cursor": "…"}. A cursor stays valid when shards
-move. With --json, a key with a TTL has "expires_ms" (the remaining
-milliseconds), and a hash, list, set or sorted set has "type". `pulse load`
-accepts these lines.]],
+If more keys remain, the command prints a cursor on stderr, which you can pass
+to --cursor. With --json, the cursor is also printed as the last line:
+{"cursor": "…"}. A cursor stays valid when shards move. With --json, a key with
+a TTL has "expires_ms" (the remaining milliseconds), and a hash, list, set or
+sorted set has "type". `pulse load` accepts these lines.]],
     args = { { "septum" }, { "prefix", optional = true } },
     flags = {
       json = JSON, limit = { "N", "Maximum number of keys to print. (default: 1000)", integer = true },

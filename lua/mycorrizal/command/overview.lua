@@ -31,8 +31,8 @@ delivered per second. BEHIND is the data not yet uploaded to the object store.]]
     name = "doctor", summary = "Checks every node, and prints each problem with a remedy.",
     doc = [[
 The checks cover membership, quorum, shard availability, failed operations, memory, disks, latency, clocks, backups,
-certificates, policies, workflows and daemons. A problem causes harm now, and a warning may cause harm later. With
---json, each finding has a code that does not change between versions.]],
+certificates, policies, workflows and daemons. A finding is either a problem, which affects the cluster now, or a
+warning, which may affect it later. With --json, each finding has a code that does not change between versions.]],
     args = {}, flags = { json = { false, "Print JSON." } }, missing = "a problem or warning was found",
     client = function(...) return require("pulse.doctor").run(...) end,
   },

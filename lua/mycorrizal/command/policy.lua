@@ -359,12 +359,12 @@ return {
   {
     name = "policy try", summary = "Previews the effect of a policy, without applying it.",
     doc = "For a placement policy, the command shows how many hyphae (shards) would move to other nodes or change "
-      .. "their primary, and estimates the bytes to transfer from this node's copies. For an election policy, it "
-      .. "shows which node would lead each election. For a topology policy, it shows each node's role and "
-      .. "connections, and which connections this node would open and close. For an assignment or rollout policy, it "
-      .. "shows which workflows would move between daemons, or which new versions would proceed or be rolled back. "
-      .. "For a sharding policy, it shows how the keys of each septum would be distributed. For a "
-      .. "persistence policy, it shows when each durable septum would be uploaded.",
+      .. "their primary, and estimates the bytes to transfer. The estimate is based on the sizes of the replicas on "
+      .. "this node. For an election policy, it shows which node would lead each election. For a topology policy, it "
+      .. "shows each node's role and connections, and which connections this node would open and close. For an "
+      .. "assignment or rollout policy, it shows which workflows would move between daemons, or which new versions "
+      .. "would proceed or be rolled back. For a sharding policy, it shows how the keys of each septum would be "
+      .. "distributed. For a persistence policy, it shows when each durable septum would be uploaded.",
     args = {
       { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
       OPTIONS,

@@ -45,7 +45,8 @@ return {
   {
     name = "workflow rollouts", summary = "Shows the progress of rolling out new workflow versions to daemons.",
     doc = "The column STATE shows 'trying' while the version runs on one daemon (the canary), and 'spreading' while it "
-      .. "runs on all daemons but is still monitored. It ends as 'done', or as 'back' after a rollback. The rollout "
+      .. "runs on all daemons but is still monitored. The final state is 'done', or 'back' after a rollback. The "
+      .. "rollout "
       .. "policy decides when the state changes.",
     args = {}, flags = { json = FLAGS.json }, run = list,
   },

@@ -80,9 +80,9 @@ return {
     doc = [[
 Each line has the kind of change (put, del or expire), the key and the value.
 The kind resync means that changes were missed and are no longer available.
-The command reports on stderr when the watch is active. To resume later, pass
---tokens, and then pass the last token to --from. Use --tokens --count 0 to
-get a token for the current position.]],
+The command reports on stderr when the watch is active. To be able to resume
+the watch, run it with --tokens. Later, pass the last printed token to --from.
+Use --tokens --count 0 to get a token for the current position.]],
     args = { { "septum" }, { "prefix", optional = true } },
     flags = {
       json = { false, 'Print one JSON object per change, with "kind", "key", "value", "version" and "time_ms".' },

@@ -71,8 +71,8 @@ end
 return {
   {
     name = "workflow positions", summary = "Lists the read positions that a workflow has saved, newest first.",
-    doc = "Use `pulse workflow restart --from TIME` to rewind to one of these positions. The list is complete for the "
-      .. "last few minutes, and sparser for earlier times.",
+    doc = "Use `pulse workflow restart --from TIME` to rewind to one of these positions. The list has every position "
+      .. "from the last few minutes, but only some older positions.",
     args = { { "name", names = "workflows" } }, missing = "the workflow does not exist",
     flags = { json = require("mycorrizal.command.flags").json, daemon = there.DAEMON },
     client = there.run "workflow positions", run = there.or_daemon("workflow positions", list),

@@ -175,8 +175,8 @@ return {
   {
     name = "workflow apply", summary = "Publishes workflows to the cluster, whose nodes and daemons then run them.",
     doc = "A directory can also contain roles and policies, in the layout that `pulse workflow export` writes. If any "
-      .. "file is invalid, nothing is changed.\nA new version runs on one daemon first, and on the others after it "
-      .. "has proved healthy there. See `pulse workflow rollouts`.",
+      .. "file is invalid, nothing is changed.\nA new version runs on one daemon first. It is deployed to the other "
+      .. "daemons once it has proved healthy on the first. See `pulse workflow rollouts`.",
     args = { { "path", "Workflow definition file, or a directory of them." } },
     flags = {
       json = JSON, note = NOTE, prune = { false, "Remove published workflows that are not in PATH." },

@@ -134,7 +134,7 @@ return {
     flags = {
       json = { false, "Print one JSON object per line." },
       records = { "N", "Exit after this many records.", integer = true },
-      step = { "STEP", "Show records only before and after this step, given by name or number." },
+      step = { "STEP", "Show only the input and output of this step, given by name or number." },
       daemon = there.DAEMON, numbers = { false, "Also print the record count of each step, once per second." },
     },
     missing = "the workflow does not exist", limit = 0,

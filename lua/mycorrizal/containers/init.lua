@@ -88,7 +88,8 @@ return function(methods)
   --- Replaces the value of a key with a whole collection. For a hash, pass a table of fields. For a list or set, pass a
   --- list. For a sorted set, pass a list of { member, score }. A large collection is written in parts.
   ---@param key string
-  ---@param kind string "hash", "list", "set", "sorted", or "stream" for a value that `whole` returned.
+  ---@param kind string The type: "hash", "list", "set", "sorted" or "stream". For "stream", pass a value that
+  --- septum:whole() returned.
   ---@param items table
   ---@param options myco.change.options?
   ---@return true?

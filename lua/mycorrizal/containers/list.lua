@@ -79,8 +79,8 @@ function List:pop(options) return take_one(self, -1, options) end
 ---@return string? code
 function List:pop_first(options) return take_one(self, 0, options) end
 
---- Removes `count` values, starting at a position. A negative position counts from the end of the list, and is the last
---- position to remove instead of the first.
+--- Removes `count` values, starting at a position. If the position is negative, it counts from the end of the list, and
+--- the removed range ends at that position.
 ---@param place integer
 ---@param count integer? Number of values to remove. (default: 1)
 ---@param options myco.change.options?

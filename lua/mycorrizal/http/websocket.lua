@@ -2,7 +2,7 @@
 
 local task <const> = require "mycorrizal.task"
 
---- The callbacks of a WebSocket connection. Neither callback may wait.
+--- The callbacks of a WebSocket connection. They must not call functions that wait.
 ---@class myco.http.listener
 ---@field take fun(listener: myco.http.listener, bytes: string, is_text: boolean) Called when a message arrives.
 ---@field over fun(listener: myco.http.listener) Called when the connection has closed.

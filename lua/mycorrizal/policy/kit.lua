@@ -76,8 +76,8 @@ function Policy:check()
   return discovery.run_examples(self.name, policy)
 end
 
---- Evaluates the policy as a cluster would. Returns the policy's result. If the policy fails in a way that would make a
---- cluster roll it back, returns nil and the reason.
+--- Evaluates the policy as a cluster would. Returns the policy's result. If the policy fails, so that a real cluster
+--- would roll it back, the call returns nil and the reason.
 ---@param world table
 ---@return any
 ---@return string? message
@@ -86,8 +86,8 @@ function Policy:ask(world)
   return policies.ask(self.kind, self.name, self.source, world)
 end
 
---- Returns the number of Lua instructions and the bytes of memory that one evaluation of the policy uses. The limits
---- are 2,000,000 instructions, plus 500 for each member and each shard copy, and 16 MiB.
+--- Returns the number of Lua instructions and the bytes of memory that one evaluation of the policy uses. An evaluation
+--- may use up to 2,000,000 instructions, plus 500 for each member and each shard copy. The memory limit is 16 MiB.
 ---@param world table
 ---@return { instructions: integer, bytes: integer }?
 ---@return string? message
@@ -173,8 +173,9 @@ local WORLDS <const> = {
 
 --- Builds a test input (a "world") for a policy of this kind. `given.nodes` is the number of nodes, or a list of
 --- {name, labels, …}. `given.zones` sets the zones across which the nodes are spread. `given.labels` adds labels by
---- node name, as in { n4 = { voter = "true" } }. Any other field of `given` replaces the default value of that field in
---- the world. Node names are used as node IDs. With `given.shards`, the members of a placement have their totals.
+--- node name, as in { n4 = { voter = "true" } }. Any other field of `given` is copied into the test input, and
+--- overrides the default. Node names are used as node IDs. For a placement policy, you can pass per-shard statistics as
+--- `given.shards`. Each member then gets the totals of the shards that it holds.
 ---@param kind string
 ---@param given table?
 ---@return table
@@ -237,8 +238,8 @@ function M.spread(world, map)
   return sum > 0 and most * #world.members / sum or 1.0
 end
 
---- Counts the hyphae (shards) whose replicas are not fully separated by `label`. For example, with the label "zone", it
---- counts the shards that have two replicas in one zone.
+--- Counts the hyphae (shards) that have two replicas on nodes with the same value of `label`. For example, with the
+--- label "zone", it counts the shards that have two replicas in one zone.
 ---@param world table
 ---@param map string[][]
 ---@param label string

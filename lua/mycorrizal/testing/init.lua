@@ -171,8 +171,8 @@ function M.workflow(node, workflow, options)
 end
 
 --- Declares that a handler or workflow will fail with an error that contains `message`. Such errors do not fail the
---- test. The test waits for a matching error, and fails if none occurs within its time limit. When called in `setup`,
---- the function permits such errors but does not wait for one.
+--- test. The test waits for a matching error, and fails if none occurs within its time limit. If you call
+--- testing.expect_error() in `setup`, matching errors are allowed but not required.
 ---@param message string Plain text, not a pattern.
 function M.expect_error(message)
   if type(message) ~= "string" then

@@ -23,8 +23,8 @@ M.options = {
   },
   list = { type = "string", doc = "Redis list to read; elements are removed from the list as they are read" },
   keys = {
-    type = "string", doc = "pattern of the keys to read, such as user:*; their values are read on each run of the "
-      .. "workflow",
+    type = "string", doc = "pattern of the keys to read, such as user:*; each run of the workflow reads the values of "
+      .. "all matching keys",
   },
   id = { type = "string", doc = "field in which to store the ID of the Redis stream entry, or the name of the Redis "
     .. "key" },

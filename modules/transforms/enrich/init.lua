@@ -74,7 +74,7 @@ return {
     },
     key = { type = "string", doc = "field in the lookup table that must match the value (default: the field with the "
       .. "name given in `by`)" },
-    fields = { type = "list", doc = "fields of the matching record to add (default: all fields)" },
+    fields = { type = "list", doc = "fields to copy from the record that the lookup finds (default: all fields)" },
     into = {
       type = "string",
       doc = "field in which to store the added fields as a map (default: add them directly to the record)",

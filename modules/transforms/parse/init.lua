@@ -19,7 +19,8 @@ return {
     },
     columns = { type = "list", doc = 'for as = "csv", the column names, in order' },
     separator = { type = "string", doc = 'for as = "csv", the separator between values (default: a comma)' },
-    zone = { type = "string", doc = 'for as = "time", the time zone of times that have none, such as +01:00 or UTC' },
+    zone = { type = "string", doc = 'for as = "time", the time zone to assume if the string does not include one, '
+      .. "such as +01:00 or UTC" },
     otherwise = {
       type = "string", choices = { "fail", "null", "keep" }, default = "fail",
       doc = "what to do with a string that cannot be parsed: fail the record, set the value to null, or keep it",

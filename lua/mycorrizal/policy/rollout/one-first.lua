@@ -26,7 +26,8 @@ return {
     },
     records = { type = "integer", default = 100, doc = "minimum number of records needed to compare the failure rates "
       .. "of two versions" },
-    more = { type = "number", default = 0.01, doc = "allowed increase in the fraction of failed records" },
+    more = { type = "number", default = 0.01, doc = "how much the fraction of failed records may rise before the new "
+      .. "version is rolled back" },
     stopped = {
       type = "number", default = 0.2, doc = "allowed increase in the fraction of failed or stalled daemons",
     },

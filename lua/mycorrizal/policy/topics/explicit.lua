@@ -3,7 +3,8 @@
 
 return {
   kind = "topics",
-  doc = "Stores messages in a stream only if a program or an operator has bound their subject to that stream.",
+  doc = "Stores messages in a stream only if a program or an operator has configured that stream to store their "
+    .. "subject.",
 
   topic = function() return { streams = {} } end,
 

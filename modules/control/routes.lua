@@ -67,7 +67,7 @@ local function for_users(node, who_asks, calls)
         .. "header Last-Event-ID." },
     },
     {
-      "GET", "/watch", "Streams the responses of other GET routes: first the current response, then each change.",
+      "GET", "/watch", "Watches other GET routes. Streams each route's current response, and then every change to it.",
       function(who, request) return watch.answer(node, who, calls, request) end,
       who = "user", gives = STREAM, query = { calls = "1 to 16 paths separated by spaces, such as: /nodes /workflows" },
     },
@@ -76,7 +76,7 @@ local function for_users(node, who_asks, calls)
       function(who, request) return tap.answer(node, who, request) end,
       who = "user", gives = STREAM,
       query = {
-        step = "Shows records only before and after this step.", daemon = "The daemon that runs the workflow.",
+        step = "Shows only the input and output of this step.", daemon = "The daemon that runs the workflow.",
       },
     },
     {
@@ -109,7 +109,7 @@ local function for_daemons(node)
     },
     {
       "POST", "/daemons/:name/asks/:id",
-      "Submits a daemon's response to a request that the control plane forwarded to it.",
+      "Submits a daemon's reply to a request that the daemon received from the control plane.",
       function(request) return asks.answer(node, request) end, who = "daemon", limits = { body = "1MiB" },
     },
     {

@@ -91,9 +91,8 @@ end
 
 --- Adds what a form needs to a policy: `template`, which is its source before any option was set, and `options`, a
 --- list of { name, type, doc, default, value }. `default` is the template's value, and `value` is the policy's.
----@generic T: { name: string, source: string }
----@param policy T
----@return T
+---@param policy table with `name` and `source`
+---@return table
 function M.explain(policy)
   local template = without_settings(policy.source)
   -- A stored version that was rolled back may fail to load. Its source must still be shown.

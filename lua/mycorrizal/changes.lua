@@ -1,6 +1,7 @@
 -- Changes of a key that its primary computes from what is there: counters, appends, lifetimes,
 -- exchanges. One round trip each, and none conflicts with another.
 
+local call_site <const> = require "mycorrizal.call_site"
 local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.fence"
 local known <const> = require "mycorrizal.unknown_options"
@@ -13,7 +14,7 @@ local value <const> = require "mycorrizal.value"
 ---@class myco.change.options
 ---@field ttl number|string|false|nil TTL, counted from now. false or 0 means no expiry.
 ---@field keep_ttl boolean? Preserve the TTL of an existing entry.
----@field if_version integer? Write only if the entry has this version.
+---@field if_version integer? Write only if the entry has this version. 0 means no condition.
 ---@field if_absent boolean? Write only if the key does not exist.
 ---@field if_present boolean? Write only if the key exists.
 ---@field timeout number|string? Timeout of the call. (default: the node's timeout)
@@ -21,13 +22,75 @@ local value <const> = require "mycorrizal.value"
 
 local M <const> = {}
 
---- Of all that changes a key; `initial` is that of incr(), `raw` of put_many().
-M.check = known("a septum write", {
-  "ttl", "keep_ttl", "if_version", "if_absent", "if_present", "fence", "initial", "raw",
-}, { "timeout" })
+local function write_options(...)
+  return known("a septum write", { "ttl", "keep_ttl", "if_version", "if_absent", "if_present", "fence", ... },
+    { "timeout" }, {})
+end
 
---- Of what reads or writes several keys.
-M.check_many = known("a septum operation", { "fence" }, { "timeout" })
+--- Checks the options of a call that changes one key.
+M.check = write_options()
+
+--- Like check(), for put_many() and the operations of a commit.
+M.check_batch = write_options("raw", "initial")
+
+local check_incr <const> = write_options("initial")
+
+--- Returns whether the options make a write depend on the key's state.
+---@param options myco.change.options?
+---@return boolean
+function M.has_condition(options)
+  return options and (options.if_absent or options.if_present or (options.if_version or 0) ~= 0) and true or false
+end
+
+--- Checks the caller's conditions for a read-modify-write, which needs the conditions of its write for itself. Returns
+--- true if they hold for the version that was read. Otherwise the primary decides, because a local read can be stale:
+--- the result is a failure, or false if the key must be read again.
+---@param septum myco.septum
+---@param key string
+---@param version integer? nil if the key did not exist
+---@param conditions myco.change.options?
+---@param options { timeout: number|string?, fence: any }?
+---@return boolean? holds
+---@return string? message
+---@return string? code
+function M.verify(septum, key, version, conditions, options)
+  if not conditions then return true end
+  local wanted <const>, absent <const>, present <const> =
+    conditions.if_version or 0, conditions.if_absent, conditions.if_present
+  if (wanted == 0 or wanted == version) and not (absent and version) and (version or not present) then return true end
+  local check <const> = { "check", key, { if_version = wanted, if_absent = absent, if_present = present } }
+  local passed, message, code = septum:commit({ check }, options)
+  if passed then return false end
+  if code == "ECONFLICT" and present and not version then return nil, "not found", "ENOTFOUND" end
+  return nil, message --[[@as string]], code
+end
+
+--- Combines the options of one item of a batch, which `fields` override. Raises an error for a fencing token other than
+--- the batch's, because a batch has only one.
+---@param options table?
+---@param fields table?
+---@param batch { fence: any }? The options of the whole batch.
+---@return table?
+function M.item_options(options, fields, batch)
+  M.check_batch(options)
+  M.check_batch(fields)
+  if type(options) ~= "table" then options = nil end
+  if options and fields then
+    for name, option in pairs(options) do
+      if fields[name] == nil then fields[name] = option end
+    end
+  end
+  options = fields or options
+  if options and options.fence then
+    local name <const>, epoch <const> = fence.of(options)
+    local batch_name <const>, batch_epoch <const> = fence.of(batch)
+    if name ~= batch_name or epoch ~= batch_epoch then
+      error("one item does not support the option fence; pass it in the options of the whole call",
+        (select(2, call_site())))
+    end
+  end
+  return options
+end
 
 --- Whether a time to live is none: false or 0.
 ---@param ttl number|string|false|nil
@@ -47,11 +110,13 @@ end
 ---@param key string
 ---@param bytes string?
 ---@param options myco.change.options?
+---@param check fun(options: table?)? Replaces M.check.
 ---@return table
-function M.of(kind, key, bytes, options)
+function M.of(kind, key, bytes, options, check)
   local change = { kind = kind, key = key, value = bytes }
   if not options then return change end
-  M.check(options)
+  check = check or M.check
+  check(options)
   change.ttl_ms, change.keep_ttl = M.ttl_ms(options.ttl), options.keep_ttl
   change.if_version, change.if_absent = options.if_version, options.if_absent
   change.if_present = options.if_present
@@ -87,7 +152,7 @@ local function install(methods)
   ---@return integer|string? version or message
   ---@return string? code
   function Septum:incr(key, delta, options)
-    local change = M.of("incr", key, nil, options)
+    local change = M.of("incr", key, nil, options, check_incr)
     change.delta, change.initial = delta or 1, options and options.initial
     local done, version, code, sum = ask(self, change, options)
     if not done then return nil, done == false and "not found" or version, code or "ENOTFOUND" end
@@ -117,7 +182,7 @@ local function install(methods)
   ---@return integer|string? expires_in_ms or code
   function Septum:touch(key, ttl, options)
     local change = M.of("touch", key, nil, options)
-    change.ttl_ms = M.ttl_ms(ttl)
+    change.ttl_ms = M.ttl_ms(ttl) or change.ttl_ms
     local bytes, version, expires = ask(self, change, options)
     if not bytes then return nil, version, expires end
     return value.decode(bytes), version, expires > 0 and expires or nil
@@ -132,7 +197,7 @@ local function install(methods)
   ---@return string? code
   function Septum:expire(key, ttl, options)
     local change = M.of("expire", key, nil, options)
-    change.ttl_ms = M.ttl_ms(ttl)
+    change.ttl_ms = M.ttl_ms(ttl) or change.ttl_ms
     local done, message, code = ask(self, change, options)
     if not done then return done, message, code end
     return true

@@ -2,6 +2,7 @@
 -- as runtime/node/api/channels.c has them, so that programs in C and Lua meet.
 
 local belongings <const> = require "mycorrizal.session_resources"
+local lists <const> = require "mycorrizal.list_argument"
 local services <const> = require "mycorrizal.services"
 local task <const> = require "mycorrizal.task"
 
@@ -86,7 +87,7 @@ function Channel:send(data, to)
   if to == nil then return self.node.cytoplasm:publish(subject_of(self.name, ALL), data) end
   local ids = {}
   for _, member in ipairs(self.node:inspect("members") or {}) do ids[member.name] = member.id end
-  for _, name in ipairs(type(to) == "table" and to or { to }) do
+  for _, name in ipairs(type(to) == "table" and lists.check("send", to) or { to }) do
     if not ids[name] then return nil, ("there is no node '%s'"):format(name), "ENOTFOUND" end
     local sent, message, code = self.node.cytoplasm:publish(subject_of(self.name, ids[name]), data)
     if not sent then return nil, message, code end

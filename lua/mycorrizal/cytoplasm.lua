@@ -12,7 +12,7 @@ local value <const> = require "mycorrizal.value"
 
 local M <const> = {}
 
-local check_publish <const> = known("publish", { "reply", "fence", "id", "headers", "delay", "at" }, { "timeout" })
+local check_publish <const> = known("publish", { "reply", "fence", "id", "headers", "delay", "at" }, { "timeout" }, {})
 local check_request <const> = known("a request", { "headers" }, { "timeout", "count" })
 local check_flush <const> = known("flush", {}, { "timeout" })
 
@@ -128,7 +128,12 @@ function Cytoplasm:publish(subject, item, options)
   check_publish(options)
   local bytes, message, code = value.encode(item)
   if not bytes then return nil, message, code end
-  if options and (options.delay or options.at) then return self:publish_later(subject, bytes, options) end
+  if options and (options.delay or options.at) then
+    if options.reply or options.headers and next(options.headers) then
+      error("a delayed message does not support the option reply or headers; put that data into the message", 2)
+    end
+    return self:publish_later(subject, bytes, options)
+  end
   local name, epoch = fence.of(options)
   local reply, id, headers = options and options.reply, options and options.id, options and options.headers
   local traced, begun = self.node.traces.on, nil

@@ -38,6 +38,26 @@ local function outcome(name, finished)
   return nil, describe(reason), type(code) == "string" and code or nil
 end
 
+--- Returns a message and a code if the results of a callback are `nil, message`. Use it for a callback whose results
+--- are values for its caller: false is then a value, and so is a number or a boolean after nil.
+---@param result any
+---@param reason any
+---@param code any
+---@return string? message
+---@return string? code
+function M.failure(result, reason, code)
+  if result ~= nil or type(reason) ~= "string" and type(reason) ~= "table" then return nil end
+  return describe(reason), type(code) == "string" and code or "ELUA"
+end
+
+--- Returns whether a value can be called: a function, or a table such as a busted spy.
+---@param value any
+---@return boolean
+function M.is_callable(value)
+  local meta <const> = getmetatable(value)
+  return type(value) == "function" or type(meta) == "table" and meta.__call ~= nil
+end
+
 --- Runs the handler fn(…) and waits for its child tasks. A raised error is logged, and has the code ELUA. It must be
 --- called in a task.
 ---@param name any Identifies the handler in the log.

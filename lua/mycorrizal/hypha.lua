@@ -5,6 +5,7 @@ local belongings <const> = require "mycorrizal.session_resources"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
 local known <const> = require "mycorrizal.unknown_options"
+local lists <const> = require "mycorrizal.list_argument"
 local services <const> = require "mycorrizal.services"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -227,7 +228,7 @@ end
 ---@return string? message
 ---@return string? code
 function Hypha:call(name, ...)
-  return core.call(self.node.handle, name, { ... })
+  return core.call(self.node.handle, name, lists.check("the arguments of call", { ... }))
 end
 
 --- Returns the names of the functions that the host program has registered.

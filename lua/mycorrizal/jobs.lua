@@ -1,5 +1,6 @@
 -- Jobs: work that is kept until somebody did it, at least once, by one worker at a time.
 
+local handlers <const> = require "mycorrizal.handler"
 local known <const> = require "mycorrizal.unknown_options"
 local later <const> = require "mycorrizal.later"
 local text <const> = require "mycorrizal.text"
@@ -10,11 +11,11 @@ local M <const> = {}
 
 local check_push <const> = known("push", {
   "delay", "at", "unique", "retries", "fence",
-}, { "priority", "timeout", "backoff" })
+}, { "priority", "timeout", "backoff" }, {})
 local check_work <const> = known("work", {}, { "concurrency", "limit", "drain" })
 local check_cron <const> = known("jobs:cron", {
   "data", "missed", "retries", "fence",
-}, { "priority", "timeout", "backoff" })
+}, { "priority", "timeout", "backoff" }, {})
 
 --- Job queues, available as `node.jobs`.
 ---@class myco.jobs
@@ -44,7 +45,8 @@ end
 ---@return string? message
 ---@return string? code
 function Jobs:work(queue, options, handler)
-  if type(options) == "function" then options, handler = nil, options end
+  if handlers.is_callable(options) then options, handler = nil, options end
+  if not handlers.is_callable(handler) then error("jobs:work: the handler must be a function", 2) end
   check_work(options)
   return workers.start(self.node, self.workers, queue, options or {}, handler)
 end
@@ -136,6 +138,9 @@ local STATES <const> = { waiting = 1, running = 2, dead = 4 }
 ---@return string? message
 ---@return string? code
 function Jobs:list(queue, state)
+  if state and state ~= "all" and not STATES[state] then
+    error(("jobs:list: invalid state '%s'; use waiting, running or dead"):format(state), 2)
+  end
   return later.list(self.node, { verb = "list", queue = queue, states = STATES[state] or 7 })
 end
 

@@ -11,7 +11,7 @@ local value <const> = require "mycorrizal.value"
 
 local M <const> = {}
 
-local check_cron <const> = known("cron", { "data", "missed", "fence" }, { "timeout" })
+local check_cron <const> = known("cron", { "data", "missed", "fence" }, { "timeout" }, {})
 
 local LIST_MAX <const> = 1000 -- items of one answer
 

@@ -3,9 +3,14 @@
 local changes <const> = require "mycorrizal.changes"
 local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.fence"
+local known <const> = require "mycorrizal.unknown_options"
+local lists <const> = require "mycorrizal.list_argument"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.value"
+
+local check_get <const> = known("get_many", { "fence" }, { "timeout" })
+local check_del <const> = known("del_many", { "fence" }, { "if_present", "timeout" }, {})
 
 local PART <const> = 4096 -- of one call
 
@@ -55,9 +60,9 @@ return function(methods)
   ---@return string? code
   ---@return table<string, table>? failures
   function Septum:get_many(keys, options)
-    changes.check_many(options)
+    check_get(options)
     local list, values, versions = {}, {}, {}
-    for i, key in ipairs(keys) do list[i] = { kind = "get", key = key } end
+    for i, key in ipairs(lists.check("get_many", keys)) do list[i] = { kind = "get", key = key } end
     local failures, message, code = gather(self, list, options, function(key, result)
       if result.value then values[key], versions[key] = value.decode(result.value), result.version end
     end)
@@ -66,8 +71,9 @@ return function(methods)
   end
 
   --- Stores several values, given as { [key] = value } or as an ordered list of { key, value }. A list item can have a
-  --- TTL in milliseconds as its third element. If an item has the field `if_version`, it is written only if the key has
-  --- that version. Returns { [key] = version }. If some writes fail, returns nil, the message and code of the first
+  --- TTL in milliseconds as its third element. The named fields of an item, such as `if_version`, `if_absent` or
+  --- `ttl`, override the options of the call for that item.
+  --- Returns { [key] = version }. If some writes fail, returns nil, the message and code of the first
   --- failure, and { [key] = { message =, code = } } for all failures. With options.raw, values are stored as raw bytes.
   ---@param items table
   ---@param options (myco.change.options|{ raw: boolean? })?
@@ -76,18 +82,19 @@ return function(methods)
   ---@return string? code
   ---@return table<string, table>? failures
   function Septum:put_many(items, options)
-    changes.check(options)
+    changes.check_batch(options)
     local list, versions, pairs_of = {}, {}, items
     if #items == 0 then
       pairs_of = {}
       for key, item in pairs(items) do pairs_of[#pairs_of + 1] = { key, item } end
     end
-    for i, item in ipairs(pairs_of) do
+    for i, item in ipairs(lists.check("put_many", pairs_of)) do
+      local own <const> = changes.item_options(options, lists.named_fields(item), options)
       local bytes, message, code = item[2], nil, nil
-      if not (options and options.raw) then bytes, message, code = value.encode(bytes) end
+      if not (own and own.raw) then bytes, message, code = value.encode(bytes) end
       if not bytes then return nil, ("'%s': %s"):format(item[1], message), code end
-      list[i] = changes.of("put", item[1], bytes, options)
-      list[i].ttl_ms, list[i].if_version = item[3] or list[i].ttl_ms, item.if_version or list[i].if_version
+      list[i] = changes.of("put", item[1], bytes, own, changes.check_batch)
+      list[i].ttl_ms = item[3] or list[i].ttl_ms
     end
     local failures, message, code = gather(self, list, options, function(key, result)
       versions[key] = result.version
@@ -104,9 +111,9 @@ return function(methods)
   ---@return string? code
   ---@return table<string, table>? failures
   function Septum:del_many(keys, options)
-    changes.check_many(options)
+    check_del(options)
     local list, deleted = {}, 0
-    for i, key in ipairs(keys) do list[i] = { kind = "del", key = key } end
+    for i, key in ipairs(lists.check("del_many", keys)) do list[i] = { kind = "del", key = key } end
     local failures, message, code = gather(self, list, options, function(_, result)
       if not result.code then deleted = deleted + 1 end
     end)

@@ -4,6 +4,7 @@ local changes <const> = require "mycorrizal.changes"
 local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.fence"
 local known <const> = require "mycorrizal.unknown_options"
+local lists <const> = require "mycorrizal.list_argument"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.value"
@@ -13,10 +14,10 @@ local M <const> = {}
 local check_backup_now <const> = known("backup_now", { "full" }, { "timeout" })
 local check_backup_check <const> = known("backup_check", { "everything" }, { "timeout" })
 local check_loss <const> = known("accept_loss", { "septum", "hyphae", "look", "away", "without_store" },
-  { "reason", "timeout" })
-local check_delete <const> = known("delete_septum", {}, { "timeout" })
+  { "reason", "timeout" }, {})
+local check_delete <const> = known("delete_septum", {}, { "timeout" }, {})
 local check_get <const> = known("get", { "fence", "version_min" }, { "timeout" })
-local check_del <const> = known("del", { "if_version", "fence" }, { "timeout" })
+local check_del <const> = known("del", { "if_version", "fence" }, { "if_present", "timeout" }, {})
 local check_count <const> = known("count", {}, { "timeout" })
 local check_scan <const> = known("scan", {}, { "limit", "keys_only", "timeout" })
 
@@ -34,7 +35,6 @@ Septum.__tostring = function(self) return ("septum %s"):format(self.name) end
 local Mycel <const> = {}
 
 local PAGE_SIZE <const> = 512
-local ATTEMPTS_MAX <const> = 100
 
 -- A local get need not wait. After this many in a row, a get yields, so that other tasks can run.
 local AT_ONCE_MAX <const> = 64
@@ -148,6 +148,7 @@ local LOSS_WITHOUT_STORE <const> = 4 -- MYCO_LOSS_WITHOUT_STORE
 ---@return string? code
 function Mycel.accept_loss(self, options)
   check_loss(options)
+  lists.check("hyphae", options.hyphae)
   local flags = (options.away and LOSS_AWAY or 0) | (options.look and LOSS_LOOK or 0)
     | (options.without_store and LOSS_WITHOUT_STORE or 0)
   return task.await(core.accept_loss, rawget(self, "node").handle, options.septum, options.hyphae, flags,
@@ -281,37 +282,6 @@ function Septum:del(key, options)
   local timeout_ms = text.optional_ms(options, "timeout")
   local name, epoch = fence.of(options)
   return task.await(core.del, self.handle, key, version, timeout_ms, name, epoch)
-end
-
---- Updates a value with compare-and-set, and retries on conflict. change(value) receives the current value or nil, and
---- returns the new value, or nil to leave the value unchanged. `change` can run several times. An existing key keeps
---- its expiry time, unless the options have `ttl` or `keep_ttl = false`.
----@param key string
----@param change fun(value: any): any
----@param options table? The options of `put`.
----@return any value the new value, or the existing value if `change` returned nil
----@return integer|string? version or message
----@return string? code
-function Septum:update(key, change, options)
-  changes.check(options)
-  local read = options and { timeout = options.timeout, fence = options.fence }
-  local keep_ttl = options and options.keep_ttl
-  if keep_ttl == nil then keep_ttl = not options or options.ttl == nil end
-  for attempt = 1, ATTEMPTS_MAX do
-    local item, version, code = self:get(key, read)
-    if item == nil and version then return nil, version, code end
-    local fresh = change(item)
-    if fresh == nil then return item, version end
-    local put = { ttl = options and options.ttl, timeout = options and options.timeout }
-    put.fence, put.keep_ttl = options and options.fence, keep_ttl
-    put.if_version, put.if_absent = version, version == nil
-    local done, message, failed = self:put(key, fresh, put)
-    if done then return fresh, done end
-    if failed ~= "ECONFLICT" and failed ~= "EEXISTS" then return nil, message, failed end
-    task.sleep(math.random() * 0.001 * math.min(attempt, 20))
-  end
-  return nil, ("cannot update '%s': all %d attempts conflicted with concurrent writes"):format(key, ATTEMPTS_MAX),
-    "ECONFLICT"
 end
 
 changes(Septum)

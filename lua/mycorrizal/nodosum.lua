@@ -12,15 +12,15 @@ local M <const> = {}
 
 local check_handlers <const> = known("campaign", { "on_gained", "on_lost" }, { "on_change" })
 local check_campaign <const> = known("campaign", {}, { "priority", "labels", "cooldown" })
-local check_hand_over <const> = known("hand_over", {}, { "timeout" })
+local check_hand_over <const> = known("hand_over", {}, { "timeout" }, {})
 local check_sync <const> = known("sync", {}, { "timeout" })
-local check_remove <const> = known("remove", {}, { "force", "timeout" })
-local check_drain <const> = known("drain", {}, { "undo", "timeout" })
-local check_set_lease <const> = known("set_lease", {}, { "timeout" })
+local check_remove <const> = known("remove", {}, { "force", "timeout" }, {})
+local check_drain <const> = known("drain", {}, { "undo", "timeout" }, {})
+local check_set_lease <const> = known("set_lease", {}, { "timeout" }, {})
 local check_look <const> = known("a nodosum query", { "linearizable" }, { "timeout" })
-local check_apply <const> = known("apply_policy", { "if_version" }, { "author", "reason", "timeout" })
+local check_apply <const> = known("apply_policy", { "if_version" }, { "author", "reason", "timeout" }, {})
 local check_rollback <const> = known(
-  "rollback_policy", { "to", "failed", "if_version" }, { "author", "reason", "timeout" })
+  "rollback_policy", { "to", "failed", "if_version" }, { "author", "reason", "timeout" }, {})
 
 --- Membership, elections, locks and policies, available as `node.nodosum`.
 ---@class myco.nodosum
@@ -94,6 +94,7 @@ end
 ---@return string? code
 function Nodosum:campaign(name, handlers, options)
   handlers, options = handlers or {}, options or {}
+  if type(handlers) ~= "table" then error("campaign: the handlers must be a table, such as { on_gained = fn }", 2) end
   check_handlers(handlers)
   check_campaign(options)
   local election = setmetatable(

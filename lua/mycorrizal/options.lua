@@ -1,6 +1,7 @@
 -- Options of a node as Lua writes them (durations, lists, tables of labels), and as C reads them.
 
 local core <const> = require "mycorrizal.core"
+local lists <const> = require "mycorrizal.list_argument"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
@@ -88,7 +89,7 @@ local function join_text(value)
   if type(value) ~= "table" then return value end
   if #value == 0 then return place_text(value) end
   local out = {}
-  for i, place in ipairs(value) do out[i] = place_text(place) end
+  for i, place in ipairs(lists.check("join", value)) do out[i] = place_text(place) end
   return table.concat(out, ",")
 end
 

@@ -5,6 +5,7 @@ local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
 local http <const> = require "mycorrizal.io.http"
 local known <const> = require "mycorrizal.unknown_options"
+local lists <const> = require "mycorrizal.list_argument"
 local msgpack <const> = require "mycorrizal.msgpack"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -17,6 +18,7 @@ local check_watch <const> = known("watch_services", { "tag" })
 
 --- A service instance that this node provides, as `hypha:advertise()` returns it.
 ---@class myco.service
+---@field package reason string? Why the last health check failed.
 ---@field name string Name of the service.
 ---@field well boolean True while the service is healthy.
 ---@field private held userdata?
@@ -47,7 +49,11 @@ end
 -- A function says it by its result; a URL by an answer from 200 to 399.
 local function look(self, check)
   if type(check) == "function" then
-    local ok, well = handlers.call(self, check)
+    local ok, well, code = handlers.call(self, check)
+    -- A raised error is already logged. A returned message is logged when it changes.
+    local reason <const> = not ok and code ~= "ELUA" and code ~= "ECANCELED" and well or nil
+    if reason and reason ~= self.reason then core.report(("%s: the health check failed: %s"):format(self, reason)) end
+    self.reason = reason
     return ok and well and true or false
   end
   local response = http.request("GET", check)
@@ -73,6 +79,7 @@ end
 function M.advertise(node, name, options)
   options = options or {}
   check_offer(options)
+  lists.check("tags", options.tags)
   text.duration_ms(options.every or CHECK_EVERY)
   local held, message, code = core.advertise(
     node.handle, name, address_of(node, options), options.version, table.concat(options.tags or {}, ","))

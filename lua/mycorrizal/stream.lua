@@ -4,6 +4,7 @@ local consumers <const> = require "mycorrizal.consumer"
 local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.fence"
 local known <const> = require "mycorrizal.unknown_options"
+local lists <const> = require "mycorrizal.list_argument"
 local msgpack <const> = require "mycorrizal.msgpack"
 local mycel <const> = require "mycorrizal.mycel"
 local task <const> = require "mycorrizal.task"
@@ -13,13 +14,14 @@ local value <const> = require "mycorrizal.value"
 
 local check_publish <const> = known("stream:publish", {
   "key", "id", "headers", "if_next", "bytes", "fence",
-}, { "timeout" })
+}, { "timeout" }, {})
 local check_publish_many <const> = known("stream:publish_many", {
   "key", "id", "if_next", "bytes", "fence",
-}, { "timeout" })
-local check_carry <const> = known("carry", { "upto", "bytes" }, { "timeout" })
-local check_settle <const> = known("settle", { "partition", "after" }, {})
-local check_delete <const> = known("delete_stream", {}, { "timeout" })
+}, { "timeout" }, { "headers" })
+local check_message <const> = known("a message of publish_many", {}, {}, { "key", "id", "headers" })
+local check_carry <const> = known("carry", { "upto", "bytes" }, { "timeout" }, {})
+local check_settle <const> = known("settle", { "partition", "after" }, {}, {})
+local check_delete <const> = known("delete_stream", {}, { "timeout" }, {})
 local check_read <const> = known("read", { "partition", "from", "since", "at", "bytes" }, { "count", "wait" })
 
 --- A handle for a durable stream, as `cytoplasm:stream()` returns it.
@@ -71,6 +73,7 @@ end
 function Stream:publish_many(messages, options)
   options = options or {}
   check_publish_many(options)
+  for _, given in ipairs(lists.check("publish_many", messages)) do check_message(lists.named_fields(given)) end
   local list = messages
   if not options.bytes then
     list = {}
@@ -106,7 +109,7 @@ function Stream:carry(producer, after, messages, options)
   options = options or {}
   check_carry(options)
   local list = {}
-  for i, given in ipairs(messages) do
+  for i, given in ipairs(lists.check("carry", messages)) do
     local bytes, message, code = given.data, nil, nil
     if not options.bytes then bytes, message, code = value.encode(bytes) end
     if not bytes then return nil, message, code end
@@ -324,6 +327,7 @@ return function(methods)
   function Cytoplasm:stream(name, options)
     local spec
     if options then
+      lists.check("subjects", options.subjects)
       spec = {}
       for field, setting in pairs(options) do
         if field ~= "subjects" then spec[NAMES[field] or field] = setting end

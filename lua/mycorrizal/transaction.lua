@@ -4,9 +4,14 @@
 local changes <const> = require "mycorrizal.changes"
 local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.fence"
+local handlers <const> = require "mycorrizal.handler"
+local known <const> = require "mycorrizal.unknown_options"
+local lists <const> = require "mycorrizal.list_argument"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.value"
+
+local check <const> = known("a commit", { "fence" }, { "timeout" }, { "ttl", "keep_ttl" })
 
 local ATTEMPTS_MAX <const> = 100
 
@@ -37,10 +42,12 @@ local GIVES <const> = {
 }
 
 -- { "put", key, item, options } as core.commit() takes it.
-local function change_of(item)
-  if item[1] == "process" then return changes.process(item[2], item[3], item[4], item[5]) end
+local function change_of(item, batch)
   local kind, key, argument = item[1], item[2], item[3]
-  local options = VALUED[kind] and item[4] or not VALUED[kind] and argument or nil
+  local has_ttl <const> = (kind == "touch" or kind == "expire") and type(argument) ~= "table"
+  local options_at <const> = kind == "process" and 5 or (VALUED[kind] or has_ttl or argument == nil) and 4 or 3
+  local options <const> = changes.item_options(item[options_at], lists.named_fields(item), batch)
+  if kind == "process" then return changes.process(key, argument, item[4], options) end
   local bytes, message, code
   if (kind == "put" or kind == "swap") and not (options and options.raw) then
     bytes, message, code = value.encode(argument)
@@ -48,7 +55,8 @@ local function change_of(item)
   elseif VALUED[kind] and kind ~= "incr" then
     bytes = argument
   end
-  local change = changes.of(kind, key, bytes, options)
+  local change = changes.of(kind, key, bytes, options, changes.check_batch)
+  if has_ttl then change.ttl_ms = changes.ttl_ms(argument) or change.ttl_ms end
   if kind == "incr" then change.delta, change.initial = argument or 1, options and options.initial end
   return change
 end
@@ -70,6 +78,7 @@ end
 ---@field private writes table<string, table> what is to be written
 ---@field private order string[] keys, as they came
 ---@field private options table?
+---@field private conditions { key: string, options: table }[] The conditions of its writes.
 ---@field private failure { [1]: string, [2]: string }?
 local Transaction <const> = {}
 Transaction.__index = Transaction
@@ -78,14 +87,8 @@ local function note(self, key)
   if not self.seen[key] and not self.writes[key] then self.order[#self.order + 1] = key end
 end
 
---- Returns the value of a key, taking this transaction's own writes into account. Repeated reads return the same value.
----@param key string
----@return any value
----@return string? message
----@return string? code
-function Transaction:get(key)
-  local write, seen = self.writes[key], self.seen[key]
-  if write then return write.item end
+local function read(self, key)
+  local seen = self.seen[key]
   if not seen then
     local item, version, code = self.septum:get(key, self.options)
     if code and item == nil then
@@ -99,23 +102,44 @@ function Transaction:get(key)
   return seen.item
 end
 
---- Stores a value. The write takes effect only if the transaction commits.
+local function add_write(self, key, write, options)
+  changes.check(options)
+  write.options = changes.item_options(options, nil, self.options)
+  if changes.has_condition(write.options) then
+    read(self, key) -- A failure is kept in self.failure.
+    self.conditions[#self.conditions + 1] = { key = key, options = options }
+  end
+  note(self, key)
+  self.writes[key] = write
+end
+
+--- Returns the value of a key, taking this transaction's own writes into account. Repeated reads return the same value.
+---@param key string
+---@return any value
+---@return string? message
+---@return string? code
+function Transaction:get(key)
+  local write = self.writes[key]
+  if write then return write.item end
+  return read(self, key)
+end
+
+--- Stores a value. The write takes effect only if the transaction commits. A condition refers to the key as it was
+--- before the transaction. If the condition does not hold, the transaction fails.
 ---@param key string
 ---@param item any
----@param options { ttl: number|string|false|nil, keep_ttl: boolean? }?
+---@param options myco.change.options?
 function Transaction:put(key, item, options)
-  changes.check(options)
   local bytes, message = value.encode(item)
   if not bytes then error(("'%s': %s"):format(key, message), 2) end
-  note(self, key)
-  self.writes[key] = { kind = "put", item = item, bytes = bytes, options = options }
+  add_write(self, key, { kind = "put", item = item, bytes = bytes }, options)
 end
 
 --- Deletes a key. The deletion takes effect only if the transaction commits.
 ---@param key string
-function Transaction:del(key)
-  note(self, key)
-  self.writes[key] = { kind = "del" }
+---@param options myco.change.options? Conditions, as for `put`.
+function Transaction:del(key, options)
+  add_write(self, key, { kind = "del" }, options)
 end
 
 -- Each key once: as it is written, on condition that it is what was read.
@@ -124,11 +148,29 @@ local function changes_of(self, anchor)
   for i, key in ipairs(self.order) do
     local write, seen = self.writes[key] or { kind = "check" }, self.seen[key]
     list[i] = changes.of(write.kind, key, write.bytes, write.options)
-    if seen then list[i].if_version, list[i].if_absent = seen.version, seen.version == nil end
+    if seen then
+      list[i].if_version, list[i].if_absent, list[i].if_present = seen.version, seen.version == nil, nil
+    end
     anchored = anchored or key == anchor
   end
   if not anchored then list[#list + 1] = { kind = "check", key = anchor } end
   return list
+end
+
+-- Returns the commit's version, false if the body must run again, or a failure.
+local function finish(self, anchor)
+  if self.failure then return nil, self.failure[1], self.failure[2] end
+  for _, write in ipairs(self.conditions) do
+    local holds, message, code =
+      changes.verify(self.septum, write.key, self.seen[write.key].version, write.options, self.options)
+    if not holds then return holds, message, code end
+  end
+  local results, message, code = commit(self.septum, changes_of(self, anchor), self.options)
+  if not results then return nil, message, code end
+  local refused = refusal(results)
+  if not refused then return version_of(results) end
+  if refused.code == "ECONFLICT" then return false end
+  return nil, refused.message, refused.code
 end
 
 --- Gives septa the methods below.
@@ -143,17 +185,17 @@ return function(methods)
   --- the commit. A commit can write each key only once. Returns the commit's version and a table with the result of
   --- each operation, by index. If an operation's key does not exist, that operation's result is nil. If a condition
   --- (if_version, if_absent, if_present) fails, nothing is changed and the call fails with ECONFLICT. With the option
-  --- `raw`, a put stores a string as raw bytes.
+  --- `raw`, a put stores a string as raw bytes. An operation's options can also be given as its named fields.
   ---@param items table[]
   ---@param options { timeout: number|string?, fence: any }?
   ---@return integer? version
   ---@return table|string results or message
   ---@return string? code
   function Septum:commit(items, options)
-    changes.check_many(options)
+    check(options)
     local list, out = {}, {}
-    for i, item in ipairs(items) do
-      local change, message, code = change_of(item)
+    for i, item in ipairs(lists.check("commit", items)) do
+      local change, message, code = change_of(item, options)
       if not change then return nil, message, code end
       list[i] = change
     end
@@ -169,29 +211,67 @@ return function(methods)
   --- body's writes are committed atomically. If another writer changes a key after the body has read it, nothing is
   --- committed, and the body runs again. After 100 attempts, the call fails with ECONFLICT. All keys that the body uses
   --- must be in the same hypha (shard) as `key`. Returns the body's results, or the commit's version if the body
-  --- returns nothing. Nothing is written if the body returns false or raises an error.
+  --- returns nothing. Nothing is written if the body returns false or raises an error. If the body returns
+  --- `nil, message`, nothing is written and the call fails with that message.
   ---@param key string
   ---@param body fun(tx: myco.transaction): any
   ---@param options { timeout: number|string?, fence: any }?
   ---@return any ...
   function Septum:transaction(key, body, options)
-    changes.check_many(options)
+    check(options)
     for attempt = 1, ATTEMPTS_MAX do
-      local tx = setmetatable({ septum = self, options = options, seen = {}, writes = {}, order = {} }, Transaction)
+      local tx = setmetatable(
+        { septum = self, options = options, seen = {}, writes = {}, order = {}, conditions = {} }, Transaction)
       local returned = table.pack(body(tx))
       if returned[1] == false then return table.unpack(returned, 1, returned.n) end
-      if tx.failure then return nil, tx.failure[1], tx.failure[2] end
-      local results, message, code = commit(self, changes_of(tx, key), options)
-      if not results then return nil, message, code end
-      local refused = refusal(results)
-      if not refused then
-        if returned[1] == nil then return version_of(results) end
-        return table.unpack(returned, 1, returned.n)
-      end
-      if refused.code ~= "ECONFLICT" then return nil, refused.message, refused.code end
+      local reason, reason_code = handlers.failure(table.unpack(returned, 1, 3))
+      if reason then return nil, reason, reason_code end
+      local version, message, code = finish(tx, key)
+      if version == nil then return nil, message, code end
+      if version and returned[1] == nil and returned[2] == nil then return version end
+      if version then return table.unpack(returned, 1, returned.n) end
       task.sleep(math.random() * 0.001 * math.min(attempt, 20))
     end
     return nil, ("the transaction on '%s' failed: all %d attempts conflicted with concurrent writes")
       :format(key, ATTEMPTS_MAX), "ECONFLICT"
+  end
+
+  --- Updates a value with compare-and-set, and retries on conflict. change(value) receives the current value or nil,
+  --- and returns the new value, or nil to leave the value unchanged. If it returns `nil, message`, the call fails with
+  --- that message. `change` can run several times, and does not run if a condition in the options fails. An existing
+  --- key keeps its expiry time, unless the options have `ttl` or `keep_ttl = false`.
+  ---@param key string
+  ---@param change fun(value: any): any, any, string?
+  ---@param options table? The options of `put`.
+  ---@return any value the new value, or the existing value if `change` returned nil
+  ---@return integer|string? version or message
+  ---@return string? code
+  function Septum:update(key, change, options)
+    changes.check(options)
+    local read = options and { timeout = options.timeout, fence = options.fence }
+    local keep_ttl = options and options.keep_ttl
+    if keep_ttl == nil then keep_ttl = not options or options.ttl == nil end
+    for attempt = 1, ATTEMPTS_MAX do
+      local item, version, code = self:get(key, read)
+      if item == nil and version then return nil, version, code end
+      local holds, message, failed = changes.verify(self, key, version, options, read)
+      if holds == nil then return nil, message, failed end
+      if holds then
+        local fresh, reason, reason_code = change(item)
+        message, failed = handlers.failure(fresh, reason, reason_code)
+        if message then return nil, message, failed end
+        if fresh == nil then return item, version end
+        local put = { ttl = options and options.ttl, timeout = options and options.timeout }
+        put.fence, put.keep_ttl = options and options.fence, keep_ttl
+        put.if_version, put.if_absent = version, version == nil
+        local done
+        done, message, failed = self:put(key, fresh, put)
+        if done then return fresh, done end
+        if failed ~= "ECONFLICT" and failed ~= "EEXISTS" then return nil, message, failed end
+      end
+      task.sleep(math.random() * 0.001 * math.min(attempt, 20))
+    end
+    return nil, ("cannot update '%s': all %d attempts conflicted with concurrent writes"):format(key, ATTEMPTS_MAX),
+      "ECONFLICT"
   end
 end

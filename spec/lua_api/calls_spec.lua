@@ -88,6 +88,7 @@ describe("every call", function()
     ["Transaction.put"] = { function(o)
       septum:transaction("a", function(tx) tx:put("a", 1, o) end)
     end, "keep_tll" },
+    ["Transaction.del"] = { function(o) septum:transaction("a", function(tx) tx:del("a", o) end) end, "ifversion" },
     ["Cytoplasm.subscribe"] = { function(o) close(node.cytoplasm:subscribe("s", nothing, o)) end, "quue" },
     ["Cytoplasm.publish"] = { function(o) node.cytoplasm:publish("s", 1, o) end, "dealy" },
     ["Cytoplasm.gather"] = { function(o) o.count = 1 node.cytoplasm:gather("ask", 1, o) end, "header" },

@@ -1,5 +1,7 @@
 -- Hashes: fields with values.
 
+local changes <const> = require "mycorrizal.changes"
+local lists <const> = require "mycorrizal.list_argument"
 local shared <const> = require "mycorrizal.containers.shared"
 local task <const> = require "mycorrizal.task"
 local value <const> = require "mycorrizal.value"
@@ -61,7 +63,7 @@ end
 ---@return string? message
 ---@return string? code
 function Hash:get_many(fields, options)
-  local elements, values, code = shared.look(self, { keys = fields }, options)
+  local elements, values, code = shared.look(self, { keys = lists.check("get_many", fields) }, options)
   if not elements then return nil, values, code end
   local out = {}
   for i, field in ipairs(elements) do out[field] = value.decode(values[i]) end
@@ -97,20 +99,29 @@ end
 ---@return string? message
 ---@return string? code
 function Hash:incr(field, delta, options)
+  changes.check(options)
+  options = options or {}
+  local read <const> = { fence = options.fence, timeout = options.timeout }
   for attempt = 1, ATTEMPTS_MAX do
-    local elements, values, version = shared.look(self, { keys = { field } }, options)
+    local elements, values, version = shared.look(self, { keys = { field } }, read)
     if not elements then return nil, values, version end
+    local holds, message, code = changes.verify(self.septum, self.key, version, options, read)
+    if holds == nil then return nil, message, code end
     local there = elements[1] and value.decode(values[1]) or 0
     if type(there) == "string" then there = math.tointeger(there) or tonumber(there) end
     if type(there) ~= "number" then
       return nil, ("the value of the field '%s' is not a number"):format(field), "EINVAL"
     end
-    local sum <const> = there + (delta or 1)
-    local put <const> = { fence = options and options.fence, timeout = options and options.timeout }
-    put.if_version, put.if_absent = version, version == nil
-    local new, message, code = self:put(field, sum, put)
-    if new ~= nil then return sum end
-    if code ~= "ECONFLICT" then return nil, message, code end
+    if holds then
+      local sum <const> = there + (delta or 1)
+      local new
+      new, message, code = self:put(field, sum, {
+        fence = options.fence, timeout = options.timeout, ttl = options.ttl, keep_ttl = options.keep_ttl,
+        if_version = version, if_absent = version == nil,
+      })
+      if new ~= nil then return sum end
+      if code ~= "ECONFLICT" then return nil, message, code end
+    end
     task.sleep(math.random() * 0.001 * math.min(attempt, 20))
   end
   return nil, ("cannot update '%s': all %d attempts conflicted with concurrent writes"):format(self.key, ATTEMPTS_MAX),

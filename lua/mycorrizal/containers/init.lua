@@ -2,6 +2,7 @@
 -- types=yes. Fields and members are strings; the values of hashes and lists are what `put` takes.
 
 local core <const> = require "mycorrizal.core"
+local lists <const> = require "mycorrizal.list_argument"
 local shared <const> = require "mycorrizal.containers.shared"
 local value <const> = require "mycorrizal.value"
 
@@ -36,6 +37,8 @@ local function edits_of(kind, items)
     end
     return edits
   end
+  local problem <const> = lists.problem(items)
+  if problem then return nil, "put_whole: " .. problem, "EINVAL" end
   for i, item in ipairs(items) do
     if kind == "list" then
       local bytes, message, code = value.encode(item)
@@ -106,6 +109,9 @@ return function(methods)
       local done
       done, message, code = shared.edit(new(self, kind, key), part, options)
       if not done then return nil, message, code end
+      -- The conditions refer to the previous value, which the first part has replaced.
+      options = options
+        and { ttl = options.ttl, keep_ttl = options.keep_ttl, fence = options.fence, timeout = options.timeout }
     end
     return true
   end

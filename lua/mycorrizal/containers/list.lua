@@ -1,5 +1,6 @@
 -- Lists: values by place, as in Lua: 1 is the first, -1 the last.
 
+local lists <const> = require "mycorrizal.list_argument"
 local shared <const> = require "mycorrizal.containers.shared"
 local value <const> = require "mycorrizal.value"
 
@@ -33,7 +34,7 @@ function List:push(item, options) return insert_all(self, { item }, -1, options)
 ---@return integer?
 ---@return string? message
 ---@return string? code
-function List:push_all(items, options) return insert_all(self, items, -1, options) end
+function List:push_all(items, options) return insert_all(self, lists.check("push_all", items), -1, options) end
 
 --- Prepends a value to the list.
 ---@param item any

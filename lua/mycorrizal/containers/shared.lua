@@ -3,6 +3,7 @@
 local changes <const> = require "mycorrizal.changes"
 local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.fence"
+local lists <const> = require "mycorrizal.list_argument"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -65,7 +66,7 @@ function M.place_of(place)
 end
 
 -- One key or a list of them.
-function M.list_of(given) return type(given) == "table" and given or { given } end
+function M.list_of(given) return type(given) == "table" and lists.check("members or fields", given) or { given } end
 
 -- All elements, a part after the other: call(element, value, place).
 function M.each(self, options, call)

@@ -1,5 +1,5 @@
-/* Backups, and recovery from data loss. mycorrizal.h includes this header, and its rules for
- * threads, errors and ownership apply. */
+/* Backups, and recovery from data loss. This header is included by mycorrizal.h. The rules in
+ * mycorrizal.h for threads, errors and ownership also apply here. */
 #include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
 
 #ifndef MYCORRIZAL_BACKUP_H
@@ -12,8 +12,8 @@ extern "C" {
 /* ── Backup and recovery ─────────────────────────────────────────────────────────────────────── */
 
 /* Flag for myco_accept_loss_async(): accept the loss even if the nodes that hold the data are only
- * unreachable and might return. You do not need this flag for a backed-up shard at durability level
- * `object`, because the backup has all its acknowledged writes. */
+ * unreachable and might return. You do not need this flag for a shard that has durability level
+ * `object` and a backup, because the backup has all its acknowledged writes. */
 #define MYCO_LOSS_AWAY 1u
 
 /* Flag for myco_accept_loss_async(): only report what would happen (a dry run). */
@@ -25,65 +25,67 @@ extern "C" {
 
 /* Accepts data loss, to make lost shards available again. A shard is lost when all its in-sync
  * replicas are gone. Each shard continues from its most recent surviving replica, or from its
- * backup if the backup is newer. A shard that has no replica and no backup starts empty. Writes
- * that are newer than the chosen copy are lost. The epochs and versions of the lost writes are
- * never reused: the shard continues with higher numbers.
+ * backup if the backup is newer. A shard that has no replica and no backup starts empty. Any writes
+ * that are missing from the chosen replica or backup are lost. The recovered shard continues with
+ * higher epochs and version numbers, so it never reuses those of the lost writes.
  *
- * `hyphae` is an array of `count` shard numbers of `septum`, at most 512. If `hyphae` is NULL, the
- * call selects all lost shards, up to 512 per call. `reason` is a string of at most 127 bytes, or
- * NULL. The reason appears in the log and in the events of all nodes.
+ * The array `hyphae` lists the shards of `septum` by number. `count` is its length, at most 512. If
+ * `hyphae` is NULL, the call selects all lost shards, up to 512 per call. `reason` is a string of
+ * at most 127 bytes, or NULL. The `reason` that you pass appears in the log and in the events of
+ * all nodes.
  *
  * `result->value` is a MessagePack array with one report per shard. A report has these fields:
  *
  * - `septum`, `hypha` and `epoch`: the septum's name, the shard's number, and its epoch before the
  *   call.
- * - `in_sync`: the shard's in-sync members, each with its name (`node`) and `state` (alive, dead,
- *   left, removed or replaced).
- * - `copies`: the surviving replicas, best first, each with its `node`, `epoch`, log `offset` and
- *   number of `keys`.
+ * - `in_sync`: the nodes that held the shard's in-sync replicas, each with its name (`node`) and
+ *   `state` (alive, dead, left, removed or replaced).
+ * - `copies`: the surviving replicas, with the best candidate for recovery first. Each has the
+ *   fields `node`, `epoch`, `offset` (its log position) and `keys` (its number of keys).
  * - `goes_on`: the name of the node that takes over the shard, or "" if no node can.
  * - `empty`: true if the shard starts without data.
  * - `from_store`: true if the shard is loaded from the backup.
  * - `store_error`: the reason why the object store cannot be read, or "".
  * - `persisted`: the log offset up to which the shard is backed up in the object store.
- * - `certain`: true if no in-sync member can return with the data, for example because each was
- *   removed or replaced.
- * - `accepted`: true if the call accepted the loss. It is false in a dry run, or if the request was
- *   rejected.
+ * - `certain`: true if none of the nodes that held an in-sync replica can come back with the data,
+ *   for example because they were all removed or replaced.
+ * - `accepted`: true if the call accepted the loss. `accepted` is false in a dry run, or if the
+ *   request was rejected.
  *
- * Fails with MYCO_EBUSY if an in-sync member is alive. Unless MYCO_LOSS_AWAY is set, the call also
- * fails with MYCO_EBUSY if an in-sync member might return. Even if the call fails with MYCO_EBUSY,
- * `result->value` contains the report of each shard. Fails with MYCO_ENOTFOUND if the septum does
- * not exist, and with MYCO_ECONFLICT if a member returned during the call. Fails with
- * MYCO_EUNAVAILABLE if no node can take over the shard, or if the store cannot be read. Fails with
- * MYCO_EVERSION if any cluster member runs a version that is too old for this feature. A
- * `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback runs once
- * on the event-loop thread, unless the call itself returns an error. */
+ * Fails with MYCO_EBUSY if a node that holds an in-sync replica of the shard is alive. Unless
+ * MYCO_LOSS_AWAY is set, the call also fails with MYCO_EBUSY if a node that holds an in-sync
+ * replica might come back online. Even if the call fails with MYCO_EBUSY, `result->value` contains
+ * the report of each shard. Fails with MYCO_ENOTFOUND if the septum does not exist, and with
+ * MYCO_ECONFLICT if a lost node came back online during the call. Fails with MYCO_EUNAVAILABLE if
+ * no node can take over the shard, or if the store cannot be read. Fails with MYCO_EVERSION if any
+ * cluster member runs a version that is too old to support this operation. A `timeout_ms` of 0 uses
+ * the node's default. May be called from any thread. The callback runs once on the event-loop
+ * thread, unless the call itself returns an error. */
 MYCO_API int myco_accept_loss_async(struct myco *node, const char *septum, const uint32_t *hyphae,
     unsigned count, unsigned flags, const char *reason, unsigned timeout_ms, myco_result_cb cb,
     void *data);
 
 /* Claims the object store that this node is configured with, so that the whole cluster uses it.
  * After the claim, no other cluster can write to the store. All nodes then upload their data again.
- * Use this function to take a store back from another cluster, or to finish a move to another
- * store. The call succeeds as soon as the claim is in the consensus log, and does not wait for the
- * uploads.
+ * Use this function if another cluster has claimed your object store and you want it back, or to
+ * finish a move to another store. The call succeeds as soon as the claim is in the consensus log,
+ * and does not wait for the uploads.
  *
- * Fails with MYCO_EINVAL if the node has no store, MYCO_EWRONGCLUSTER if the store belongs to a
- * cluster with another name, and MYCO_EBUSY while shards are being loaded from the store or another
- * claim is in progress. Fails with MYCO_EUNAVAILABLE if this node has not joined a cluster yet, or
- * if a durable shard cannot be uploaded because none of its in-sync replicas is running. Fails with
- * MYCO_EVERSION if any cluster member runs a version that is too old for this feature. A
- * `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback runs once
- * on the event-loop thread, unless the call itself returns an error. */
+ * Fails with MYCO_EINVAL if the node has no object store, MYCO_EWRONGCLUSTER if the store belongs
+ * to a cluster with another name, and MYCO_EBUSY while shards are being loaded from the store or
+ * another claim is in progress. Fails with MYCO_EUNAVAILABLE if this node has not joined a cluster
+ * yet, or if a durable shard cannot be uploaded because none of its in-sync replicas is running.
+ * Fails with MYCO_EVERSION if any cluster member runs a version that is too old to support this
+ * operation. A `timeout_ms` of 0 uses the node's default. May be called from any thread. The
+ * callback runs once on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_store_claim_async(
     struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data);
 
 /* Detaches the cluster from its object store. Nodes can then join with a different store, or
  * without one, until the next call of myco_store_claim_async(). Fails with MYCO_EVERSION if any
- * cluster member runs a version that is too old for this feature. A `timeout_ms` of 0 uses the
- * node's default. May be called from any thread. The callback runs once on the event-loop thread,
- * unless the call itself returns an error. */
+ * cluster member runs a version that is too old to support this operation. A `timeout_ms` of 0 uses
+ * the node's default. May be called from any thread. The callback runs once on the event-loop
+ * thread, unless the call itself returns an error. */
 MYCO_API int myco_store_release_async(
     struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -91,8 +93,8 @@ MYCO_API int myco_store_release_async(
 #define MYCO_RESTORE_REPLACE 1u
 
 /* Restores the durable septum `septum` from a backup in the node's object store. The restored
- * septum is called `name`, or keeps its own name if `name` is NULL. `manifest` is the key of the
- * backup in the object store, as `mycorrizal backup verify --json` prints it. The call succeeds as
+ * septum is called `name`, or keeps its own name if `name` is NULL. `manifest` is the object name
+ * of the backup's manifest, as `mycorrizal backup verify --json` prints it. The call succeeds as
  * soon as the restored septum has been created. Operations on the septum then wait until its shards
  * are loaded.
  *
@@ -107,8 +109,8 @@ MYCO_API int myco_restore_septum_async(struct myco *node, const char *manifest, 
  */
 #define MYCO_BACKUP_FULL 1u
 
-/* Mode of myco_backup_async(): do not start a backup, but check the existing backup now. This is
- * the check that the node otherwise runs in the background. */
+/* Mode of myco_backup_async(): do not start a backup, but check the existing backup now. The node
+ * normally runs the same check in the background. */
 #define MYCO_BACKUP_CHECK 2u
 
 /* Mode of myco_backup_async(): like MYCO_BACKUP_CHECK, but all nodes read every object of the
@@ -126,13 +128,14 @@ MYCO_API int myco_restore_septum_async(struct myco *node, const char *manifest, 
  * - `unreadable`: the number of older objects that a full backup could not read to re-encrypt them.
  *
  * `flags` is 0, MYCO_BACKUP_FULL, MYCO_BACKUP_CHECK or MYCO_BACKUP_VERIFY. MYCO_BACKUP_CHECK and
- * MYCO_BACKUP_VERIFY return no value. To see their findings, call myco_inspect() with the topic
- * `backup`. If `timeout_ms` is 0, the call waits for as long as the backup makes progress.
+ * MYCO_BACKUP_VERIFY return no value. To see what a check or verification found, read the `backup`
+ * report of myco_inspect(). If `timeout_ms` is 0, the call waits for as long as the backup makes
+ * progress.
  *
  * Fails with MYCO_ENOTSUP if the node has no object store, MYCO_EIO if the store fails, and
  * MYCO_EUNAVAILABLE if a shard has no primary. Fails with MYCO_EVERSION if any cluster member runs
- * a version that is too old for this feature. May be called from any thread. The callback runs once
- * on the event-loop thread, unless the call itself returns an error. */
+ * a version that is too old to support this operation. May be called from any thread. The callback
+ * runs once on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_backup_async(
     struct myco *node, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
 

@@ -1,6 +1,6 @@
 /* Cluster administration: events, policies, membership, tracing, and C functions that Lua and pulse
- * can call. mycorrizal.h includes this header, and its rules for threads, errors and ownership
- * apply. */
+ * can call. This header is included by mycorrizal.h. The rules in mycorrizal.h for threads, errors
+ * and ownership also apply here. */
 #include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
 
 #ifndef MYCORRIZAL_CLUSTER_H
@@ -17,22 +17,23 @@ extern "C" {
  *
  * - "install" adds a key. `key` is the 44 characters that `mycorrizal keygen` prints.
  * - "use" selects the key that is used for encryption. `key` is the key's ID: 16 hexadecimal
- *   digits, as in the topic `keys` of myco_inspect().
+ *   digits, as shown in the `keys` report of myco_inspect().
  * - "remove" removes a key. `key` is the key's ID.
  *
  * Returns when the change has been submitted to the consensus log. Fails with MYCO_EINVAL,
  * MYCO_EEXISTS or MYCO_ENOTFOUND if `key` is not valid for the operation. Fails with MYCO_EFULL if
  * there are already 8 keys, and with MYCO_EUNAVAILABLE if the cluster has no keys. Fails with
  * MYCO_EBUSY if you try to remove the key that is used for encryption. Fails with MYCO_EVERSION if
- * any cluster member runs a version that is too old for this feature. May be called from any
- * thread. */
+ * any cluster member runs a version that is too old to support this operation. May be called from
+ * any thread. */
 MYCO_API int myco_keys_change(
     struct myco *node, const char *verb, const char *key, struct myco_err *err);
 
 /* ── Cluster events ──────────────────────────────────────────────────────────────────────────── */
 
 /* An event that this node observed. The node retains the most recent events in memory. The option
- * `events_max` sets how many (default: 4,096). docs/reference/events.md lists the kinds. */
+ * `events_max` sets how many events it retains (default: 4,096). docs/reference/events.md lists the
+ * kinds. */
 struct myco_event {
     /* Sequence number on this node. It starts at 1 whenever the node starts. */
     uint64_t sequence;
@@ -60,13 +61,14 @@ struct myco_follower;
  * numbers means that events were dropped before `cb` could receive them. The call works even if the
  * node has not joined a cluster yet.
  *
- * Fails with MYCO_EFULL if the node already has 256 followers. May be called from any thread. */
+ * Fails with MYCO_EFULL if the node already has 256 subscriptions to cluster events. May be called
+ * from any thread. */
 MYCO_API int myco_follow(struct myco *node, uint64_t from, myco_event_cb cb, void *data,
     struct myco_follower **follower, struct myco_err *err);
 
-/* Stops a follower and frees it. After this call, none of the handle's callbacks will start. If you
- * pass a `done` callback, it runs on the calling thread before this function returns. A NULL handle
- * is ignored. May be called from any thread. */
+/* Ends a subscription to cluster events, and frees its handle. After this call, none of the
+ * handle's callbacks will start. If you pass a `done` callback, it runs on the calling thread
+ * before this function returns. A NULL handle is ignored. May be called from any thread. */
 MYCO_API void myco_unfollow(struct myco_follower *follower, void (*done)(void *data), void *data);
 
 /* ── Policies ────────────────────────────────────────────────────────────────────────────────── */
@@ -106,11 +108,12 @@ struct myco_policy_options {
     const char *reason;
     /* The version to roll back to, or MYCO_POLICY_BUILT_IN. 0 selects the previous version. */
     uint64_t version;
-    /* Set this to a policy's version if you roll back because that version failed. If a different
-     * version is active, the rollback fails with MYCO_ECONFLICT. 0 means no condition. */
+    /* If you are rolling back because a policy version failed, set this field to that version
+     * number. If a different version is active, the rollback fails with MYCO_ECONFLICT. 0 means no
+     * condition. */
     uint64_t failed;
-    /* The version that you expect to be active, or MYCO_POLICY_BUILT_IN. If a different version is
-     * active, the call fails with MYCO_ECONFLICT. 0 means no condition. */
+    /* The policy version that you expect to be active, or MYCO_POLICY_BUILT_IN. If a different
+     * version is active, the call fails with MYCO_ECONFLICT. 0 means no condition. */
     uint64_t if_version;
 };
 
@@ -119,30 +122,31 @@ struct myco_policy_options {
 #define MYCO_POLICY_OPTIONS_INIT MYCO_SIZED(struct myco_policy_options)
 
 /* Like myco_policy_apply_async(), with options. `options` may be NULL. The cluster retains the last
- * 16 versions of each kind, with author, time and reason: see the topic `policies` of
- * myco_inspect(). Fails with MYCO_EVERSION if any cluster member runs a version that is too old for
- * this feature. May be called from any thread. The callback runs once on the event-loop thread,
- * unless the call itself returns an error. */
+ * 16 versions of each kind, with author, time and reason: see the `policies` report of
+ * myco_inspect(). Fails with MYCO_EVERSION if any cluster member runs a version that is too old to
+ * support this operation. May be called from any thread. The callback runs once on the event-loop
+ * thread, unless the call itself returns an error. */
 MYCO_API int myco_policy_apply_with_async(struct myco *node, const char *kind, const char *name,
     struct myco_slice source, const struct myco_policy_options *options, unsigned timeout_ms,
     myco_result_cb cb, void *data);
 
 /* Like myco_policy_rollback_async(), with options. `options` may be NULL. Fails with MYCO_ENOTFOUND
  * if the requested version is no longer retained. Fails with MYCO_EVERSION if any cluster member
- * runs a version that is too old for this feature. May be called from any thread. The callback runs
- * once on the event-loop thread, unless the call itself returns an error. */
+ * runs a version that is too old to support this operation. May be called from any thread. The
+ * callback runs once on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_policy_rollback_with_async(struct myco *node, const char *kind,
     const struct myco_policy_options *options, unsigned timeout_ms, myco_result_cb cb, void *data);
 
 /* ── Consensus and membership ────────────────────────────────────────────────────────────────── */
 
-/* Waits until this node has applied all Raft log entries that were committed before the call.
- * Afterwards, reads of members, elections, septa, policies and locks are linearizable. The call
- * writes a barrier entry to the consensus log, which costs one round trip and a disk write. It does
- * not rely on clocks.
+/* Waits until this node has applied all Raft log entries that were committed before the call. After
+ * the call, this node's view of members, elections, septum definitions, policies and locks includes
+ * every change that was committed before the call. The call writes a marker entry to the Raft log,
+ * which costs one round trip and a disk write. The guarantee does not depend on the accuracy of any
+ * clock.
  *
  * A `timeout_ms` of 0 uses the node's default. Fails with MYCO_ETIMEDOUT or MYCO_EUNKNOWN if no
- * quorum confirms the barrier in time. It can also fail with MYCO_EFULL or MYCO_ECLOSED. This
+ * quorum confirms the marker entry in time. It can also fail with MYCO_EFULL or MYCO_ECLOSED. This
  * function blocks. If you call it on the event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_sync(struct myco *node, unsigned timeout_ms, struct myco_err *err);
 
@@ -154,18 +158,18 @@ MYCO_API int myco_sync_async(struct myco *node, unsigned timeout_ms, myco_result
  * durable data. */
 #define MYCO_REMOVE_FORCE 1u
 
-/* Removes a member permanently. `member` is its name, or its ID as 16 hexadecimal digits. The
- * member's shards, leaderships and role as a Raft voter move to other nodes. If the removed node
- * starts again with its old data directory, the cluster rejects it. The cluster remembers the last
- * 1,024 removed IDs.
+/* Removes a node from the cluster permanently. `member` is the node's name, or its ID as 16
+ * hexadecimal digits. The member's shards, leaderships and role as a Raft voter move to other
+ * nodes. If the removed node starts again with its old data directory, the cluster rejects it. The
+ * cluster remembers the last 1,024 removed IDs.
  *
  * Fails with MYCO_ENOTFOUND if there is no such member. Without MYCO_REMOVE_FORCE, fails with
  * MYCO_EBUSY if the member is running or has the last replica of durable data. If any member runs
  * an older version that lacks permanent removal, you can remove only a dead member. In such a
- * mixed-version cluster, the removed member can join again. In a mixed-version cluster, you must
- * also call this function on the Raft leader, or it fails with MYCO_ENOTLEADER. A `timeout_ms` of 0
- * uses the node's default. May be called from any thread. The callback runs once on the event-loop
- * thread, unless the call itself returns an error. */
+ * mixed-version cluster, nothing prevents the removed member from joining again. In a mixed-version
+ * cluster, you must also call this function on the Raft leader, or it fails with MYCO_ENOTLEADER. A
+ * `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback runs once
+ * on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_remove_async(struct myco *node, const char *member, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -173,17 +177,17 @@ MYCO_API int myco_remove_async(struct myco *node, const char *member, unsigned f
  * again. */
 #define MYCO_DRAIN_UNDO 1u
 
-/* Starts to drain a member. `member` is its name or ID. The member keeps running, while its
- * replicas and its role as a Raft voter move to other nodes. A drained member gets no new replicas
- * and does not become a voter, even after a restart. The call completes when the cluster has agreed
- * to the drain. `result->version` is the member's ID. The topics `holdings` and `members` of
- * myco_inspect() show the progress.
+/* Starts to drain a node. `member` is the name or ID of that node. The member keeps running, while
+ * its replicas and its role as a Raft voter move to other nodes. A drained member gets no new
+ * replicas and does not become a voter, even after a restart. The call completes when the cluster
+ * has agreed to the drain. `result->version` is the member's ID. The `holdings` and `members`
+ * reports of myco_inspect() show the progress of the drain.
  *
  * Fails with MYCO_ENOTFOUND if there is no such member, MYCO_EUNAVAILABLE if it is not running, and
  * MYCO_EBUSY if too few nodes would remain. Fails with MYCO_EVERSION if any cluster member runs a
- * version that is too old for this feature. A `timeout_ms` of 0 uses the node's default. May be
- * called from any thread. The callback runs once on the event-loop thread, unless the call itself
- * returns an error. */
+ * version that is too old to support this operation. A `timeout_ms` of 0 uses the node's default.
+ * May be called from any thread. The callback runs once on the event-loop thread, unless the call
+ * itself returns an error. */
 MYCO_API int myco_drain_async(struct myco *node, const char *member, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -192,9 +196,9 @@ MYCO_API int myco_drain_async(struct myco *node, const char *member, unsigned fl
  * `result->version` is the duration in effect, in milliseconds.
  *
  * Fails with MYCO_EINVAL if `lease_ms` is out of range. Fails with MYCO_EVERSION if any cluster
- * member runs a version that is too old for this feature. A `timeout_ms` of 0 uses the node's
- * default. May be called from any thread. The callback runs once on the event-loop thread, unless
- * the call itself returns an error. */
+ * member runs a version that is too old to support this operation. A `timeout_ms` of 0 uses the
+ * node's default. May be called from any thread. The callback runs once on the event-loop thread,
+ * unless the call itself returns an error. */
 MYCO_API int myco_set_lease_async(
     struct myco *node, unsigned lease_ms, unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -208,31 +212,32 @@ MYCO_API int myco_set_lease_async(
  *
  * If `septum` is not NULL, the call traces a write of `key`. The document gives the `septum`, its
  * durability `level`, the key's shard (`hypha`), and the shard's `primary` and `in_sync` replicas.
- * `steps` is an array that gives each step's name (`step`), `node` and time (`at_ns`). The steps
- * are "asked", "sent", "taken" (by the primary), "logged", "reached" (a replica), "held" (as the
- * durability level requires), "committed" and "answered". The trace of a read (MYCO_TRACE_READ) has
- * the single step "found" instead of "logged" and the other write steps. `at_ns` is the time since
- * the start of the call, in nanoseconds. The times of steps on other nodes are estimates, which
- * assume that a message takes equally long in both directions.
+ * `steps` is an array that gives each step's name (`step`), `node` and time (`at_ns`). The steps of
+ * a write are named "asked", "sent", "taken" (the primary received the write), "logged", "reached"
+ * (a replica received it), "held" (it is stored as the durability level requires), "committed" and
+ * "answered". In the trace of a read (MYCO_TRACE_READ), one step, "found", replaces the steps that
+ * only writes have, such as "logged". `at_ns` is the time since the start of the call, in
+ * nanoseconds. The times of steps on other nodes are estimates, which assume that the network delay
+ * is the same in both directions.
  *
  * If `septum` is NULL, the call traces a message on the subject `key`. The document has these
  * fields:
  *
  * - `subject`: the traced subject.
- * - `stream`: the name of the stream that stores the subject, or "".
+ * - `stream`: the name of the stream that stores messages on the subject, or "".
  * - `key`: the key that selects the stream's partition.
  * - `nodes`: the nodes that the message would reach. Each has its name (`node`), whether it
  *   responded (`answered`), the round-trip time (`took_ns`), and its matching `subscriptions`.
  *
- * Each entry of `subscriptions` has a `subject`, a queue group (`queue`), the number of
- * `subscribers`, and the numbers of `waiting` and `dropped` messages. `blocked` is true if a full
- * queue is blocking publishers. If the document lists several members of a queue group, only one of
- * them would receive a real message.
+ * Each entry of `subscriptions` has a `subject`, a queue group (`queue`), and three counts:
+ * `subscribers`, queued messages (`waiting`) and dropped messages (`dropped`). `blocked` is true if
+ * a full queue is blocking publishers. The trace can list several subscribers of one queue group,
+ * although a real message would go to only one of them.
  *
  * Fails with MYCO_ENOTFOUND if the septum does not exist. Fails with MYCO_EVERSION if any cluster
- * member runs a version that is too old for this feature. A `timeout_ms` of 0 uses the node's
- * default. May be called from any thread. The callback runs once on the event-loop thread, unless
- * the call itself returns an error. */
+ * member runs a version that is too old to support this operation. A `timeout_ms` of 0 uses the
+ * node's default. May be called from any thread. The callback runs once on the event-loop thread,
+ * unless the call itself returns an error. */
 MYCO_API int myco_trace_async(struct myco *node, const char *septum, struct myco_slice key,
     unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -243,9 +248,9 @@ MYCO_API int myco_trace_async(struct myco *node, const char *septum, struct myco
 struct myco_reply;
 
 /* A host function, which is a C function that Lua code and pulse can call. `arguments` is a
- * MessagePack array. The function sets its return value with myco_reply_set(). If it sets none, the
- * caller receives nil. The C function itself returns 0 or a negative error code. It runs on the
- * event-loop thread and must not block. */
+ * MessagePack array. The function sets its return value with myco_reply_set(). If the function sets
+ * no return value, the caller receives nil. The C function itself returns 0 or a negative error
+ * code. It runs on the event-loop thread and must not block. */
 typedef int (*myco_function_cb)(struct myco_slice arguments, struct myco_reply *reply, void *data);
 
 /* Registers a host function under `name`, and replaces any function with the same name. Fails with

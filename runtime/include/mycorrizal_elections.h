@@ -1,5 +1,6 @@
-/* Leader election (Nodosum): campaigning for a leadership, observing it and transferring it.
- * mycorrizal.h includes this header, and its rules for threads, errors and ownership apply. */
+/* Leader election (Nodosum): campaigning for a leadership, observing it and transferring it. This
+ * header is included by mycorrizal.h. The rules in mycorrizal.h for threads, errors and ownership
+ * also apply here. */
 #include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
 
 #ifndef MYCORRIZAL_ELECTIONS_H
@@ -34,7 +35,7 @@ typedef void (*myco_duty_cb)(const struct myco_duty *duty, void *data);
 /* Makes this node a candidate in the election `name`, until myco_resign() is called or the node
  * closes. The function does not wait for the outcome. `cb` always runs when the node gains or loses
  * the leadership, and may also run at other times. If the node loses the leadership, `cb` is called
- * no later than the end of the node's lease. `cb` may be NULL.
+ * at the latest when the node's lease expires. `cb` may be NULL.
  *
  * Fails with MYCO_EINVAL unless `name` has 1 to 63 printable characters without spaces. May be
  * called from any thread. */
@@ -52,7 +53,8 @@ struct myco_campaign_options {
      * most 255 bytes. */
     const char *labels;
     /* After losing the leadership, the node waits this many milliseconds before it becomes a
-     * candidate again. With 0, the node remains a candidate. */
+     * candidate again. If `cooldown_ms` is 0, the node remains a candidate after it loses the
+     * leadership. */
     unsigned cooldown_ms;
 };
 
@@ -62,9 +64,9 @@ struct myco_campaign_options {
 
 /* Like myco_campaign(), with options. `options` may be NULL. The `election` policy receives the
  * priority and the labels. The default policy, `spread`, considers priorities only when the
- * election has no leader. The policy `preferred` also moves an existing leadership to the candidate
- * with the highest priority. During a rolling upgrade, these options have no effect until every
- * member supports them.
+ * election has no leader. With the policy `preferred`, the leadership also moves from a current
+ * leader to the candidate with the highest priority. During a rolling upgrade, these options have
+ * no effect until every member supports them.
  *
  * Fails with MYCO_EINVAL if the name, the labels or `options->size` are invalid. May be called from
  * any thread. */
@@ -115,9 +117,10 @@ struct myco_observer;
 MYCO_API int myco_observe(struct myco *node, const char *name, myco_leadership_cb cb, void *data,
     struct myco_observer **observer, struct myco_err *err);
 
-/* Stops an observer and frees it. Do not call it from the observer's own callback. After this call,
- * none of the handle's callbacks will start. If you pass a `done` callback, it runs on the calling
- * thread before this function returns. A NULL handle is ignored. May be called from any thread. */
+/* Stops observing elections, and frees the observer. Do not call it from the observer's own
+ * callback. After this call, none of the handle's callbacks will start. If you pass a `done`
+ * callback, it runs on the calling thread before this function returns. A NULL handle is ignored.
+ * May be called from any thread. */
 MYCO_API void myco_unobserve(struct myco_observer *observer, void (*done)(void *data), void *data);
 
 /* Transfers the leadership of the election `name` to the candidate on the node `to`. The call

@@ -1,6 +1,6 @@
 /* Exported forms of the macros and inline functions, for foreign function interfaces (FFI) such as
- * cgo and ctypes. C and C++ programs do not need them. mycorrizal.h includes this header. These
- * functions may be called from any thread. */
+ * cgo and ctypes. C and C++ programs do not need these functions. This header is included by
+ * mycorrizal.h. These functions may be called from any thread. */
 #include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
 
 #ifndef MYCORRIZAL_FFI_H
@@ -14,10 +14,11 @@ extern "C" {
 
 /* Initialises `*options` like MYCO_OPTIONS_INIT. `size` is the size of the struct as your program
  * declares it. The function writes exactly `size` bytes. Your program therefore keeps working if a
- * newer library adds members to the struct. */
+ * newer library adds fields to the struct. */
 MYCO_API void myco_options_init(struct myco_options *options, size_t size);
 
-/* Function form of MYCO_SIZED: zeroes `size` bytes, and stores `size` in the first member. */
+/* Function form of MYCO_SIZED: zeroes a struct of `size` bytes, and stores `size` in the struct's
+ * first field. */
 MYCO_API void myco_sized_init(void *options, size_t size);
 
 /* Function form of MYCO_ACCESS_CHANGE_INIT. See myco_options_init(). */

@@ -1,5 +1,5 @@
-/* Distributed locks, semaphores and barriers. mycorrizal.h includes this header, and its rules for
- * threads, errors and ownership apply. */
+/* Distributed locks, semaphores and barriers. This header is included by mycorrizal.h. The rules in
+ * mycorrizal.h for threads, errors and ownership also apply here. */
 #include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
 
 #ifndef MYCORRIZAL_LOCKS_H
@@ -14,8 +14,8 @@ extern "C" {
 /* An opaque handle for a lock that is held or requested. Free it with myco_unlock(). */
 struct myco_lock;
 
-/* Options for myco_lock(). This struct has no `size` member, so later library versions cannot
- * extend it. myco_lock_with() takes a struct that can be extended. */
+/* Options for myco_lock(). This struct has no `size` field, so later library versions cannot extend
+ * it. For an options struct that later library versions can extend, use myco_lock_with(). */
 struct myco_lock_options {
     /* Number of concurrent holders, at most 1,024. A value above 1 makes the lock a semaphore.
      * (default: 1) */
@@ -36,8 +36,9 @@ struct myco_lock_state {
      * repeats. */
     uint64_t epoch;
     /* The fencing token to pass to other operations. After the lock is released or lost, operations
-     * that use this token are rejected. The token's name is "lock/NAME". In a semaphore, the second
-     * and later permits have token names of the form "lock/NAME/SLOT". */
+     * that use this token are rejected. The token's name is "lock/NAME". In a semaphore, each
+     * permit has its own fencing token name: from the second permit on, the name has the form
+     * "lock/NAME/SLOT". */
     struct myco_fence fence;
     /* The status is 0 while the lock is held. If the lock was acquired and then lost, the status is
      * MYCO_ECLOSED. If the lock could not be acquired, the status is MYCO_EBUSY, MYCO_ETIMEDOUT,
@@ -65,10 +66,10 @@ MYCO_API int myco_lock_async(struct myco *node, const char *name,
  * the caller must release `*lock` with myco_unlock(). If `cb` is not NULL, it is called when the
  * lock is lost.
  *
- * A lock depends on its node's lease. If the node fails, the lock becomes free once the cluster is
- * sure that the lease has expired. A holder that is paused for longer than the lease may still
- * believe that it has the lock. Therefore, pass the fencing token from myco_lock_held() with each
- * write.
+ * A lock is held only for as long as the holder's node has a valid lease. If the node fails, the
+ * lock becomes free once the cluster is sure that the lease has expired. A holder that is paused
+ * for longer than the lease may still believe that it has the lock. Therefore, pass the fencing
+ * token from myco_lock_held() with each write.
  *
  * A cluster supports up to 65,536 lock names. Each lock can have up to 4,096 holders and waiters.
  * For the possible errors, see `struct myco_lock_state`. This function blocks. If you call it on
@@ -122,14 +123,14 @@ MYCO_API void myco_unlock(struct myco_lock *lock, void (*done)(void *data), void
 MYCO_API int myco_barrier_async(struct myco *node, const char *name, unsigned parties,
     unsigned wait_ms, myco_result_cb cb, void *data);
 
-/* Waits until `parties` callers have reached the barrier `name`. All of them then continue, and the
- * barrier can be used again.
+/* Waits until `parties` callers have reached the barrier `name`. All these callers then continue,
+ * and the barrier can be used again.
  *
  * Fails with MYCO_ETIMEDOUT after `wait_ms`, and with MYCO_ECONFLICT if other callers wait for a
  * different number of parties. Fails with MYCO_EUNKNOWN if the node cannot tell whether the barrier
- * was passed. The outcome is unknown if the node falls so far behind during the wait that it must
- * catch up from a Raft snapshot. This function blocks. If you call it on the event-loop thread, it
- * fails with MYCO_EBUSY. */
+ * was passed. This happens if, while it waits, the node falls so far behind the Raft log that it
+ * must catch up from a Raft snapshot. This function blocks. If you call it on the event-loop
+ * thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_barrier(
     struct myco *node, const char *name, unsigned parties, unsigned wait_ms, struct myco_err *err);
 

@@ -16,10 +16,12 @@ struct lua_State;
 /* Pushes `node` onto the stack of a Lua 5.4 state, and makes `require "mycorrizal"` available
  * there. Returns 1. It raises a Lua error if the Lua layer is not installed or memory is exhausted.
  *
- * Use the state only on the calling thread. `myco.run()` runs the state's luv event loop on that
- * thread. The node copies results to the thread of the Lua state, so your Lua code and the node
- * never block each other. Your program remains responsible for closing the node. You can close the
- * state and the node in either order. Calls that are still pending fail with MYCO_ECLOSED. */
+ * Use the Lua state only on the thread that called myco_push(). On that thread, `myco.run()` runs
+ * the Lua state's event loop (luv, the Lua binding of libuv). Results are copied from the node's
+ * thread to the thread that runs the Lua state, so your Lua code and the node never block each
+ * other. Your program remains responsible for closing the node. You can close the state and the
+ * node in either order. Lua calls that are still pending when you close either of them fail with
+ * MYCO_ECLOSED. */
 MYCO_API int myco_push(struct lua_State *L, struct myco *node);
 
 #ifdef __cplusplus

@@ -14,8 +14,8 @@ extern "C" {
 /* Flag for myco_redis(): encode replies as RESP3 instead of RESP2. */
 #define MYCO_REDIS_VERSION_3 1u
 
-/* Flag for myco_redis(): declares that all the commands are read-only. The commands then read only
- * committed data. */
+/* Flag for myco_redis(): declares that all the commands are read-only. With this flag, the commands
+ * see only data that has been committed. */
 #define MYCO_REDIS_READS 2u
 
 /* Flag for myco_redis(): run the commands as one transaction, like MULTI and EXEC. */
@@ -25,8 +25,8 @@ extern "C" {
 #define MYCO_REDIS_MUTE 8u
 
 /* Flag for myco_redis(): reply before the call returns, if the commands can be committed without
- * waiting for a disk or another node. Do not set this flag inside one of the node's callbacks, or
- * if you will make more calls in the same event-loop iteration. */
+ * waiting for a disk or another node. Do not set this flag when you call myco_redis() from one of
+ * the node's callbacks, or if you will make more calls in the same event-loop iteration. */
 #define MYCO_REDIS_PROMPT 16u
 
 /* Flag for myco_redis(): allow replies that are larger than 12 MiB. For such a reply,
@@ -61,10 +61,10 @@ MYCO_API int myco_redis(struct myco_septum *septum, struct myco_slice commands, 
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
 /* Reads keys like the GET command, without waiting. This works only if this node is the primary.
- * Returns a number N, which means that the first N entries of `keys` were read. Use myco_redis()
- * for the remaining keys. `values[i].data` is NULL if the key does not exist. The values are valid
- * until the next call on this node, or until the current callback returns. Call it only on the
- * event-loop thread. */
+ * Returns how many keys were read, counting from the start of `keys`. Use myco_redis() for the
+ * remaining keys. `values[i].data` is NULL if the key does not exist. The values are valid until
+ * the next call on this node, or until the current callback returns. Call it only on the event-loop
+ * thread. */
 MYCO_API size_t myco_redis_peek(struct myco_septum *septum, const struct myco_slice *keys,
     size_t count, struct myco_slice *values);
 
@@ -75,7 +75,7 @@ struct myco_redis_place {
 };
 
 /* Returns the primary and the replica count of a single-shard septum (hyphae=1). Call it on the
- * event-loop thread. If you call it on another thread, or if the septum was deleted, all members of
+ * event-loop thread. If you call it on another thread, or if the septum was deleted, all fields of
  * the result are 0. */
 MYCO_API struct myco_redis_place myco_redis_place(struct myco_septum *septum);
 

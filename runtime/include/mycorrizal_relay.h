@@ -18,15 +18,15 @@ extern "C" {
 MYCO_API const char *myco_stream_keeper(struct myco *node, struct myco_slice subject);
 
 /* Appends a message to the stream that stores messages on its subject, and then delivers the
- * message to subscribers. The call copies the members `subject`, `data`, `reply`, `id` and
- * `headers` of `msg`. `msg->headers` must be encoded in the same way as in a received message. If
- * `if_next` is not 0, the message is appended only if the next offset equals `if_next`.
+ * message to subscribers. The call copies the fields `subject`, `data`, `reply`, `id` and `headers`
+ * of `msg`. `msg->headers` must be encoded in the same way as in a received message. If `if_next`
+ * is not 0, the message is appended only if the next offset equals `if_next`.
  *
  * `cb` runs once, possibly before this function returns. `result->version` is the message's offset.
  * If the status is MYCO_ECONFLICT, `result->version` is the stream's last offset instead. A
  * non-empty `result->value` means that the message was a duplicate: the stream already had a
- * message with this ID. Fails with MYCO_ENOTFOUND if no stream stores the subject. Call it only on
- * the event-loop thread. */
+ * message with this ID. Fails with MYCO_ENOTFOUND if no stream stores messages on the subject. Call
+ * it only on the event-loop thread. */
 MYCO_API int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if_next,
     myco_result_cb cb, void *data, struct myco_err *err);
 

@@ -1,6 +1,6 @@
 /* The key-value store (Mycel): opening septa, and reading and writing single keys. A septum is a
- * key-value bucket, and a hypha is one of its shards. mycorrizal.h includes this header, and its
- * rules for threads, errors and ownership apply. */
+ * key-value bucket, and a hypha is one of its shards. This header is included by mycorrizal.h. The
+ * rules in mycorrizal.h for threads, errors and ownership also apply here. */
 #include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
 
 #ifndef MYCORRIZAL_SEPTA_H
@@ -25,8 +25,8 @@ struct myco_septum;
 /* Opens a septum (a key-value bucket). If it does not exist and `spec` is not NULL, the call
  * creates it. `spec` contains space-separated options, such as "kind=durable ttl=30d replicas=1
  * hyphae=64 idle=10m size=1GiB". `pulse septum NAME` shows all options. Opening a septum twice
- * returns the same handle. In a cluster that was just bootstrapped, the call waits until the
- * cluster has activated the features that the septum needs.
+ * returns the same handle. In a cluster that was just bootstrapped, the call waits until the nodes
+ * have agreed to enable the protocol features that the septum needs.
  *
  * Fails with MYCO_ENOTFOUND if `spec` is NULL and the septum does not exist. Fails with
  * MYCO_EEXISTS if the septum already exists with a different kind, a different number of shards, or
@@ -50,28 +50,31 @@ MYCO_API int myco_septum_async(struct myco *node, const char *name, const char *
 /* Maximum length of a fencing token's name in bytes. */
 #define MYCO_FENCE_NAME_SIZE_MAX 79
 
-/* A fencing token. A leader or lock holder can lose its role without noticing. The token prevents a
- * former leader or holder from changing data. Take the epoch from `struct myco_duty` or `struct
- * myco_lock_state`, or use your own number that increases with every new holder.
+/* A fencing token. A leader or lock holder can lose its leadership or lock without noticing. The
+ * token prevents a former leader or holder from changing data. Take the epoch from `struct
+ * myco_duty` or `struct myco_lock_state`, or use your own number that increases with every new
+ * holder.
  *
- * For each token name, a shard records the highest epoch that it has seen in a read or write. The
- * shard stores that epoch with the same durability as its data. The shard rejects lower epochs with
- * MYCO_EFENCED. If the name belongs to an election or a lock, the epoch is also checked against the
- * cluster's consensus state. Messages accept tokens too: see myco_publish_with() and
- * myco_stream_publish(). The library fences its own uploads to the object store, so they need no
- * token.
+ * Each shard records the highest epoch that it has seen for each token name, in both reads and
+ * writes. The shard stores that epoch with the same durability as its data. The shard rejects an
+ * operation whose token has a lower epoch with MYCO_EFENCED. If the token's name is that of an
+ * election or a lock, its epoch is also compared with the epoch that the cluster has recorded
+ * through Raft. You can also attach a fencing token to a message: see myco_publish_with() and
+ * myco_stream_publish(). You need no token for backups, because the library itself protects its
+ * uploads to the object store against former leaders.
  *
- * A shard records at most 1,024 token names. An operation that would add another name fails with
- * MYCO_ETOOBIG. A septum of kind cache rejects all tokens with MYCO_ENOTSUP, because a cache can
- * lose the recorded epochs when its primary fails. Operations with a token fail with MYCO_EVERSION
- * while any cluster member runs an older version that does not support fencing tokens. */
+ * A shard records at most 1,024 token names. Once a shard has reached this limit, an operation with
+ * a new token name fails with MYCO_ETOOBIG. A septum of kind cache rejects all tokens with
+ * MYCO_ENOTSUP, because a cache can lose the recorded epochs when its primary fails. Operations
+ * with a token fail with MYCO_EVERSION while any cluster member runs an older version that does not
+ * support fencing tokens. */
 struct myco_fence {
     const char *name; /* Name of the election, lock or other resource. NULL means no token. */
     uint64_t epoch;   /* The caller's epoch. It must not be 0. */
 };
 
-/* Options for myco_put() and myco_del(). Zero the members that you do not use. This struct has no
- * `size` member, so later library versions cannot extend it. For more options, use
+/* Options for myco_put() and myco_del(). Set the fields that you do not use to zero. This struct
+ * has no `size` field, so later library versions cannot extend it. For more options, use
  * myco_change(). */
 struct myco_put_options {
     /* Write only if the key has this version (compare-and-set). 0 means no condition. */
@@ -86,13 +89,13 @@ struct myco_put_options {
     struct myco_fence fence;
 };
 
-/* Options for myco_get_with(). This struct has no `size` member, so later library versions cannot
+/* Options for myco_get_with(). This struct has no `size` field, so later library versions cannot
  * extend it. For more options, use myco_read(). */
 struct myco_get_options {
     /* Timeout in milliseconds. 0 uses the node's default. */
     unsigned timeout_ms;
-    /* Optional fencing token. After this read, the shard rejects tokens that have an older
-     * epoch. */
+    /* Optional fencing token. After this read, the key's shard rejects tokens with the same name
+     * and an older epoch. */
     struct myco_fence fence;
 };
 
@@ -102,8 +105,8 @@ struct myco_get_options {
  *
  * Fails with MYCO_EINVAL if an option is unknown, cannot be changed or contradicts another. `pulse
  * septum NAME` shows which options can be changed. Fails with MYCO_ENOTFOUND if the septum does not
- * exist. Fails with MYCO_EVERSION if any cluster member runs a version that is too old for this
- * feature. This function blocks. If you call it on the event-loop thread, it fails with
+ * exist. Fails with MYCO_EVERSION if any cluster member runs a version that is too old to support
+ * this operation. This function blocks. If you call it on the event-loop thread, it fails with
  * MYCO_EBUSY. */
 MYCO_API int myco_septum_alter(
     struct myco *node, const char *name, const char *spec, struct myco_err *err);
@@ -124,9 +127,10 @@ MYCO_API int myco_septum_alter_if_async(struct myco *node, const char *name, uin
 
 /* Starts to redistribute a septum's keys across `hyphae` shards, as the active `sharding` policy
  * specifies. The septum stays available in the meantime. If `hyphae` is 0, the number of shards
- * does not change. The call returns when the cluster has recorded the request. The cluster then
- * completes the resharding even if this node stops. Handles and watches stay valid. To see the
- * progress, call myco_inspect() with the topic "septa/NAME" and read the field `reshard`.
+ * does not change. The call returns when the cluster has recorded the request. Once the request is
+ * recorded, the cluster completes the resharding even if this node stops. Handles and watches stay
+ * valid. To see the progress, read the field `reshard` in the `septa/NAME` report of
+ * myco_inspect().
  *
  * Fails with MYCO_EBUSY if the septum is already being resharded. Fails with MYCO_EINVAL for a
  * stream, an internal septum or a Redis database. Fails with MYCO_ENOTFOUND if the septum does not
@@ -156,8 +160,8 @@ MYCO_API int myco_septum_reshard_cancel_async(
  *
  * Fails with MYCO_ENOTFOUND if the septum does not exist, and with MYCO_EINVAL if it is a stream or
  * an internal septum. Fails with MYCO_EVERSION if any cluster member runs a version that is too old
- * for this feature. This function blocks. If you call it on the event-loop thread, it fails with
- * MYCO_EBUSY. */
+ * to support this operation. This function blocks. If you call it on the event-loop thread, it
+ * fails with MYCO_EBUSY. */
 MYCO_API int myco_septum_delete(struct myco *node, const char *name, struct myco_err *err);
 
 /* Asynchronous form of myco_septum_delete(). A `timeout_ms` of 0 uses the node's default. May be
@@ -170,9 +174,9 @@ MYCO_API int myco_septum_delete_async(
  * handle with myco_septum(). May be called from any thread. */
 MYCO_API bool myco_septum_deleted(const struct myco_septum *septum);
 
-/* Returns the number of the shard that `key` belongs to. The topic `hyphae` of myco_inspect() uses
- * the same numbers. You can compare the versions of two keys only if both keys are in the same
- * shard. */
+/* Returns the number of the shard that `key` belongs to. The `hyphae` report of myco_inspect() uses
+ * the same shard numbers. You can compare the versions of two keys only if both keys are in the
+ * same shard. */
 MYCO_API uint32_t myco_septum_hypha(const struct myco_septum *septum, struct myco_slice key);
 
 /* ── Reading and writing keys ────────────────────────────────────────────────────────────────── */
@@ -211,10 +215,10 @@ MYCO_API int myco_count_async(
  * version of the key.
  *
  * The write is acknowledged according to the septum's durability level. By default, a durable
- * septum acknowledges a write once it is on the disk of every in-sync replica. At level `object`,
- * the write must also be in the object store. If the object store is unreachable, writes at level
- * `object` first fail with MYCO_EUNKNOWN. Once the node has detected the outage, they fail with
- * MYCO_EUNAVAILABLE.
+ * septum acknowledges a write once it is on the disk of every in-sync replica. At durability level
+ * `object`, a write is acknowledged only once it is also in the object store. If the object store
+ * is unreachable, writes at durability level `object` initially fail with MYCO_EUNKNOWN. Once the
+ * node has detected that the store is unreachable, such writes fail with MYCO_EUNAVAILABLE.
  *
  * Fails with MYCO_ECONFLICT if a condition does not hold, MYCO_EFENCED if the fencing token is
  * stale, and MYCO_ETOOBIG if the key or value is too large. If the call fails with MYCO_ETIMEDOUT

@@ -1,11 +1,13 @@
 /* Collections: hashes, lists, sets and sorted sets as the values of keys, in septa with types=yes.
- * mycorrizal.h includes this header, and its rules for threads, errors and ownership apply.
+ * This header is included by mycorrizal.h. The rules in mycorrizal.h for threads, errors and
+ * ownership also apply here.
  *
  * The cost of an edit does not depend on the size of the collection, because only the change is
  * logged and replicated. A collection is created when its first element is added, and deleted when
  * its last element is removed. The delete, expire and put operations apply to the whole collection.
- * For example, a put replaces the collection. A get on a collection fails with MYCO_EINVAL, and the
- * error message names the collection's type. */
+ * For example, a put operation replaces the whole collection with the new value. Reading a
+ * collection with a plain get operation fails with MYCO_EINVAL, and the error message names the
+ * collection's type. */
 #include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
 
 #ifndef MYCORRIZAL_TYPES_H
@@ -41,9 +43,9 @@ MYCO_API const char *myco_type_name(unsigned type);
 
 /* One element of a collection. */
 struct myco_element {
-    struct myco_slice key;   /* The field or member. It is empty in a list. */
-    struct myco_slice value; /* The value, in a hash or list. */
-    double score;            /* The score, in a sorted set. It is never NaN. */
+    struct myco_slice key;   /* The field or member. The elements of a list have an empty `key`. */
+    struct myco_slice value; /* The element's value, if the collection is a hash or list. */
+    double score;            /* The score of a sorted set's element. It is never NaN. */
 };
 
 /* The operation that a `struct myco_edit` performs. */
@@ -58,8 +60,8 @@ enum myco_edit_kind {
     /* Replaces the value at the index `place` of a list. */
     MYCO_EDIT_SET,
     /* Removes `count` elements from a list or sorted set. The removed range starts at the index
-     * `place`. If `place` is negative, it counts from the end of the collection, and the removed
-     * range ends at `place`. */
+     * `place`. A negative `place` counts from the end of the collection, and is the index of the
+     * last element to remove instead of the first. */
     MYCO_EDIT_REMOVE,
     /* Removes all elements. If MYCO_EDIT_CLEAR is the first edit of a call, it clears the key even
      * if the key holds a value of another type. */
@@ -73,7 +75,7 @@ struct myco_edit {
     /* The element to add, replace or remove. */
     struct myco_element element;
     /* An index: 0 is the first element, and -1 is the last. An index that is out of range is
-     * treated as the nearest end of the collection. Unlike the other edits, MYCO_EDIT_SET does
+     * treated as the nearest end of the collection. The exception is MYCO_EDIT_SET, which does
      * nothing if the index is out of range. */
     int64_t place;
     /* The number of elements that MYCO_EDIT_REMOVE removes. */
@@ -95,8 +97,9 @@ struct myco_elements {
 MYCO_API void myco_elements_release(struct myco_elements *elements);
 
 /* Decodes the ID of a Redis stream entry: `id[0]` is a time in milliseconds, and `id[1]` is a
- * sequence number. Returns false if the element is not a stream entry. A stream's entries come
- * before its other elements, so you can stop iterating when the function returns false. */
+ * sequence number. Returns false if the element is not a stream entry. The elements of a Redis
+ * stream are its entries followed by its consumer group state, so you can stop iterating when the
+ * function returns false. */
 MYCO_API bool myco_element_id(const struct myco_element *element, uint64_t id[2]);
 
 /* Iterates over the fields of a Redis stream entry. Set `*rest` to the entry's value before the
@@ -112,8 +115,8 @@ struct myco_edited {
     uint64_t before;
     /* The number of elements after the edits. */
     uint64_t total;
-    /* The removed elements, if MYCO_EDIT_REMOVE was the only edit. The caller must release them
-     * with myco_elements_release(). */
+    /* The removed elements. This field is set only if the call had a single edit, of kind
+     * MYCO_EDIT_REMOVE. The caller must release them with myco_elements_release(). */
     struct myco_elements taken;
 };
 
@@ -133,7 +136,8 @@ MYCO_API int myco_edit(struct myco_septum *septum, struct myco_slice key, enum m
 
 /* Selects elements of a collection. A zeroed query selects all elements. */
 struct myco_query {
-    /* Fields or members to look up. The result omits any field or member that does not exist. */
+    /* The hash fields or set members to look up. The result omits any field or member that does not
+     * exist. */
     const struct myco_slice *keys;
     /* The number of keys. If it is 0, the query selects a range of elements instead of looking up
      * keys. */
@@ -143,7 +147,7 @@ struct myco_query {
     /* Maximum number of elements. 0 means no limit. */
     uint64_t max;
     /* If true, the query selects only the elements of a sorted set whose scores are from `low` to
-     * `high`. With `scored`, the index `from` is relative to the first element in the score
+     * `high`. If `scored` is true, the index `from` counts from the first element in the score
      * range. */
     bool scored;
     /* The lowest score to select, if `scored` is true. */

@@ -1,5 +1,6 @@
 /* Job workers, which wait for the jobs of a queue without polling. To add jobs, use myco_later().
- * mycorrizal.h includes this header, and its rules for threads, errors and ownership apply. */
+ * This header is included by mycorrizal.h. The rules in mycorrizal.h for threads, errors and
+ * ownership also apply here. */
 #include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
 
 #ifndef MYCORRIZAL_WORKER_H
@@ -14,8 +15,9 @@ extern "C" {
 /* An opaque handle for a worker. It is freed by myco_worker_close(), or when the node closes. */
 struct myco_worker;
 
-/* Creates a worker for the job queue `queue`. The workers of a queue on all nodes share its jobs.
- * Fails with MYCO_EINVAL if the queue name is invalid. May be called from any thread. */
+/* Creates a worker for the job queue `queue`. The jobs of a queue are distributed among all its
+ * workers, on all nodes. Fails with MYCO_EINVAL if the queue name is invalid. May be called from
+ * any thread. */
 MYCO_API int myco_worker_open(
     struct myco *node, const char *queue, struct myco_worker **worker, struct myco_err *err);
 

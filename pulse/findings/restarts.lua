@@ -45,7 +45,7 @@ M.node.journal_incomplete = rule_for("incomplete",
 M.node.replicas_diverged = rule_for("diverged",
   "the replica on $nodes has acknowledged writes that this primary lacks, because a data directory was replaced by an "
     .. "older copy",
-  "if you need those writes, first make a copy of the data directory of $nodes. Then discard the writes with: pulse "
-  .. "hypha accept-loss $septum --all-lost")
+  "the following command discards those writes, so first copy the data directory of $nodes if you may need them. To "
+  .. "continue without the writes, run: pulse hypha accept-loss $septum --all-lost")
 
 return M

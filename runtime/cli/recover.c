@@ -222,8 +222,8 @@ static void print_lost_hyphae(const struct recover *recover, bool next_step)
                    "waiting for the lost nodes; run it without --dry-run to make them available)\n",
                 septum->name, lost);
         else if (lost)
-            printf("lost data       %u of the %u hyphae of %s had no in-sync replica on another "
-                   "node\n",
+            printf("lost data       %u of the %u shards of %s had in-sync replicas only on the "
+                   "lost nodes\n",
                 lost, septum->options.hyphae, septum->name);
     }
 }

@@ -154,9 +154,9 @@ int node_data_anew(struct myco *node, struct myco_err *err)
             "aside: empty it to join as a new node",
             damage.message);
     MYCO_ERROR(&node->log, "hypha",
-        "this node's data is corrupted, so it rejoins as a new node and copies data from the "
-        "others. The old data is kept in place until the cluster admits the node. If most nodes "
-        "are corrupted, run `mycorrizal recover` on an intact one",
+        "this node's data is corrupted. The node is rejoining as a new member and will copy data "
+        "from the others. Its old directory will be renamed, not deleted. If most nodes are "
+        "corrupted, run `mycorrizal recover` on an intact one",
         "data=%s damage=\"%s\"", node->data, damage.message);
     node->anew = beside(node->data, ".anew");
     node->home = myco_home_read(damaged);

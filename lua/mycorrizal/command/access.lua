@@ -190,7 +190,7 @@ return {
       yes = { false, "Confirm removing the last user of a cluster that has no certificates." },
     },
     run = remove("user") },
-  { name = "user open", summary = "Turns off the login requirement after you restore a backup without users.",
+  { name = "user open", summary = "Allows access without login. Use it after restoring a backup that has no users.",
     doc = "Backups from older versions contain no users or roles. After you restore such a backup, the only way in is "
       .. "a node's Unix socket, which is open to the system account that runs the node. After this command, anyone "
       .. "who can reach an admin port has full access, as in a new cluster without certificates. To require a login "

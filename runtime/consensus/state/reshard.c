@@ -35,8 +35,8 @@ const char *myco_reshard_obstacle(const struct myco_septum_record *septum, uint3
         return "this septum may be a Redis database (types=yes, one shard), which cannot be split: "
                "copy the keys to a new septum instead";
     if (septum->writer_count)
-        return "the septum has write-behind writers: let them finish, close and remove them, then "
-               "reshard";
+        return "cannot reshard a septum that has write-behind writers: wait until their backlog is "
+               "empty, then close and remove them";
     return NULL;
 }
 

@@ -218,7 +218,7 @@ static void print_lost_hyphae(const struct recover *recover, bool next_step)
         const struct myco_septum_record *septum = recover->state->septa[s];
         uint32_t lost = count_lost(recover, septum);
         if (lost && next_step)
-            printf("next step       pulse hypha accept-loss %s --all-lost --dry-run (%u hyphae are "
+            printf("next step       pulse hypha accept-loss %s --all-lost --dry-run (%u shards are "
                    "waiting for the lost nodes; run it without --dry-run to make them available)\n",
                 septum->name, lost);
         else if (lost)

@@ -47,7 +47,7 @@ describe("SIGHUP", function()
     secured.configure(cluster, "a", 'log = "info", labels = { zone = "new" }, timeout = "9s", septa = { s = {} }')
     assert.is_true(secured.reload(cluster, "a"))
     assert.matches('reloaded the configuration and the certificates changed="labels, log"', cluster:log("a"))
-    assert.matches('only after a restart options="timeout, declarations', cluster:log("a"))
+    assert.matches('only after a restart options="timeout, the configuration of septa', cluster:log("a"))
     assert.same({ "info", "5s" }, { option("a", "log"), option("a", "timeout") })
     helper.wait_until("b to see the label", 30, function() return zone_of("b", "a") == "new" end)
 

@@ -51,7 +51,7 @@ return {
   },
   {
     types = "`json`",
-    says = "The JSON value. MySQL stores its numbers as `double`, and MariaDB stores them as written.",
+    says = "The JSON value. MySQL stores numbers inside JSON as `double`, and MariaDB as written.",
     looks = { "^[%[{tf%d\"n-]" },
     { "json", { [['{"a": [1, null, "x\\"y"]}']], "'[]'", "'\"text\"'", "'12.5'", "'true'" } },
   },

@@ -14,7 +14,7 @@ return {
   {
     types = "`smallint`, `integer`, `bigint`, `numeric`, `real`, `double precision`",
     says = "A number with all its digits. `NaN` and `Infinity` are strings.",
-    sqlite = "A number. It is rejected if digits would be lost. A TEXT column preserves all digits.",
+    sqlite = "A number. A value that would lose digits is rejected. A TEXT column preserves all digits.",
     looks = { "^%-?%d", "^\"[NI-]" },
     { "smallint", { "-32768", "32767" } },
     { "integer", { "-2147483648", "2147483647" } },

@@ -36,9 +36,10 @@ local function begin(node, owed, handler, batch)
   if not ok then core.written(node, owed, tostring(raised)) end
 end
 
---- Stops the writer on this node. Another node that has registered the same name takes over. The septum keeps
---- unwritten changes until `septum:remove_write_behind()` is called. If the septum is a cache and you call this method
---- in a task, it first waits up to five seconds for the writer to write its pending changes.
+--- Stops the write-behind handler on this node. If another node has registered a write-behind handler with the same
+--- name, that node takes over. The septum keeps unwritten changes until `septum:remove_write_behind()` is called. If
+--- the septum is a cache and you call this method in a task, it first waits up to five seconds for the write-behind
+--- handler to process the pending changes.
 function Behind:close()
   local node = self.septum.node
   belongings.remove(self)
@@ -59,17 +60,19 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Calls handler(batch) with the committed changes of this septum. If several nodes register the same name, only one
-  --- of them runs the handler. A batch is an ordered list that contains only the newest change of each key. A change
-  --- has a `key`, a `value`, a `version` and a `kind` ("put", "del", "expire" or "edit").
+  --- Calls handler(batch) with the committed changes of this septum. If several nodes register a write-behind handler
+  --- with the same name, only one of them runs it. A batch is an ordered list of changes. If a key changed several
+  --- times, the batch contains only its newest change. A change has a `key`, a `value`, a `version` and a `kind`
+  --- ("put", "del", "expire" or "edit").
   ---
   --- Delivery is at-least-once. If the handler raises an error, or returns nil and a message, the batch is retried. If
-  --- the handler's node fails, another node resumes after the last completed batch. A new writer receives only the
-  --- changes that are made after it starts. The septum retains each change until the writer has written it. The handler
-  --- does not receive evictions, values that a read-through loader stored, or the expiry of keys in a cache.
+  --- the handler's node fails, another node resumes after the last completed batch. A newly registered write-behind
+  --- handler receives only the changes that are made after it starts. The septum retains each change until the
+  --- write-behind handler has processed it successfully. The handler is not called when a key is evicted, when a
+  --- read-through loader stores a value, or when a key in a cache expires.
   ---
-  --- If `batch.resync` is true, the writer has missed changes, and receives all current entries instead. A writer can
-  --- miss changes only during an upgrade of the cluster.
+  --- If `batch.resync` is true, the handler has missed some changes, so it receives all current entries of the septum
+  --- instead. A write-behind handler can miss changes only during an upgrade of the cluster.
   ---@param name string
   ---@param handler fun(batch: table)
   ---@param options { prefix: string?, size: integer?, every: number|string? }? `size` is the approximate maximum
@@ -89,8 +92,9 @@ return function(methods)
     return belongings.add(writer)
   end
 
-  --- Removes a write-behind writer from the cluster, and discards the changes that it has not written. Close it on all
-  --- nodes first: a writer that is still open registers again. Returns false if there was no such writer.
+  --- Removes a write-behind writer from the cluster, and discards the changes that it has not written. First close the
+  --- write-behind writer on all nodes, because one that is still open registers itself again. Returns false if no
+  --- write-behind writer has this name.
   ---@param name string
   ---@return boolean?
   ---@return string? message

@@ -142,9 +142,10 @@ local function install(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Adds `delta` to a counter, and returns the new value. A missing counter starts at options.initial (default: 0) and
-  --- is stored as text. A value that `put` stored as a Lua number remains a Lua number. Fails with ERANGE if the result
-  --- exceeds 64 bits, and with EINVAL if the value is not a number.
+  --- Adds `delta` to a counter, and returns the new value. If the key does not exist, the counter starts at
+  --- options.initial (default: 0), and is stored as text. If `put` stored the value as a Lua number, it is still a Lua
+  --- number after the increment. Fails with ERANGE if the result exceeds 64 bits, and with EINVAL if the value is not a
+  --- number.
   ---@param key string
   ---@param delta integer? Amount to add. (default: 1)
   ---@param options (myco.change.options|{ initial: integer? })?
@@ -172,8 +173,8 @@ local function install(methods)
     return size, version
   end
 
-  --- Returns a value, and resets its TTL to `ttl` (nil: the septum's default; false: no expiry). Returns nil without
-  --- a message if the key does not exist.
+  --- Returns a value, and resets its TTL to `ttl` (nil: the septum's default; false: no expiry). Returns nil, with no
+  --- error message, if the key does not exist.
   ---@param key string
   ---@param ttl number|string|false|nil
   ---@param options myco.change.options?
@@ -188,7 +189,8 @@ local function install(methods)
     return value.decode(bytes), version, expires > 0 and expires or nil
   end
 
-  --- Sets the TTL of a key, as `touch` does. Returns false if the key does not exist.
+  --- Sets the TTL of a key. The argument `ttl` has the same meaning as in septum:touch(). Returns false if the key does
+  --- not exist.
   ---@param key string
   ---@param ttl number|string|false|nil
   ---@param options myco.change.options?
@@ -219,7 +221,7 @@ local function install(methods)
     return value.decode(former), version
   end
 
-  --- Deletes a key and returns its value. Returns nil without a message if the key does not exist.
+  --- Deletes a key and returns its value. Returns nil, with no error message, if the key does not exist.
   ---@param key string
   ---@param options myco.change.options?
   ---@return any former
@@ -231,10 +233,11 @@ local function install(methods)
     return value.decode(former)
   end
 
-  --- Atomically applies the function `name` to a key's value. The `processor` policy must define this function. The
-  --- function runs on the key's primary, so the call takes one round trip. The function's first result becomes the new
-  --- value, and nil deletes the key. Its second result is returned to the caller. Fails with EPOLICY if the function
-  --- fails or does not exist. To install the policy, run `pulse policy apply FILE`.
+  --- Atomically applies the function `name` to a key's value. You define the function in a policy of the kind
+  --- `processor`. The function runs on the primary node of the key's shard, so the call takes one round trip. The
+  --- function's first result becomes the new value, and nil deletes the key. The function's second result is returned
+  --- to the caller. Fails with EPOLICY if the function fails or does not exist. To install the policy, run `pulse
+  --- policy apply FILE`.
   ---@param key string
   ---@param name string
   ---@param argument any

@@ -77,7 +77,8 @@ end
 
 --- Sends data to all other nodes that have joined the channel, or to the nodes named in `to`. Delivery is at-most-once,
 --- as with publish(). Broadcasts arrive in the order in which they were sent. Messages that are addressed to one node
---- also arrive in order. An unreachable node misses the message, so use a stream or a job for data that must arrive.
+--- also arrive in order. A node that is unreachable never receives the message. For data that must arrive, use a stream
+--- or a job instead.
 ---@param data any
 ---@param to string|string[]|nil
 ---@return true?

@@ -87,8 +87,8 @@ function Kept:ack()
   self.settled = true
 end
 
---- Marks the message as failed, as if the handler had raised an error. The message is redelivered later, to any member
---- of the group.
+--- Marks the processing of the message as failed, as if the handler had raised an error. The message is redelivered
+--- later, to any member of the group.
 ---@param after number|string? Delay before redelivery. (default: the group's backoff)
 ---@param reason string?
 function Kept:nack(after, reason)
@@ -201,10 +201,11 @@ function M.open(stream, name, options, handler)
   return nil, message, code
 end
 
---- Returns up to `count` available messages (default: 1). Use it with a consumer that has no handler. If no message is
---- available, the call waits for up to the duration `wait`. If none arrives in that time, the call returns an empty
---- list. Call msg:ack() or msg:nack() on each message. With `bytes = true`, the data is returned as raw bytes.
---- Fails if the next messages are in the object store and cannot be read.
+--- Returns up to `count` available messages (default: 1). Use this method with a consumer that was created without a
+--- handler. If no message is available, the call waits for one, for at most the duration in the option `wait`. If no
+--- message arrives within `wait`, the call returns an empty list. Call msg:ack() or msg:nack() on each message. With
+--- `bytes = true`, the data is returned as raw bytes. Fails if the next messages are in the object store and cannot be
+--- read.
 ---@param count integer?
 ---@param options { wait: any, bytes: boolean? }?
 ---@return myco.kept[]?
@@ -219,7 +220,7 @@ function Consumer:fetch(count, options)
   return page
 end
 
---- Leaves the group. Unacknowledged messages are immediately redelivered to other members.
+--- Leaves the group. Unacknowledged messages are immediately redelivered to other consumers in the group.
 function Consumer:close()
   belongings.remove(self)
   local held = self.held

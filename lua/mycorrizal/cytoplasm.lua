@@ -84,13 +84,14 @@ end
 -- ── Subscribing ──
 
 --- Subscribes to a subject, and calls handler(msg) for one message at a time. The handler runs in a task, so it can
---- wait. If the message is a request, the handler's return value is sent as the reply. The handler fails if it returns
---- nil and a message, or if it or a child task raises an error. A failure is logged and sent to the requester. The
---- subscription then continues with the next message. In a subject, `*` matches one token and `>` matches all remaining
---- tokens. The option `waiting` limits the size of the queued messages (default: 16 MiB). The option `slow` selects
---- what happens when the queue is full: "block" (publishers wait), "drop_oldest", "drop_newest" or "disconnect".
---- Without `slow`, the slow_subscriber policy decides. If messages were dropped, `on_gap` is called before the next
---- message is handled.
+--- call functions that wait, such as for I/O. If the message is a request, the handler's return value is sent as the
+--- reply. The handler counts as failed if it returns nil and an error message, or if it or a child task raises an
+--- error. If the handler fails, its error is logged and, for a request, sent to the requester. The subscription then
+--- continues with the next message. In a subject, `*` matches one token and `>` matches all remaining tokens. The
+--- option `waiting` limits the size of the queued messages (default: 16 MiB). The option `slow` selects what happens
+--- when the queue is full: "block" (publishers wait), "drop_oldest", "drop_newest" or "disconnect". If you omit `slow`,
+--- the cluster's slow_subscriber policy decides what happens. If messages were dropped, `on_gap` is called before the
+--- next message is handled.
 ---@param subject string
 ---@param handler fun(msg: myco.message): any
 ---@param options myco.subscription.options?
@@ -111,13 +112,15 @@ end
 -- ── Publishing ──
 
 --- Publishes a message to all current subscribers, with at-most-once delivery. If a subscriber with slow = "block" has
---- a full queue, the call waits for space. If there is still no space after the node's default timeout, the call fails
---- with ETIMEDOUT. Outside a task, the call cannot wait, and fails with EFULL instead. `fence` is a fencing token: a
---- lock, an election's `duty` object, { name =, epoch = } or "NAME:EPOCH". If this node knows a newer epoch for that
---- token, the call fails with EFENCED. If a receiving node knows a newer epoch, that node drops the message. You can
---- safely publish a message again if it has an `id` and no fencing token. Each node delivers such a message only once.
---- `headers` maps names to strings, such as { trace = "7f3a" }. If a stream stores messages on this subject, the call
---- waits until the message is stored, and returns its offset.
+--- a full queue, the call waits for space. If the subscriber's queue is still full after the node's default timeout,
+--- the call fails with ETIMEDOUT. If you call publish() outside a task, it cannot wait for space, so a full queue makes
+--- it fail with EFULL. `fence` is a fencing token: a lock, an election's `duty` object, { name =, epoch = } or
+--- "NAME:EPOCH". If this node has seen a newer epoch of that lock or election, the token is stale and the call fails
+--- with EFENCED. If a subscriber's node has seen a newer epoch than the token's, that node drops the message. If a
+--- message has an `id` and no fencing token, you can retry publishing it without causing duplicates. Each node
+--- recognises the repeated `id`, and delivers the message only once. `headers` maps names to strings, such as { trace =
+--- "7f3a" }. If a stream stores messages on this subject, the call waits until the message is stored, and returns its
+--- offset.
 ---@param subject string
 ---@param item any
 ---@param options myco.publish.options?
@@ -177,8 +180,8 @@ function Cytoplasm:gather(subject, item, options)
   return answers
 end
 
---- Sends a request and returns the first reply. It fails with the same errors as gather(). To get the reply's headers,
---- use gather() with a count of 1.
+--- Sends a request and returns the first reply. The call fails with the same errors as cytoplasm:gather(). To get the
+--- reply's headers too, call gather() with `count` set to 1 instead.
 ---@param subject string
 ---@param item any
 ---@param options { timeout: number|string?, headers: table<string, string>? }?

@@ -65,11 +65,13 @@ local DEFAULTS <const> = {
 ---@field later (fun(reply: fun(give: fun(): myco.http.answer)): fun())? A function that defers the response. If you set
 --- `later`, set no other field. When the response is ready, call reply(give), where `give` is a function that returns
 --- the response. The server does not keep the request in memory while it waits for the response. The `later` function
---- must return a cancellation callback, which the server calls if it stops waiting.
+--- must return a cancellation callback, which the server calls if it gives up waiting for the response.
 ---@field socket fun(socket: myco.http.socket)? A function that accepts a WebSocket upgrade. If you set `socket`, set no
---- other field. The function sends and receives messages on the socket. The socket is closed when the function returns.
+--- other field. Your function then uses its `socket` argument to send and receive messages. The socket is closed when
+--- the function returns.
 ---@field listener (fun(socket: myco.http.socket): myco.http.listener)? Accepts a WebSocket upgrade like `socket`, but
---- uses callbacks instead of one task per connection. Use it for thousands of connections.
+--- uses callbacks instead of one task per connection. Prefer `listener` to `socket` if the server has thousands of
+--- connections.
 
 --- The limits of one route.
 ---@class myco.http.route_options
@@ -369,8 +371,8 @@ end
 
 --- Returns the server's current statistics. If several server objects share one address, the statistics cover all of
 --- them. `connections` is the number of open connections, and `requests` is the total number of requests. `refused`
---- counts the connections that were rejected because of the connection limit. `held` is the total size in bytes of the
---- requests in progress.
+--- counts the connections that were rejected because of the connection limit. The field `held` is the total size in
+--- bytes of the requests in progress.
 ---@return { connections: integer, requests: integer, refused: integer, held: integer, answered: table } `answered` is
 --- the number of responses by status
 function Server:counts()

@@ -65,10 +65,10 @@ end
 --- - `role` and `hub`: this node's role ("hub" or "leaf"), and the name of its hub.
 --- - `connections`: the number of direct connections.
 --- - `over_hubs`: the number of peers that are reached through hubs.
---- - `peers`: a list that gives each peer's `name` and `path` ("direct", "hubs" or "none"). `via` is the neighbour that
----   relays messages to the peer.
+--- - `peers`: a list that gives each peer's `name` and `path` ("direct", "hubs" or "none"). A peer's `via` field is the
+---   directly connected node that relays messages to that peer.
 ---
---- For the other fields, see the topic `topology` of the C function myco_inspect().
+--- The other fields are described under `topology` in the documentation of the C function myco_inspect().
 ---@return table?
 ---@return string? message
 ---@return string? code
@@ -79,9 +79,10 @@ end
 local TRACE_READ <const> = 1 -- MYCO_TRACE_READ
 
 --- Traces the path and timing of one operation across nodes, without changing any data. To trace a write, pass
---- { septum = "carts", key = "u:7" }. To trace a read, also set the field `read`. The result gives the `septum`, its
---- durability `level`, the key's shard (`hypha`), and the shard's `primary` and `in_sync` replicas. `steps` lists each
---- step's name (`step`), its `node`, and the nanoseconds since the start of the call (`at_ns`).
+--- { septum = "carts", key = "u:7" }. To trace a read instead of a write, add `read = true` to that table. The result
+--- gives the `septum`, its durability `level`, the key's shard (`hypha`), and the shard's `primary` and `in_sync`
+--- replicas. `steps` lists each step's name (`step`), its `node`, and the nanoseconds since the start of the call
+--- (`at_ns`).
 ---
 --- To trace a message, pass { subject = "orders.7" }. The result gives the `subject`, the `stream` that stores it, and
 --- the `key` that selects the stream's partition. `nodes` lists each receiving `node`, whether it responded
@@ -110,8 +111,8 @@ function Hypha:advertise(name, options)
   return services.advertise(self.node, name, options)
 end
 
---- Returns one available instance of a service. Successive calls rotate through the instances. Returns nil without a
---- message if there is no instance.
+--- Returns one available instance of a service. Successive calls rotate through the instances. Returns nil, with no
+--- error message, if there is no instance.
 ---@param name string
 ---@param options { tag: string?, timeout: number|string? }?
 ---@return myco.offer?

@@ -43,8 +43,8 @@ local function turn_until_ended(started)
 end
 
 --- Runs fn(…) as a task on this program's event loop. When fn finishes, myco.run() closes any nodes that fn left open.
---- If it is called inside a task, myco.run() simply calls fn. A program that uses myco.run() therefore works with both
---- `lua5.4` and `mycorrizal lua`.
+--- If it is called inside a task, myco.run() simply calls fn. You can therefore run a program that uses myco.run() with
+--- either `lua5.4` or `mycorrizal lua`.
 ---@param fn fun(...): any
 ---@return any ... the results of fn; an error in fn is raised again
 function M.run(fn, ...)

@@ -32,12 +32,12 @@ end
 
 --- Starts a worker that calls handler(job) for each job of a queue. Up to `concurrency` handlers run at the same time.
 --- The job is complete when the handler and its child tasks have finished. If the handler or a child task raises an
---- error, the job is retried later. It is also retried if the handler returns nil and a message. A queue's jobs are
---- distributed among its workers on all nodes. By default, a handler has no time limit. Another worker takes over the
---- job only if this node is unreachable or stalled for longer than the job's timeout. With `limit`, such as "10m", the
---- handler is cancelled after that time and the attempt fails. When the node closes, it waits for running handlers to
---- finish, for up to `drain` (default: "5s"). Handlers that take longer are cancelled, and their jobs return to the
---- queue without using up an attempt.
+--- error, the job is retried later. The job is also retried if the handler returns nil and an error message. A queue's
+--- jobs are distributed among its workers on all nodes. By default, a handler has no time limit. Another worker takes
+--- over the job only if this node is unreachable or stalled for longer than the job's timeout. With `limit`, such as
+--- "10m", the handler is cancelled after that time and the attempt fails. When the node closes, it waits for running
+--- handlers to finish, for up to `drain` (default: "5s"). Handlers that are still running after `drain` are cancelled,
+--- and their jobs return to the queue without using up an attempt.
 ---@param queue string
 ---@param options { concurrency: integer?, limit: any, drain: any }|(fun(job: myco.job): any, string?)|nil Settings.
 ---@param handler (fun(job: myco.job): any, string?)?

@@ -108,8 +108,8 @@ function M.install(methods)
 
   --- Publishes a delayed message, as publish() does with `delay` or `at`. Returns once the cluster has stored the
   --- message durably. If a delayed message with the same ID is still pending, the new message replaces it. A fencing
-  --- token is checked during this call, and a stale token fails with EFENCED. The token is not checked again when the
-  --- message is due.
+  --- token is checked during this call, and a stale token fails with EFENCED. The fencing token is not checked again
+  --- when the message is finally published.
   ---@param subject string
   ---@param bytes string
   ---@param options myco.publish.options
@@ -147,8 +147,8 @@ function M.install(methods)
   end
 
   --- Returns the subject of the delayed message or schedule with this ID, or the queue of a schedule that pushes jobs.
-  --- If the ID does not exist, returns nil without an error message. The search examines at most 1,000 IDs that start
-  --- with `id`. If it reaches that limit without finding `id` itself, the call fails with EFULL.
+  --- If the ID does not exist, returns nil without an error message. The call searches by prefix, and examines at most
+  --- 1,000 IDs that start with `id`. If none of those 1,000 IDs is exactly `id`, the call fails with EFULL.
   ---@param id string
   ---@param schedule boolean?
   ---@return string? subject

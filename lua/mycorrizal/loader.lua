@@ -40,7 +40,7 @@ end
 
 --- Returns the value of a key, loading and storing it first if it is missing. Concurrent callers wait for the same load
 --- and share its result. If the load fails, all waiting callers on this node receive the error. If the load function
---- returns nil, nothing is stored, and the call returns nil without a message.
+--- returns nil, nothing is stored, and the call returns nil, with no error message.
 ---@param key string
 ---@return any value
 ---@return integer|string|nil version or message
@@ -71,9 +71,10 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Creates a read-through view of the septum. When a key is missing, the view calls load(key). `load` must return the
-  --- value, or nil, a message and a code if it fails. `load` runs in a task, so it can wait. Across all nodes that have
-  --- a loader for this septum, at most one load per key runs at a time.
+  --- Creates a read-through view of the septum. When you read a key that is not in the septum, the loader calls
+  --- load(key) to fetch the value. On success, `load` must return the value. On failure, it must return nil, an error
+  --- message and an error code. `load` runs in a task, so it can call functions that wait, such as for I/O. Across all
+  --- nodes that have a loader for this septum, at most one load per key runs at a time.
   ---@param load fun(key: string): any, string?, string?
   ---@param options { ttl: number|string|nil, timeout: number|string|nil }? `ttl` is the TTL of loaded values, or 0
   --- for no expiry (default: the septum's TTL). `timeout` limits one load (default: the node's timeout).
@@ -90,8 +91,9 @@ return function(methods)
   end
 
   --- Drops the cached copy of a key, so that a loader reads it from the database again. Unlike `del`, the call does not
-  --- send a deletion to write-behind writers. If the key has a change that is not yet written to the database, the call
-  --- waits for that write. Returns true if the key was cached, and false if it was not.
+  --- pass a deletion to write-behind handlers, so the database keeps the value. If the key has a change that is not yet
+  --- written to the database, the call waits for that write. Returns true if the key was cached, and false if it was
+  --- not.
   ---@param key string
   ---@return boolean?
   ---@return string? message

@@ -15,7 +15,8 @@ local check_barrier <const> = known("a barrier", {}, { "wait" })
 --- An acquired lock or semaphore permit, as `nodosum:lock()` returns it.
 ---@class myco.lock
 ---@field name string Name of the lock.
----@field fence string Name of the lock's fencing token. Pass the lock itself as the option `fence`.
+---@field fence string Name of the lock's fencing token. To protect an operation, pass the whole lock object as its
+--- `fence` option, not this name.
 ---@field epoch integer Epoch of the lock's fencing token.
 ---@field held boolean False after the lock was released or lost.
 local Lock <const> = {}
@@ -107,7 +108,8 @@ local function meet(barrier, name, options)
   return task.await(core.barrier, barrier.node.handle, name, barrier.parties, wait_ms)
 end
 
---- Waits until all parties have entered the barrier. Returns an epoch, which is the same for all parties.
+--- Waits until all parties have entered the barrier. Returns an epoch number, and all parties that pass the barrier
+--- together get the same number.
 ---@param options { wait: number|string? }?
 ---@return integer? epoch
 ---@return string? message
@@ -116,7 +118,8 @@ function Barrier:enter(options)
   return meet(self, self.name, options)
 end
 
---- Waits until all parties have left the barrier. Use it for work that must start and finish together.
+--- Waits until all parties have left the barrier. Use it after enter() when all parties must both start and finish
+--- their work together.
 ---@param options { wait: number|string? }?
 ---@return integer? epoch
 ---@return string? message

@@ -57,8 +57,8 @@ end
 
 M.spec = spec
 
---- Opens a septum. If options are given (kind, ttl, replicas, idle, size …), a missing septum is created. `pulse
---- septum NAME` shows all options. `mycel.NAME` is a shorthand for opening an existing septum.
+--- Opens a septum. If the septum does not exist and you pass options (kind, ttl, replicas, idle, size …), the call
+--- creates it. `pulse septum NAME` shows all options. `mycel.NAME` is a shorthand for opening an existing septum.
 ---@param name string
 ---@param options table|string?
 ---@return myco.septum?
@@ -97,7 +97,7 @@ function Mycel.reshard(self, name, hyphae)
   return task.await(core.septum_reshard, rawget(self, "node").handle, name, hyphae or 0, false)
 end
 
---- Cancels the resharding of a septum. This is possible only until the new shards start to serve requests.
+--- Cancels the resharding of a septum. You can cancel only until the new shards start to serve requests.
 ---@param name string
 ---@return true?
 ---@return string? message
@@ -135,12 +135,12 @@ local LOSS_AWAY <const>, LOSS_LOOK <const> = 1, 2 -- MYCO_LOSS_AWAY, MYCO_LOSS_L
 local LOSS_WITHOUT_STORE <const> = 4 -- MYCO_LOSS_WITHOUT_STORE
 
 --- Accepts data loss, to make lost hyphae (shards) available again. A shard is lost when all its in-sync replicas are
---- permanently gone. A lost shard continues from its newest surviving replica or its backup, whichever is newer. If it
---- has neither, the shard starts empty. `hyphae` lists shard numbers of `septum` (default: all lost shards). The option
---- `without_store` ignores the backup, and `look` makes the call a dry run. The option `away` includes shards whose
---- replicas are only unreachable. `reason` is recorded in the log and the events. Returns one report per shard, with
---- the fields that are listed for myco_accept_loss_async(). Fails with EBUSY if an in-sync replica is running or might
---- return.
+--- permanently gone. A lost shard continues from its newest surviving replica or its backup, whichever is newer. A
+--- shard that has neither a surviving replica nor a backup starts empty. The argument `hyphae` is a list of shard
+--- numbers in `septum` (default: all of its lost shards). The option `without_store` ignores the backup, and the option
+--- `look` makes the call a dry run. With the option `away`, a shard also counts as lost if its replicas are merely
+--- unreachable. `reason` is recorded in the log and the events. Returns one report per shard, with the same fields as
+--- the report of myco_accept_loss_async() in C. Fails with EBUSY if an in-sync replica is running or might return.
 ---@param options { septum: string, hyphae: integer[]?, look: boolean?, away: boolean?, without_store: boolean?,
 ---  reason: string?, timeout: any }
 ---@return table[]?
@@ -235,9 +235,10 @@ function Septum:put_bytes(key, bytes, options)
   return task.await(core.put, self.handle, key, bytes, version, ttl_ms, if_absent, timeout_ms, name, epoch)
 end
 
---- Returns the value and its version, or nil without a message if the key does not exist. After a read with a fencing
---- token, the septum rejects tokens that have an older epoch. In a septum with read=local or read=near, a read can miss
---- a recent write that was made through another node. To avoid that, pass the write's version as `version_min`.
+--- Returns the value and its version, or nil (with no error message) if the key does not exist. If you pass a fencing
+--- token with the read, the septum afterwards rejects operations whose token has an older epoch. If the septum has the
+--- option read=local or read=near, a read can miss a recent write that was made through another node. To avoid that,
+--- pass the write's version as `version_min`.
 ---@param key string
 ---@param options { timeout: number|string?, fence: any, version_min: integer? }?
 ---@return any value

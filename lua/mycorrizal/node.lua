@@ -72,8 +72,8 @@ function Node:ready(timeout)
   return true
 end
 
---- Returns a status document about the node or the cluster. Topics include members, leaders, septa, hyphae, policies,
---- status and metrics.
+--- Returns a status document about the node or the cluster. The available documents include members, leaders, septa,
+--- hyphae, policies, status and metrics.
 ---@param topic string
 ---@return table? document
 ---@return string? message
@@ -84,8 +84,8 @@ end
 
 --- Shuts the node down gracefully: hands over its work, flushes its data and frees its resources. If the node is
 --- declared as `local node <close>`, Lua closes it automatically. Fails with EUNAVAILABLE if other nodes could not take
---- over the node's data. In that case, keep the data directory and open the node again. The call also fails if a cache
---- loses changes that its write-behind writer has not yet written to the database.
+--- over the node's data. In that case, keep the data directory and open the node again. The call also fails if closing
+--- the node discards cached changes that a write-behind handler has not yet written to the database.
 ---@return true?
 ---@return string? message
 ---@return string? code

@@ -82,10 +82,10 @@ end
 
 --- Makes this node a candidate in the election `name`. When the node becomes the leader, on_gained(duty) runs as a
 --- task. When the node loses the leadership, that task is cancelled, and on_lost(duty) runs. on_change(duty) runs on
---- every change of leader. You can pass the `duty` argument to other operations as a fencing token. The options
---- `priority` and `labels` are passed to the election policy. A higher priority is preferred (default: 0). `labels`
---- overrides the node's labels. After losing the leadership, the node becomes a candidate again after `cooldown`
---- (default: immediately).
+--- every change of leader. The callbacks' `duty` argument describes the leadership, and you can pass it to other
+--- operations as a fencing token. The options `priority` and `labels` are passed to the election policy. Candidates
+--- with a higher `priority` are preferred (default: 0). `labels` overrides the node's labels. After losing the
+--- leadership, the node becomes a candidate again after `cooldown` (default: immediately).
 ---@param name string
 ---@param handlers table<"on_gained"|"on_lost"|"on_change", fun(duty: myco.duty)>?
 ---@param options { priority: integer?, labels: table<string, any>?, cooldown: number|string? }?
@@ -107,7 +107,7 @@ function Nodosum:campaign(name, handlers, options)
   return belongings.add(election)
 end
 
---- Gives up the leadership and withdraws the candidacy. The on_gained task is cancelled first.
+--- Gives up the leadership and withdraws the candidacy. The task that runs the on_gained callback is cancelled first.
 function Election:resign()
   belongings.remove(self)
   if self.work then self.work:cancel() end
@@ -180,8 +180,8 @@ function Nodosum:lock(name, options)
   return lock.lock(self.node, name, 1, options)
 end
 
---- Acquires one permit of a semaphore that has `permits` permits. In all other respects, it works like lock(). All
---- callers that use the same name must pass the same number of permits.
+--- Acquires one permit of a semaphore. `permits` is the total number of permits. In all other respects, it works like
+--- lock(). All callers that use the same name must pass the same number of permits.
 ---@param name string
 ---@param permits integer
 ---@param options { wait: number|string?, on_lost: fun(lock: myco.lock)? }?
@@ -361,8 +361,9 @@ function Nodosum:apply_policy(kind, name, source, options)
 end
 
 --- Rolls back to the previously active policy, or to the version `to` (0: the built-in policy). With `if_version`, the
---- rollback happens only if that version is active. If you roll back because a policy failed, pass its version as
---- `failed`. The rollback then happens only if that version is active, and the policy history records the failure.
+--- rollback happens only if that version is active. If you roll back because a policy failed, pass the failed version's
+--- number as the option `failed`. With `failed`, the rollback happens only if the failed version is still active, and
+--- the policy history records the failure.
 ---@param kind string
 ---@param options { author: string?, reason: string?, to: integer?, failed: integer?, if_version: integer?,
 --- timeout: number|string? }?

@@ -28,18 +28,19 @@ local M <const> = {}
 ---@field lease number|string? Minimum duration of node leases. It applies only when a new cluster is created.
 ---@field value_size_max integer|string? Maximum size of a value. (default: "8MiB")
 ---@field disk_reserve integer|string? Free disk space below which streams reject new messages. (default: "64MiB")
----@field memory integer|string? Memory limit of the process. Near the limit, caches evict entries and other writes
---- fail.
+---@field memory integer|string? Memory limit of the process. When memory use nears this limit, caches evict entries,
+--- and writes to anything other than a cache fail.
 ---@field script_time number|string? CPU time limit for one Redis script. (default: "5s")
 ---@field script_memory integer|string? Memory limit for all Redis scripts together. (default: "128MiB")
 ---@field events_max integer? Number of events to retain in memory for hypha:events(). (default: 4096)
 ---@field log "text"|"json"? Format of the log lines on standard error.
 ---@field log_level string? Minimum log level: trace, debug, info, warn or error. (default: warn)
 ---@field config string? Configuration, as Lua source code. The node applies the configuration once it is ready.
----@field no_nap boolean? Disable idle mode, so that an idle cluster keeps renewing its leases.
----@field no_rejoin boolean? If the data directory is corrupt, fail to start. By default, the node renames the directory
---- and joins again.
----@field no_lua boolean? Run the node without its own Lua state. Pulse cannot connect to such a node.
+---@field no_nap boolean? Disable idle mode, so that nodes keep renewing their leases even when the cluster has no work.
+---@field no_rejoin boolean? If the data directory is corrupt, fail to start. Without this option, the node renames the
+--- corrupt directory and rejoins the cluster as a new member.
+---@field no_lua boolean? Run the node without its own Lua state. `pulse` cannot connect to a node that has no Lua
+--- state.
 ---@field thread boolean? Run the node on its own thread. With its own thread, the node keeps renewing its lease even
 --- while your program runs a long computation.
 

@@ -40,7 +40,7 @@ function engine:writer(format, options) end
 ---@return myco.record.batch
 function engine:batch(size_max) end
 
---- Creates a batch with one record for each table. Use it in sources that are written in Lua.
+--- Creates a batch with one record for each table. Use this method in source connectors that are written in Lua.
 ---@param rows table[]
 ---@return myco.record.batch
 function engine:rows(rows) end
@@ -57,7 +57,7 @@ function engine:steps(list) end
 ---@class myco.record.input
 ---@field name? string File name of the input.
 ---@field options? table Format options that the user specified.
----@field before? myco.record.found Detection result for the previous input.
+---@field before? myco.record.found The encoding and format that were detected for the previous input.
 ---@field once? boolean True if the input cannot be read again.
 
 --- Creates a detector for an input's encoding and format. For tabular data, it also detects the separator, the header
@@ -76,8 +76,8 @@ local sniff = {}
 ---@return boolean more true if the detector needs more input
 function sniff:feed(bytes, is_end) end
 
---- The result of format detection. Store it with the source's position, so that the input is parsed in the same way
---- after a restart.
+--- The result of format detection. Store this result together with the source's saved position, so that the input is
+--- parsed in the same way after a restart.
 ---@class myco.record.found
 ---@field format? string Name of the detected format, for engine:parser(). It is nil if there was no input yet.
 ---@field options table Options for the parser.
@@ -96,16 +96,17 @@ function sniff:found() end
 
 --- The record that a Lua step receives. Read and write fields by name, assign nil to remove a field, and iterate with
 --- pairs(). Numbers are never rounded, even when you copy them between fields. Lists and maps are tables. You can call
---- transforms as methods of the record. If a field has the same name as a method, the name refers to the field.
+--- transforms as methods of the record. If a record has a field with the same name as a method, you get the field, not
+--- the method.
 ---@class myco.record
 ---@field [string] any The value of the field with that name.
 ---@field cast fun(record: myco.record, field: string, type: string, ...: string) Converts fields to other types.
----@field clean fun(record: myco.record, ...: string) Applies the transform `clean` to these fields.
+---@field clean fun(record: myco.record, ...: string) Applies the transform `clean` to the fields that you pass.
 ---@field drop fun(record: myco.record, ...: string) Removes these fields.
 ---@field keep fun(record: myco.record, ...: string) Removes all fields except these.
----@field mask fun(record: myco.record, ...: string) Applies the transform `mask` to these fields.
+---@field mask fun(record: myco.record, ...: string) Applies the transform `mask` to the fields that you pass.
 ---@field rename fun(record: myco.record, from: string, to: string, ...: string) Renames fields.
----@field trim fun(record: myco.record, ...: string) Applies the transform `trim` to these fields.
+---@field trim fun(record: myco.record, ...: string) Applies the transform `trim` to the fields that you pass.
 
 --- A compiled list of transforms.
 ---@class myco.record.steps
@@ -153,7 +154,7 @@ function batch:turn() end
 function batch:shrink() end
 
 --- Removes all records from the batch, and hands their memory to the batch `spare` for reuse. Another batch can then
---- take that memory with batch:borrow().
+--- reuse that memory by calling batch:borrow().
 ---@param spare myco.record.batch A batch that is used only to hold memory for reuse.
 function batch:lend(spare) end
 
@@ -167,8 +168,8 @@ function batch:borrow(spare) end
 function batch:seek(begin, lines) end
 
 --- Sets the encoding of subsequent input (default: UTF-8). Byte offsets always refer to the original input, before it
---- is converted to UTF-8. With "ascii", the batch detects the actual encoding at the first non-ASCII character. Returns
---- the previous encoding.
+--- is converted to UTF-8. If you pass "ascii", the batch detects the actual encoding when it reaches the first
+--- non-ASCII character. Returns the previous encoding.
 ---@param name? string Encoding, such as "utf-16le" or "windows-1252".
 ---@return string before
 function batch:encoding(name) end
@@ -251,7 +252,7 @@ function batch:names() end
 function batch:json() end
 
 --- Encodes the records, and returns them as a string.
----@param writer myco.record.writer|string A reusable writer, or the name of a format.
+---@param writer myco.record.writer|string An encoder from engine:writer(), or the name of an output format.
 ---@param options? table Options of the format.
 ---@return string
 function batch:write(writer, options) end
@@ -284,7 +285,7 @@ local bulk <const> = {}
 ---@return boolean
 function bulk:is_ready() end
 
---- Calls the callback once the writer is ready. If a write fails, the next call of wait() retries that write.
+--- Calls the callback once bulk:is_ready() is true. If a write fails, the next call of wait() retries that write.
 ---@param callback fun(ok?: true, message?: string, code?: string)
 ---@return true
 function bulk:wait(callback) end
@@ -308,19 +309,19 @@ function bulk:close() end
 ---@return myco.record.failure[]
 function batch:failures() end
 
---- Returns the input text from which a record was parsed, and the position of that text. Use it to report a record that
---- one destination rejected, without marking the record as failed for the other destinations. In the result, `line` is
---- the text, `offset` is its byte offset in the input, and `number` is its line number. If the record was not parsed
---- from text, `line` is the record as JSON, and `offset` and `number` are nil.
+--- Returns the input text from which a record was parsed, and the position of that text. Use this method to report a
+--- record that one destination rejected, without marking the record as failed for the other destinations. In the
+--- result, `line` is the text, `offset` is its byte offset in the input, and `number` is its line number. If the record
+--- was not parsed from text, `line` is the record as JSON, and `offset` and `number` are nil.
 ---@param row integer
 ---@return { row: integer, line: string, offset: integer?, number: integer? }
 function batch:origin(row) end
 
 --- Builds a key string from the given fields of each record, and returns the keys indexed by row. Dropped and failed
---- records are omitted. Equal field values produce equal keys, even if the input formats them differently. A record
---- that lacks one of the fields has no key.
+--- records are omitted. Equal field values produce equal keys, even if the values are written differently in the input.
+--- No key is returned for a record that lacks one of the fields.
 ---@param fields string[]
----@param wanted? table<string, any> Return only the keys that are in this table.
+---@param wanted? table<string, any> If given, a key string is returned only if it is also a key of this table.
 ---@return table<integer, string>
 function batch:keyed(fields, wanted) end
 

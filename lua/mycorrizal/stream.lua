@@ -36,11 +36,12 @@ Stream.__tostring = function(self) return ("stream %s"):format(self.name) end
 -- ── Publishing and reading ──
 
 --- Appends a message, and returns once the message is stored as the stream's durability level requires. The option
---- `key` is the partition key, and messages with the same key stay in order (default: the subject). With an `id`, a
---- message that is sent again is stored only once. `headers` is a table of message headers. With `if_next`, the call
---- fails with ECONFLICT unless the message gets that offset. With `bytes`, the string `item` is stored as raw bytes.
---- `timeout` limits the call. `fence` is a fencing token: a lock, an election's `duty` object, { name =, epoch = } or
---- "NAME:EPOCH". Fails with EFENCED if the partition has seen a newer epoch for that fencing token.
+--- `key` is the partition key, and messages with the same key stay in order (default: the subject). If you publish a
+--- message twice with the same `id`, the stream stores it only once. `headers` is a table of message headers. If you
+--- set `if_next` to an offset, the message is appended only if it would get that offset; otherwise the call fails with
+--- ECONFLICT. With `bytes`, the string `item` is stored as raw bytes. `timeout` limits the call. `fence` is a fencing
+--- token: a lock, an election's `duty` object, { name =, epoch = } or "NAME:EPOCH". Fails with EFENCED if the partition
+--- has seen a newer epoch for that fencing token.
 ---@param subject string
 ---@param item any
 ---@param options { key: string?, id: string?, headers: table?, if_next: integer?, bytes: boolean?,
@@ -93,13 +94,14 @@ end
 
 --- Appends messages that the producer has numbered in sequence. Each message is stored exactly once, even if the
 --- producer sends it again much later. Each partition records the highest sequence number that it has received from the
---- producer. A partition skips any message whose sequence number is not higher than the recorded number. `after` is the
---- sequence number up to which the producer has already sent all its messages. The call fails with ECONFLICT if the
---- stream lacks some of those earlier messages, for example after a restore from a backup.
+--- producer. A partition skips a message as a duplicate unless its sequence number is higher than the highest one
+--- recorded so far. The argument `after` states that the producer has already sent all its messages up to that sequence
+--- number. The call fails with ECONFLICT if the stream lacks some of those earlier messages, for example after a
+--- restore from a backup.
 ---@param producer string
 ---@param after integer
 ---@param messages { number: integer, subject: string, data: any, key: string?, headers: table? }[] Up to 1,023
---- messages, with increasing numbers.
+--- messages, with increasing sequence numbers.
 ---@param options { upto: integer?, bytes: boolean?, timeout: any }? After the call, every partition records `upto` as
 --- the producer's highest sequence number. With `bytes`, each message's `data` is a string that is stored as raw bytes.
 ---@return integer? mark
@@ -124,8 +126,9 @@ end
 --- Returns the highest sequence number that each partition has recorded for a producer (see `stream:carry()`). The
 --- result is a list with one table per `partition`. In each table, `number` is the sequence number, or 0 if the
 --- partition has recorded nothing for this producer. `version` is the position in the partition's log at which `number`
---- was stored. The producer should resume after the lowest `number` in the list. To check whether `number` is backed
---- up, compare `version` with the backed-up log position, which node:inspect("hyphae") reports as `persisted`.
+--- was stored. To resume, the producer should resend every message whose sequence number is above the lowest `number`
+--- in the list. To check whether the messages up to `number` are backed up, compare `version` with the backed-up log
+--- position, which node:inspect("hyphae") reports as `persisted`.
 ---@param producer string
 ---@return { partition: integer, number: integer, version: integer }[]?
 ---@return string? message
@@ -150,8 +153,8 @@ end
 
 --- Reads messages from one partition (default: 0) in order, without a consumer group. Returns a list of messages. The
 --- list's field `next` is the offset at which to continue reading. Set the start with `from` ("start", "end" or an
---- offset; default: "start"), `since` (such as "1h") or `at` (milliseconds since 1970). Waits up to `wait` for the
---- first message. With `bytes = true`, the data is returned as raw bytes.
+--- offset; default: "start"), `since` (such as "1h") or `at` (milliseconds since 1970). The option `wait` sets how long
+--- the call waits for the first message. With `bytes = true`, the data is returned as raw bytes.
 ---@param options { partition: integer?, from: string|integer?, since: any, at: integer?, count: integer?, wait: any,
 ---  bytes: boolean? }?
 ---@return myco.kept[]?
@@ -188,11 +191,11 @@ function Stream:trim(offset, partition)
   return task.await(core.stream_trim, self.handle, partition or 0, offset, 0)
 end
 
---- Records that a named reader has processed a partition up to this offset. Offset 0 means that the reader has
---- processed nothing yet. The reader's position is stored as durably as the messages. stream:look() lists the reader
---- among the consumer groups, and reports the reader's position as `floor`. If you use stream:read() on a stream with
---- keep = "unread", call this method to report how far you have read. The stream then retains the messages that the
---- reader has not processed yet.
+--- Saves the progress of a named reader: it has processed a partition up to the given offset. Offset 0 means that the
+--- reader has processed nothing yet. The reader's position is stored as durably as the messages. stream:look() lists
+--- the reader among the consumer groups, and reports the reader's position as `floor`. If you use stream:read() on a
+--- stream with keep = "unread", call this method to report how far you have read. The stream retains every message that
+--- this reader has not processed yet.
 ---@param reader string
 ---@param offset integer
 ---@param partition integer? Partition number. (default: 0)
@@ -203,8 +206,8 @@ function Stream:reached(reader, offset, partition)
   return task.await(core.stream_reached, self.handle, reader, partition or 0, offset, 0)
 end
 
---- Acknowledges or rejects a message on behalf of a consumer group, and waits until that is committed. It does not
---- matter which member of the group received the message.
+--- Acknowledges or rejects a message on behalf of a consumer group, and waits until that is committed. You can call
+--- this method for a message that any consumer in the group received.
 ---@param group string
 ---@param offset integer
 ---@param verdict "ack"|"nack"|"working"|"put back"
@@ -271,19 +274,21 @@ end
 -- ── Consuming ──
 
 --- Joins a consumer group, and calls handler(msg) in a task for each message. If `name` is nil, the call creates a
---- private group. The message is acknowledged when the handler and its child tasks have finished. If the handler or a
---- child task raises an error, the message is retried later. It is also retried if the handler returns nil and an error
---- message. Each message is delivered at least once, to one member of each group. If you pass no handler, pull messages
---- with consumer:fetch(). To set where a new group starts reading, use `from` ("start", "end" or an offset), `since` or
---- `at`. `filter` is a subject pattern that selects the messages to deliver. `retries` limits how often a message is
---- retried. After the last retry, the message moves to the stream that `dead_letters` names. `ack` is the time limit
---- for a handler (default: "30s"; see msg:working). `backoff` is the first retry delay (default: "1s"). The delay
---- doubles with each retry, up to `backoff_max` (default: "1m"). With order = "key", messages that have the same key
---- are processed one at a time. With order = "all", all messages of a partition are processed one at a time. `parallel`
---- is the number of concurrent handlers (default: 1). `in_flight` limits the unacknowledged messages of this consumer
---- (default: 256). `pending` limits the group's unacknowledged messages per partition (default: 1,024). The group is
---- deleted if it is unused for the duration `idle`. `parallel` and `in_flight` apply only to this consumer. For all
---- other options, the group uses the values of the member that joined last.
+--- private group, which is deleted when this consumer closes. The message is acknowledged when the handler and its
+--- child tasks have finished. If the handler or a child task raises an error, the message is retried later. The message
+--- is also retried if the handler returns nil and an error string. Each message is delivered at least once, to one
+--- member of each group. If you pass no handler, pull messages with consumer:fetch(). To set where a new group starts
+--- reading, use `from` ("start", "end" or an offset), `since` or `at`. `filter` is a subject pattern that selects the
+--- messages to deliver. `retries` is the maximum number of times that a message is retried. After the last retry, the
+--- message moves to the stream given in the option `dead_letters`. The option `ack` is the time within which a message
+--- must be acknowledged (default: "30s"). To get more time, call msg:working(). `backoff` is the first retry delay
+--- (default: "1s"). The delay doubles with each retry, up to `backoff_max` (default: "1m"). With order = "key", only
+--- one message per key is processed at a time. With order = "all", only one message per partition is processed at a
+--- time. `parallel` is the number of concurrent handlers (default: 1). `in_flight` limits the unacknowledged messages
+--- of this consumer (default: 256). `pending` limits the group's unacknowledged messages per partition (default:
+--- 1,024). If you set the option `idle`, the group is deleted after it has been unused for that long. The options
+--- `parallel` and `in_flight` apply only to this consumer, not to its whole group. All other options apply to the whole
+--- group, which uses the values of the consumer that joined most recently.
 ---@param name string?
 ---@param options table?
 ---@param handler fun(msg: myco.kept)?
@@ -311,14 +316,15 @@ return function(methods)
   ---@class myco.cytoplasm
   local Cytoplasm <const> = methods
 
-  --- Opens a stream. If options are given, a missing stream is created. `retain` (such as "7d"), `size` (such as
-  --- "1GiB") and `messages` limit retention. `memory` (such as "256MiB") limits how much of the stream stays on the
-  --- nodes. Older messages move to the object store. The stream also accepts `replicas`, `partitions` (default: 1),
-  --- `level`, `dedupe` (default: "2m") and the other options of a durable septum. With keep = "unread", a message is
-  --- deleted once all readers have processed it. With eviction = "none", only trim() deletes messages. With keep =
+  --- Opens a stream. If the stream does not exist and you pass options, the call creates it. Three options limit
+  --- retention: `retain` by age (such as "7d"), `size` by bytes (such as "1GiB"), and `messages` by count. `memory`
+  --- (such as "256MiB") limits how much of the stream stays on the nodes. Beyond that limit, the oldest messages move
+  --- to the object store. The stream also accepts `replicas`, `partitions` (default: 1), `level`, `dedupe` (default:
+  --- "2m") and the other options of a durable septum. With keep = "unread", a message is deleted once all consumer
+  --- groups and named readers have processed it. With eviction = "none", only trim() deletes messages. With keep =
   --- "unread" or eviction = "none", a full stream rejects new messages with ENOSPC. The option `subjects` lists the
-  --- subjects that the stream stores, such as { "orders.>" }. A message on such a subject is first stored, and then
-  --- delivered to subscribers.
+  --- subjects that the stream stores, such as { "orders.>" }. A message that is published on one of these subjects is
+  --- first stored, and then delivered to subscribers.
   ---@param name string
   ---@param options table?
   ---@return myco.stream?
@@ -342,7 +348,7 @@ return function(methods)
     return stream
   end
 
-  --- Deletes a stream on all nodes, with its messages and consumer groups. To delete only a group, use
+  --- Deletes a stream on all nodes, with its messages and consumer groups. To delete only a consumer group, use
   --- stream:forget().
   ---@param name string
   ---@param options { timeout: number|string? }?

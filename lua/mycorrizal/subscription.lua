@@ -116,7 +116,7 @@ function M.new(node, subject, handler, options, wrap)
   return belongings.add(subscription)
 end
 
---- Cancels the subscription. No message is handled after the current one.
+--- Cancels the subscription. The handler is not called for any further messages.
 function Subscription:unsubscribe()
   belongings.remove(self)
   if self.held then core.release(self.held) end

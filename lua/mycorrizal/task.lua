@@ -10,7 +10,7 @@ local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local text <const> = require "mycorrizal.text"
 
---- A task is a coroutine that the event loop runs. It can wait without blocking other tasks.
+--- A task is a coroutine that the event loop runs. A task can wait, for example for I/O, without blocking other tasks.
 ---@class myco.task
 ---@field status "running"|"done"|"failed"|"cancelled" The current state.
 ---@field results table? Return values of the task's function, in the format of table.pack().
@@ -114,8 +114,8 @@ local function running_task()
 end
 
 --- Calls start(…, callback), waits for the callback, and returns the callback's arguments. If `start` returns nil or
---- false, task.await() does not wait for the callback. Instead, it immediately returns the failure that `start`
---- returned: nil, a message and a code.
+--- false, task.await() does not wait for the callback. In that case, task.await() immediately returns nil with the
+--- error message and code from `start`.
 ---@param start fun(...): any, string?, string?
 ---@param ... any
 ---@return any ...
@@ -263,8 +263,8 @@ local function new(parent, guard, fn, ...)
   return task
 end
 
---- Starts a child of the running task. If the child raises an error and no task joins it, the error also terminates the
---- parent.
+--- Starts a child of the running task. If the child task raises an error and no task waits for it with join(), the
+--- error also terminates the parent task.
 ---@param fn fun(...): ...
 ---@return myco.task
 function M.spawn(fn, ...)
@@ -314,9 +314,9 @@ function M.serve(owner, has_work, work, parallel)
   end
 end
 
---- Starts a task that has no parent and cannot block the event loop. Use it for long-running code, such as REPL input.
---- The task is suspended after every 10 ms of execution. If the task runs for longer than `limit`, it raises an error.
---- These checks make the task run more slowly than other tasks.
+--- Starts a task that has no parent, and suspends it regularly so that it cannot block the event loop. Use it for
+--- long-running code, such as REPL input. The task is suspended after every 10 ms of execution. If the task runs for
+--- longer than `limit`, it is stopped with an error. These time checks make it run more slowly than other tasks.
 ---@param limit number|string
 ---@param fn fun(...): ...
 ---@return myco.task

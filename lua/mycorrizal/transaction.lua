@@ -113,7 +113,8 @@ local function add_write(self, key, write, options)
   self.writes[key] = write
 end
 
---- Returns the value of a key, taking this transaction's own writes into account. Repeated reads return the same value.
+--- Returns the value of a key, taking this transaction's own writes into account. Reading the same key again in this
+--- transaction returns the same value.
 ---@param key string
 ---@return any value
 ---@return string? message
@@ -181,11 +182,12 @@ return function(methods)
 
   --- Applies several operations atomically, in one round trip. An operation is { "put", key, item, options },
   --- { "swap", … }, { "append", key, … }, { "incr", key, delta }, { "process", key, name, argument }, or
-  --- { kind, key, options } for get, del, take, touch, expire and check. Every operation sees the data as it was before
-  --- the commit. A commit can write each key only once. Returns the commit's version and a table with the result of
-  --- each operation, by index. If an operation's key does not exist, that operation's result is nil. If a condition
-  --- (if_version, if_absent, if_present) fails, nothing is changed and the call fails with ECONFLICT. With the option
-  --- `raw`, a put stores a string as raw bytes. An operation's options can also be given as its named fields.
+  --- { kind, key, options } for get, del, take, touch, expire and check. Each operation sees the data as it was before
+  --- the commit, without the effects of the commit's other operations. A commit can write each key only once. Returns
+  --- the commit's version and a table with the result of each operation, by index. If an operation's key does not
+  --- exist, that operation's result is nil. If a condition (if_version, if_absent, if_present) fails, nothing is
+  --- changed and the call fails with ECONFLICT. With the option `raw`, a put stores a string as raw bytes. An
+  --- operation's options can also be given as its named fields.
   ---@param items table[]
   ---@param options { timeout: number|string?, fence: any }?
   ---@return integer? version
@@ -207,12 +209,13 @@ return function(methods)
     return version_of(results), out
   end
 
-  --- Runs body(tx) as an optimistic transaction. The body calls tx:get(key), tx:put(key, item) and tx:del(key). The
-  --- body's writes are committed atomically. If another writer changes a key after the body has read it, nothing is
-  --- committed, and the body runs again. After 100 attempts, the call fails with ECONFLICT. All keys that the body uses
-  --- must be in the same hypha (shard) as `key`. Returns the body's results, or the commit's version if the body
-  --- returns nothing. Nothing is written if the body returns false or raises an error. If the body returns
-  --- `nil, message`, nothing is written and the call fails with that message.
+  --- Runs body(tx) as an optimistic transaction. The `body` function can call tx:get(key), tx:put(key, item) and
+  --- tx:del(key). All writes that `body` makes are committed atomically. If another client changes a key after `body`
+  --- has read it, nothing is committed, and `body` is called again. If the transaction still conflicts after 100
+  --- attempts, the call fails with ECONFLICT. All keys that the transaction uses must be in the same hypha (shard) as
+  --- `key`. Returns the return values of `body`. If `body` returns nothing, the call returns the version of the commit.
+  --- Nothing is written if the `body` function returns false or raises an error. If the body returns `nil, message`,
+  --- nothing is written and the call fails with that message.
   ---@param key string
   ---@param body fun(tx: myco.transaction): any
   ---@param options { timeout: number|string?, fence: any }?

@@ -89,9 +89,10 @@ local function is_waiting(watch)
   return false
 end
 
---- Returns a token for the watch's position. To resume there, pass the token to a later watch as `from`. The resumed
---- watch starts after the current batch. The resumed watch therefore skips the event that is being handled and the
---- remaining events of its batch (see `event.rest`).
+--- Returns a token for the watch's position. To resume from that position, pass the token to a later watch as the
+--- option `from`. Events arrive in batches, and the resumed watch starts after the batch that is currently being
+--- handled. A watch that resumes from this token therefore skips both the current event and the rest of its batch
+--- (see `event.rest`).
 ---@return string? token
 ---@return string? message
 ---@return string? code
@@ -101,8 +102,8 @@ function Watch:token()
   return core.watch_token(self.held)
 end
 
---- Returns the version up to which the watch has seen all changes. To resume there, pass the version to a later watch
---- as `after`. The septum must have only one shard.
+--- Returns the version up to which the watch has seen all changes. To resume from that version, pass it to a later
+--- watch as the option `after`. This method works only for a septum that has a single shard.
 ---@return integer? version
 ---@return string? message
 ---@return string? code
@@ -124,7 +125,7 @@ local function token_after(septum, version)
   return nil, ("the septum %s was deleted"):format(septum.name), "ECLOSED"
 end
 
---- Stops the watch. No event is handled after the current one.
+--- Stops the watch. The handler is not called for any further events.
 function Watch:close()
   belongings.remove(self)
   local held = self.held
@@ -141,11 +142,11 @@ return function(methods)
   local Septum <const> = methods
 
   --- Calls handler(event) for each committed change to a key with the prefix, one event at a time. The handler runs in
-  --- a task, so it can wait. The watch sees every change from the time the call returns. If the handler is slow, each
-  --- primary buffers about 256 KiB of changes per shard. If that buffer overflows, a "resync" event (ECOMPACTED)
-  --- reports that changes were missed. To resume an earlier watch, pass its token as `from`. If the septum has only one
-  --- shard, you can also resume after a given version, by passing that version as `after`. With `bytes = true`, values
-  --- are delivered as raw bytes.
+  --- a task, so it can call functions that wait, such as for I/O. The watch receives every change that is made after
+  --- this call returns. If the handler is slow, each primary buffers about 256 KiB of changes per shard. If that buffer
+  --- overflows, a "resync" event (ECOMPACTED) reports that changes were missed. To resume an earlier watch, pass its
+  --- token as `from`. If the septum has only one shard, you can also resume after a given version, by passing that
+  --- version as `after`. With `bytes = true`, values are delivered as raw bytes.
   ---@param prefix string?
   ---@param handler fun(event: myco.watch.event)
   ---@param options { from: string?, after: integer?, bytes: boolean? }?

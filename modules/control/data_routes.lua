@@ -73,7 +73,8 @@ function M.routes(node)
       end,
       who = "user", limits = WRITING, body = "bytes", gives = BYTES, query = {
         wait = "Waits up to this duration, such as 5s, for the first reply from a subscriber, and returns that reply.",
-        id = "A message ID for deduplication. Each subscriber receives a message with this ID only once.",
+        id = "A message ID for deduplication. If several messages have the same ID, each subscriber receives only one "
+          .. "of them.",
       },
     },
     {

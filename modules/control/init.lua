@@ -125,8 +125,8 @@ return {
     key = { type = "string", default = "", doc = "TLS private key file (PEM)." },
     trusted_proxies = {
       type = "string", default = "",
-      doc = "IP addresses or CIDR ranges of reverse proxies, separated by commas. Only these may name the real client "
-        .. "in X-Forwarded-For, X-Forwarded-Proto and X-Forwarded-Host.",
+      doc = "IP addresses or CIDR ranges of reverse proxies, separated by commas. Only these proxies are trusted to "
+        .. "identify the original client with the headers X-Forwarded-For, X-Forwarded-Proto and X-Forwarded-Host.",
     },
     public_url = {
       type = "string", default = "",
@@ -141,7 +141,8 @@ return {
     },
     oidc_roles = {
       type = "string", default = "",
-      doc = "GROUP=ROLE pairs, separated by commas. Only members of these groups can use single sign-on.",
+      doc = "GROUP=ROLE pairs, separated by commas. Only users who belong to one of these groups can use single "
+        .. "sign-on.",
     },
     oidc_groups_claim = {
       type = "string", default = "groups",
@@ -149,7 +150,8 @@ return {
     },
     oidc_scopes = {
       type = "string", default = "openid profile email",
-      doc = "Scopes to request, separated by spaces. Some providers send groups only for the scope `groups`.",
+      doc = "Scopes to request, separated by spaces. Some providers report a user's groups only if you request the "
+        .. "scope `groups`.",
     },
     oidc_ca = {
       type = "string", default = "",
@@ -164,12 +166,13 @@ return {
     },
     webhook_every = {
       type = "string", default = "15s",
-      doc = "Interval between health checks for the webhook. A change is reported after two consecutive checks confirm "
-        .. "it.",
+      doc = "Interval between health checks for the webhook. A new or resolved problem is reported only after two "
+        .. "consecutive checks confirm it.",
     },
     rate = {
       type = "integer", default = 100,
-      doc = "Rate limit per user, in requests per second. Short bursts can be 4 times as large. 0 disables the limit.",
+      doc = "Rate limit per user, in requests per second. Short bursts of up to 4 times this number of requests are "
+        .. "allowed. 0 disables the limit.",
     },
   },
 

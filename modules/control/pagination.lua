@@ -25,8 +25,8 @@ M.WORDS = {
   sort = "Sorts by this field. Use -FIELD for descending order.",
   skip = "The number of rows to skip. With this parameter, the response also reports the total number of rows in "
     .. "`found`.",
-  fields = "A comma-separated list of the fields to return.", count = "A field name. The response counts the rows "
-    .. "that have each value of that field.",
+  fields = "A comma-separated list of the fields to return.", count = "A field name. For each distinct value of that "
+    .. "field, the response gives the number of rows.",
   sum = "A comma-separated list of fields to sum over all matching rows.",
 }
 

@@ -68,9 +68,11 @@ local function write_leaderships(out, leaders)
   end
   write_family(out, "mycorrizal_leaderships", "gauge", "Number of elections in which this node is the leader.",
     { { count } })
-  write_family(out, "mycorrizal_leadership_held", "gauge", "1 if this node is the subsystem's leader, otherwise 0.",
+  write_family(out, "mycorrizal_leadership_held", "gauge", "1 if this node leads the election given in the subsystem "
+    .. "label, otherwise 0.",
     held)
-  write_family(out, "mycorrizal_leadership_epoch", "gauge", "Epoch of the most recent election, by subsystem.", epochs)
+  write_family(out, "mycorrizal_leadership_epoch", "gauge", "Epoch (a number that increases with each new leader) of "
+    .. "the election given in the subsystem label.", epochs)
 end
 
 local function new_tally()
@@ -177,11 +179,11 @@ local function write_workflows(out, workflows)
     },
     {
       "buffer_limit_bytes", "gauge", "limit",
-      "Size limit of the workflow's source buffers. When they are full, new input is rejected.",
+      "Size limit of the workflow's source buffers. When these buffers are full, the sources reject new input.",
     },
     {
       "lost_records_total", "counter", "lost",
-      "Records that were lost before the workflow's sources could buffer them.",
+      "Incoming records that were lost before the workflow's source could store them in its buffer.",
     },
   } do
     write_family(out, "mycorrizal_workflow_" .. row[1], row[2], row[4],
@@ -223,8 +225,8 @@ local function write_latencies(out, facts)
   write_histograms(out, "mycorrizal_workflow_write_duration_seconds",
     "Time that a destination took to write a batch, including retries.", writes)
   write_histograms(out, "mycorrizal_operation_duration_seconds",
-    "Duration of the key-value reads and writes that this node requested, including retries. Reads that bypass the "
-      .. "event loop are not included.", operations)
+    "Duration of the key-value reads and writes that this node requested, including retries. Reads that are answered "
+      .. "without going through the node's event loop are not measured.", operations)
 end
 
 local function write_consumers(out, groups)

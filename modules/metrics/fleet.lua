@@ -81,8 +81,8 @@ local function write_states(out, runs)
     end
   end
   write_family(out, "mycorrizal_fleet_workflow_daemons", "gauge",
-    "Number of daemons that have the workflow, by its state there: running, stalled, failed, waiting, paused, offline "
-      .. "or other.", samples)
+    "Number of daemons that have the workflow, grouped by the workflow's state on the daemon: running, stalled, "
+      .. "failed, waiting, paused, offline or other.", samples)
 end
 
 local function write_runs(out, runs)
@@ -115,7 +115,8 @@ local function write_rollouts(out, rollouts)
     end
   end
   write_family(out, "mycorrizal_fleet_rollout_state", "gauge",
-    "1 for the current state of the workflow's newest rollout: trying, spreading, done or back.", samples)
+    "1 if the workflow's newest rollout is in the state that the label gives: trying (on one daemon), spreading (on "
+      .. "all daemons), done, or back (rolled back).", samples)
 end
 
 --- Appends the families to `out`.
@@ -123,7 +124,8 @@ end
 ---@param fleet metrics.fleet
 function M.write(out, fleet)
   write_family(out, "mycorrizal_fleet_up", "gauge",
-    "1 if this control node could read the state of the daemons. Otherwise 0, and the other fleet metrics are absent.",
+    "1 if this control node could read the state of the daemons. If it could not, the value is 0 and the other "
+      .. "mycorrizal_fleet metrics are omitted.",
     { { bit(not fleet.is_unavailable) } })
   if fleet.is_unavailable then return end
   local enrolled = {}

@@ -149,7 +149,8 @@ end
 
 return {
   name = "nats",
-  doc = "A NATS protocol server. NATS clients on any node share the cluster's subjects.",
+  doc = "A NATS protocol server. NATS clients can connect to any node, and publish and subscribe on the same subjects "
+    .. "as the rest of the cluster.",
   options = {
     listen = {
       type = "string", default = "127.0.0.1:4222",
@@ -157,8 +158,8 @@ return {
     },
     advertise = {
       type = "string", default = "",
-      doc = "Address (HOST:PORT) at which clients can reach this NATS server. The other nodes announce this address "
-        .. "to their clients.",
+      doc = "Address (HOST:PORT) at which clients can reach this NATS server. The other nodes announce this address to "
+        .. "their NATS clients.",
     },
     certificate = { type = "string", default = "", doc = "TLS certificate file (PEM). Without it, TLS is disabled." },
     key = { type = "string", default = "", doc = "TLS private key file (PEM)." },
@@ -168,7 +169,7 @@ return {
     },
     everybody = {
       type = "boolean", default = false,
-      doc = "Allows clients on other machines to connect with full access while the cluster has no users.",
+      doc = "As long as the cluster has no users, gives clients on other machines full access without logging in.",
     },
     connections = { type = "integer", default = 10000, doc = "Maximum number of open connections." },
     subscriptions = { type = "integer", default = 65536, doc = "Maximum number of subscriptions per client." },

@@ -177,7 +177,7 @@ return {
     },
     everybody = {
       type = "boolean", default = false,
-      doc = "Allows clients on other machines to connect with full access while the cluster has no users.",
+      doc = "As long as the cluster has no users, gives clients on other machines full access without logging in.",
     },
     events = {
       type = "string", default = "",
@@ -189,7 +189,8 @@ return {
       doc = "Under heavy load, delays each command by up to 50 µs so that commands can be batched.",
     },
     timeout = {
-      type = "string", default = "5s", doc = "Maximum time that a command waits for a primary before it fails.",
+      type = "string", default = "5s", doc = "Maximum time that a command waits for its shard to have a primary node. "
+        .. "After that, the command fails.",
     },
     unread = {
       type = "string", default = "32MiB",

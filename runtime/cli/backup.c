@@ -597,8 +597,8 @@ static int restore_command(int argc, char **argv, struct myco_err *err)
 const struct myco_command myco_backup_list_command = {.name = "backup list",
     .usage = "--store URL [OPTION…]",
     .summary = "list the restore points in an object store",
-    .doc = "Lists the manifests in an object store, oldest first. Each manifest is a point in time "
-           "to which the cluster can be restored.",
+    .doc = "Lists the manifests (restore points) in an object store, oldest first. Each manifest "
+           "is a point in time to which the cluster can be restored.",
     .options = list_table,
     .run = list_command};
 

@@ -133,8 +133,9 @@ static int prepare_command(int argc, char **argv, struct myco_err *err)
 const struct myco_command myco_ca_prepare_command = {.name = "ca prepare",
     .usage = "[--dir DIR]",
     .summary = "start a CA rotation: create the new CA",
-    .doc = "Creates a new CA and appends its certificate to ca.pem. The old CA continues to sign. "
-           "Copy ca.pem to every node before the next step, `mycorrizal ca switch`.",
+    .doc = "Creates a new CA and appends its certificate to ca.pem. New certificates are still "
+           "signed by the old CA. Copy ca.pem to every node before the next step, `mycorrizal ca "
+           "switch`.",
     .options = ca_table,
     .run = prepare_command};
 
@@ -146,9 +147,9 @@ static int switch_command(int argc, char **argv, struct myco_err *err)
 const struct myco_command myco_ca_switch_command = {.name = "ca switch",
     .usage = "[--dir DIR]",
     .summary = "continue a CA rotation: sign with the new CA",
-    .doc = "Replaces ca.key with the key of the new CA, and renews the certificate and the admin "
-           "token in the same directory. Renew every other node before the last step, `mycorrizal "
-           "ca finish`.",
+    .doc = "Replaces ca.key with the key of the new CA, and renews the node certificate and the "
+           "admin token in the same directory. Renew the certificates of all other nodes before "
+           "the last step, `mycorrizal ca finish`.",
     .options = ca_table,
     .run = switch_command};
 
@@ -160,7 +161,7 @@ static int finish_command(int argc, char **argv, struct myco_err *err)
 const struct myco_command myco_ca_finish_command = {.name = "ca finish",
     .usage = "[--dir DIR]",
     .summary = "finish a CA rotation: remove the old CA",
-    .doc = "Removes the old CA from ca.pem. Once a node has this file, it rejects all certificates "
-           "and tokens of the old CA.",
+    .doc = "Removes the old CA from ca.pem. Once a node has the updated ca.pem, it rejects all "
+           "certificates and tokens of the old CA.",
     .options = ca_table,
     .run = finish_command};

@@ -48,8 +48,8 @@ const struct myco_command myco_daemon_install_command = {.name = "daemon install
     .usage = "--control URL --token TOKEN [OPTION…]",
     .summary = "install a daemon as a systemd service",
     .doc = "Writes a configuration file and a systemd unit for a daemon, starts the service, and "
-           "enables it at boot. Workflows can access the connections that the configuration file "
-           "declares.",
+           "enables it at boot. Workflows on this daemon can use the named connections that its "
+           "configuration file declares.",
     .options = install_options,
     .run = install_command};
 

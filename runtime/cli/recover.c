@@ -380,12 +380,13 @@ const struct myco_command myco_recover_command = {.name = "recover",
     .doc =
         "Recovers a cluster that has permanently lost a majority of its voters. Stop the remaining "
         "nodes, and run this command with --dry-run on each one's data directory. Recover the node "
-        "with the highest last term; if several have it, choose the highest last index. Then start "
-        "that node, and start all others with empty data directories, so that they join as new "
-        "nodes. Log entries that existed only on the lost nodes are lost.\n\n"
+        "that reports the highest last Raft term. If several nodes tie, choose the one with the "
+        "highest last log index. Then start that node, and start all others with empty data "
+        "directories, so that they join as new nodes. Log entries that existed only on the lost "
+        "nodes are lost.\n\n"
         "The command tries to connect to every member that is recorded in the data directory, and "
         "fails if any member responds. If a member's machine does not respond at all, pass --yes "
-        "to confirm that the member is lost. Nodes that joined after this node stopped are not "
-        "recorded in its directory: stop them first.",
+        "to confirm that the member is lost. The command cannot detect nodes that joined the "
+        "cluster after this node stopped, so stop those nodes yourself first.",
     .options = table,
     .run = recover_command};

@@ -231,8 +231,8 @@ const struct myco_command myco_renew_command = {.name = "renew",
     .usage = "[OPTION…]",
     .summary = "renew a node's certificate and the admin token",
     .doc = "Writes a new certificate and private key into a node's TLS directory, and a new admin "
-           "token if the directory has one. A running node loads them within 10 seconds, or "
-           "immediately after SIGHUP. An expired certificate can be renewed too. With --name and "
-           "--ca, the command also creates the directory of a node that has none.",
+           "token if the directory has one. A running node loads the new files within 10 seconds, "
+           "or immediately after SIGHUP. An expired certificate can be renewed too. With --name "
+           "and --ca, the command also creates the directory of a node that has none.",
     .options = renew_table,
     .run = renew_command};

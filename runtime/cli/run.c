@@ -337,10 +337,10 @@ const struct myco_command myco_daemon_command = {.name = "daemon",
     .usage = "--control URL [--token TOKEN] [OPTION…]",
     .summary = "run workflows for a remote control plane",
     .doc = "Runs a standalone node that connects to a control plane and runs the workflows "
-           "assigned to it, until SIGTERM or SIGINT. The workflows continue while the control "
-           "plane is unreachable, and resume after a restart. The token from `pulse daemon invite` "
-           "is needed only for the first start. The daemon's configuration file declares what "
-           "workflows can access on this machine:\n\n"
+           "assigned to it, until SIGTERM or SIGINT. The workflows keep running while the control "
+           "plane is unreachable, and resume when the daemon restarts. The token from `pulse "
+           "daemon invite` is needed only for the first start. The daemon's configuration file "
+           "declares what workflows can access on this machine:\n\n"
            "  return { connections = { logs = { \"file\", path = \"/var/log/shop/*.jsonl\" } } }",
     .options = myco_run_options,
     .run = daemon_command};

@@ -131,9 +131,9 @@ const struct myco_command myco_workflow_run_command = {.name = "workflow run",
     .summary = "run a workflow from a file",
     .doc = "Runs the workflow in FILE.lua, which moves records from sources through steps to "
            "destinations. SIGINT or SIGTERM stops it gracefully, and a second signal stops it "
-           "immediately. After a restart, it resumes from its saved position. Standard output is "
-           "reserved for the destination `stdout`. Progress, the log and the summary are written "
-           "to standard error.\n\n"
+           "immediately. After a restart, it resumes from its saved position. Only the workflow's "
+           "`stdout` destination writes to standard output. Progress, the log and the summary are "
+           "written to standard error.\n\n"
            "Exit status: 0 if every record was delivered; 1 if some records failed or the workflow "
            "could not continue; 2 if the arguments or the file are invalid.",
     .options = run_options,
@@ -273,7 +273,7 @@ const struct myco_command myco_workflow_export_command = {.name = "workflow expo
     .usage = "DIR [OPTION…]",
     .summary = "export a cluster's workflows to a directory for `apply`",
     .doc = "Writes all published workflows, roles, policies and connection names to DIR. Secrets "
-           "are not exported. Run `workflow apply DIR` to give an empty cluster the same setup.",
+           "are not exported. To copy the export to an empty cluster, run `workflow apply DIR`.",
     .options = control_options,
     .argument = "DIR",
     .run = export_command};

@@ -77,12 +77,13 @@ return {
   {
     name = "hypha accept-loss",
     summary = "Makes shards available again after their last replicas are lost.",
-    doc = "Use this command for hyphae (shards) whose in-sync replicas will never return. The remaining copy with the "
-      .. "newest data (the highest EPOCH/OFFSET) becomes the primary. If the backup in the object store is more "
-      .. "recent, the shard is loaded from the backup. If there is no remaining copy and no backup, the shard starts "
-      .. "empty. Run with --dry-run first.\nThe command is rejected while an in-sync replica is running. If the "
-      .. "replicas are unreachable but have not been removed or replaced, pass --yes to confirm that they will not "
-      .. "return. At level=object the object store has every acknowledged write, and --yes is not needed.",
+    doc = "Use this command for hyphae (shards) whose in-sync replicas will never return. Of the shard's surviving "
+      .. "copies, the one with the newest data (the highest value in the column EPOCH/OFFSET) becomes the primary. If "
+      .. "the backup in the object store is more recent, the shard is loaded from the backup. If there is no remaining "
+      .. "copy and no backup, the shard starts empty. Run with --dry-run first.\nThe command is rejected while an "
+      .. "in-sync replica is running. If the replicas are unreachable but have not been removed or replaced, pass "
+      .. "--yes to confirm that they will not return. If the septum's durability level is 'object', --yes is not "
+      .. "needed, because the object store has every acknowledged write.",
     args = {
       { "septum" },
       { "hypha", "Numbers of the hyphae (shards). Required unless you pass --all-lost.", optional = true, rest = true },
@@ -96,11 +97,12 @@ return {
       ["dry-run"] = { false, "Show the remaining copies and which one would be used, without changing anything." },
       yes = {
         false,
-        "Proceed even if the replicas are only unreachable. Writes that exist only on those replicas are lost.",
+        "Proceed even if the in-sync replicas are merely unreachable and have not been removed. Writes that exist only "
+          .. "on those replicas are lost.",
       },
       ["without-store"] = {
-        false, "Do not load shards from the backup. Use this if the backup cannot be read and you accept losing its "
-          .. "data.",
+        false, "Do not load shards from the backup. Use this option if the backup cannot be read and you accept losing "
+          .. "its data.",
       },
       reason = { "TEXT",
         "Your reason for accepting the data loss. It is recorded in the log and in the cluster event." },

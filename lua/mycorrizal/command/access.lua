@@ -154,7 +154,7 @@ end
 return {
   {
     name = "revoke", summary = "Revokes a node's certificates, so that other nodes reject it.",
-    doc = "To let the node rejoin with a new certificate, run `mycorrizal token --name NODE`. To remove it "
+    doc = "To let the node rejoin with a new certificate, run `mycorrizal token --name NODE`. To remove the node "
       .. "permanently, run `pulse remove NODE`.",
     args = { { "node" } }, run = revoke,
     flags = { json = JSON, yes = { false, "Revoke the node even if the cluster then loses its quorum." } },
@@ -163,8 +163,8 @@ return {
     flags = { json = JSON }, run = user_list },
   {
     name = "user set", summary = "Creates a user, or changes a user's roles.",
-    doc = "A new user's credential is printed only once, because the cluster stores only its hash. Redirect it to a "
-      .. "file for `pulse --token FILE`; pulse makes that file readable only by you.",
+    doc = "A new user's credential is printed only once, because the cluster stores only its hash. Redirect the output "
+      .. "to a file, which you can then use with `pulse --token FILE`. The file is made readable only by you.",
     args = { { "name", names = "users" } }, secret = "credential",
     flags = {
       json = JSON, ["if-version"] = IF_VERSION,
@@ -177,13 +177,13 @@ return {
       password = { "PASSWORD", "The user's password. In a shell, use --password-stdin instead, because other users "
         .. "can see command-line arguments." },
       ["no-secret"] = { false,
-        "Do not create a credential for the user, who then logs in with a token from `mycorrizal token --user`." },
+        "Do not create a credential for the user. The user then logs in with a token from `mycorrizal token --user`." },
     },
     run = user_set,
   },
   { name = "user remove", summary = "Removes a user. The user's open sessions lose all permissions.",
-    doc = "If the user published workflows that use a stream or septum, those workflows stop. They run again once "
-      .. "another user applies them.",
+    doc = "Workflows that the removed user published stop if they use a stream or septum. Those workflows run "
+      .. "again once another user publishes them with `pulse workflow apply`.",
     args = { { "name", names = "users" } },
     flags = {
       json = JSON, ["if-version"] = IF_VERSION,
@@ -191,10 +191,10 @@ return {
     },
     run = remove("user") },
   { name = "user open", summary = "Allows access without login. Use it after restoring a backup that has no users.",
-    doc = "Backups from older versions contain no users or roles. After you restore such a backup, the only way in is "
-      .. "a node's Unix socket, which is open to the system account that runs the node. After this command, anyone "
-      .. "who can reach an admin port has full access, as in a new cluster without certificates. To require a login "
-      .. "instead, create a user with `pulse user set`.",
+    doc = "Backups from older versions contain no users or roles. After you restore a backup that has no users, you "
+      .. "can connect only through a node's Unix socket, as the system account that runs the node. After this command, "
+      .. "anyone who can reach an admin port has full access, as in a new cluster without certificates. To require a "
+      .. "login instead, create a user with `pulse user set`.",
     args = {}, flags = { json = JSON }, missing = "the cluster already has access control settings", run = user_open },
   {
     name = "role list", summary = "Lists the roles and their permissions.", args = {}, flags = { json = JSON },

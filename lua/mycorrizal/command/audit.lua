@@ -106,13 +106,15 @@ end
 return {
   {
     name = "audit", summary = "Shows this node's audit log: changes and denied requests.",
-    doc = "The log does not record reads or stored values. Entries are also published as JSON on the subject _audit.",
+    doc = "The audit log records neither read requests nor the values that were written. Entries are also published as "
+      .. "JSON on the subject _audit.",
     args = {},
     flags = {
       json = { false, "Print JSON." }, user = { "NAME", "Show only the requests of this user.", names = "users" },
-      all = { false, "Merge the audit logs of all nodes. The JSON output then has `entries` and `unreachable`." },
+      all = { false, "Merge the audit logs of all nodes. With this option, the JSON output has the two fields "
+        .. "`entries` and `unreachable`." },
       refused = { false, "Show only denied requests." },
-      since = { "TIME", "Show only entries newer than this duration, such as 10m or 7d.", duration = true },
+      since = { "TIME", "Show only entries from this recent period, such as 10m or 7d.", duration = true },
       limit = { "N", "Number of most recent entries to show. (default: 50)", integer = true },
       verify = { false, "Check that no entry was modified or removed, and print the last hash." },
     },

@@ -262,7 +262,7 @@ return {
     },
   },
   {
-    name = "backup claim", summary = "Makes the object store of this node the backup store of the whole cluster.",
+    name = "backup claim", summary = "Makes the whole cluster back up to this node's object store.",
     doc = "Use this command after another cluster has taken over the store, or to finish moving to a new store. This "
       .. "cluster then uploads all its data again, and other clusters can no longer write to the store.",
     args = {}, flags = { json = { false, "Print JSON." } }, limit = 0, run = claim,
@@ -275,10 +275,10 @@ return {
   },
   {
     name = "restore", summary = "Restores a whole backup for a new cluster, or one septum into this cluster.",
-    doc = PLACES .. " After a full restore, start all nodes with empty data directories. If the running cluster still "
-      .. "uses the object store, a full restore requires --force. The running cluster can then no longer write to the "
-      .. "store, so its later writes are lost. With --septum, only that septum (key-value bucket) is restored, into "
-      .. "the running cluster.",
+    doc = PLACES .. " After restoring a whole backup, start all nodes with empty data directories. If the running "
+      .. "cluster still uses the object store, a full restore requires --force. The running cluster can then no longer "
+      .. "write to the store, so its later writes are lost. With --septum, only that septum (key-value bucket) is "
+      .. "restored, into the running cluster.",
     args = {}, limit = 0, run = restore,
     flags = with_store {
       json = { false, "Print JSON." },

@@ -24,7 +24,7 @@ return {
   {
     name = "backup now", summary = "Uploads all acknowledged writes, and waits until the object store has them.",
     doc = "With --full, all data is uploaded again, and objects that were encrypted with an older key are "
-      .. "re-encrypted. You can then remove the older keys.",
+      .. "re-encrypted. After that, you can remove the older encryption keys.",
     args = {}, limit = 0, run = backup_now,
     flags = {
       full = { false, "Upload all data again, and re-encrypt older objects to complete a key "

@@ -147,8 +147,8 @@ return {
   },
   {
     name = "features", summary = "Lists this version's features, and whether each one is active.",
-    doc = "A feature becomes active when every member supports it. UNSUPPORTED_BY lists the nodes that run an older "
-      .. "version without the feature.",
+    doc = "A feature (a capability added in a new version) becomes active once every node runs a version that supports "
+      .. "it. UNSUPPORTED_BY lists the nodes that run an older version without the feature.",
     args = {}, flags = { json = JSON }, run = inspect("features", { "feature", "active", "lacking", "doc" }, {
       lacking = "unsupported_by", doc = "description",
     }),

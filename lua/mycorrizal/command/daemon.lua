@@ -285,8 +285,8 @@ return {
     doc = "On that machine, run:\n  mycorrizal run --control https://NODE --token TOKEN",
     secret = "token", args = {},
     flags = {
-      json = JSON, labels = { "KEY=VALUE,…", "Labels to give the daemon. Workflows use labels to select the daemons "
-        .. "that run them." },
+      json = JSON, labels = { "KEY=VALUE,…", "Labels to give the daemon. A workflow uses these labels to select the "
+        .. "daemons on which it runs." },
       uses = { "N", "Number of machines that can use the token. (default: 1)", integer = true },
       ttl = { "DURATION", "Time for which the token is valid. (default: 1d)", duration = true },
       ephemeral = { false, "Remove each daemon that uses the token after it has been offline for 10 minutes." },
@@ -347,10 +347,10 @@ return {
   {
     name = "workflow move", summary = "Moves a workflow that runs on a single daemon to another daemon.",
     doc = "The current daemon stops the workflow and reports its position, and the new daemon resumes from there. With "
-      .. "--force, the new daemon resumes from the last position that was reported.",
+      .. "--force, the new daemon does not wait, and resumes from the last position that the old daemon reported.",
     args = { { "name", names = "workflows" }, { "daemon", "Name of the daemon that takes over the workflow." } },
     missing = MISSING, run = with(move),
-    flags = { json = JSON, force = { false, "Move the workflow without waiting for its current daemon. Use this if "
-      .. "that daemon is lost." } },
+    flags = { json = JSON, force = { false, "Move the workflow without waiting for its current daemon. Use this option "
+      .. "if the current daemon is permanently gone." } },
   },
 }

@@ -79,13 +79,13 @@ Each node holds its last 4,096 events in memory (option events-max), until it
 restarts. Shard moves with the same cause are combined into one line; --json
 prints them separately. KIND is one of:
 ]] .. "  " .. text.wrap(table.concat(KINDS, " "), 2)
-      .. "\nA prefix selects all event kinds that begin with it, such as member. Press Ctrl-C to stop --follow.",
+      .. "\nA prefix, such as 'member', selects all event kinds that begin with it. Press Ctrl-C to stop --follow.",
     args = {}, missing = "some nodes did not respond",
     flags = {
       json = { false, "Print one JSON object per line, including the node name." },
       follow = { false, "Keep printing new events, and reconnect to nodes that become unreachable." },
       kind = { "KIND,…", "Show only events of these kinds.", values = KINDS },
-      since = { "TIME", "Show only entries newer than this duration, such as 10m or 2h.", duration = true },
+      since = { "TIME", "Show only entries from this recent period, such as 10m or 2h.", duration = true },
       all = { false, "Query all nodes, and merge the results by time." },
     },
     client = events, kinds = KINDS,
@@ -100,7 +100,7 @@ prints them separately. KIND is one of:
       follow = { false, "Keep printing new lines, and reconnect to nodes that become unreachable." },
       level = { "info|warn|error", "Minimum log level to show. (default: info)" },
       grep = { "TEXT", "Show only lines that contain this text." },
-      since = { "TIME", "Show only entries newer than this duration, such as 10m or 2h.", duration = true },
+      since = { "TIME", "Show only entries from this recent period, such as 10m or 2h.", duration = true },
       all = { false, "Query all nodes, and merge the results by time." },
     },
     client = log,

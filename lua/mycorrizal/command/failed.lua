@@ -253,7 +253,7 @@ return {
   },
   {
     name = "failed edit", summary = "Replaces the content of a failed record.",
-    doc = "The record is not sent until you run `pulse failed retry`.",
+    doc = "The edited record is not processed again until you run `pulse failed retry`.",
     args = {
       { "key", "Key of the failed record, as shown by `pulse failed list`." },
       { "record", "New content of the record. It must be in the same format as the source's input." },
@@ -277,7 +277,7 @@ return {
   {
     name = "failed retry", summary = "Sends failed records through their workflow again.",
     doc = "A running workflow retries the records within a second, in their original order. A stopped workflow retries "
-      .. "them when it starts.",
+      .. "the records when it is next started.",
     args = { { "key", "Key of the failed record, or the name of a workflow if you pass --all.", optional = true } },
     flags = MANY, missing = "the failed record does not exist",
     run = at("failed retry", retry),

@@ -2,14 +2,15 @@
 return {
   json = { false, "Print JSON." },
   ["if-version"] = {
-    "N", "Make the change only if the current version is N. An object that does not exist has version 0.",
+    "N", "Make the change only if the current version is N. Use 0 to make the change only if the target does not exist "
+      .. "yet.",
     integer = true,
   },
   fence = {
-    "NAME:EPOCH", "Fencing token, where NAME is the name of an election or lock. The operation is rejected if the "
-      .. "cluster has seen a newer epoch of that election or lock.", fence = true,
+    "NAME:EPOCH", "Fencing token in the form NAME:EPOCH, where NAME is the name of an election or lock. The operation "
+      .. "is rejected if the cluster has seen a newer epoch of that election or lock.", fence = true,
   },
   first = { "DAEMON", "Daemon that runs the new version first (the canary). The other daemons are updated only after "
-    .. "the version works there." },
+    .. "the new version has run successfully on this daemon." },
   at_once = { false, "Deploy to all daemons immediately, without testing on one daemon first." },
 }

@@ -69,9 +69,9 @@ end
 return {
   {
     name = "keys list", summary = "Lists the gossip encryption keys.",
-    doc = "The first key encrypts, and any key can decrypt. Only fingerprints are shown, never the keys. To rotate a "
-      .. "key, run `pulse keys install`, `pulse keys use` and `pulse keys remove`, each after the previous step has "
-      .. "reached all nodes.",
+    doc = "Nodes encrypt with the first key in the list, and can decrypt with any of the keys. The list shows only a "
+      .. "fingerprint (a short hash) of each key, never the secret itself. To rotate a key, run `pulse keys install`, "
+      .. "`pulse keys use` and `pulse keys remove`, each after the previous step has reached all nodes.",
     args = {}, flags = { json = JSON }, run = list,
   },
   command("install", "Adds a gossip encryption key to the keyring of all nodes.",

@@ -79,8 +79,8 @@ return {
       json = { false, "Print JSON." },
       follow = { false, "Keep importing changes until you press Ctrl-C." },
       replace = {
-        false, "Allow importing into septa (buckets) that already contain keys. Any of those keys that the source "
-          .. "server does not have are deleted.",
+        false, "Allow importing into septa (buckets) that already contain keys. Existing keys that are not on the "
+          .. "source server are deleted from the septum.",
       },
       into = { "SEPTUM", "Destination septum, if the URL specifies a single database.", names = "septa" },
       ["password-file"] = { "FILE", "Read the server's password from this file." },

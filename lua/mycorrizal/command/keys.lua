@@ -259,12 +259,12 @@ return {
     name = "process",
     summary = "Updates a key's value by running a Lua function on its primary node.",
     doc = [[
-The function runs on the key's primary, and its result is printed. Example:
+The function runs on the primary node of the key's shard, and the command prints its result. Example:
   pulse process carts u:7 add_item '{"name": "tea", "price": 3}']],
     args = {
       { "septum" },
       { "key" },
-      { "name", "Name of the function, as defined in the processor policy." },
+      { "name", "Name of the update function, as defined in the cluster's 'processor' policy." },
       { "argument", "Argument for the function. It is parsed as JSON if possible, and otherwise passed as a "
         .. "string.", optional = true },
     },

@@ -103,10 +103,11 @@ end
 return {
   {
     name = "members", summary = "Lists the cluster members in detail.",
-    doc = "SINCE is the time since this node learned of the member's STATE. LEADS is the number of elections that the "
-      .. "member leads. PRIMARIES and COPIES count its primary shards and its shard copies. LAG is the number of Raft "
-      .. "log entries that the member is behind; only the Raft leader knows it. ADMIN is the address at which pulse "
-      .. "connects to the member.",
+    doc = "The column SINCE shows how long ago this node learned that the member entered its current state. LEADS is "
+      .. "the number of elections that the member leads. PRIMARIES is the number of shards for which the member is the "
+      .. "primary, and COPIES is the number of shard copies that it holds. LAG is the number of Raft log entries that "
+      .. "the member is behind; only the Raft leader knows it. ADMIN is the address at which pulse connects to the "
+      .. "member.",
     args = {}, flags = { json = JSON }, run = members,
   },
   {

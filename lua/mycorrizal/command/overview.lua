@@ -8,12 +8,14 @@ return {
 On a terminal, the overview is live, and is refreshed every second.
 Press 1 to 4 to select a view, < and > to select the sort column, r to reverse
 the order, / to filter, Enter to open the selected node or septum, Esc to go
-back, p to pause, and q to quit. Without a terminal, or with --once, the
-command prints one table.
+back, p to pause, and q to quit. If the output is not a terminal, or with
+--once, the command prints the table once and exits.
 
-LAG is the node's event-loop lag (p99 over ten seconds). LEADS and PRIM count
-its leaderships and primary shards. PUB/S and DLV/S are messages published and
-delivered per second. BEHIND is the data not yet uploaded to the object store.]],
+LAG is the node's event-loop lag (p99 over ten seconds). LEADS is the number
+of elections that the node leads, and PRIM is the number of shards for which
+it is the primary. PUB/S and DLV/S are messages published and delivered per
+second. The column BEHIND is the amount of data not yet uploaded to the object
+store.]],
     args = {
       {
         "view",

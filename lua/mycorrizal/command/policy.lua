@@ -332,7 +332,7 @@ return {
     args = { { "kind" } }, flags = { json = JSON }, missing = "the policy kind is unknown", run = history,
   },
   {
-    name = "policy diff", summary = "Compares a policy file or version with another version.",
+    name = "policy diff", summary = "Compares a policy file or a stored policy version with a stored version.",
     doc = "`policy diff FILE [VERSION]` compares the file with a stored version, by default the active one.\n`policy "
       .. "diff KIND VERSION [VERSION]` compares two stored versions; the second defaults to the active one.\nVersion 0 "
       .. "is the built-in policy.",
@@ -359,12 +359,13 @@ return {
   {
     name = "policy try", summary = "Previews the effect of a policy, without applying it.",
     doc = "For a placement policy, the command shows how many hyphae (shards) would move to other nodes or change "
-      .. "their primary, and estimates the bytes to transfer. The estimate is based on the sizes of the replicas on "
-      .. "this node. For an election policy, it shows which node would lead each election. For a topology policy, it "
-      .. "shows each node's role and connections, and which connections this node would open and close. For an "
-      .. "assignment or rollout policy, it shows which workflows would move between daemons, or which new versions "
-      .. "would proceed or be rolled back. For a sharding policy, it shows how the keys of each septum would be "
-      .. "distributed. For a persistence policy, it shows when each durable septum would be uploaded.",
+      .. "their primary, and estimates the bytes to transfer. The number of bytes is estimated from the sizes of the "
+      .. "replicas on this node. For an election policy, it shows which node would lead each election. For a topology "
+      .. "policy, it shows each node's role and connections, and which connections this node would open and close. For "
+      .. "an assignment policy, it shows which workflows would move between daemons. For a rollout policy, it shows "
+      .. "which new workflow versions would be deployed further or rolled back. For a sharding policy, it shows how "
+      .. "the keys of each septum would be distributed. For a persistence policy, it shows when each durable septum "
+      .. "would be uploaded.",
     args = {
       { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
       OPTIONS,

@@ -168,7 +168,7 @@ return {
     name = "sub", summary = "Subscribes to a subject and prints each message on a line.",
     doc = "The command prints a notice on stderr once the subscription is active on all connected nodes. --where takes "
       .. "a Lua expression that can use the variables subject, data and headers, such as 'data.total > 100'. If the "
-      .. "message is JSON text, data is the decoded value.",
+      .. "message is JSON text, the variable `data` holds the decoded value.",
     args = { { "subject", "Subject to subscribe to. It can contain the wildcards * and >." } },
     flags = {
       json = { false, 'Print one JSON object per message, with "subject", "data" and "headers".' },
@@ -196,7 +196,7 @@ return {
   {
     name = "topics", summary = "Lists the subscribed subjects and the nodes that subscribe to them.",
     doc = "The columns WAITING and DROPPED count the queued and dropped messages of this node's own subscriptions. "
-      .. "Both numbers grow when a subscriber is too slow.",
+      .. "WAITING and DROPPED grow when a subscriber is too slow.",
     args = {},
     flags = { json = JSON, all = { false, "Include internal subjects, such as those that receive replies." } },
     run = topics,

@@ -45,9 +45,8 @@ return {
   {
     name = "workflow rollouts", summary = "Shows the progress of rolling out new workflow versions to daemons.",
     doc = "The column STATE shows 'trying' while the version runs on one daemon (the canary), and 'spreading' while it "
-      .. "runs on all daemons but is still monitored. The final state is 'done', or 'back' after a rollback. The "
-      .. "rollout "
-      .. "policy decides when the state changes.",
+      .. "runs on all daemons but is still monitored. A rollout ends in the state 'done' if it succeeded, or in the "
+      .. "state 'back' if it was rolled back. The rollout policy decides when a rollout moves to its next state.",
     args = {}, flags = { json = FLAGS.json }, run = list,
   },
   {

@@ -168,8 +168,8 @@ return {
       { "subject" },
     },
     flags = {
-      job = { false, "Add a job to a queue instead of publishing a message. The SUBJECT argument is then the name of "
-        .. "the job queue." },
+      job = { false, "Add a job to a queue instead of publishing a message. With this option, the SUBJECT argument is "
+        .. "the name of the job queue." },
       json = JSON, fence = FENCE, data = { "DATA", "Data of each published message." },
       missed = {
         "once|skip|all",

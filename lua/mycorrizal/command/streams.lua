@@ -174,13 +174,14 @@ local FLAGS <const> = {
   },
   size = { "BYTES", "Maximum total size of the retained messages. (default: 1GiB)" },
   memory = {
-    "BYTES", "Maximum size of the recent messages that stay on the nodes. Older messages move to the object store. "
-      .. "(default: no limit)",
+    "BYTES", "Maximum size of the recent messages that stay on the nodes. Beyond that limit, the oldest messages move "
+      .. "to the object store. (default: no limit)",
   },
   messages = { "N", "Maximum number of retained messages. (default: no limit)", integer = true },
   replicas = { "N", "Number of replicas in addition to the primary. (default: 1)", integer = true },
   partitions = { "N", "Number of partitions. (default: 1)", integer = true },
-  keep = { "unread", "Retain each message until all readers have read it. A full stream rejects new messages." },
+  keep = { "unread", "Retain each message until all readers have read it. With this option, a full stream rejects new "
+    .. "messages." },
   level = {
     "replicated|disk|object", "Durability level that a message must reach before it is acknowledged. (default: disk)",
   },
@@ -269,7 +270,7 @@ return {
     flags = { json = JSON, partition = { "N", "Partition to trim. (default: 0)", integer = true } }, run = trim,
   },
   {
-    name = "stream forget", summary = "Deletes a reader or consumer group of a stream, and its position.",
+    name = "stream forget", summary = "Deletes a stream's reader or consumer group, and its saved offset.",
     args = { { "stream" }, { "reader", "Name of the reader or consumer group." } },
     flags = { json = JSON }, missing = "the reader or group does not exist",
     run = forget,
@@ -311,7 +312,7 @@ return {
       count = { "N", "Maximum number of messages to fetch. (default: 1)", integer = true },
       wait = { "TIME", "Time to wait if no message is available. (default: do not wait)", duration = true },
       from = { "OFFSET", "Offset at which a new group starts. (default: the start of the stream)", integer = true },
-      since = { "TIME", "Where a new consumer group starts, given as the age of the messages, such as "
+      since = { "TIME", "If the consumer group is new, start with the messages that were stored this long ago, such as "
         .. "10m.", duration = true },
       keep = { false, "Do not acknowledge the messages, so that they are delivered to the group again." },
     },

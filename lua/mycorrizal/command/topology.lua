@@ -13,7 +13,7 @@ return {
   {
     name = "topology", summary = "Shows how this node is connected to each of the other nodes.",
     doc = "The column PATH is 'direct' for a direct connection, 'hubs' if the node in the column VIA relays the "
-      .. "traffic, or 'none' if the node is unreachable. Traffic counters are in `pulse metrics`.",
+      .. "traffic, or 'none' if the node is unreachable. To see the traffic counters, run `pulse metrics`.",
     args = {}, flags = { json = { false, "Print JSON." } }, run = show,
   },
 }

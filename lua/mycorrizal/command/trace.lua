@@ -112,10 +112,11 @@ end
 return {
   {
     name = "trace", summary = "Traces one operation through the cluster and times each step.",
-    doc = "To trace a write, give a septum (key-value bucket) as NAME, and a KEY. A no-op record then passes through "
-      .. "the same logs, disks and replicas as a real write. To trace a message, give a subject as NAME, and no KEY. "
-      .. "The command then shows which subscribers would receive a message, and the round-trip time to them; no "
-      .. "message is delivered. All times are measured on the connected node, so clock differences do not affect them.",
+    doc = "To trace a write, give a septum (key-value bucket) as NAME, and a KEY. The trace sends a no-op record "
+      .. "through the same logs, disks and replicas as a real write. To trace a message, give a subject as NAME, and "
+      .. "no KEY. The command then shows which subscribers would receive a message, and the round-trip time to them; "
+      .. "no message is delivered. All times are measured on the connected node, so clock differences do not affect "
+      .. "them.",
     args = {
       { "name", "Septum that holds KEY. Without KEY, a message subject.", names = "septa" },
       { "key", optional = true },

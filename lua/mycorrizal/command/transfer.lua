@@ -92,11 +92,12 @@ return {
   {
     name = "transfer", summary = "Transfers a leadership to another node, and reports the time taken.",
     doc = [[
-The election policy may move the leadership again when the cluster changes.]],
+The transfer is not permanent: the election policy may choose another leader when the cluster changes.]],
     args = {
-      { "name", "Name of the election. Use nodosum to transfer the Raft leadership.", names = "elections" },
-      { "node", "Node that becomes the leader. It must be a candidate in the election, or a Raft voter if the election "
-        .. "is nodosum." },
+      { "name", "Name of the election. To transfer the Raft leadership, pass the name "
+        .. "'nodosum'.", names = "elections" },
+      { "node", "Node that becomes the leader. The node must be a candidate in the election. To become the Raft leader "
+        .. "(NAME is nodosum), it must be a voter." },
     },
     flags = {
       json = { false, "Print JSON." },

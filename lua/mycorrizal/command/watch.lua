@@ -79,22 +79,23 @@ return {
     name = "watch", summary = "Prints changes to the keys of a septum as they happen.",
     doc = [[
 Each line has the kind of change (put, del or expire), the key and the value.
-The kind resync means that changes were missed and are no longer available.
+A line of the kind 'resync' means that changes were missed and are no longer available.
 The command reports on stderr when the watch is active. To be able to resume
-the watch, run it with --tokens. Later, pass the last printed token to --from.
-Use --tokens --count 0 to get a token for the current position.]],
+the watch, run it with --tokens. To resume later, pass the last printed token to --from.
+To get a resume token for the current position without waiting for changes, use --tokens --count 0.]],
     args = { { "septum" }, { "prefix", optional = true } },
     flags = {
       json = { false, 'Print one JSON object per change, with "kind", "key", "value", "version" and "time_ms".' },
       from = {
         "TOKEN",
         "Resume watching from a token that --tokens printed. Each shard retains about 256 KiB of recent changes. If "
-          .. "the token is older than that, the command prints `resync` to show that changes were missed.",
+          .. "the token refers to changes that are no longer retained, the command prints `resync` to show that "
+          .. "changes were missed.",
       },
       tokens = {
         false,
-        "Also print tokens from which a later watch can resume, as lines of the form `token TOKEN`. With this option, "
-          .. "the command may print a few more changes than --count.",
+        "Also print tokens from which a later watch can resume, as lines of the form `token TOKEN`. With --tokens, the "
+          .. "command may exceed the --count limit by a few changes.",
       },
       count = { "N", "Exit after this many changes.", integer = true },
       timeout = { "TIME", "Exit after this duration.", duration = true },

@@ -208,8 +208,8 @@ return {
   },
   {
     name = "workflow show", summary = "Shows the state of a workflow and the statistics of each step.",
-    doc = "The time column shows the time spent in each step. For a source, it includes waiting for records. For a "
-      .. "destination, it includes waiting for writes to be confirmed.",
+    doc = "The time column shows the time spent in each step. For a source, this time includes waiting for records to "
+      .. "arrive. For a destination, this time includes waiting for writes to be confirmed.",
     args = NAME, flags = { json = JSON, daemon = there.DAEMON }, missing = MISSING,
     client = there.run "workflow show", run = there.or_daemon("workflow show", show),
   },
@@ -221,8 +221,8 @@ return {
   {
     name = "workflow restart", summary = "Restarts a workflow, optionally from another position.",
     doc = "The workflow resumes from its saved position, unless you pass --from. If you choose an earlier position, "
-      .. "records are delivered again. With `--from now`, all unread records are skipped. `pulse workflow positions` "
-      .. "lists the times for which exact positions are saved.",
+      .. "the records after that position are delivered again. With `--from now`, all unread records are skipped. "
+      .. "To see the times to which you can rewind exactly, run `pulse workflow positions`.",
     args = NAME, missing = MISSING, client = restart_if_so, run = there.or_daemons("workflow restart", restart),
     flags = {
       json = JSON, from = {
@@ -235,8 +235,8 @@ return {
   },
   {
     name = "workflow stop", summary = "Stops a workflow on this node until you start it or the node restarts.",
-    doc = "Records in flight are delivered, and the position is saved. If another node is configured with the same "
-      .. "workflow, that node takes over.",
+    doc = "Records that were already read are delivered first, and the workflow's read position is saved. If another "
+      .. "node is configured with the same workflow, that node takes over.",
     args = NAME, flags = { json = JSON }, missing = MISSING, run = there.not_of_daemons("workflow pause", ask "stop"),
   },
   {

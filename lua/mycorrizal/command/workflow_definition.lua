@@ -211,7 +211,8 @@ return {
   },
   {
     name = "workflow diff", summary = "Shows the differences between two versions of a published workflow.",
-    doc = "Without versions, the command shows what the newest version changed. Version 0 is an empty definition.",
+    doc = "If you give no version numbers, the command shows what the newest version changed. Version 0 is an empty "
+      .. "definition.",
     args = {
       { "name", names = "workflows" },
       { "from", "Version to compare from. (default: the previous version)", optional = true },

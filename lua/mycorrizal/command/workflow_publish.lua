@@ -175,8 +175,8 @@ return {
   {
     name = "workflow apply", summary = "Publishes workflows to the cluster, whose nodes and daemons then run them.",
     doc = "A directory can also contain roles and policies, in the layout that `pulse workflow export` writes. If any "
-      .. "file is invalid, nothing is changed.\nA new version runs on one daemon first. It is deployed to the other "
-      .. "daemons once it has proved healthy on the first. See `pulse workflow rollouts`.",
+      .. "file is invalid, nothing is changed.\nA new version runs on one daemon first. The version is deployed to the "
+      .. "other daemons once it has run successfully on that daemon. See `pulse workflow rollouts`.",
     args = { { "path", "Workflow definition file, or a directory of them." } },
     flags = {
       json = JSON, note = NOTE, prune = { false, "Remove published workflows that are not in PATH." },
@@ -187,8 +187,8 @@ return {
   },
   {
     name = "workflow export", summary = "Exports published workflows, policies and roles to a directory.",
-    doc = "The directory is suitable for version control and for `pulse workflow apply`. It contains the names of "
-      .. "connections, but not their addresses or secrets.",
+    doc = "The directory is suitable for version control and for `pulse workflow apply`. The export contains the names "
+      .. "of connections, but not their addresses or secrets.",
     args = { { "path", "Directory to write to." } }, flags = { json = JSON }, client = folder.export,
   },
   {
@@ -214,8 +214,8 @@ return {
   },
   {
     name = "workflow remove", summary = "Unpublishes a workflow and stops it on all nodes.",
-    doc = "Records in flight are delivered, and the workflow's position is saved. Its versions are retained for a "
-      .. "rollback.",
+    doc = "Records in flight are delivered, and the workflow's position is saved. The cluster keeps the workflow's "
+      .. "versions, so that you can roll back to one later.",
     args = { NAME }, flags = { json = JSON, ["if-version"] = IF_VERSION }, missing = MISSING, run = with(remove),
   },
 }

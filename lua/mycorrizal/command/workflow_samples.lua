@@ -143,9 +143,10 @@ return {
   },
   {
     name = "workflow try", summary = "Tests a workflow on real records, without writing anything.",
-    doc = "The command shows each record before and after each step. The test runs where the workflow would run. It "
-      .. "reads the sources from the beginning, and does not change their stored positions. The exit status is 1 if a "
-      .. "source cannot be read, or if a destination is unavailable or would reject every record.",
+    doc = "The command shows each record before and after each step. The test runs on the node or daemon that would "
+      .. "run the workflow. It reads the sources from the beginning, and does not change their stored positions. The "
+      .. "exit status is 1 if a source cannot be read, or if a destination is unavailable or would reject every "
+      .. "record.",
     args = { { "path", "Name of a workflow, or a workflow definition file.", names = "workflows", definition = true } },
     flags = {
       json = JSON, records = { "N", "Number of records to read from each source. (default: 10)", integer = true },

@@ -43,7 +43,7 @@ function Hash:put_all(fields, options)
   return elements.total - elements.before
 end
 
---- Returns the value of a field, or nil without a message if the field does not exist.
+--- Returns the value of a field, or nil (with no error message) if the field does not exist.
 ---@param field string
 ---@param options table?
 ---@return any

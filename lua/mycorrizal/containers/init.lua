@@ -88,8 +88,9 @@ return function(methods)
   ---@return myco.entries
   function Septum:entries(key) return new(self, "stream", key) end
 
-  --- Replaces the value of a key with a whole collection. For a hash, pass a table of fields. For a list or set, pass a
-  --- list. For a sorted set, pass a list of { member, score }. A large collection is written in parts.
+  --- Replaces the value of a key with a whole collection. To store a hash, pass a table that maps field names to
+  --- values. To store a list or a set, pass a Lua array of its elements. To store a sorted set, pass an array of {
+  --- member, score } pairs. A large collection is written in parts.
   ---@param key string
   ---@param kind string The type: "hash", "list", "set", "sorted" or "stream". For "stream", pass a value that
   --- septum:whole() returned.
@@ -116,9 +117,9 @@ return function(methods)
     return true
   end
 
-  --- Returns the whole contents of a key, and the key's type. A hash is returned as a table, and a list or set as a
-  --- list. A sorted set is returned as a list of { member, score }. A Redis stream is returned as
-  --- { entries =, state = }.
+  --- Returns the whole contents of a key, and the key's type. A hash is returned as a table of fields, and a list or
+  --- set as a Lua array. A sorted set is returned as a list of { member, score }. A Redis stream is returned as a table
+  --- with the fields `entries` and `state`.
   ---@param key string
   ---@param options table?
   ---@return any

@@ -66,22 +66,22 @@ local function take_one(self, place, options)
   return items[1]
 end
 
---- Removes and returns the last value. Returns nil without a message if the list is empty.
+--- Removes and returns the last value. Returns nil, with no error message, if the list is empty.
 ---@param options myco.change.options?
 ---@return any
 ---@return string? message
 ---@return string? code
 function List:pop(options) return take_one(self, -1, options) end
 
---- Removes and returns the first value. Returns nil without a message if the list is empty.
+--- Removes and returns the first value. Returns nil, with no error message, if the list is empty.
 ---@param options myco.change.options?
 ---@return any
 ---@return string? message
 ---@return string? code
 function List:pop_first(options) return take_one(self, 0, options) end
 
---- Removes `count` values, starting at a position. If the position is negative, it counts from the end of the list, and
---- the removed range ends at that position.
+--- Removes `count` values, starting at a position. A negative position counts from the end of the list, and identifies
+--- the last value to remove instead of the first.
 ---@param place integer
 ---@param count integer? Number of values to remove. (default: 1)
 ---@param options myco.change.options?
@@ -106,7 +106,7 @@ function List:set(place, item, options)
   return (place > 0 and place or -place) <= elements.total
 end
 
---- Returns the value at a position, or nil without a message if the position is out of range.
+--- Returns the value at a position, or nil (with no error message) if the position is out of range.
 ---@param place integer
 ---@param options table?
 ---@return any

@@ -41,7 +41,7 @@ end
 ---@return string? code
 function Sorted:del(members, options) return shared.del(self, members, options) end
 
---- Returns the score and the position of a member, or nil without a message if the member does not exist.
+--- Returns the score and the position of a member, or nil (with no error message) if the member does not exist.
 ---@param member string
 ---@param options table?
 ---@return number?
@@ -87,7 +87,7 @@ function Sorted:between(low, high, limit, options)
   return out, scores
 end
 
---- Removes and returns the member with the lowest score. Returns nil without a message if the set is empty.
+--- Removes and returns the member with the lowest score. Returns nil, with no error message, if the set is empty.
 ---@param options myco.change.options?
 ---@return string? member
 ---@return number|string? score or message
@@ -98,7 +98,7 @@ function Sorted:pop_first(options)
   return elements[1], scores[1]
 end
 
---- Removes and returns the member with the highest score. Returns nil without a message if the set is empty.
+--- Removes and returns the member with the highest score. Returns nil, with no error message, if the set is empty.
 ---@param options myco.change.options?
 ---@return string? member
 ---@return number|string? score or message

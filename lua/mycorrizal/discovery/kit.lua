@@ -66,8 +66,8 @@ end
 --- Sends an HTTP GET request, and returns the response with its `status` and `body`.
 ---@field http_put fun(url: string, body: string?, fields: table?, ca: string?): myco.http.response?, string?, string?
 --- Sends an HTTP PUT request, and returns the response with its `status` and `body`.
----@field store { list: function, get: function, put: function, del: function } Functions that access the objects under
---- discovery/ in the object store.
+---@field store { list: function, get: function, put: function, del: function } Functions that list, read, write and
+--- delete objects with the prefix `discovery/` in the object store.
 ---@field read_file fun(path: string): string?, string?, string? Returns the contents of a file.
 ---@field sleep fun(duration: number|string) Waits for a duration.
 ---@field now_ms fun(): number Returns the time of a monotonic clock, in milliseconds.

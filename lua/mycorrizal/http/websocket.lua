@@ -2,7 +2,7 @@
 
 local task <const> = require "mycorrizal.task"
 
---- The callbacks of a WebSocket connection. They must not call functions that wait.
+--- The callbacks of a WebSocket connection. These callbacks must not call functions that wait, such as task.sleep().
 ---@class myco.http.listener
 ---@field take fun(listener: myco.http.listener, bytes: string, is_text: boolean) Called when a message arrives.
 ---@field over fun(listener: myco.http.listener) Called when the connection has closed.
@@ -31,7 +31,7 @@ function M.new(exchange, server, key)
   return (setmetatable({ exchange = exchange, server = server, key = key, first = 1, last = 0 }, Socket))
 end
 
---- Delivers an incoming message to the socket. The server calls this method.
+--- Passes a message that arrived from the client to this socket object. The server calls this method.
 ---@param bytes string
 ---@param is_text boolean
 function Socket:put(bytes, is_text)

@@ -76,8 +76,8 @@ function Policy:check()
   return discovery.run_examples(self.name, policy)
 end
 
---- Evaluates the policy as a cluster would. Returns the policy's result. If the policy fails, so that a real cluster
---- would roll it back, the call returns nil and the reason.
+--- Evaluates the policy as a cluster would. Returns the policy's result. If the policy fails in a way that would make a
+--- real cluster roll it back, the call returns nil and the reason.
 ---@param world table
 ---@return any
 ---@return string? message
@@ -175,7 +175,7 @@ local WORLDS <const> = {
 --- {name, labels, …}. `given.zones` sets the zones across which the nodes are spread. `given.labels` adds labels by
 --- node name, as in { n4 = { voter = "true" } }. Any other field of `given` is copied into the test input, and
 --- overrides the default. Node names are used as node IDs. For a placement policy, you can pass per-shard statistics as
---- `given.shards`. Each member then gets the totals of the shards that it holds.
+--- `given.shards`. Each member of the test input then has the summed statistics of the shards that it holds.
 ---@param kind string
 ---@param given table?
 ---@return table

@@ -21,7 +21,8 @@ local function new_directory(scope)
   return path
 end
 
---- Creates a temporary directory, which is removed at the end of the scope.
+--- Creates a temporary directory, which is removed after the test (or after the `describe` block, if you call this
+--- function in `setup`).
 ---@param files table<string, string>? Files to create in the directory, as their contents by name.
 ---@return string path
 function M.directory(files)
@@ -35,7 +36,7 @@ function M.directory(files)
 end
 
 --- Calls `condition` every 10 ms until it returns a true value, and returns that value. If `condition` raises an error,
---- it is called again. Raises an error with the last result when the time limit expires.
+--- it is called again. If the time limit expires first, raises an error that shows the last result of `condition`.
 ---@param condition fun(): any, any
 ---@param timeout number|string? Time limit. (default: "10s")
 ---@return any
@@ -72,7 +73,8 @@ local function await_ready(node)
   if not ready then error(("cannot start the node %s: %s"):format(node.name, message), 3) end
 end
 
---- Opens a node with a temporary data directory, and waits until it is ready. It is closed at the end of the scope.
+--- Opens a node with a temporary data directory, and waits until it is ready. The node is closed automatically after
+--- the test (or after the `describe` block, if you call this function in `setup`).
 ---@param options myco.options? Options for `myco.open()`. (default: the name "test", and `thread = true`)
 ---@return myco.node
 function M.node(options)
@@ -81,8 +83,8 @@ function M.node(options)
   return node
 end
 
---- Opens a cluster of nodes named n1, n2 and so on, and waits until all are ready. They are closed at the end of the
---- scope.
+--- Opens a cluster of nodes named n1, n2 and so on, and waits until all are ready. The nodes are closed automatically
+--- after the test (or after the `describe` block, if you call this function in `setup`).
 ---@param count integer Number of nodes.
 ---@param options myco.options|(fun(index: integer): myco.options)|nil Options for every node, or a function that
 --- returns the options of one node.
@@ -170,9 +172,9 @@ function M.workflow(node, workflow, options)
   return { read = run.counts.read, written = run:written(), failed = run.counts.failed }
 end
 
---- Declares that a handler or workflow will fail with an error that contains `message`. Such errors do not fail the
---- test. The test waits for a matching error, and fails if none occurs within its time limit. If you call
---- testing.expect_error() in `setup`, matching errors are allowed but not required.
+--- Declares that a handler or workflow will fail with an error that contains `message`. An error that contains this
+--- text does not fail the test. The test waits for a matching error, and fails if none occurs within its time limit. If
+--- you call testing.expect_error() in `setup`, matching errors are allowed but not required.
 ---@param message string Plain text, not a pattern.
 function M.expect_error(message)
   if type(message) ~= "string" then

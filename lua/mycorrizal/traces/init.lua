@@ -45,9 +45,9 @@ function Traces:stop()
   if export then export:close() end
 end
 
---- Starts a span: local span <close> = node.traces:span("charge"). Until the span ends, it is the parent of new spans
---- in this task and its child tasks. By default, the span continues the task's current trace. To continue the trace of
---- a message or request instead, pass that message's or request's headers as the option `parent`.
+--- Starts a span: local span <close> = node.traces:span("charge"). Until this span ends, it is the parent of every span
+--- that this task or its child tasks start. By default, the span continues the task's current trace. To continue the
+--- trace of a message or request instead, pass that message's or request's headers as the option `parent`.
 ---@param name string
 ---@param options myco.span.options?
 ---@return myco.span

@@ -18,9 +18,9 @@ local MARGIN_MIN <const> = 0.2 -- so old may be what the server says of transact
 local OPTIONS <const> = {
   margin = {
     type = "duration", default = "5s",
-    doc = "safety margin for rows that are committed late. It must cover the longest time between a transaction "
-      .. "setting a row's `by` column and making its first write. If the MySQL user has the PROCESS privilege, the "
-      .. "source also waits for open transactions",
+    doc = "safety margin for rows that are committed late. Set it to the longest expected delay from the moment a "
+      .. "transaction computes a row's `by` value to the transaction's first write. If the MySQL user has the PROCESS "
+      .. "privilege, the source also waits for open transactions",
   },
 }
 for _, more in ipairs { server.OPTIONS, rows.OPTIONS } do

@@ -17,8 +17,9 @@ local ROWS_FIRST <const>, ROWS_MOST <const> = 16, 50000
 local OPTIONS <const> = {
   margin = {
     type = "duration", default = "5s",
-    doc = "safety margin for rows that are committed late. It must cover the longest time between a transaction "
-      .. "setting a row's `by` column and making its first write. The source also waits for open transactions",
+    doc = "safety margin for rows that are committed late. Set it to the longest expected delay from the moment a "
+      .. "transaction computes a row's `by` value to the transaction's first write. The source also waits for open "
+      .. "transactions",
   },
 }
 for _, more in ipairs { server.OPTIONS, rows.OPTIONS } do

@@ -1,6 +1,7 @@
 return {
   name = "sample",
-  doc = "Keeps about one in every N records. The same records are selected after a restart.",
+  doc = "Keeps about one in every N records. The selection is deterministic, so the same records are selected again "
+    .. "after a restart.",
   options = {
     one_in = { type = "integer", min = 1, required = true, doc = "sampling ratio N: keep one in every N records" },
     by = { type = "string", doc = "field to sample by; records with the same value are all kept or all dropped" },

@@ -17,14 +17,15 @@
  * - balance: Sets the concurrency and speed of rebalancing.
  * - persistence: Decides when a durable septum is uploaded to the object store, and how long
  *   backups are retained.
- * - topics: Decides which streams store which subjects.
- * - queue: Sets the weights by which the members of a queue group receive messages.
+ * - topics: Decides, by subject, which stream stores a published message.
+ * - queue: Decides what share of the messages each member of a queue group receives.
  * - slow_subscriber: Decides what happens when a subscriber's queue is full.
  * - eviction: Decides which entries a full cache evicts.
  * - authz: Determines a user's permissions.
- * - processor: Defines entry processors, which update a value on its primary.
+ * - processor: Defines entry processors: Lua functions that update a key's value on the primary
+ *   node of its shard.
  * - assignment: Decides which daemon runs a single-instance workflow.
- * - rollout: Decides whether a new workflow version proceeds or is rolled back.
+ * - rollout: Decides whether a new workflow version is deployed to more daemons or rolled back.
  * - sharding: Decides which shard of a septum holds each key. */
 #define MYCO_POLICY_KINDS(X)                                                                       \
     X(DISCOVERY, "discovery", "discover")                                                          \

@@ -25,7 +25,7 @@
  *
  * - member.joined: A node joined the cluster, or returned to it.
  * - member.suspected: A member did not answer gossip probes, and is suspected to have failed.
- * - member.refuted: A suspected member proved that it is running.
+ * - member.refuted: A member that was suspected to have failed showed that it is still running.
  * - member.dead: A member was declared dead. The field `reason` gives the cause.
  * - member.left: A member shut down gracefully.
  * - election.gained: An election that had no leader now has one.
@@ -44,22 +44,25 @@
  * - lease.changed: The duration of the cluster's leases changed.
  * - node.slow: This node's event loop lags so much that the node risks losing its lease.
  * - node.recovered: This node's event-loop lag is back to normal.
- * - node.rejoined: This node found corrupt data, and joined again as a new member.
+ * - node.rejoined: This node found that its own data was corrupt, and rejoined the cluster as a new
+ *   member.
  * - disk.hung: This node's disk has stopped completing writes, so other nodes take over its
  *   work.
- * - disk.recovered: This node's disk completes writes again.
- * - hyphae.moved: Shards of a septum have a new primary.
- * - hyphae.loss_accepted: An operator accepted the loss of data in shards of a septum.
+ * - disk.recovered: This node's disk, which had hung, is completing writes again.
+ * - hyphae.moved: One or more shards of a septum got a new primary node.
+ * - hyphae.loss_accepted: An operator accepted data loss to make lost shards of a septum available
+ *   again.
  * - septum.created: A septum was created.
  * - septum.deleted: A septum was deleted.
- * - septum.differs: A program opened a septum with options that differ from its actual options,
- *   which remain unchanged.
+ * - septum.differs: A program opened an existing septum and requested different options. The septum
+ *   keeps its existing options.
  * - policy.applied: A new version of a policy became active.
  * - policy.rolled_back: A policy was rolled back to an earlier version.
- * - policy.failed: An active policy failed, and the cluster rolled it back automatically. A
- *   placement policy that is declared to fail closed is not rolled back.
- * - feature.activated: Every member supports a new feature. Nodes that lack the feature can no
- *   longer join.
+ * - policy.failed: An active policy failed when it was evaluated, and the cluster rolled it back
+ *   automatically. A placement policy that sets `fail_closed` is never rolled back automatically.
+ * - feature.activated: A new capability (feature) was enabled, because every node now runs a
+ *   version that supports it. Nodes whose software version lacks that capability can no longer join
+ *   the cluster.
  * - store.away: This node's uploads to the object store are failing.
  * - store.back: The object store is reachable again.
  * - keys.rotated: The gossip encryption keys changed.

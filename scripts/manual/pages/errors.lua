@@ -5,8 +5,9 @@ local source <const> = require "scripts.manual.source"
 
 local HEADER <const> = "runtime/include/mycorrizal.h"
 local INTRODUCTION <const> = [[
-C, Lua, `pulse` and the HTTP API use the same error codes. A C function returns the number, and its constant has the
-prefix `MYCO_`. A Lua function returns `nil`, a message and the name of the code.
+C, Lua, `pulse` and the HTTP API use the same error codes. A C function returns the error's number. The C constant is
+the error's name with the prefix `MYCO_`. A Lua function that fails returns `nil`, an error message and the name of the
+error code.
 ]]
 
 local function link_pages(text)

@@ -5,7 +5,8 @@ local pages <const> = require "scripts.manual.page"
 
 local INTRODUCTION <const> = [[
 The program `mycorrizal` runs nodes and workflows, creates certificates, and works on backups and data directories.
-To operate a running cluster, use [`pulse`](pulse.md). `mycorrizal COMMAND --help` prints the text of this page.
+To operate a running cluster, use [`pulse`](pulse.md).
+`mycorrizal COMMAND --help` prints that command's section of this page.
 ]]
 
 -- Several commands accept the node options, which have their own page.

@@ -7,15 +7,15 @@ local source <const> = require "scripts.manual.source"
 
 local HEADER <const> = "runtime/consensus/state/policy.h"
 local INTRODUCTION <const> = [[
-A policy is a Lua function that makes one kind of decision for the cluster. This page lists each kind with its built-in
-policies and their options. [Policies](../policies.md) explains how to write and apply a policy, and gives the
+A policy is a Lua function that makes one kind of decision for the cluster. This page lists each kind of policy with its
+built-in policies and their options. [Policies](../policies.md) explains how to write and apply a policy, and gives the
 [inputs and results](../policies.md#inputs-and-results) of each kind.
 A *septum* is a key-value bucket, and *hyphae* are its shards.
 ]]
 
 local function add_built_in(page, kind)
   local directory <const> = "lua/mycorrizal/policy/" .. kind
-  if not source.exists(directory) then return page:add("This kind has no built-in policy.") end
+  if not source.exists(directory) then return page:add("There is no built-in policy of this kind.") end
   for _, path in ipairs(source.find(directory, "*.lua")) do
     local name <const> = path:match("([^/]+)%.lua$")
     local policy, title = assert(policies.describe(name, source.read(path))), kind .. "/" .. name

@@ -11,7 +11,7 @@ local INTRODUCTION <const> = [[
 [Operations](../operating.md). A *septum* (plural: *septa*) is a key-value bucket, and *hyphae* are its shards.
 
 The exit status is 0 on success, 2 after a failure or a usage error, and 3 if no node is reachable.
-Commands that use exit status 1 state its meaning below.
+The meaning of exit status 1 depends on the command, and is given in each command's section.
 ]]
 
 ---@param page manual.page

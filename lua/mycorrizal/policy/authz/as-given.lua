@@ -2,7 +2,7 @@
 
 return {
   kind = "authz",
-  doc = "Each user has exactly the permissions of the user's roles.",
+  doc = "Gives each user the permissions of their roles, without adding or removing any.",
 
   allow = function(world) return world.rights end,
 

@@ -2,7 +2,7 @@
 
 return {
   kind = "authz",
-  doc = "Makes all users read-only, except admins and users who have the exempt role.",
+  doc = "Makes all users read-only, except admins and users who have the role given in the option `except`.",
   options = { except = { type = "string", default = "operator", doc = "role that is exempt from the freeze" } },
 
   allow = function(world, options)

@@ -3,7 +3,8 @@
 
 return {
   kind = "authz",
-  doc = "In addition to their roles, users get full access to the septa, streams and subjects named USER.*.",
+  doc = "Besides the permissions of their roles, users get full access to the septa, streams and subjects that start "
+    .. "with their own user name, as in USER.*.",
 
   allow = function(world)
     local rights = { "mycel:*:" .. world.user .. ".*", "cytoplasm:*:" .. world.user .. ".*" }

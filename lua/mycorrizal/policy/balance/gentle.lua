@@ -2,8 +2,8 @@
 
 return {
   kind = "balance",
-  doc = "Each node copies four shards at a time, and spends 2 % of its time on copying. Shards that lack replicas are "
-    .. "copied first, and faster.",
+  doc = "Each node copies four shards at a time, and spends 2 % of its time on copying. Shards that have too few "
+    .. "replicas are copied before other shards, and at a higher speed.",
   options = {
     at_once = { type = "integer", default = 4, doc = "number of shards that a node copies concurrently" },
     mib_per_s = { type = "integer", default = 32, doc = "rebalancing rate per node, in MiB per second" },

@@ -38,7 +38,8 @@ end
 
 return {
   kind = "discovery",
-  doc = "Nodes find each other through objects under discovery/ in the object store. Outdated objects are removed.",
+  doc = "Nodes find each other through the object store, by using objects whose names start with `discovery/`. "
+    .. "Outdated objects are removed.",
   options = {
     stale = { type = "integer", default = 5, doc = "number of missed refreshes after which a node's discovery entry is "
       .. "removed from the object store" },

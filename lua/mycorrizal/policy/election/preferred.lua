@@ -8,8 +8,8 @@ end
 
 return {
   kind = "election",
-  doc = "Elects the candidate with the highest priority. A tie goes to a node with the preferred label, then to the "
-    .. "current leader, then to the node that leads the fewest elections.",
+  doc = "Elects the candidate with the highest priority. A tie goes to a node that has the label `preferred` (see the "
+    .. "option `label`), then to the current leader, then to the node that leads the fewest elections.",
   options = { label = { type = "string", default = "preferred", doc = "label that marks the preferred leaders" } },
 
   elect = function(world, options)

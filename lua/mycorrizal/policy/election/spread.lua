@@ -13,8 +13,9 @@ end
 
 return {
   kind = "election",
-  doc = "Keeps the current leader as long as it is a candidate. Otherwise, elects the candidate with the highest "
-    .. "priority. A tie goes to the node that leads the fewest elections.",
+  doc = "Keeps the current leader for as long as that node remains a candidate in the election. If there is no such "
+    .. "leader, elects the candidate with the highest priority. A tie goes to the node that leads the fewest "
+    .. "elections.",
 
   elect = function(world)
     local best

@@ -13,8 +13,8 @@ end
 
 return {
   kind = "election",
-  doc = "Keeps the current leader as long as it is a candidate. Otherwise, elects the candidate with the highest "
-    .. "priority. A hash breaks ties.",
+  doc = "Keeps the current leader for as long as that node remains a candidate in the election. If there is no such "
+    .. "leader, elects the candidate with the highest priority. A hash breaks ties.",
 
   elect = function(world)
     local best

@@ -2,7 +2,8 @@
 
 return {
   kind = "persistence",
-  doc = "Uploads on a cron schedule (nightly by default), and earlier if many bytes or writes have accumulated.",
+  doc = "Backs up on a cron schedule (nightly by default), or sooner if many bytes or writes are waiting to be backed "
+    .. "up.",
   options = {
     cron = { type = "string", default = "0 3 * * *", doc = "cron expression; UTC unless it ends in a time zone" },
     bytes = { type = "integer", default = 67108864, doc = "upload before the scheduled time when a node has this many "

@@ -3,7 +3,8 @@
 
 return {
   kind = "persistence",
-  doc = "Uploads once a minute, mostly as full snapshots. Old backup objects are retained for only one minute.",
+  doc = "Backs up to the object store once a minute, mostly by uploading full snapshots. Old backup objects are "
+    .. "retained for only one minute.",
 
   plan = function()
     return { every_ms = 60000, snapshot_segments = 1, retain_ms = 60000 }

@@ -165,7 +165,8 @@ end
 
 return {
   kind = "placement",
-  doc = "Balances the measured size and load of the nodes. A shard moves only if that clearly improves the balance.",
+  doc = "Places shards so that all nodes have a similar measured data size and load. A shard moves only if that "
+    .. "clearly improves the balance.",
   measure_ms = 10000,
   options = {
     tolerance = {

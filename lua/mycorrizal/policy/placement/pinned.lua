@@ -29,8 +29,8 @@ end
 
 return {
   kind = "placement",
-  doc = "Places each septum (bucket) on the nodes whose `septa` label names it. All other septa go to nodes without "
-    .. "that label.",
+  doc = "Places each septum (bucket) on the nodes that list it in their `septa` label. Septa that no node lists are "
+    .. "placed on the nodes that have no `septa` label.",
   options = { label = { type = "string", default = "septa", doc = "node label that lists the septa to place on the "
     .. "node" } },
 

@@ -231,7 +231,8 @@ end
 
 return {
   kind = "placement",
-  doc = "Spreads shards evenly by rendezvous hashing. When a node joins, shards move only to that node.",
+  doc = "Spreads shards evenly by rendezvous hashing. When a node joins, shards move only to the new node, never "
+    .. "between existing nodes.",
 
   place = function(world)
     local members = fit(world.members)

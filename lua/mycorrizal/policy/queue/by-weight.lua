@@ -3,8 +3,8 @@
 
 return {
   kind = "queue",
-  doc = "Nodes receive messages in proportion to their `weight` label. Nodes with weight 0 are used only as a "
-    .. "fallback.",
+  doc = "Nodes receive messages in proportion to their `weight` label. Nodes with weight 0 receive messages only if no "
+    .. "other node can.",
   options = { label = { type = "string", default = "weight", doc = "node label that holds the node's weight" } },
 
   weights = function(world, options)

@@ -3,7 +3,8 @@
 
 return {
   kind = "rollout",
-  doc = "Runs a new version on one daemon for an hour, and rolls it back if its failure rate is higher than before.",
+  doc = "Runs a new version on one daemon for an hour, and rolls it back if a larger share of records fails than with "
+    .. "the previous version.",
   options = {
     hold_ms = {
       type = "integer", default = 3600000,

@@ -18,7 +18,8 @@ end
 
 return {
   kind = "rollout",
-  doc = "Runs a new version on one daemon for a minute, and rolls it back if it stalls or more of its records fail.",
+  doc = "Runs a new version on one daemon for a minute, and rolls it back if it stalls, or if a larger share of "
+    .. "records fails than with the previous version.",
   options = {
     hold_ms = {
       type = "integer", default = 60000,

@@ -2,7 +2,8 @@
 
 return {
   kind = "sharding",
-  doc = "Gives each listed key prefix its own shard, starting with shard 0. All other keys are distributed by hash.",
+  doc = "Gives each listed key prefix its own shard: shard 0 for the first prefix, shard 1 for the second, and so on. "
+    .. "All other keys are distributed by hash.",
   options = {
     prefixes = { type = "string", default = "", doc = "comma-separated key prefixes that each get their own shard, "
       .. "starting with shard 0" },

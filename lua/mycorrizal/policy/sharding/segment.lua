@@ -2,7 +2,8 @@
 
 return {
   kind = "sharding",
-  doc = "Hashes one segment of the key, so that all keys of a tenant share a shard.",
+  doc = "Chooses the shard by hashing one segment of the key, such as a tenant ID, so that all keys with that segment "
+    .. "are in the same shard.",
   options = {
     segment = { type = "integer", default = 1, doc = "position of the key segment to hash; 1 is the first segment" },
     separator = { type = "string", default = ":", doc = "the byte between segments" },

@@ -3,7 +3,8 @@
 
 return {
   kind = "slow_subscriber",
-  doc = "Publishers wait for a slow queue group. Any other slow subscriber loses its oldest messages.",
+  doc = "If a queue group is too slow, publishers wait until its queue has space. A slow subscriber that is not in a "
+    .. "queue group loses its oldest queued messages.",
 
   react = function(world) return world.queue ~= "" and "block" or "drop_oldest" end,
 

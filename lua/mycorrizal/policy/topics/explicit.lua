@@ -3,8 +3,8 @@
 
 return {
   kind = "topics",
-  doc = "Stores messages in a stream only if a program or an operator has configured that stream to store their "
-    .. "subject.",
+  doc = "Stores a message in a stream only if a program or an operator has added the message's subject to that "
+    .. "stream's `subjects` option.",
 
   topic = function() return { streams = {} } end,
 

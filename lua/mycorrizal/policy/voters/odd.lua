@@ -65,8 +65,8 @@ end
 
 return {
   kind = "voters",
-  doc = "Chooses an odd number of Raft voters, and spreads them across zones. A running voter is replaced only to "
-    .. "improve that spread.",
+  doc = "Chooses an odd number of Raft voters, and spreads them across zones. A running voter is replaced only if that "
+    .. "spreads the voters better across zones.",
   options = { spread = { type = "string", default = "zone", doc = "node label to spread the voters across, such as "
     .. "zone" },
     dead_voter_ms = {

@@ -18,7 +18,8 @@ local M <const> = {}
 local function native(name, socket, items, size)
   local connection <const> = assert(client.connect(socket))
   local function eval(code)
-    assert(task.deadline("180s", function() return assert(connection:request { op = "eval", code = code }) end))
+    local request <const> = { op = "eval", code = code, limit = 180 }
+    assert(task.deadline("180s", function() return assert(connection:request(request)) end))
   end
   local file <const> = uv.cwd() .. "/spec/support/steady_native.lua"
   eval(("steady = dofile(%q)(node, %q, %d, %d)"):format(file, name, items, size))

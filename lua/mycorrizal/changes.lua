@@ -114,6 +114,7 @@ end
 ---@return table
 function M.of(kind, key, bytes, options, check)
   local change = { kind = kind, key = key, value = bytes }
+  if kind == "append" then change.delta = math.mininteger end -- CORE_APPEND_TO_LUA_STRING
   if not options then return change end
   check = check or M.check
   check(options)
@@ -160,7 +161,7 @@ local function install(methods)
     return sum, version
   end
 
-  --- Appends bytes to a value, and returns the new size.
+  --- Appends bytes to a string, and returns the new size. Fails with EINVAL if the value is of another type.
   ---@param key string
   ---@param bytes string
   ---@param options myco.change.options?

@@ -64,14 +64,15 @@ end
 ---@field priority integer? Jobs with a higher priority run first.
 ---@field delay number|string? Minimum delay before the job runs.
 ---@field at number? Earliest time at which the job runs, in seconds since 1970.
----@field unique string? ID of the job. If a job with this ID already exists, no new job is added.
+---@field unique string? ID of the job. If a job with this ID is waiting or running, no new job is added.
 ---@field retries integer? Number of retries after the first attempt. (default: 5)
 ---@field timeout number|string? An attempt fails if its worker is unresponsive for this long. (default: 60 s)
 ---@field backoff number|string? Delay before the first retry, doubled for each further retry. (default: 1 s)
 ---@field fence any Fencing token: a lock, an election's `duty` object, { name =, epoch = } or "NAME:EPOCH".
 
---- Adds a job to a queue, and returns the job's ID once the job is stored durably. If a job with this ID already
---- exists, no job is added, and the second result is false.
+--- Adds a job to a queue, and returns the job's ID once the job is stored durably. If a job with this ID is
+--- waiting or running, no job is added, and the second result is false. If that job is dead, the new job replaces it
+--- and its data, and the cluster logs a warning.
 ---@param queue string
 ---@param data any
 ---@param options myco.job.options?

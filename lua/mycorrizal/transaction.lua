@@ -255,8 +255,9 @@ return function(methods)
     local keep_ttl = options and options.keep_ttl
     if keep_ttl == nil then keep_ttl = not options or options.ttl == nil end
     for attempt = 1, ATTEMPTS_MAX do
-      local item, version, code = self:get(key, read)
-      if item == nil and version then return nil, version, code end
+      local stored, version, code = self:get_bytes(key, read)
+      if not stored and version then return nil, version, code end
+      local item, encode = value.edit(stored)
       local holds, message, failed = changes.verify(self, key, version, options, read)
       if holds == nil then return nil, message, failed end
       if holds then
@@ -267,8 +268,9 @@ return function(methods)
         local put = { ttl = options and options.ttl, timeout = options and options.timeout }
         put.fence, put.keep_ttl = options and options.fence, keep_ttl
         put.if_version, put.if_absent = version, version == nil
-        local done
-        done, message, failed = self:put(key, fresh, put)
+        local bytes, done
+        bytes, message, failed = encode(fresh)
+        if bytes then done, message, failed = self:put_bytes(key, bytes, put) end
         if done then return fresh, done end
         if failed ~= "ECONFLICT" and failed ~= "EEXISTS" then return nil, message, failed end
       end

@@ -34,4 +34,21 @@ function M.decode(bytes)
   return value
 end
 
+--- Decodes `bytes` for a read-modify-write. Also returns a function that encodes the new value. That function keeps
+--- the bytes of an unchanged value, and adds no mark to a string that does not need one.
+---@param bytes string? nil if there is no value yet
+---@return any value
+---@return fun(fresh: any): string?, string?, string? encode
+function M.edit(bytes)
+  local value = bytes and M.decode(bytes)
+  local before = value ~= bytes and M.encode(value)
+  return value, function(fresh)
+    if type(fresh) == "string" and fresh == value then return bytes end
+    if type(fresh) == "string" and M.decode(fresh) == fresh then return fresh end
+    local after, message, code = M.encode(fresh)
+    if after and after == before then return bytes end
+    return after, message, code
+  end
+end
+
 return M

@@ -144,8 +144,9 @@ OPERATIONS.incr = {
 OPERATIONS.append = {
   make = function(random) return ("+"):rep(random(700)) end,
   expect = function(world, key, bytes)
-    local all = (world[key] and world[key].bytes or "") .. bytes
-    write(world, key, value.decode(all), { grows = true }, all)
+    if world[key] and type(world[key].item) ~= "string" then return { code = "EINVAL" } end
+    local all = (world[key] and world[key].item or "") .. bytes
+    write(world, key, all, { grows = true })
     return { #all }
   end,
   ask = function(at, key, bytes) return gives(at.septum:append(at.name(key), bytes)) end,
@@ -233,7 +234,7 @@ OPERATIONS.update = {
   make = item,
   expect = function(world, key, new)
     if world[key] and type(world[key].item) == "table" then return { world[key].item } end -- left as it is
-    write(world, key, new, {})
+    write(world, key, new, { keep_ttl = true })
     return { new }
   end,
   ask = function(at, key, new)

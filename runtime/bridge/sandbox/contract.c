@@ -171,22 +171,52 @@ static void push_default_options(lua_State *L, int policy)
     lua_pop(L, 1);
 }
 
-/* Leaves {value =, result =} at the top. */
+static bool answers_equal(struct myco_buf *scratch, size_t first, size_t second)
+{
+    size_t size = second - first;
+    return scratch->size - second == size &&
+           memcmp(scratch->data + first, scratch->data + second, size) == 0;
+}
+
+static bool try_pack(lua_State *L, int index, struct myco_buf *out)
+{
+    const char *why;
+    return myco__msgpack_pack_few(L, index, out, MYCO_SANDBOX_VALUES_MAX, &why);
+}
+
+/* Leaves {value =, result =} at the top. Lua cannot reproduce the bytes of every stored value. So if
+ * world.compare is set and the function returns the value as it got it, the answer has `unchanged`
+ * instead of `value`. */
 static void call_processor(lua_State *L, int policy, int world)
 {
+    lua_getfield(L, world, "compare");
+    bool compare = lua_toboolean(L, -1);
+    lua_pushnil(L);
+    lua_setfield(L, world, "compare");
+    struct myco_buf *packed = compare ? myco__new_buf(L) : NULL;
+    int packed_index = lua_gettop(L);
+    if (packed) lua_toclose(L, packed_index);
     lua_getfield(L, policy, myco_policy_function(MYCO_POLICY_PROCESSOR));
     lua_getfield(L, world, "name");
     const char *name = myco__text(L, -1);
     if (!name || lua_getfield(L, -2, name) != LUA_TFUNCTION)
         luaL_error(L, "unknown processor '%s'", name ? name : "?");
     lua_getfield(L, world, "value");
+    compare = compare && try_pack(L, -1, packed);
+    size_t size = compare ? packed->size : 0;
     lua_getfield(L, world, "args");
     lua_pushvalue(L, world);
     lua_call(L, 3, 2);
+    bool unchanged = compare && try_pack(L, -2, packed) && answers_equal(packed, 0, size);
+    if (packed) lua_closeslot(L, packed_index);
+    if (unchanged) {
+        lua_pushboolean(L, true);
+        lua_replace(L, -3);
+    }
     lua_createtable(L, 0, 2);
     lua_insert(L, -3);
     lua_setfield(L, -3, "result");
-    lua_setfield(L, -2, "value");
+    lua_setfield(L, -2, unchanged ? "unchanged" : "value");
     lua_replace(L, world + 1);
     lua_settop(L, world + 1);
 }
@@ -250,13 +280,6 @@ static void push_copy(lua_State *L, struct myco_slice bytes)
     const char *why;
     if (myco__msgpack_push(L, bytes, &why) == 0)
         luaL_error(L, "cannot decode the stored value: %s", why);
-}
-
-static bool answers_equal(struct myco_buf *scratch, size_t first, size_t second)
-{
-    size_t size = second - first;
-    return scratch->size - second == size &&
-           memcmp(scratch->data + first, scratch->data + second, size) == 0;
 }
 
 /* `expect` is at the top: a function that is given answer and world, or the answer itself. */

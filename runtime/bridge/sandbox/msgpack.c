@@ -341,6 +341,8 @@ struct myco_buf *myco__new_buf(lua_State *L)
     if (luaL_newmetatable(L, "mycorrizal.buf")) {
         lua_pushcfunction(L, buf_gc);
         lua_setfield(L, -2, "__gc");
+        lua_pushcfunction(L, buf_gc);
+        lua_setfield(L, -2, "__close");
     }
     lua_setmetatable(L, -2);
     return buf;

@@ -543,6 +543,44 @@ int core_behind_check(const char *septum, const char *name,
     return 0;
 }
 
+static bool are_nested(struct myco_slice a, struct myco_slice b)
+{
+    size_t size = a.size < b.size ? a.size : b.size;
+    return !size || memcmp(a.data, b.data, size) == 0;
+}
+
+/* An election can still name a process that has ended. */
+static bool runs_elsewhere(struct myco_core *core, const char *name)
+{
+    const struct myco_election_record *election = myco_state_election(core->state, name);
+    if (!election || !election->holder || election->holder == core->identity.id) return false;
+    const struct myco_member_record *holder = myco_state_member(core->state, election->holder);
+    return holder && holder->generation == election->holder_generation &&
+           core_is_up(core, election->holder);
+}
+
+int core_behind_check_prefix(struct myco_core *core, uint64_t septum_id, const char *septum,
+    const char *name, struct myco_slice prefix, struct myco_err *err)
+{
+    char election[MYCO_STATE_NAME_MAX + 1];
+    snprintf(election, sizeof election, ELECTION "%s.%s", septum, name);
+    const struct myco_septum_record *record = myco_state_septum_current(core->state, septum_id);
+    const struct myco_writer *writer = record ? myco_writer_named(record, name) : NULL;
+    bool conflicts = writer && !are_nested(prefix, myco_buf_as_slice(&writer->prefix)) &&
+                     runs_elsewhere(core, election);
+    MYCO_LIST_EACH (link, &core->ask->behinds) {
+        const struct core_behind *other = MYCO_CONTAINER(link, struct core_behind, link);
+        conflicts |= other->registration && strcmp(other->election, election) == 0 &&
+                     myco_state_septum_current(core->state, other->septum) == record &&
+                     !are_nested(prefix, other->options.prefix);
+    }
+    if (!conflicts) return 0;
+    return myco_err(err, MYCO_ECONFLICT,
+        "cannot start the write-behind writer %s: it is already open with a different prefix. Use "
+        "another name, or first close the writer on all nodes",
+        name);
+}
+
 struct core_behind *core_behind_new(struct myco_core *core, uint64_t septum_id, const char *septum,
     const char *name, const struct myco_behind_options *options, myco_batch_cb cb, void *data)
 {

@@ -21,6 +21,7 @@ struct core_registration {
     char name[MYCO_WRITER_NAME_MAX + 1];
     struct myco_buf prefix;
     bool submitting, submitted, refused, freed;
+    bool displaced; /* The registered prefix excludes keys that this node asked for. */
     struct shard *shards;
     uint32_t shard_count;
     struct myco_timer timer;
@@ -139,6 +140,22 @@ static bool has_prefix(const struct myco_writer *writer, const struct myco_buf *
            (!prefix->size || memcmp(writer->prefix.data, prefix->data, prefix->size) == 0);
 }
 
+static void report_displacement(
+    struct core_registration *registration, const struct myco_writer *writer)
+{
+    const struct myco_buf *own = &registration->prefix, *used = &writer->prefix;
+    bool displaced =
+        used->size > own->size || (used->size && memcmp(used->data, own->data, used->size) != 0);
+    if (displaced && !registration->displaced)
+        MYCO_ERROR(registration->core->env->log, "mycel",
+            "a write-behind writer no longer receives all changes under its prefix, because it was "
+            "opened again with a different prefix; use one prefix for each writer name",
+            "septum=%s name=%s prefix=\"%.*s\" new_prefix=\"%.*s\"", septum_of(registration)->name,
+            registration->name, (int)own->size, own->size ? (const char *)own->data : "",
+            (int)used->size, (const char *)used->data);
+    registration->displaced = displaced;
+}
+
 /* The prefix is submitted only once, so nodes that disagree about it do not keep changing it. */
 static void check(void *data)
 {
@@ -152,6 +169,7 @@ static void check(void *data)
     if (!writer || writer->id != registration->id) forget_shards(registration);
     if (writer && (registration->submitted || has_prefix(writer, &registration->prefix))) {
         registration->submitted = true;
+        report_displacement(registration, writer);
         open_shards(registration, septum, writer->id);
         return;
     }

@@ -100,15 +100,6 @@ static void note_look(struct redis_run *run, struct myco_slice key)
         (struct myco_write){.op = MYCO_OP_DEL, .key = key, .look = true};
 }
 
-/* A look counts as a use where that is kept track of, as it does in a run that only reads. */
-static void note_use(const struct redis_run *run, struct myco_slice key)
-{
-    struct myco_table *table = myco_hypha_table(run->copy->hypha);
-    struct myco_table_item applied;
-    if (myco_table_hinted(table) && myco_table_find(table, key, &applied))
-        myco_table_touch(table, &applied);
-}
-
 static bool is_key(struct myco_slice key)
 {
     return key.size > 0 && key.size <= MYCO_KEY_SIZE_MAX;
@@ -134,7 +125,9 @@ bool redis_look(struct redis_run *run, struct myco_slice key, struct redis_entry
     if (run->writes) {
         there = core_limits_latest(run->core, run->copy, key, &item);
         note_look(run, key);
-        if (there) note_use(run, key);
+        if (there && myco_table_hinted(myco_hypha_table(run->copy->hypha)) &&
+            core_limits_note_use(run->copy, key))
+            there = core_limits_latest(run->core, run->copy, key, &item);
     } else {
         there = core_limits_find(run->core, run->copy, key, &item);
     }

@@ -282,6 +282,19 @@ static bool is_firing_now(const struct myco_timed *timed, uint64_t now_ms)
            ((timed->due_ms && timed->due_ms <= now_ms) || timed->last_ms == now_ms);
 }
 
+static void report_replaced_job(
+    struct myco_core *core, struct myco_slice key, const struct myco_timed *dead)
+{
+    struct myco_slice queue = myco_timed_queue(key);
+    if (!queue.data) return;
+    const char *id = (const char *)queue.data + queue.size + 1;
+    MYCO_WARN(core->env->log, "cytoplasm",
+        "a push replaced a dead job that had the same ID; the dead job's data is discarded",
+        "queue=%.*s id=%.*s attempts=%u reason=\"%.*s\"", (int)queue.size, (const char *)queue.data,
+        (int)((const char *)key.data + key.size - id), id, dead->attempts, (int)dead->note.size,
+        dead->note.size ? (const char *)dead->note.data : "");
+}
+
 int core_serve_timed(struct myco_core *core, struct core_hypha *copy, struct myco_slice bytes,
     const struct myco_fence *fence, const struct core_token *token)
 {
@@ -308,6 +321,9 @@ int core_serve_timed(struct myco_core *core, struct core_hypha *copy, struct myc
         token->answered(token, &refused);
         return 0;
     }
+    if (there && ask.verb == MYCO_TIMED_ADD && timed.kind == MYCO_TIMED_JOB &&
+        outcome.op == MYCO_TIMED_PUT)
+        report_replaced_job(core, ask.key, &timed);
     return give(core, copy, &ask, &outcome, fence, token);
 }
 

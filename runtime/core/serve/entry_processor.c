@@ -8,34 +8,19 @@
 #include "consensus/state/policy_docs.h"
 #include "core/internal.h"
 #include "core/serve/key_update.h"
-
-#define MARK "\xC1M" /* before what is no string: see lua/mycorrizal/value.lua */
-
-/* Behind the mark stands one whole value; else these are the bytes of a string, say of one that
- * something was appended to. */
-static bool is_marked(struct myco_slice bytes)
-{
-    if (bytes.size <= 2 || memcmp(bytes.data, MARK, 2) != 0) return false;
-    msgpack_unpacked value;
-    msgpack_unpacked_init(&value);
-    size_t end = 2;
-    bool whole =
-        msgpack_unpack_next(&value, bytes.data, bytes.size, &end) == MSGPACK_UNPACK_SUCCESS &&
-        end == bytes.size;
-    msgpack_unpacked_destroy(&value);
-    return whole;
-}
+#include "core/serve/lua_value.h"
 
 /* The value as MessagePack: it is that already, behind its mark, or a string. */
-static void pack_value(msgpack_packer *pack, struct myco_buf *out, struct myco_slice bytes)
+static void pack_value(
+    msgpack_packer *pack, struct myco_buf *out, struct myco_slice bytes, bool marked)
 {
-    if (is_marked(bytes))
+    if (marked)
         myco_buf_bytes(out, (const char *)bytes.data + 2, bytes.size - 2);
     else
         myco_pack_slice(pack, bytes);
 }
 
-/* {name, args, septum, key, now_ms, value and version when it is there} */
+/* {name, args, septum, key, now_ms}, and for a key that exists {version, compare, value} */
 static bool write_world(const struct myco_septum_record *septum, const struct myco_change *change,
     const struct core_change_world *world, struct myco_buf *out)
 {
@@ -48,7 +33,7 @@ static bool write_world(const struct myco_septum_record *septum, const struct my
                  call.data.via.array.ptr[0].type == MSGPACK_OBJECT_STR;
     if (right) {
         myco_pack_init(&pack, out);
-        msgpack_pack_map(&pack, world->item ? 7 : 5);
+        msgpack_pack_map(&pack, world->item ? 8 : 5);
         myco_pack_str(&pack, "name");
         msgpack_pack_object(&pack, call.data.via.array.ptr[0]);
         myco_pack_str(&pack, "args");
@@ -58,32 +43,16 @@ static bool write_world(const struct myco_septum_record *septum, const struct my
         myco_pack_slice(&pack, change->key);
         myco_pack_key_u64(&pack, "now_ms", world->now_ms);
         if (world->item) {
+            bool marked = core_lua_is_marked(world->item->value);
             myco_pack_key_u64(&pack, "version", world->item->version);
+            myco_pack_str(&pack, "compare"); /* take_answer() compares plain strings itself. */
+            (marked ? msgpack_pack_true : msgpack_pack_false)(&pack);
             myco_pack_str(&pack, "value");
-            pack_value(&pack, out, world->item->value);
+            pack_value(&pack, out, world->item->value, marked);
         }
     }
     msgpack_unpacked_destroy(&call);
     return right && !out->failed;
-}
-
-/* As Lua keeps a value: strings as they are, unless they begin like the mark. */
-static void write_value(const msgpack_object *value, struct myco_buf *out)
-{
-    msgpack_packer pack;
-    struct myco_slice text = {NULL, 0};
-    bool is_text = value->type == MSGPACK_OBJECT_STR || value->type == MSGPACK_OBJECT_BIN;
-    if (value->type == MSGPACK_OBJECT_STR)
-        text = myco_bytes(value->via.str.ptr, value->via.str.size);
-    else if (is_text) /* one that is no UTF-8 */
-        text = myco_bytes(value->via.bin.ptr, value->via.bin.size);
-    if (is_text && (!text.size || *(const char *)text.data != MARK[0])) {
-        myco_buf_bytes(out, text.data, text.size);
-        return;
-    }
-    myco_buf_bytes(out, MARK, 2);
-    myco_pack_init(&pack, out);
-    msgpack_pack_object(&pack, *value);
 }
 
 static bool is_there(const msgpack_object *object)
@@ -97,13 +66,17 @@ static void take_answer(
 {
     const msgpack_object *value = myco_doc_get(answer, "value");
     const msgpack_object *result = myco_doc_get(answer, "result");
-    if (is_there(value)) write_value(value, &out->made);
+    bool unchanged = is_there(myco_doc_get(answer, "unchanged"));
+    if (is_there(value)) core_lua_write(value, &out->made);
     size_t size = out->made.size;
-    if (is_there(result)) write_value(result, &out->made);
+    if (is_there(result)) core_lua_write(result, &out->made);
     out->value = myco_bytes(out->made.data, size);
     out->count = is_there(result);
     out->answer = myco_bytes(out->made.data + size, out->made.size - size);
-    if (is_there(value)) {
+    if (unchanged) {
+        out->op = MYCO_OP_PUT;
+        out->logs = false;
+    } else if (is_there(value)) {
         const struct myco_table_item *item = world->item;
         out->op = MYCO_OP_PUT;
         out->logs = !item || item->value.size != size ||

@@ -6,10 +6,11 @@
 #include <string.h>
 
 #include "consensus/state/policy_docs.h"
+#include "core/serve/lua_value.h"
 #include "store/container.h"
 
 #define NUMBER_SIZE_MAX 20 /* "-9223372036854775808" */
-#define MARK            "\xC1M"
+#define MARK            CORE_LUA_MARK
 
 enum { IF_ABSENT = 1, IF_PRESENT = 2, KEEP_TTL = 4, FLAGS = 7 };
 
@@ -206,14 +207,28 @@ static void compute_append(const struct myco_change *change, const struct core_c
     struct core_outcome *out)
 {
     struct myco_slice before = world->item ? world->item->value : myco_bytes(NULL, 0);
+    bool is_lua = change->delta == CORE_APPEND_TO_LUA_STRING;
+    if (is_lua && !core_lua_read_string(before, &before)) {
+        refuse(out, MYCO_EINVAL, "cannot append: the value is not a string; use update instead");
+        return;
+    }
     if (before.size + change->value.size > world->value_size_max) {
         refuse(out, MYCO_ETOOBIG, "the value would be larger than the node's limit");
         return;
     }
     myco_buf_bytes(&out->made, before.data, before.size);
     myco_buf_bytes(&out->made, change->value.data, change->value.size);
-    store(out, myco_buf_as_slice(&out->made));
-    out->count = out->value.size;
+    out->count = out->made.size;
+    if (is_lua && !out->made.failed && core_lua_is_marked(myco_buf_as_slice(&out->made))) {
+        struct myco_buf text = out->made;
+        out->made = (struct myco_buf){0};
+        core_lua_write_string(myco_buf_as_slice(&text), &out->made);
+        myco_buf_free(&text);
+    }
+    if (out->made.size > world->value_size_max)
+        refuse(out, MYCO_ETOOBIG, "the value would be larger than the node's limit");
+    else
+        store(out, myco_buf_as_slice(&out->made));
 }
 
 /* What there must be, whatever the kind. */

@@ -11,6 +11,10 @@ struct core_hypha;
 struct myco_core;
 struct myco_septum_record;
 
+/* The `delta` of an append from Lua, which extends the string that Lua reads instead of the stored
+ * bytes. An older node ignores the delta of an append, whereas it would reject a new flag. */
+#define CORE_APPEND_TO_LUA_STRING INT64_MIN
+
 /* A change as bytes: u8 kind, u8 flags, u64 if_version, u64 ttl_ms, i64 delta, i64 initial, slice
  * value, which is MessagePack, [name, argument], of a processor. The key travels beside it. */
 void core_change_write(const struct myco_change *change, struct myco_buf *out);

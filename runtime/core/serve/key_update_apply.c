@@ -122,6 +122,8 @@ int core_serve_changed(struct myco_core *core, struct core_hypha *copy,
     if (rc == 0) core_backing_delete_absent(copy, septum, change, &outcome);
     if (rc == 0) rc = core_change_store(septum, &latest, &outcome, &room);
     if (rc == 0) rc = core_give_outcome(core, copy, change->key, &outcome, fence, token);
+    if (rc == 0 && world.item && !outcome.logs && !outcome.status)
+        core_limits_note_use(copy, change->key);
     myco_buf_free(&outcome.made);
     myco_buf_free(&latest.room);
     myco_buf_free(&room);

@@ -178,6 +178,15 @@ bool core_limits_find(struct myco_core *core, struct core_hypha *copy, struct my
     return found;
 }
 
+bool core_limits_note_use(struct core_hypha *copy, struct myco_slice key)
+{
+    struct myco_table *table = myco_hypha_table(copy->hypha);
+    struct myco_table_item item;
+    if (!myco_table_hinted(table) || !myco_table_find(table, key, &item)) return false;
+    if (item.hint) myco_table_touch(table, &item);
+    return !item.hint && put_again(table, key, &item) == 0;
+}
+
 bool core_limits_latest(const struct myco_core *core, const struct core_hypha *copy,
     struct myco_slice key, struct myco_table_item *item)
 {

@@ -151,6 +151,14 @@ static int give(struct myco_core *core, struct core_hypha *copy, struct commit *
     return rc;
 }
 
+/* A write counts as a use when it is applied. */
+static void note_reads(struct core_hypha *copy, const struct commit *commit)
+{
+    for (uint32_t i = 0; i < commit->count && !commit->refused; i++)
+        if (commit->steps[i].version && !commit->steps[i].outcome.logs)
+            core_limits_note_use(copy, commit->changes[i].key);
+}
+
 int core_serve_commit(struct myco_core *core, struct core_hypha *copy, struct myco_slice bytes,
     const struct myco_fence *fence, const struct core_token *token)
 {
@@ -165,6 +173,7 @@ int core_serve_commit(struct myco_core *core, struct core_hypha *copy, struct my
     commit.writes = myco_alloc(commit.count * sizeof *commit.writes);
     int rc = compute(core, copy, septum, &commit);
     if (rc == 0) rc = give(core, copy, &commit, fence, token);
+    if (rc == 0) note_reads(copy, &commit);
     MYCO_METRIC_ADD(core->env->metrics, COMMITS, 1);
     commit_free(&commit);
     return rc;

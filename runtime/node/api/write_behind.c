@@ -15,6 +15,7 @@ struct myco_behind {
     struct myco_septum *septum;
     const char *name; /* these only while it begins */
     const struct myco_behind_options *options;
+    struct myco_err *err;
     myco_batch_cb cb;
     void *data;
 };
@@ -29,6 +30,9 @@ static void on_batch(struct myco_batch *batch, void *data)
 static int do_begin(struct myco *node, void *arg)
 {
     struct myco_behind *behind = arg;
+    int rc = core_behind_check_prefix(node->core, behind->septum->id, behind->septum->name,
+        behind->name, behind->options->prefix, behind->err);
+    if (rc) return rc;
     behind->behind = core_behind_new(node->core, behind->septum->id, behind->septum->name,
         behind->name, behind->options, on_batch, behind);
     return 0;
@@ -47,11 +51,12 @@ int myco_write_behind(struct myco_septum *septum, const char *name,
     if (rc) return rc;
     struct myco_behind *behind = myco_alloc(sizeof *behind);
     *behind = (struct myco_behind){
-        .septum = septum, .name = name, .options = &options, .cb = cb, .data = data};
+        .septum = septum, .name = name, .options = &options, .err = err, .cb = cb, .data = data};
     *behind_out = behind;
     rc = node_handle_start(&behind->handle, septum->node, do_begin, behind);
     if (rc == 0) return 0;
     *behind_out = NULL;
+    if (rc == MYCO_ECONFLICT) return rc;
     return myco_err(err, rc, "write-behind %s: %s", name, myco_strerror(rc));
 }
 

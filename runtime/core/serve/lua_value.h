@@ -1,0 +1,20 @@
+/* The stored form of Lua values, as in lua/mycorrizal/value.lua: a string is stored as it is, and any
+ * other value as MessagePack after a two-byte mark. */
+#ifndef MYCO_CORE_SERVE_LUA_VALUE_H
+#define MYCO_CORE_SERVE_LUA_VALUE_H
+
+#include <msgpack.h>
+
+#include "base/buf.h"
+
+#define CORE_LUA_MARK "\xC1M"
+
+/* Whether the bytes are the mark and exactly one MessagePack value. All other bytes are a string. */
+bool core_lua_is_marked(struct myco_slice bytes);
+/* The string that Lua reads from the bytes, which points into them. False if it is another type. */
+bool core_lua_read_string(struct myco_slice bytes, struct myco_slice *text);
+/* A string gets the mark only if it would otherwise be read as another value. */
+void core_lua_write_string(struct myco_slice text, struct myco_buf *out);
+void core_lua_write(const msgpack_object *value, struct myco_buf *out);
+
+#endif

@@ -1,0 +1,152 @@
+local helper = require "spec.support.helper"
+local task = require "mycorrizal.task"
+
+local PROCESSORS = [[
+return {
+  kind = "processor",
+  doc = "Looks at values, and extends them.",
+  process = {
+    look = function(value) return value, true end,
+    extend = function(value) return value .. "!" end,
+    count = function(value) value.n = value.n + 1 return value end,
+  },
+  examples = { { given = { name = "look", value = 1 }, expect = { value = 1, result = true } } },
+}
+]]
+
+-- Another program can store these, but Lua would encode each of them differently.
+local FOREIGN = {
+  "\xC1zz", "\xC1M", "\xC1M\xCF" .. ("\xFF"):rep(8), "\xC1M\x82\xA1n\x01\xA1z\xC0", "\xC1M\xCA\x3F\x80\0\0",
+  "\xC1M\x82\xA1b\x01\xA1a\x02", "\xC1M\xC4\x02\xC1z",
+}
+
+-- Catches: data that is lost or altered although every call reports success.
+describe("stored data", function()
+  local folder, node, septum
+
+  setup(function()
+    folder = helper.new_folder()
+    node = helper.open_node(folder)
+    septum = assert(node.mycel:septum("values", { kind = "durable", hyphae = 1 }))
+    assert(node.nodosum:apply_policy("processor", "values", PROCESSORS))
+  end)
+
+  teardown(function()
+    node:close()
+    helper.remove(folder)
+  end)
+
+  local function wait_for_log(pattern)
+    helper.wait_until(pattern, 10, function()
+      for _, line in ipairs(assert(node:inspect("log:0"))) do
+        if ("%s %s"):format(line.text, line.fields):find(pattern) then return true end
+      end
+    end)
+  end
+
+  it("does not expire as idle while any kind of read uses it", function()
+    local used = assert(node.mycel:septum("used", { kind = "durable", hyphae = 1, idle = "2s", types = "yes" }))
+    assert(used:hash("hash"):put("user", "ann"))
+    assert(used:list("list"):push("x"))
+    assert(used:set("set"):add { "x" })
+    assert(used:sorted("sorted"):put("x", 1))
+    for _, key in ipairs { "processed", "committed" } do assert(used:put(key, 1)) end
+    task.sleep("1s") -- Use is recorded in whole seconds, and the unused key must be the last to expire.
+    assert(used:put("unused", 1))
+    local expired = {}
+    local _ <close> = assert(used:watch("", function(event)
+      if event.kind == "expire" then expired[#expired + 1] = event.key end
+    end))
+    helper.wait_until("an expiry", 20, function()
+      used:hash("hash"):get("user")
+      used:list("list"):get(1)
+      used:set("set"):has("x")
+      used:sorted("sorted"):score("x")
+      used:process("processed", "look")
+      used:commit { { "get", "committed" } }
+      return #expired > 0
+    end)
+    assert.same({ "unused" }, expired)
+    assert.equal(6, used:count())
+  end)
+
+  it("keeps its bytes and version if a processor returns it unchanged", function()
+    for _, bytes in ipairs(FOREIGN) do
+      local version = assert(septum:put_bytes("k", bytes))
+      assert(septum:process("k", "look"))
+      local found, found_version = septum:get_bytes("k")
+      assert.same({ bytes, version }, { found, found_version })
+    end
+  end)
+
+  it("gains no header if a processor changes raw bytes, and is written if a table changes in place", function()
+    assert(septum:put_bytes("k", "\xC1zz"))
+    septum:process("k", "extend")
+    assert.equal("\xC1zz!", (septum:get_bytes("k")))
+    assert(septum:put("k", { n = 1 }))
+    septum:process("k", "count")
+    assert.same({ n = 2 }, (septum:get("k")))
+  end)
+
+  it("keeps its bytes through update", function()
+    for _, bytes in ipairs(FOREIGN) do
+      assert(septum:put_bytes("k", bytes))
+      assert(septum:update("k", function(value) return value end))
+      assert.equal(bytes, (septum:get_bytes("k")))
+    end
+    assert(septum:put_bytes("k", "\xC1zz"))
+    assert(septum:update("k", function(value) return value .. "!" end))
+    assert.equal("\xC1zz!", (septum:get_bytes("k")))
+    assert(septum:update("k", function() return "\xC1M\x01" end))
+    assert.equal("\xC1M\x01", (septum:get("k")))
+  end)
+
+  it("is read back as the concatenation after an append to any string", function()
+    for _, parts in ipairs { { "\xC1abc", "d" }, { "\xC1M", "\x01" }, { "", "\xC1M\x01" }, { "\xC1M\x01", "x" } } do
+      local whole = parts[1] .. parts[2]
+      assert(septum:put("k", parts[1]))
+      assert.equal(#whole, (septum:append("k", parts[2])))
+      assert.equal(whole, (septum:get("k")))
+      assert(septum:put("k", parts[1]))
+      assert(septum:commit { { "append", "k", parts[2] } })
+      assert.equal(whole, (septum:get("k")))
+    end
+  end)
+
+  it("is unchanged after an append to a value that is not a string, which fails", function()
+    for _, value in ipairs { { n = 1 }, 7, true } do
+      assert(septum:put("k", value))
+      local size, message, code = septum:append("k", "x")
+      assert.same({ nil, "EINVAL", value }, { size, code, (septum:get("k")) })
+      assert.matches("not a string", message)
+    end
+  end)
+
+  it("is not taken from an open write-behind writer by one with an unrelated prefix", function()
+    local function open(prefix) return septum:write_behind("db", function() end, { prefix = prefix }) end
+    local first = assert(open("order:"))
+    local second, message, code = open("user:")
+    assert.same({ nil, "ECONFLICT" }, { second, code })
+    assert.matches("different prefix", message)
+    first:close()
+    assert(open("user:")):close()
+  end)
+
+  it("is reported when a narrower prefix takes it from an open write-behind writer", function()
+    local seen = false
+    local _ <close> = assert(septum:write_behind("all", function() seen = true end, { every = "10ms" }))
+    assert(septum:put("k", 1))
+    helper.wait_until("a batch", 10, function() return seen end)
+    local _ <close> = assert(septum:write_behind("all", function() end, { prefix = "order:" }))
+    wait_for_log("no longer receives all changes.*name=all")
+  end)
+
+  it("is reported when a push replaces a dead job", function()
+    local worker = assert(node.jobs:work("pay", nil, function(job) job:fail("card declined", false) end))
+    assert(node.jobs:push("pay", "first", { unique = "o1" }))
+    helper.wait_until("a dead job", 10, function() return #node.jobs:list("pay", "dead") == 1 end)
+    worker:stop()
+    assert.same({ "o1", true }, { node.jobs:push("pay", "second", { unique = "o1" }) })
+    wait_for_log("replaced a dead job.*queue=pay id=o1 .*card declined")
+  end)
+end)

@@ -54,19 +54,25 @@ local function write_base64(value, depth)
   return '{"base64":{"base64":' .. write(value.base64, depth + 1) .. "}}"
 end
 
+-- A key that is not a UTF-8 string gets brackets if its name is taken: { [1] = …, ["1"] = … } has "[1]" and "1".
 local function write_object(value, depth)
-  local names, by_name, out = {}, {}, {}
+  local names, by_name, converted, out = {}, {}, {}, {}
   for key, item in pairs(value) do
-    local name = tostring(key)
-    if by_name[name] == nil then names[#names + 1] = name end
-    by_name[name] = item
+    if type(key) == "string" and utf8.len(key) then
+      names[#names + 1], by_name[key] = key, item
+    else
+      converted[#converted + 1] = { name = tostring(key), item = item }
+    end
+  end
+  table.sort(converted, function(a, b) return a.name < b.name end)
+  for _, member in ipairs(converted) do
+    local name = utf8.len(member.name) and member.name or member.name:gsub("[\128-\255]", "?")
+    while by_name[name] ~= nil do name = "[" .. name .. "]" end
+    names[#names + 1], by_name[name] = name, member.item
   end
   if #names == 1 and by_name.base64 then return write_base64(value, depth) end
   table.sort(names)
-  for i, name in ipairs(names) do
-    local key = utf8.len(name) and write_string(name) or write_string((name:gsub("[\128-\255]", "?")))
-    out[i] = key .. ":" .. write(by_name[name], depth + 1)
-  end
+  for i, name in ipairs(names) do out[i] = write_string(name) .. ":" .. write(by_name[name], depth + 1) end
   return "{" .. table.concat(out, ",") .. "}"
 end
 
@@ -80,7 +86,7 @@ function write(value, depth)
 end
 
 --- Encodes a value as one line of JSON. Raises an error if a table contains itself. Functions and other values that
---- JSON cannot represent become null.
+--- JSON cannot represent become null. If a table has both of the keys 1 and "1", the number is written as "[1]".
 ---@param value any
 ---@return string
 function M.encode(value)

@@ -62,6 +62,10 @@ it("earlier subscriptions are closed", function()
 end)
 it("invalid workflow", function() testing.workflow(node, { { "generat" }, { "stdout" } }) end)
 it("never true", function() testing.eventually(function() return nil, "the reason" end, "30ms") end)
+it("cancels itself", function()
+  task.current():cancel()
+  task.yield()
+end)
 it("skipped", function() pending "later" end)
 describe("slow", function()
   testing.timeout "20ms"
@@ -134,6 +138,7 @@ for name, interpreter in pairs { ["mycorrizal lua"] = BUILD .. "/bin/mycorrizal 
       expected = "^successes", ["earlier subscriptions are closed"] = "^successes", skipped = "^pendings",
       ["invalid workflow"] = "^errors: .*cannot run the workflow.*generat",
       ["never true"] = "^errors: .*handlers_spec.lua.*within 0.03 s.*the reason",
+      ["cancels itself"] = "^failures: .*was cancelled",
       ["expected later"] = "^successes",
       ["slow test"] = "^failures: .*did not finish within 0.02 s",
       ["missing error"] = "^failures: .*never raised",

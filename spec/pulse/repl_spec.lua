@@ -137,6 +137,8 @@ describe("pulse -e", function()
       ["local a <const>, b = 1, 2 -- return\nlocal c <const> = 3\na + b + c"] = "6\n",
       ["local a = 'return' return 1\na"] = '1\n"return"\n',
       ["x = 1\nlocal x = x + 1\nx\nlocal x\nx"] = "2\nnil\n",
+      ["local a = 1\nfunction f() a = a + 1 return a end\nlocal a = 7\nf()\na"] = "2\n7\n",
+      ["g = 1 function h() return g end\nlocal g = 2\nh()\ng"] = "1\n2\n",
       ["do local inner = 1 end\ninner"] = "nil\n",
       ["6 * 7\nprint(_)\nfor _ in ipairs { 1 } do end\n_ + 1"] = "42\n42\n43\n",
       ["@all local far = 7\n@all far"] = "api-1  \napi-1  7\n",

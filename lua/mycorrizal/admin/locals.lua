@@ -42,17 +42,46 @@ function M.compile(code, name, env)
   return (load(source, name, "t", env))
 end
 
---- Adds those candidates that are locals, and removes the globals that they hide.
+--- Adds those candidates that are locals.
+---@param locals myco.locals
+---@param candidates myco.locals
+function M.keep(locals, candidates)
+  for name, getter in pairs(candidates) do
+    if debug.getupvalue(getter, 1) ~= "_ENV" then locals[name] = getter end
+  end
+end
+
+local UNSET <const> = {}
+
+local function unset_variable(name)
+  local value = UNSET
+  return function()
+    if value ~= UNSET then return value end -- `value` must be the first upvalue, for assign().
+    error(("the variable '%s' has no value, because the input that declared it failed; assign it again"):format(name),
+      0)
+  end
+end
+
+--- Returns an object to close when the input has ended. If the input raised an error, its new top-level locals raise an
+--- error when they are read. They would otherwise be nil, and a nil prefix selects every key.
 ---@param locals myco.locals
 ---@param env table
----@param candidates myco.locals
-function M.keep(locals, env, candidates)
-  for name, getter in pairs(candidates) do
-    if debug.getupvalue(getter, 1) ~= "_ENV" then
-      locals[name] = getter
-      rawset(env, name, nil)
+---@param code string
+---@return table
+function M.guard(locals, env, code)
+  return setmetatable({}, { __close = function(_, raised)
+    if raised == nil then return end
+    for at, list in code:gmatch("()%f[%w_]local%s+([%w_,%s<>]+)") do
+      local before = code:sub(1, at - 1)
+      local is_top_level = load(before) and not load(before .. " )")
+      for declared in (is_top_level and list:gsub("^function%s+", "") or ""):gmatch("[^,]+") do
+        local name = declared:match("[%a_][%w_]*")
+        if name and not locals[name] and rawget(env, name) == nil and _G[name] == nil then
+          locals[name] = unset_variable(name)
+        end
+      end
     end
-  end
+  end })
 end
 
 --- Assigns to a kept local.
@@ -64,6 +93,28 @@ function M.assign(locals, name, value)
   if not debug.setupvalue(locals[name], 1, value) then
     error(("attempt to assign to const variable '%s'"):format(name), 3)
   end
+end
+
+--- Returns the environment for one input. It binds the locals that exist now, so that the functions of this input keep
+--- their variables when a later input declares the same names again.
+---@param locals myco.locals
+---@param env table The session's globals.
+---@return table
+function M.scope(locals, env)
+  local visible = {}
+  for name, getter in pairs(locals) do visible[name] = getter end
+  return setmetatable({}, {
+    __index = function(_, name)
+      if visible[name] then return visible[name]() end
+      local global = rawget(env, name)
+      if global ~= nil then return global end
+      return getmetatable(env).__index(env, name) -- The tail call makes an error point to the user's code.
+    end,
+    __newindex = function(_, name, value)
+      if visible[name] then M.assign(visible, name, value) else env[name] = value end
+    end,
+    __pairs = function() return next, env end,
+  })
 end
 
 return M

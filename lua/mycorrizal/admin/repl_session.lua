@@ -194,13 +194,14 @@ local function compile(self, request)
   local code, name = request.code, type(request.name) == "string" and "@" .. request.name or "=pulse"
   local arguments = type(request.arguments) == "table" and request.arguments or nil
   if arguments then rawset(self.env, "arg", table.move(arguments, 1, #arguments, 1, { [0] = request.name })) end
-  local expression = load("return " .. code, name, "t", self.env)
+  local env = next(self.locals) and locals.scope(self.locals, self.env) or self.env
+  local expression = load("return " .. code, name, "t", env)
   if expression then return expression, arguments end
-  local chunk, message = load(code, name, "t", self.env)
+  local chunk, message = load(code, name, "t", env)
   if not chunk then return nil, message end
-  local keeping = request.conversation and locals.compile(code, name, self.env)
+  local keeping = request.conversation and locals.compile(code, name, env)
   if not keeping then return chunk, arguments end
-  return keeping, { function(candidates) locals.keep(self.locals, self.env, candidates) end }
+  return keeping, { function(candidates) locals.keep(self.locals, candidates) end }
 end
 
 local function mark_lost(self, names)
@@ -221,10 +222,11 @@ function Session:eval(request)
   if not chunk then return nil, arguments --[[@as string]], "ELUA" end
   task.current().owner = self.begun
   belongings.enter(self.begun)
+  local _ <close> = request.conversation and locals.guard(self.locals, self.env, request.code)
   local results = table.pack(chunk(table.unpack(arguments --[[@as table?]] or {})))
   local last = results[1]
   if request.conversation and results.n > 0 and not self.is_page(last) then
-    locals.keep(self.locals, self.env, { _ = function() return last end })
+    locals.keep(self.locals, { _ = function() return last end })
   end
   return results
 end
@@ -381,7 +383,7 @@ function Session:complete(text)
   local start, path = text:match("()([%a_][%w_.:]*)$")
   if not start then return #text + 1, {} end
   local owner, separator, partial = path:match("^(.*)([.:])([%w_]*)$")
-  local object = owner and follow(self.env, owner)
+  local object = owner and follow(locals.scope(self.locals, self.env), owner)
   local names = owner and names_of(object) or global_names(self)
   partial = partial or path
   local found = {}

@@ -106,13 +106,20 @@ local function await_expected_errors(scope)
   scope.awaited = nil
 end
 
+-- A test that cancels its own task skips its remaining assertions, so it must not pass.
+local function run_to_end(fn)
+  local finished <const> = task.try(fn)
+  finished:result()
+  if finished.status == "cancelled" then busted.fail("the test or hook was cancelled before it finished", 0) end
+end
+
 local function run_block(scope, fn)
   active = scope
   local _ <close> = setmetatable({}, { __close = function() active = nil end })
   run(scope.resources, function()
     local limit <const> = timeout()
     local finished <const> = task.deadline(limit, function()
-      task.try(fn):result()
+      run_to_end(fn)
       return true
     end)
     if finished then return end
@@ -210,7 +217,7 @@ subscribe({ "test", "start" }, function(element)
   end
   element.run = function()
     run_block(scope, function()
-      task.try(test):result()
+      run_to_end(test)
       await_expected_errors(scope)
     end)
   end

@@ -149,10 +149,13 @@ int core_sharding_ask(struct myco_core *core, const char *name,
     myco_pack_key_str(&pack, "kind", options->kind == MYCO_SEPTUM_DURABLE ? "durable" : "cache");
     myco_pack_key_u64(&pack, "hyphae", options->hyphae);
     int rc = myco_core_ask_policy(core, "sharding", myco_buf_as_slice(&world), &result, err);
+    const char *outcome = rc == MYCO_EPOLICY
+                              ? "the sharding policy failed, so the cluster rolls it back"
+                              : "the sharding policy failed";
     if (!rc) rc = myco_sharding_compile(myco_buf_as_slice(&result), options->hyphae, table, err);
     myco_buf_free(&world);
     myco_buf_free(&result);
-    return rc ? myco_err_wrap(err, "the sharding policy failed") : 0;
+    return rc ? myco_err_wrap(err, "%s", outcome) : 0;
 }
 
 /* Returns false if the policy failed, which ends the search. */

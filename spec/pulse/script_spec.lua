@@ -1,0 +1,60 @@
+-- Scripts and commands for which pulse must not silently do something other than what was asked.
+local helper = require "spec.support.helper"
+
+describe("pulse", function()
+  local folder, node
+
+  setup(function()
+    folder = helper.new_folder()
+    node = helper.start_node(folder)
+  end)
+
+  teardown(function()
+    helper.stop_node(node)
+    helper.remove(folder)
+  end)
+
+  it("keeps the meaning of return and of continued lines in a pipe that is not one chunk", function()
+    for input, expected in pairs {
+      ["local dry = true\nif dry then print 'dry' return end\nprint 'deleted'\n1\n"] = "dry\n",
+      ["local n = 3\nif n > 3 then return end\nprint 'deleted'\n\nn -- the count\n-- done\n"] = "deleted\n3\n",
+      ["local function f(...) if ... then return 1 end end -- return\nf(1)\n#'return'\n"] = "1\n6\n",
+      ["return 1\nreturn 2\n"] = "1\n2\n",
+      ["local price = 10\n  -- discount\n  - 3\nprice\n"] = "7\n",
+      ["local s = 'a'\n.. 'b'\nlocal t = s\n  :upper()\nt\n"] = '"AB"\n',
+      ["x = 5\n-x\nx\n"] = "-5\n5\n",
+    } do
+      assert.same({ out = expected, err = "", status = 0 }, helper.pulse(node, {}, input))
+    end
+    for _, input in ipairs { "1\nif true then return end\nprint 'deleted'\n", "do return end\n:members\n" } do
+      local ran = helper.pulse(node, {}, input)
+      assert.same({ "", 2 }, { ran.out, ran.status })
+      assert.matches("^stdin:%d: ", ran.err)
+    end
+  end)
+
+  it("does not read the local of a failed input as nil", function()
+    local ran = helper.pulse(node, { "-i" }, "local p = 'tmp:' error 'x'\ntostring(p)\np = 1\np\n")
+    assert.equal("1\n", ran.out)
+    assert.matches("the variable 'p' has no value", ran.err)
+  end)
+
+  it("writes both of two keys that have the same JSON name", function()
+    assert.equal('{"1":"b","[1]":"a"}\n', helper.pulse(node, { "--json", "-e", '{ [1] = "a", ["1"] = "b" }' }).out)
+  end)
+
+  it("says that a sharding policy that fails for a resharding is rolled back", function()
+    local path = helper.write(folder .. "/pins.lua", [[return {
+      kind = "sharding", doc = "Pins one tenant.",
+      shard = function() return { strategy = "hash", pins = { ["acme:"] = 4 } } end,
+      examples = { { given = { septum = "s", kind = "cache", hyphae = 8 }, expect = function() return true end } },
+    }]])
+    assert.equal(0, helper.pulse(node, { "septum", "create", "pinned", "--hyphae", "8" }).status)
+    assert.equal(0, helper.pulse(node, { "policy", "apply", path }).status)
+    local ran = helper.pulse(node, { "septum", "reshard", "pinned", "--hyphae", "4" })
+    helper.wait_until("the rollback", 10, function()
+      return helper.pulse(node, { "septum", "create", "unpinned", "--hyphae", "2" }).status == 0
+    end)
+    assert.matches("the sharding policy failed, so the cluster rolls it back", ran.err)
+  end)
+end)

@@ -251,14 +251,14 @@ return function(methods)
   ---@return string? code
   function Septum:update(key, change, options)
     changes.check(options)
-    local read = options and { timeout = options.timeout, fence = options.fence }
+    local reading = options and { timeout = options.timeout, fence = options.fence }
     local keep_ttl = options and options.keep_ttl
     if keep_ttl == nil then keep_ttl = not options or options.ttl == nil end
     for attempt = 1, ATTEMPTS_MAX do
-      local stored, version, code = self:get_bytes(key, read)
+      local stored, version, code = self:get_bytes(key, reading)
       if not stored and version then return nil, version, code end
       local item, encode = value.edit(stored)
-      local holds, message, failed = changes.verify(self, key, version, options, read)
+      local holds, message, failed = changes.verify(self, key, version, options, reading)
       if holds == nil then return nil, message, failed end
       if holds then
         local fresh, reason, reason_code = change(item)

@@ -94,7 +94,7 @@ end
 --- Adds `delta` to a numeric field, and returns the new value. A missing field starts at 0.
 ---@param field string
 ---@param delta number? Amount to add. (default: 1)
----@param options { timeout: number|string?, fence: any }?
+---@param options myco.change.options?
 ---@return number? sum
 ---@return string? message
 ---@return string? code

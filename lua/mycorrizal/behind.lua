@@ -9,6 +9,8 @@ local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.value"
 
+local CLOSE_WAIT_MS <const>, CLOSE_POLL_MS <const> = 5000, 10
+
 local check <const> = known("write_behind", { "prefix" }, { "size", "every" })
 
 --- A write-behind writer, as `septum:write_behind()` returns it.
@@ -16,40 +18,61 @@ local check <const> = known("write_behind", { "prefix" }, { "size", "every" })
 ---@field name string Name of the writer.
 ---@field private held userdata
 ---@field private septum myco.septum
+---@field private running table State that is shared with the handler's task.
 local Behind <const> = {}
 Behind.__index = Behind
 Behind.__tostring = function(self) return ("write-behind %s"):format(self.name) end
 
 -- A handler that failed gets the same batch again.
-local function write(node, owed, handler, batch)
+local function write(node, owed, handler, batch, running)
   local ok, reason = handlers.call("write-behind", function()
+    running.task = task.current()
     for _, event in ipairs(batch) do
       if event.value then event.value = value.decode(event.value) end
     end
     return handler(batch)
   end)
+  running.task = nil
   core.written(node, owed, not ok and reason or nil)
 end
 
-local function begin(node, owed, handler, batch)
-  local ok, raised = pcall(task.start, write, node, owed, handler, batch)
+local function begin(node, owed, handler, batch, running)
+  if running.is_closing then -- The batch stays in the septum for the next writer.
+    running.refused = owed
+    return
+  end
+  local ok, raised = pcall(task.start, write, node, owed, handler, batch, running)
   if not ok then core.written(node, owed, tostring(raised)) end
+end
+
+-- Without this wait, the next writer could write a newer batch before this one finishes.
+local function wait_for_handler(running)
+  running.is_closing = true
+  for _ = 1, CLOSE_WAIT_MS // CLOSE_POLL_MS do
+    if not running.task then return end
+    task.sleep(CLOSE_POLL_MS / 1000)
+  end
 end
 
 --- Stops the write-behind handler on this node. If another node has registered a write-behind handler with the same
 --- name, that node takes over. The septum keeps unwritten changes until `septum:remove_write_behind()` is called. If
 --- the septum is a cache and you call this method in a task, it first waits up to five seconds for the write-behind
 --- handler to process the pending changes.
+--- In any septum, a call in a task also waits up to five seconds for a handler that is running.
 function Behind:close()
-  local node = self.septum.node
+  local node, running = self.septum.node, self.running
   belongings.remove(self)
   if node.writers[self] then
     node.writers[self] = nil
     if task.current() and coroutine.isyieldable() and core.is_open(node.handle) then
       task.shield(task.await, core.behind_flush, self.septum.handle)
+      if running.task ~= task.current() then task.shield(wait_for_handler, running) end
     end
   end
   core.release(self.held)
+  local refused = running.refused
+  running.refused = nil
+  if refused then core.written(node.handle, refused, "the writer was closed") end
 end
 
 Behind.__close = Behind.close
@@ -82,12 +105,13 @@ return function(methods)
   ---@return string? code
   function Septum:write_behind(name, handler, options)
     check(options)
-    local node = self.node.handle
+    local node, running = self.node.handle, {}
     local held, message, code = core.write_behind(node, self.handle, name, options and options.prefix or "",
       options and options.size or 0, text.optional_ms(options, "every"),
-      function(owed, batch) begin(node, owed, handler, batch) end)
+      function(owed, batch) begin(node, owed, handler, batch, running) end)
     if not held then return nil, message, code end
-    local writer = setmetatable({ name = self.name .. "." .. name, held = held, septum = self }, Behind)
+    local writer = setmetatable({ name = self.name .. "." .. name, held = held, septum = self, running = running },
+      Behind)
     self.node.writers[writer] = true
     return belongings.add(writer)
   end

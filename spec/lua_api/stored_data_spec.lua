@@ -141,6 +141,19 @@ describe("stored data", function()
     wait_for_log("no longer receives all changes.*name=all")
   end)
 
+  it("is written by a running batch before closing its writer returns", function()
+    local state
+    local writer = assert(septum:write_behind("slow", function()
+      state = "writing"
+      task.sleep("100ms")
+      state = "written"
+    end, { every = "10ms" }))
+    assert(septum:put("k", 1))
+    helper.wait_until("a batch", 10, function() return state end)
+    writer:close()
+    assert.equal("written", state)
+  end)
+
   it("is reported when a push replaces a dead job", function()
     local worker = assert(node.jobs:work("pay", nil, function(job) job:fail("card declined", false) end))
     assert(node.jobs:push("pay", "first", { unique = "o1" }))

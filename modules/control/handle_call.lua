@@ -161,7 +161,7 @@ local function daemons_of(rows, field)
     has_more = false
     for _, row in ipairs(rows) do
       local own <const> = row[field]
-      local name <const> = type(own) == "table" and own[at] or at == 1 and own or nil
+      local name <const> = (type(own) == "table" and own or { own })[at]
       if name and not known[name] then names[#names + 1], known[name] = name, true end
       has_more = has_more or name ~= nil
     end

@@ -120,6 +120,7 @@ describe("workflows wherever they run", function()
     -- By itself the daemon says how it is when the cluster told it something, and every 15 s.
     local said = "return node.watched and node.watched:now 'berlin' ~= nil"
     helper.wait_until("word of now", 20, function() return fleet:pulse("-e", said):find "true" end)
+    assert.is_nil(fleet:log_of("api-1"):match "error api%-1 lua: [^\n]*") -- `never` has an empty list of daemons.
     watching:kill "sigterm"
     watching:wait_end()
     helper.wait_until("its end", 30, function() return fleet:pulse("-e", said):find "false" end)

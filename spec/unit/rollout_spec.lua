@@ -137,7 +137,7 @@ describe("a roll-out", function()
     report("d2", 4)
     assert.equal("trying", look())
     assert.same({ 4, 5 }, { runs "d1", runs "d2" })
-    rollout = rollouts.again(rollout, { to = "d1", now_ms = now_ms })
+    rollout = rollouts.again(rollout, new, { to = "d1", now_ms = now_ms })
     look()
     assert.same({ 5, 4 }, { runs "d1", runs "d2" })
   end)
@@ -152,9 +152,25 @@ describe("a roll-out", function()
     assert.equal("done", look { only = "d2", is_alone = true })
   end)
 
-  it("has no try where it is told so, or can't be", function()
+  it("has no trial with --at-once", function()
     assert.equal("done", rollouts.new(old, nil, new, { at_once = true, now_ms = now_ms }).state)
-    new.near = false
-    assert.equal("done", rollouts.new(old, nil, new, { now_ms = now_ms }).state)
+  end)
+
+  it("has a trial when the workflow changes between one daemon and every daemon", function()
+    for _, near in ipairs { true, false } do
+      old.near, new.near = near, not near
+      assert.equal("trying", rollouts.new(old, nil, new, { now_ms = now_ms }).state)
+    end
+  end)
+
+  it("observes a version that moves to other labels, and rolls it back if it stalls", function()
+    new.near, new.on = false, { site = "rome" }
+    rollout = rollouts.new(old, nil, new, { now_ms = now_ms })
+    now_ms = now_ms + 60000
+    report("d1", 4)
+    assert.same({ "spreading", 5 }, { look { is_alone = true }, runs "d4" })
+    report("d4", 5, { state = "stalled", message = "http-send: 401" })
+    assert.equal("back", look { is_alone = true })
+    assert.equal("spreading", rollouts.again(rollout, new, { now_ms = now_ms }).state)
   end)
 end)

@@ -149,7 +149,7 @@ function Fleet:roll_out_again(name, options)
   local rollout
   rollout, message, code = self.septum:update("rollout " .. name, function(before)
     is_of_it = before ~= nil and before.version == publication.version
-    return is_of_it and rollouts.again(before, wanted) or nil
+    return is_of_it and rollouts.again(before, publication, wanted) or nil
   end)
   if code then return nil, tostring(message), code end
   if not is_of_it then

@@ -55,9 +55,11 @@ M.AWAY_MS = 60000 -- a daemon calls home every 15 s
 ---@field refused { version: integer, message: string }? a newer one that can't run there
 ---@field given { epoch: integer, home: string }? with a workflow that only one may run
 
--- Where only one daemon has it, that one tries it: so it can't be for others now.
-local function moves_elsewhere(before, fresh)
-  return before.near ~= fresh.near or not fresh.near and not same(before.on, fresh.on)
+-- A version that only one daemon may run is tried by the daemon that has the workflow. If the labels change, that
+-- daemon may not match them. So the workflow moves at once, and is then observed on its new daemon.
+local function first_state(before, fresh, options)
+  if options.at_once then return "done" end
+  return not fresh.near and not same(before.on, fresh.on) and "spreading" or "trying"
 end
 
 --- For the next version of a workflow that daemons run.
@@ -69,9 +71,8 @@ end
 function M.new(publication, rollout, fresh, options)
   local is_held = rollout == nil or rollout.version ~= publication.version or rollout.state == "done"
   local before = is_held and publication or rollout.before
-  local at_once = options.at_once or moves_elsewhere(before, fresh)
   return {
-    version = publication.version + 1, before = before, state = at_once and "done" or "trying",
+    version = publication.version + 1, before = before, state = first_state(before, fresh, options),
     since_ms = options.now_ms, by = options.to or not is_held and rollout.by or nil,
     is_named = options.to ~= nil or nil,
   }
@@ -79,11 +80,12 @@ end
 
 --- The same version has another try, or goes to all.
 ---@param rollout myco.rollout
+---@param publication myco.workflow.publication the version that is tried
 ---@param options { to: string?, at_once: boolean?, now_ms: integer }
 ---@return myco.rollout
-function M.again(rollout, options)
+function M.again(rollout, publication, options)
   return {
-    version = rollout.version, before = rollout.before, state = options.at_once and "done" or "trying",
+    version = rollout.version, before = rollout.before, state = first_state(rollout.before, publication, options),
     since_ms = options.now_ms, by = options.to or rollout.by, is_named = options.to ~= nil or nil,
   }
 end
@@ -214,11 +216,15 @@ function STEPS.trying(world, rollout)
 end
 
 function STEPS.spreading(world, rollout)
+  if not rollout.was then
+    return copy(rollout, { was = M.tally(world.daemons, world.publication.name, rollout.before.version) })
+  end
   local newest_ms = rollout.since_ms -- without reports no time passes
   for _, daemon in pairs(world.daemons) do
     if daemon.workflows[world.publication.name] then newest_ms = math.max(newest_ms, daemon.seen_ms) end
   end
   local now = M.tally(world.daemons, world.publication.name, rollout.version)
+  if world.is_alone and now.daemons == 0 then return nil end -- It is still moving to its new daemon.
   local answer = judge(world, rollout, now, newest_ms - rollout.since_ms)
   return follow(world, rollout, answer, "done")
 end

@@ -164,7 +164,8 @@ describe("a daemon that is asked", function()
     daemon:kill "sigkill"
     daemon:wait_end()
     helper.wait_until("a clear word", 20, function()
-      return select(3, pulse("daemon", "log", "berlin")):find("the daemon berlin is offline", 1, true)
+      local said = select(3, pulse("daemon", "log", "berlin")) -- It may have been killed between two polls.
+      return said:find "the daemon berlin is offline" or said:find "the daemon has just stopped"
     end)
     assert.matches("the daemon paris does not exist", select(3, pulse("daemon", "log", "paris")))
   end)

@@ -2,6 +2,7 @@
 
 local loop <const> = require "mycorrizal.io.loop"
 local progress <const> = require "mycorrizal.workflow.engine.progress"
+local remote_commands <const> = require "mycorrizal.fleet.remote_commands"
 local view <const> = require "mycorrizal.fleet.daemon_view"
 local waiting_reason <const> = require "mycorrizal.fleet.waiting_reason"
 
@@ -45,6 +46,17 @@ describe("the progress of a run", function()
     assert.equal("fine", state(210000))
   end)
 
+  it("is stalled while a step rejects every record, but not for a few bad records", function()
+    run:reject("out", "400")
+    run:count("out", 0, 9, 0)
+    assert.equal("fine", state(1e6))
+    run:count("out", 1, 50, 1e6)
+    run:count("out", 1, 60, 2e6)
+    assert.same({ "fine", "stalled" }, { state(2e6 + 14999), state(2e6 + 15000) })
+    run:count("out", 2, 70, 3e6)
+    assert.equal("fine", state(4e6))
+  end)
+
   it("counts a source's failure from its first error, and recovers without new input", function()
     local call <close> = run:begin("in", true, 0)
     call:fail("connection lost", 1e6)
@@ -72,6 +84,26 @@ describe("a daemon that is being watched", function()
 
   it("is connected while it polls, although its live status does not change", function()
     assert.same({ "connected", "connected", "away" }, { state(600000, 1000), state(1000, 600000), state(1e6, 1e6) })
+  end)
+end)
+
+describe("a request to a daemon that is not polling", function()
+  it("says that the daemon is offline only after a minute without contact", function()
+    local handler
+    local asks <const> = assert(remote_commands.of { id = "a1", cytoplasm = {
+      subscribe = function(_, _, given) handler = given return {} end, flush = function() end,
+      request = function(_, subject, data)
+        if subject ~= "_asks.a1.ask" then return nil, "no responders", "ENORESPONDERS" end
+        return handler { subject = subject, data = data }
+      end,
+    } })
+    local function refusal(at, silent_ms)
+      asks.places.d1 = { left_ms = loop.now_ms() - silent_ms }
+      return (select(2, asks:ask({ name = "d1", at = at, seen_ms = loop.wall_ms() - silent_ms }, {}, error)))
+    end
+    assert.matches("has not polled for requests", refusal("a1", 8000))
+    assert.matches("the control node that it was connected to is unavailable", refusal("b2", 8000))
+    for _, at in ipairs { "a1", "b2" } do assert.equal("the daemon d1 is offline", refusal(at, 61000)) end
   end)
 end)
 

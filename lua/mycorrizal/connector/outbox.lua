@@ -165,6 +165,7 @@ function M.divert(plan)
       local diverted = {} ---@type any
       diverted.options, diverted.open = side.options, function(...) return open(side, ...) end
       diverted.write, diverted.flush, diverted.forget = Outbox.write, Outbox.place, Outbox.forget
+      diverted.outbox = side.into(step.options)
       step.side = diverted
     end
   end

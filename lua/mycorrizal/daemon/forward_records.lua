@@ -34,6 +34,7 @@ local SENT <const>, SAFE <const> = "sent", "safe" -- readers of the outbox
 ---@field into string "streams/orders"
 ---@field limit integer bytes that may wait
 ---@field message string? why it does not go on
+---@field failing_since_ms integer? Unix time of the first of the current series of errors
 ---@field private link myco.daemon.link
 ---@field private stream myco.stream the outbox
 ---@field private session myco.daemon.session?
@@ -202,13 +203,16 @@ local function go_on(self)
   page, message, code = read(self)
   if not page then return nil, message, code end
   if not page[1] then return rest(self) end
-  if is_resting then return meet(self) end -- then these are sent
-  return send(self, page)
+  if not is_resting then return send(self, page) end
+  done, message, code = meet(self)
+  if not done then return nil, message, code end
+  return go_on(self) -- Reconnecting is not yet a success: the cluster may still reject the records.
 end
 
 local function say(self, message)
   if message == self.message then return end
   self.message = message
+  self.failing_since_ms = message and (self.failing_since_ms or math.floor(loop.wall_ms())) or nil
   if message then return core.warned("daemon", ("%s: %s; retrying"):format(self.into, message)) end
   core.note("daemon", self.into .. ": forwarding resumed")
 end
@@ -326,6 +330,15 @@ function Forwarder:status()
   for _, way in pairs(self.ways) do found[#found + 1] = way.stream and way:status() end
   table.sort(found, function(a, b) return a.into < b.into end)
   return found
+end
+
+--- Returns why an outbox cannot be forwarded and since when (Unix time), or nil if forwarding works.
+---@param into string "streams/orders"
+---@return string? reason
+---@return integer? since_ms
+function Forwarder:failure(into)
+  local way <const> = self.ways[into]
+  if way then return way.message, way.failing_since_ms end
 end
 
 --- Whether the cluster has what a workflow that ended wrote.

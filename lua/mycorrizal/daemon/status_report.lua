@@ -12,6 +12,27 @@ local function count_failed(node)
   return failed and failed:count() or 0
 end
 
+-- A destination in the cluster only writes to an outbox, so the runner does not see that the cluster rejects the
+-- records. A run that has ended can still have records in its outbox.
+local function add_forwarding(node, forwarder, item, row)
+  local has_ended <const> = item.state == "done" or item.state == "waiting"
+  if item.state ~= "running" and not (has_ended and item.written > 0) then return end
+  for _, outbox in ipairs(item.outboxes or {}) do
+    local reason <const>, since_ms <const> = forwarder:failure(outbox.into)
+    if reason then
+      local message <const> = ("%s: cannot forward records to %s in the cluster: %s"):format(
+        outbox.step, outbox.into, reason)
+      if loop.wall_ms() - since_ms >= node.workflows:stalled_after_ms() then
+        row.state, row.message = "stalled", remotes.veil(node.remote, message)
+        row.stall, row.is_retrying, row.waiting_for = { step = outbox.step, since_ms = since_ms }, nil, nil
+        return
+      end
+      row.is_retrying = true
+      if not has_ended then row.message = remotes.veil(node.remote, message .. "; retrying") end
+    end
+  end
+end
+
 --- How a daemon is, with its workflows.
 ---@param node myco.node
 ---@param forwarder myco.daemon.forwarder?
@@ -25,6 +46,7 @@ function M.of(node, forwarder)
       of_version = item.of_version, refused = item.refused, given = item.given, rate = item.rate,
       stall = item.stall, is_retrying = item.is_retrying, is_busy = item.is_busy, waiting_for = item.waiting_for,
     }
+    if forwarder then add_forwarding(node, forwarder, item, workflows[i]) end
   end
   return {
     version = require("mycorrizal").version, workflows = workflows, memory = loop.memory(),

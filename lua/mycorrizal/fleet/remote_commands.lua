@@ -8,7 +8,9 @@
 -- The first and the last are answered at once: by { } or { message =, code = }; and by whether somebody still listens.
 
 local loop <const> = require "mycorrizal.io.loop"
+local rollouts <const> = require "mycorrizal.fleet.rollout"
 local task <const> = require "mycorrizal.task"
+local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
@@ -76,8 +78,14 @@ end
 
 local function hand_over(self, told)
   local place <const> = self.places[told.daemon]
-  if not place or not place.hanging and loop.now_ms() - place.left_ms > BETWEEN_MS then
+  local silent_ms <const> = place and not place.hanging and loop.now_ms() - place.left_ms or 0
+  if not place or silent_ms >= rollouts.AWAY_MS then
     return { message = ("the daemon %s is offline"):format(told.daemon), code = "EUNAVAILABLE" }
+  end
+  if silent_ms > BETWEEN_MS then
+    return { code = "EUNAVAILABLE", message = ("the daemon %s has not polled for requests for %s: it or the control "
+      .. "node may be overloaded, or the daemon has just stopped; retry shortly"):format(
+      told.daemon, text.show_duration(silent_ms)) }
   end
   local waiting <const> = place.waiting or {}
   if #waiting >= WAITING_MAX then
@@ -133,8 +141,16 @@ local function next_part(ask, limit_ms)
   return table.remove(ask.parts, 1)
 end
 
+-- The control node that the daemon last called does not respond, which says nothing about the daemon itself.
+local function explain_unreachable(daemon)
+  local is_offline <const> = loop.wall_ms() - daemon.seen_ms >= rollouts.AWAY_MS
+  if is_offline then return ("the daemon %s is offline"):format(daemon.name) end
+  return ("cannot reach the daemon %s: the control node that it was connected to is unavailable; retry shortly")
+    :format(daemon.name)
+end
+
 --- Has a daemon answer something. In a task.
----@param daemon { name: string, at: string? } its entry
+---@param daemon { name: string, at: string?, seen_ms: integer } its entry
 ---@param what { what: string, args: table, flags: table, rights: string[]? }
 ---@param on_item fun(item: table)
 ---@return table? result
@@ -149,7 +165,7 @@ function Asks:ask(daemon, what, on_item)
   local told = { id = id, what = what.what, args = what.args, flags = what.flags, rights = what.rights }
   local taken, message, code = self.node.cytoplasm:request(("_asks.%s.ask"):format(daemon.at or "none"),
     { daemon = daemon.name, ask = told }, { timeout = ANSWER })
-  if code == "ENORESPONDERS" then message = ("the daemon %s is offline"):format(daemon.name) end
+  if code == "ENORESPONDERS" then message = explain_unreachable(daemon) end
   if not taken then return nil, message, code == "ENORESPONDERS" and "EUNAVAILABLE" or code end
   if taken.message then return nil, taken.message, taken.code end
   local limit_ms = FIRST_MS

@@ -37,6 +37,7 @@ local M <const> = {}
 ---@field tells_changes boolean? what it gives are changes of a database
 ---@field check (fun(step: myco.workflow.step): string?, string?)? an option that is wrong for what comes to this step,
 --- and why
+---@field outbox string? set on a daemon: the cluster's stream or septum to which this destination's buffer is forwarded
 ---@field near "machine"|"program"|nil what a source reads, or a destination writes, lies on one machine; what a source
 --- reads may also belong to the program that runs it
 ---@field batch string|integer? how much input the runner gathers for one write

@@ -97,7 +97,8 @@ function Requests:send(body, kind, key)
       :format(self.shown, words, to and ", with a redirect to " .. to or ""),
       "EDENIED"
   end
-  return false, words
+  return false, words == tostring(status) and ("the endpoint rejects the record with HTTP status %d"):format(status)
+    or words
 end
 
 --- Checks the endpoint with an OPTIONS request, which changes nothing. Only 401 and 407 are conclusive, because servers

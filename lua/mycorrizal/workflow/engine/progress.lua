@@ -3,6 +3,8 @@
 -- A call is one operation of a step, including all of its retries. It is stalled when it has been failing for a time
 -- limit, or has not returned for four times as long. A read is exempt from the second rule, because a source may have
 -- nothing to send.
+--
+-- A step is also stalled when its calls return, but it has rejected every record for the time limit.
 
 local text <const> = require "mycorrizal.text"
 
@@ -11,6 +13,7 @@ local M <const> = {}
 local SILENCE_FACTOR <const> = 4
 local READ_TIMEOUT_MS <const> = 60000 -- A read that fails later than this was connected, and waited for input.
 local READ_MARGIN_MS <const> = 5000
+local REJECTIONS_MIN <const> = 10 -- in a row; fewer may be bad records in a workflow that is otherwise idle
 
 ---@class myco.workflow.call
 ---@field step string
@@ -72,8 +75,16 @@ local function obstacle_of(call, now_ms, limit_ms)
   return { step = call.step, reason = reason, for_ms = for_ms, is_stalled = true }
 end
 
+---@class myco.workflow.rejections the records that a step has rejected since it last accepted one
+---@field accepted integer the step's total of accepted records
+---@field failed_before integer its total of rejected records when it last accepted one
+---@field count integer
+---@field since_ms number? when the first one was seen
+
 ---@class myco.workflow.progress
 ---@field calls table<myco.workflow.call, true>
+---@field rejections table<string, myco.workflow.rejections> by step
+---@field reasons table<string, string> by step: why it last rejected a record
 local Progress <const> = {}
 Progress.__index = Progress
 
@@ -100,6 +111,24 @@ function Progress:advance(step, now_ms)
   end
 end
 
+--- Records why a step rejected a record.
+---@param step string
+---@param reason string
+function Progress:reject(step, reason) self.reasons[step] = reason end
+
+--- Records how many records a step has accepted and rejected in this run.
+---@param step string
+---@param accepted integer
+---@param failed integer
+---@param now_ms number
+function Progress:count(step, accepted, failed, now_ms)
+  local series = self.rejections[step] or { accepted = 0, failed_before = 0, count = 0 }
+  if accepted > series.accepted then series = { accepted = accepted, failed_before = failed, count = 0 } end
+  series.count = failed - series.failed_before
+  series.since_ms = series.since_ms or series.count > 0 and now_ms or nil
+  self.rejections[step] = series
+end
+
 -- An error explains more than silence, because a silent call may only be waiting for the one that fails.
 local function is_worse(a, b)
   if a.is_stalled ~= b.is_stalled then return a.is_stalled end
@@ -117,10 +146,19 @@ function Progress:obstacle(now_ms, limit_ms)
     local found <const> = obstacle_of(call, now_ms, limit_ms)
     if found and (not worst or is_worse(found, worst)) then worst = found end
   end
+  for step, series in pairs(self.rejections) do
+    if series.count >= REJECTIONS_MIN and now_ms - series.since_ms >= limit_ms then
+      local found <const> = {
+        step = step, reason = "every record fails: " .. (self.reasons[step] or "see `pulse failed reasons`"),
+        for_ms = now_ms - series.since_ms, is_stalled = true, has_error = true,
+      }
+      if not worst or is_worse(found, worst) then worst = found end
+    end
+  end
   return worst
 end
 
 ---@return myco.workflow.progress
-function M.new() return setmetatable({ calls = {} }, Progress) end
+function M.new() return setmetatable({ calls = {}, rejections = {}, reasons = {} }, Progress) end
 
 return M

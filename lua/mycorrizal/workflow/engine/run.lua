@@ -133,6 +133,7 @@ function Run:keep(source, at, failures)
   self.counts.failed = self.counts.failed + #failures
   for _, failure in ipairs(failures) do
     if failure.step == source.step.name then source.failed = source.failed + 1 end
+    self.trouble.progress:reject(failure.step or source.step.name, failure.reason)
     self.options.on_failure(source.step, at.place, failure)
   end
   if self.plan.failures == "stop" then

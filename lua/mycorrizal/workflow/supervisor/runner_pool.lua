@@ -197,6 +197,10 @@ local function hurry(self)
   for _, runner in ipairs(self.runners) do core.runner_tell(runner.handle, { verb = "hurry" }) end
 end
 
+--- Returns how long a step may fail before its workflow is stalled.
+---@return number
+function Workflows:stalled_after_ms() return self.wanted.stalled_after_ms end
+
 --- How all of them are, in the order of their names.
 ---@return table[]
 function Workflows:list()

@@ -27,9 +27,22 @@ local function missing_input(run)
   end
 end
 
+-- Returns the destinations that a daemon forwards to its cluster, or nil if there are none.
+local function outboxes_of(plan)
+  local found = {}
+  for _, step in ipairs(plan and plan.steps or {}) do
+    if step.side and step.side.outbox then found[#found + 1] = { step = step.name, into = step.side.outbox } end
+  end
+  return found[1] and found
+end
+
 -- The start of a stall is remembered, so that the status does not change while nothing happens.
 local function add_progress(duty, status)
   local run <const> = duty.state == "running" and duty.run or nil
+  for _, step in ipairs(run and status.steps or {}) do
+    local accepted <const> = step.role == "source" and step.sent or step.received - step.failed
+    run.trouble.progress:count(step.name, accepted, step.failed, loop.now_ms())
+  end
   local obstacle <const> = run and run.trouble.progress:obstacle(loop.now_ms(), duty.stalled_after_ms)
   local message <const> = obstacle and ("%s: %s"):format(obstacle.step, obstacle.reason:match "^[^\n]*")
   if obstacle and obstacle.is_stalled then
@@ -71,7 +84,7 @@ function M.of(duty)
     steps = plan and tally.of(plan, run) or {},
   }
   status.rate = duty.pace:measure(status.steps)
-  status.is_busy = is_busy(duty, status.steps)
+  status.is_busy, status.outboxes = is_busy(duty, status.steps), outboxes_of(plan)
   status.connections = plan and tally.connections(plan, status.steps) or {}
   if run then
     status.records, status.failed, status.bytes = run.counts.read, run.counts.failed, run.counts.bytes

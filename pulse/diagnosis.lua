@@ -30,6 +30,7 @@ local TOPICS <const> = {
 ---@field member table an entry of the topic `members`
 ---@field said table? the node's reply to `checkup`
 ---@field failed string? why there is no reply
+---@field is_denied boolean? the node responded, but the user is not allowed to check it
 ---@field health table? the node's topic `health`
 ---@field health_failed string? why that topic could not be read
 ---@field clock_ms number? the node's clock

@@ -33,16 +33,16 @@ end
 -- Its clock as it was in the middle of the request, by this machine's; in doubt by half of what that took.
 local function examine(to, member)
   local node = { member = member }
-  local client, message = task.deadline(ASK_LIMIT, function() return to:connect(member) end)
+  local client, message, code = task.deadline(ASK_LIMIT, function() return to:connect(member) end)
   if not client then
-    node.failed = message
+    node.failed, node.is_denied = message, code == "EDENIED"
     return node
   end
   local began_ms = loop.wall_ms()
   local said
-  said, message = ask(client, { op = "checkup" })
+  said, message, code = ask(client, { op = "checkup" })
   local took_ms = loop.wall_ms() - began_ms
-  node.said, node.failed = said, message
+  node.said, node.failed, node.is_denied = said, message, code == "EDENIED"
   if not said then return node end
   node.offset_ms, node.doubt_ms = said.time_ms - began_ms - took_ms / 2, took_ms / 2
   node.health, node.health_failed = health_of(client)

@@ -29,8 +29,10 @@ function M.new(client)
   return setmetatable({ client = client, targets = targets.new(client), before = {} }, Vitals)
 end
 
-local function inspect(self, topic)
-  local reply = self.client:request { op = "inspect", topic = topic }
+-- A topic that cannot be read is empty, and its error is added to `unread`.
+local function inspect(self, topic, unread)
+  local reply, message, code = self.client:request { op = "inspect", topic = topic }
+  if not reply then unread[topic] = { message = message, code = code } end
   return reply and reply.document or {}
 end
 
@@ -81,8 +83,8 @@ function Vitals:look(sizes, is_brief)
   reply, message, code = self.client:request { op = "inspect", topic = "members" }
   if not reply and code == "EDENIED" then message = message .. "; pulse top requires the permission hypha:read:*" end
   if not reply then return nil, message, code end
-  local members, holdings, asked, nodes = reply.document, {}, {}, {}
-  for _, holding in ipairs(inspect(self, "holdings")) do holdings[holding.id] = holding end
+  local members, holdings, asked, nodes, unread = reply.document, {}, {}, {}, {}
+  for _, holding in ipairs(inspect(self, "holdings", unread)) do holdings[holding.id] = holding end
   for i, member in ipairs(members) do
     if member.state == "alive" and not is_brief then asked[i] = task.spawn(ask, self, member) end
   end
@@ -92,8 +94,8 @@ function Vitals:look(sizes, is_brief)
     self.before[member.id] = now or nil
   end
   return {
-    nodes = nodes, leaders = inspect(self, "leaders"), septa = inspect(self, "septa"),
-    hyphae = sizes and copies.ask(self.targets) or inspect(self, "hyphae"),
+    nodes = nodes, leaders = inspect(self, "leaders", unread), septa = inspect(self, "septa", unread),
+    hyphae = sizes and copies.ask(self.targets) or inspect(self, "hyphae", unread), unread = unread,
     cluster = hello.cluster, from = hello.name, leader = hello.leader,
   }
 end

@@ -140,6 +140,8 @@ local function look_once(self, view, every_ms, width)
     look, message, code = self:look()
   end
   if not look then return nil, message, code end
+  local failure <const> = look.unread[view.name]
+  if failure then return nil, failure.message, failure.code end
   local shown = views.rows(view, look, {})
   return { value = view.rows(look), text = table.concat(views.lines(view, shown, nil, width), "\n") .. "\n" }
 end

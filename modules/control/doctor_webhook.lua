@@ -110,8 +110,9 @@ local function post(url, body, fields)
 end
 
 local function send(self, id, what, one)
+  local time_ms <const> = what == "ended" and one.ended_ms or one.began_ms
   local body = json.encode {
-    type = "finding." .. what, timestamp = os.date("!%Y-%m-%dT%H:%M:%SZ", one.began_ms // 1000),
+    type = "finding." .. what, timestamp = os.date("!%Y-%m-%dT%H:%M:%SZ", time_ms // 1000),
     data = {
       cluster = (self.node:inspect "status" or {}).cluster, level = one.finding.level, node = one.finding.node,
       code = one.finding.code, workflow = one.finding.workflow, daemon = one.finding.daemon,

@@ -25,7 +25,7 @@ local function give_up_advice(name)
 end
 
 function M.node.node_unresponsive(report, node)
-  if not is_running(node.member) or node.said then return end
+  if not is_running(node.member) or node.said or node.is_denied then return end
   report("problem", "the node does not respond to pulse: " .. node.failed,
     "check whether the node is overloaded or paused, or was started with --no-lua")
 end

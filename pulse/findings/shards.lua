@@ -124,6 +124,9 @@ function M.cluster.shards_unavailable(report, facts)
 end
 
 function M.cluster.under_replicated(report, facts)
+  local members = 0
+  for _, node in ipairs(facts.nodes) do members = members + (node.member.state ~= "left" and 1 or 0) end
+  if members == 1 then return end -- A single node cannot have replicas.
   local copies, shards = {}, {}
   for _, septum in ipairs(facts.septa) do copies[septum.name] = septum.replicas + 1 end
   for _, hypha in ipairs(facts.hyphae) do
@@ -158,6 +161,10 @@ function M.node.operations_failing(report, node)
 end
 
 function M.node.check_incomplete(report, node)
+  if node.is_denied then
+    return report("warning", "you are not allowed to check this node: " .. node.failed,
+      "ask an administrator for the permission hypha:read:*, which a complete health check requires")
+  end
   if not node.health_failed then return end
   report("warning", "doctor could not check the node's shards: " .. node.health_failed,
     "resolve that error, and run doctor again")

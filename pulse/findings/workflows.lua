@@ -8,7 +8,8 @@ function M.cluster.rollout_rolled_back(report, facts)
     if rollout.state == "back" then
       report("problem", ("%s was rolled back from version %d to %d: %s"):format(
         rollout.name, rollout.version, rollout.before, rollout.reason),
-        "publish a corrected version, or retry this one: pulse workflow rollout " .. rollout.name)
+        "publish a corrected version, or retry this one: pulse workflow rollout " .. rollout.name,
+        { workflow = rollout.name })
     end
   end
 end
@@ -38,8 +39,9 @@ end
 function M.cluster.workflow_stalled(report, facts)
   each_workflow(facts, function(item, where)
     if item.state ~= "stalled" then return end
-    report("problem", ("the workflow %s is stalled: %s"):format(item.name, item.message),
-      "fix the cause, and the workflow continues automatically; see pulse workflow log " .. item.name, where)
+    local advice = "fix the cause, and the workflow continues automatically; see pulse workflow log " .. item.name
+    if (item.failed or 0) > 0 then advice = advice .. ". Its failed records must be retried: see pulse failed list" end
+    report("problem", ("the workflow %s is stalled: %s"):format(item.name, item.message), advice, where)
   end)
 end
 

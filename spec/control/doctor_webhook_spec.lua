@@ -55,7 +55,8 @@ describe("a webhook", function()
     assert.equal("warning", began.body.data.level)
     assert.is_nil(find("finding.ended", "there are 2 voters"))
     cluster:start { "n3" }
-    helper.wait_until("its end", 30, function() return find("finding.ended", "there are 2 voters") end)
+    local ended = helper.wait_until("its end", 30, function() return find("finding.ended", "there are 2 voters") end)
+    assert.equal(os.date("!%Y-%m-%dT%H:%M:%SZ", ended.body.data.ended_ms // 1000), ended.body.timestamp)
     local leader = helper.wait_until("who tells", 10, function()
       for _, election in ipairs(cluster:ask("n1", "leaders")) do
         if election.subsystem == "control.findings" then return election.leader end

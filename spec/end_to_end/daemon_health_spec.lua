@@ -16,6 +16,7 @@ describe("the health of a workflow on a daemon", function()
     local requests = 0
     for _, method in ipairs { "POST", "OPTIONS" } do
       server:route(method, "/good", function() return {} end)
+      server:route(method, "/picky", function() return { status = 400 } end)
       server:route(method, "/bad", function()
         requests = requests + 1 -- The reason changes with each response, but it is still one finding.
         return { status = 401, body = ("x"):rep(requests) }
@@ -31,8 +32,8 @@ describe("the health of a workflow on a daemon", function()
     }
     fleet:start_daemon("d1", fleet:pulse("daemon", "invite", "--labels", "site=a"):match "%x+",
       'remote = { records = true }, workflows = { stalled_after = "500ms" },',
-      ('good = { "http-send", url = "http://%s/good" }, bad = { "http-send", url = "http://%s/bad" },'):format(
-        server.address, server.address))
+      ('good = { "http-send", url = "http://%s/good" }, bad = { "http-send", url = "http://%s/bad" },'
+        .. 'picky = { "http-send", url = "http://%s/picky" },'):format(server.address, server.address, server.address))
   end)
 
   teardown(function()
@@ -112,14 +113,61 @@ describe("the health of a workflow on a daemon", function()
     assert.is_nil(output:find("fleet", 1, true), output)
   end)
 
-  it("rolls back a version that stalls", function()
-    fleet:apply("orders", definition "good")
-    wait_listed("orders", function(row) return row.written > 0 end)
-    fleet:apply("orders", definition "bad")
-    local rollout <const> = helper.wait_until("the rollback", 60, function()
-      local found <const> = fleet:ask("workflow", "rollouts")[1]
-      return found and found.state == "back" and found
+  it("reports a stall when the destination rejects every record", function()
+    fleet:apply("rejected", definition "picky")
+    local row <const> = wait_listed("rejected", function(row) return row.state == "stalled" end)
+    assert.matches("^http%-send: every record fails: .* with HTTP status 400", row.message)
+  end)
+
+  it("rolls back a version that stalls, whatever its source and destination are", function()
+    fleet:pulse("stream", "create", "full", "--messages", "3", "--keep", "unread")
+    local input <const> = helper.write(fleet.folder .. "/swap.jsonl", '{"id":1}\n')
+    fleet:start_daemon("d2", fleet:pulse("daemon", "invite", "--labels", "site=c"):match "%x+",
+      'remote = { records = true }, workflows = { stalled_after = "500ms" },',
+      ('good = { "http-send", url = "http://%s/good" }, bad = { "http-send", url = "http://%s/bad" },'
+        .. 'input = { "file", path = %q },'):format(server.address, server.address, input))
+    local unauthorized <const> = "http%-send: .* answers 401"
+    local versions <const> = {
+      orders = { '{ "generate", rate = 20 }, { "http-send", connection = "bad" }', unauthorized },
+      swapped = { '{ "file", connection = "input" }, { "http-send", connection = "bad" }', unauthorized },
+      buffered = { '{ "generate", rate = 20 }, { "stream", stream = "full" }', "stream: cannot forward records to " },
+    }
+    for name in pairs(versions) do fleet:apply(name, definition("good", "c")) end
+    for name in pairs(versions) do wait_listed(name, function(row) return row.written > 0 end) end
+    for name, version in pairs(versions) do
+      fleet:apply(name, ('return { on = { site = "c" }, %s }'):format(version[1]))
+    end
+    for name, version in pairs(versions) do
+      local rollout <const> = helper.wait_until("the rollback of " .. name, 60, function()
+        for _, found in ipairs(fleet:ask("workflow", "rollouts")) do
+          if found.name == name and found.state == "back" then return found end
+        end
+      end)
+      assert.matches("^the new version stalled on 1 of 1 daemons: " .. version[2], rollout.reason)
+      wait_listed(name, function(row) return row.state == "running" end)
+    end
+    assert.is_nil(fleet:log_of("d2"):find "forwarding resumed")
+    helper.wait_until("the webhook", 60, function()
+      for _, data in ipairs(notifications) do
+        if data.code == "rollout_rolled_back" and data.workflow == "orders" then return true end
+      end
     end)
-    assert.matches("^the new version stalled on 1 of 1 daemons: http%-send: .* answers 401", rollout.reason)
+  end)
+
+  it("does not call a healthy single node unresponsive or under-replicated, even for a narrow role", function()
+    fleet:pulse("role", "set", "team", "--", "hypha:read:workflows", "hypha:read:members")
+    local admin <const> = fleet:pulse("user", "set", "ada", "--role", "admin"):match "%S+"
+    local narrow <const> = fleet:pulse("user", "set", "nia", "--role", "team"):match "%S+"
+    local function get(token, path)
+      local curl <const> = helper.spawn { "curl", "-sS", "-H", "Authorization: Bearer " .. token,
+        ("http://127.0.0.1:%d/api/v1%s"):format(fleet.port, path) }
+      curl:wait_end()
+      return curl.out
+    end
+    assert.not_matches("under_replicated", get(admin, "/findings"))
+    local findings <const> = get(narrow, "/findings")
+    assert.not_matches("node_unresponsive", findings)
+    assert.matches("you are not allowed to check this node", findings)
+    assert.matches("EDENIED", get(narrow, "/top?view=leaders"))
   end)
 end)

@@ -111,6 +111,17 @@ test("a narrow role sees “Not allowed” instead of empty tables", async () =>
   await page.context().close();
 });
 
+test("a role that may not read records is not offered live records", async () => {
+  await cluster.ask("PUT", "/roles/team", {
+    right: ["hypha:read:workflows", "hypha:read:members", "hypha:manage:workflows/rejected"],
+  });
+  const { credential } = await cluster.ask("PUT", "/users/tom", { role: "team" });
+  const { page } = await visit("workflow/rejected", credential);
+  await page.getByRole("button", { name: "Live records" }).click();
+  await page.getByText("You do not have permission to view live records").waitFor();
+  await page.context().close();
+});
+
 const REASONS = {
   broken: /unknown connection 'missing'/,
   homeless: /a daemon with the labels site=oslo/,

@@ -3,11 +3,11 @@
 import { API, get, path, post } from "../api.js";
 import { h, fill } from "../dom.js";
 import { clock } from "../numbers.js";
-import { button, link, state } from "../parts/controls.js";
+import { button, link, state, unavailable } from "../parts/controls.js";
 import { changes, code, parse, record } from "../parts/code.js";
 import { dialog } from "../parts/dialog.js";
 import { address } from "../routes.js";
-import { me } from "../session.js";
+import { may, me } from "../session.js";
 
 /** @typedef {{ step: string, json?: string, size?: number, failed?: string }} Sight of a record after a step */
 /** @typedef {{ source: string, record: number, steps: Sight[] }} Seen */
@@ -209,6 +209,8 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen, troubles }) {
   function follow() {
     if (draft.isNew)
       return fill(panel, h("p", { class: "lead" }, "The workflow is not running yet. Publish it to see live records."));
+    if (!may("workflow tap"))
+      return fill(panel, unavailable("live records", 403, `This requires hypha:read:records/${draft.name}.`));
     /** @type {{ at: number, seen: Seen }[]} */
     const taps = [];
     const rows = h("div", {

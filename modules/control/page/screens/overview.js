@@ -16,6 +16,8 @@ const [ROW_MS, ROWS] = [10000, 360]; // of each chart: an hour
 const ROWS_MIN = 30; // what is known for a shorter time does not fill a chart
 const MINUTE = 6; // rows
 const NEEDS_MAX = 50; // of a kind
+// The overview builds its own, more detailed entries for these findings from the lists of workflows and daemons.
+const LISTED_IN_DETAIL = new Set(["workflow_failed", "workflow_stalled", "daemon_offline"]);
 const THREADS =
   "Thicker lines carry more records. A dashed line means that the daemon is offline and buffers its records.";
 const byName = new Intl.Collator("en", { numeric: true }); // n2 comes before n10
@@ -33,8 +35,7 @@ const byName = new Intl.Collator("en", { numeric: true }); // n2 comes before n1
  * @returns {Need[]}
  */
 function needs({ findings, flows, daemons, reasons }) {
-  // what is wrong with workflows and daemons is said below, with more of it
-  const ofNodes = findings.filter(({ workflow, daemon }) => !workflow && !daemon);
+  const ofNodes = findings.filter(({ code }) => !LISTED_IN_DETAIL.has(code));
   // One cause has one advice: it is said once.
   /** @type {Map<string, any[]>} */
   const causes = new Map();
@@ -60,7 +61,7 @@ function needs({ findings, flows, daemons, reasons }) {
     });
   }
   for (const { workflow, step, reason, count: n } of reasons) {
-    const why = `${some(n, "record")} of ${placed(workflow)} failed and can be retried. Other records are still processed.`;
+    const why = `${some(n, "record")} of ${placed(workflow)} failed and can be retried.`;
     found.push({
       level: "problem",
       what: `${step}: ${reason}`,

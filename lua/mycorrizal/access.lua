@@ -195,8 +195,11 @@ function Access:could(who, system, method)
 end
 
 local function verify(self, credential)
+  local since <const> = self:since(credential:match "^[^:]*")
   local name, signed_s, code = task.await(core.login, self.node.handle, credential)
   if not name then return nil, signed_s, code end
+  -- The user may have changed before this task resumed, and callers bind the session to the current `since`.
+  if self:since(name) ~= since and not signed_s then return nil, STALE, "EDENIED" end
   local user = user_of(self, name)
   local gone_s = user and user.gone_s
   -- A secret (signed_s nil) is the new user's. A token says when it was signed, those of older versions anything.

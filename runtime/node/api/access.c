@@ -25,12 +25,11 @@ static void answer(int status, const char *message, const char *name, myco_resul
 
 struct login_post {
     struct node_post post;
+    struct myco *node;
     myco_result_cb cb;
     void *data;
     char name[MYCO_ACCESS_NAME_MAX + 1];
     uint64_t signed_s; /* of a ticket */
-    bool known;
-    uint8_t hash[CORE_ACCESS_HASH_SIZE];
     size_t size;
     char credential[MYCO_TICKET_MAX];
 };
@@ -46,11 +45,26 @@ static void end_login(struct login_post *login, int status, const char *message)
     myco_free(login);
 }
 
+/* Returns the user's current salt, followed by the hash, or NULL if the user has no secret. */
+static const uint8_t *stored_secret(const struct login_post *login)
+{
+    char document[MYCO_ACCESS_NAME_MAX + 1];
+    snprintf(document, sizeof document, "user/%.63s", login->name);
+    const struct myco_access_record *user = core_access_get(login->node->core, document);
+    const uint8_t *bytes = user ? user->document : NULL;
+    return user && user->size >= CORE_ACCESS_SECRET_SIZE && bytes[0] == 1 ? bytes + 1 : NULL;
+}
+
+/* The user is read again, because the secret may have been replaced while the login waited. */
 static void on_hashed(int status, const uint8_t hash[CORE_ACCESS_HASH_SIZE], void *data)
 {
     struct login_post *login = data;
-    if (status == 0 && (!myco_seal_same(hash, login->hash, sizeof login->hash) || !login->known))
-        status = MYCO_EDENIED;
+    if (status == 0 && !login->node->core) status = MYCO_ECLOSED;
+    if (status == 0) {
+        const uint8_t *stored = stored_secret(login);
+        if (!stored || !myco_seal_same(hash, stored + CORE_ACCESS_SALT_SIZE, CORE_ACCESS_HASH_SIZE))
+            status = MYCO_EDENIED;
+    }
     end_login(login, status, status == MYCO_EDENIED ? DENIED : status ? myco_strerror(status) : "");
 }
 
@@ -63,17 +77,11 @@ static void compare_secret(struct myco *node, struct login_post *login)
         end_login(login, MYCO_EDENIED, DENIED);
         return;
     }
-    char document[MYCO_ACCESS_NAME_MAX + 1];
     uint8_t salt[CORE_ACCESS_SALT_SIZE] = {0};
     memcpy(login->name, login->credential, size);
-    snprintf(document, sizeof document, "user/%.63s", login->name);
-    const struct myco_access_record *user = core_access_get(node->core, document);
-    const uint8_t *bytes = user ? user->document : NULL;
-    login->known = user && user->size >= CORE_ACCESS_SECRET_SIZE && bytes[0] == 1;
-    if (login->known) {
-        memcpy(salt, bytes + 1, sizeof salt);
-        memcpy(login->hash, bytes + 1 + sizeof salt, sizeof login->hash);
-    }
+    login->node = node;
+    const uint8_t *stored = stored_secret(login);
+    if (stored) memcpy(salt, stored, sizeof salt);
     struct myco_slice secret = myco_bytes(colon + 1, login->size - size - 1);
     int rc = node_logins_hash(node, secret, salt, on_hashed, login);
     if (rc)

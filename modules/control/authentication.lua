@@ -23,7 +23,7 @@ local WRONG_MAX <const>, WRONG_MS <const> = 10, 60000 -- credentials of one clie
 ---@field private node myco.node
 ---@field private public_origin string? The origin of the option public_url.
 ---@field private septum myco.septum?
----@field private known table<string, { name: string, since: integer?, until_ms: number }> by hash of a credential
+---@field private known table<string, { name: string, since: integer?, until_ms: number }> by client and credential
 ---@field private known_count integer
 ---@field private wrong table<string, { count: integer, until_ms: number }> by client
 local Sessions <const> = {}
@@ -60,16 +60,19 @@ local function unauthorized(message, code)
 end
 
 -- Judging one takes time on purpose: it is remembered for a minute. What they may do is looked at each time.
+-- The cache is per client, and comes after the lockout: otherwise a cache hit would confirm a guess at no cost.
 local function log_in(self, credential, client, is_sign_in)
-  local hash, now = core.digest(credential), loop.now_ms()
+  local refused = refuse_guessing(self, client)
+  if refused then return nil, refused end
+  local hash, now = core.digest(client .. " " .. credential), loop.now_ms()
   local known = self.known[hash]
   if known and known.until_ms > now and known.since == self.node.access:since(known.name) then
     if is_sign_in then self.node.audit:sign_in(known.name, client, true) end
     return known
   end
-  local refused = refuse_guessing(self, client)
-  if refused then return nil, refused end
   local name, message, code = self.node.access:login(credential, client)
+  refused = refuse_guessing(self, client) -- concurrent attempts may have reached the limit during the wait
+  if refused then return nil, refused end
   if not name then
     if code == "EDENIED" then count_wrong(self, client) end
     return nil, unauthorized(message, code)

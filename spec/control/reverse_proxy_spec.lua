@@ -143,11 +143,13 @@ describe("a control plane behind nginx", function()
   end)
 
   it("locks out only the client that guesses", function()
-    local guesser = client("tls", "127.0.0.4")
+    local guesser, bearer = client("tls", "127.0.0.4"), "-HAuthorization: Bearer " .. credential
+    assert.equal(200, (guesser("GET", "/session", nil, bearer))) -- the node now caches the credential
     for i = 1, 10 do
       assert.equal(401, (guesser("POST", "/session", { token = "ada:" .. i }, "-H", "X-Forwarded-For: 127.0.1." .. i)))
     end
     assert.equal(429, (guesser("POST", "/session", { token = "ada:11" })))
+    assert.equal(429, (guesser("GET", "/session", nil, bearer)), "a right guess must look like a wrong one")
     assert.equal(401, (client("tls", "127.0.0.5")("POST", "/session", { token = "ada:12" })))
   end)
 

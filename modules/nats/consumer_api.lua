@@ -231,6 +231,9 @@ local function create(request, name, is_durable)
     is_group = source.system == "cytoplasm" and (config.ack_policy ~= "none" or config.durable_name ~= nil),
   }
   need(request, new)
+  -- Delivering is publishing, because every NATS subscriber of the subject receives the messages.
+  local target <const> = config.deliver_subject
+  if target and not target:find "^_INBOX%.[^*>]" then request:need("write", target, "cytoplasm") end
   local old = noted(request, config.name)
   if not old and asked.action == "update" then raise "consumer_absent" end
   local consumer = not old and add(request, new)

@@ -129,7 +129,7 @@ struct nats_subscription *nats_listener(struct nats_client *client, struct myco_
     return NULL;
 }
 
-static void refuse(struct nats_client *client, struct myco_slice subject)
+void nats_deny_subscription(struct nats_client *client, struct myco_slice subject)
 {
     nats_error(client, "Permissions Violation for Subscription to \"%.*s\"", (int)subject.size,
         (const char *)subject.data);
@@ -152,7 +152,7 @@ bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struc
         return false;
     }
     if (!nats_may(client, false, subject)) {
-        refuse(client, subject);
+        nats_deny_subscription(client, subject);
         return false;
     }
     struct nats_subscription *made = myco_alloc(sizeof *made + subject.size + 1);
@@ -195,7 +195,7 @@ void nats_judge(struct nats_client *client, bool may_all)
     MYCO_MAP_EACH (struct nats_subscription, subscription, &client->subscriptions) {
         struct myco_slice subject = myco_str(subscription->subject);
         if (nats_may(client, false, subject)) continue;
-        refuse(client, subject);
+        nats_deny_subscription(client, subject);
         end(subscription);
     }
 }

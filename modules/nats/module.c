@@ -447,6 +447,14 @@ static struct nats_subscription *find_subscription(lua_State *L)
     return client ? nats_subscription(client, optional_slice(L, 3)) : NULL;
 }
 
+/* deny_subscription(id, sid): sends a permissions error, if the subscription still exists */
+static int deny_subscription(lua_State *L)
+{
+    const struct nats_subscription *subscription = find_subscription(L);
+    if (subscription) nats_deny_subscription(subscription->client, myco_str(subscription->subject));
+    return 0;
+}
+
 /* unread(id, sid): bytes that its client has not taken; nil: the subscription is gone */
 static int push_unread(lua_State *L)
 {
@@ -494,9 +502,9 @@ int luaopen_nats(lua_State *L)
     static const luaL_Reg methods[] = {{"address", push_address}, {"inform", inform},
         {"counts", push_counts}, {"admit", admit}, {"refuse", refuse}, {"judge", judge},
         {"clients", push_clients}, {"done", done}, {"begun", note_begun}, {"bucket", note_bucket},
-        {"deny", deny}, {"listener", push_listener}, {"listeners", push_listeners},
-        {"unread", push_unread}, {"send", send_message}, {"close", close_server},
-        {"__gc", forget_server}, {NULL, NULL}};
+        {"deny", deny}, {"deny_subscription", deny_subscription}, {"listener", push_listener},
+        {"listeners", push_listeners}, {"unread", push_unread}, {"send", send_message},
+        {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {
         {"open", open_server}, {"is_subject", is_subject}, {"overlap", overlap}, {NULL, NULL}};
     http_listeners_share(L);

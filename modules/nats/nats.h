@@ -179,6 +179,7 @@ struct nats_subscription *nats_listener(struct nats_client *client, struct myco_
 bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struct myco_slice queue,
     struct myco_slice sid);
 void nats_unsubscribe(struct nats_client *client, struct myco_slice sid, uint64_t most);
+void nats_deny_subscription(struct nats_client *client, struct myco_slice subject);
 void nats_unsubscribe_all(struct nats_client *client);
 /* Rights have changed: what it may not hear any more ends. */
 void nats_judge(struct nats_client *client, bool may_all);

@@ -97,7 +97,6 @@ static void tell_nobody(struct nats_client *client, struct myco_slice reply)
 {
     struct nats_server *server = client->server;
     struct myco_msg msg = {.subject = reply};
-    if (!nats_may(client, true, reply)) return; /* every subscriber of `reply` gets this message */
     myco_buf_clear(&server->headers);
     nats_read_headers(&server->headers, myco_str("NATS/1.0 503\r\n\r\n"), NULL, NULL);
     msg.headers = myco_buf_as_slice(&server->headers);
@@ -157,9 +156,8 @@ void nats_publish(struct nats_client *client, struct myco_slice subject, struct 
         nats_deny(client, subject);
         return;
     }
-    /* A responder in the host program would publish to a subject of the system for this client. */
-    if (reply.size && *(const char *)reply.data == '_' && !nats_may(client, false, reply) &&
-        !nats_may(client, true, reply)) {
+    /* A responder, or the "no responders" status, publishes to `reply` for this client. */
+    if (reply.size && !nats_may(client, true, reply)) {
         nats_deny(client, reply);
         return;
     }

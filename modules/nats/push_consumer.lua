@@ -34,19 +34,27 @@ end
 --- These subscribe now.
 ---@param listeners nats.listener[]
 function Push:set(listeners)
-  self:close()
-  self.listeners, self.said_ms = listeners, loop.now_ms()
-  self:go_on()
   self:tidy()
+  self:close()
+  self.said_ms = loop.now_ms()
+  for _, listener in ipairs(listeners) do
+    if self.serving:unread(listener) then self.listeners[#self.listeners + 1] = listener end
+  end
+  self:go_on()
   beat(self)
 end
 
 --- They have come so far.
 function Push:go_on() self.stalled, self.sent, self.sent_size = nil, 0, 0 end
 
+--- Drops the subscriptions that have ended, and sends an error to those whose user has lost the permission.
 function Push:tidy()
   for i = #self.listeners, 1, -1 do
-    if not self.serving:unread(self.listeners[i]) then table.remove(self.listeners, i) end
+    local listener <const> = self.listeners[i]
+    if not self.serving:unread(listener) then
+      table.remove(self.listeners, i)
+      self.serving.jetstream.server:deny_subscription(listener.client, listener.sid)
+    end
   end
 end
 

@@ -76,10 +76,12 @@ end
 --- Whether a client may do that to the clients of this server.
 ---@param client table
 ---@param method "read"|"manage"
+---@param name string? another object than the clients, such as "config"
 ---@return boolean
-function Who:may(client, method)
+function Who:may(client, method, name)
   local since <const> = client.since ~= 0 and client.since or nil
-  return self.node.access:may({ name = client.user, since = since, from = "redis" }, "hypha", method, "clients") ~= nil
+  local who <const> = { name = client.user, since = since, from = "redis" }
+  return self.node.access:may(who, "hypha", method, name or "clients") ~= nil
 end
 
 ---@param node myco.node

@@ -19,6 +19,8 @@ local LOOK <const> = "2s"        -- for members that came
 ---@field wanted fun(event: table): boolean
 ---@field line fun(event: table, node: string): string
 ---@field together (fun(events: table[]): table[])? what is shown of them
+---@field private denied string? the message with which a node refused the user
+---@field private tasks myco.task[]?
 ---@field private nodes table[]?
 ---@field private events table[]?
 ---@field private by_id table<string, table>?
@@ -152,7 +154,11 @@ end
 
 local function follow_node(watch, node)
   while true do
-    local _, message = ask(watch, node, true)
+    local _, message, code = ask(watch, node, true)
+    if code == "EDENIED" then
+      watch.denied = message
+      return
+    end
     complain(watch, node, message .. "; reconnecting")
     task.sleep(AGAIN)
     if connect(watch, node) then
@@ -170,7 +176,7 @@ local function look_for_members(watch)
       local members = node.client and members_of(node.client)
       for _, member in ipairs(members or {}) do
         local new = add_member(watch, member)
-        if new and new.admin ~= "" then task.spawn(follow_node, watch, new) end
+        if new and new.admin ~= "" then table.insert(watch.tasks, task.spawn(follow_node, watch, new)) end
       end
       if members then break end
     end
@@ -178,18 +184,20 @@ local function look_for_members(watch)
 end
 
 local function go_on(watch)
-  watch.live = true
+  watch.live, watch.tasks = true, {}
   for _, node in ipairs(watch.nodes) do
-    if node.admin ~= "" then task.spawn(follow_node, watch, node) end
+    if node.admin ~= "" then table.insert(watch.tasks, task.spawn(follow_node, watch, node)) end
   end
-  if watch.all then task.spawn(look_for_members, watch) end
-  while true do
+  if watch.all then table.insert(watch.tasks, task.spawn(look_for_members, watch)) end
+  while not watch.denied do
     task.sleep(TOGETHER)
     show_all(watch)
   end
+  for _, running in ipairs(watch.tasks) do running:cancel() end
+  return nil, watch.denied, "EDENIED"
 end
 
---- Shows what one node or all of them tell. With `follow` it does not return.
+--- Shows what one node or all of them tell. With `follow` it returns only if a node denies access.
 ---@param watch pulse.merge
 ---@return table? result of a command
 ---@return string? message
@@ -201,7 +209,7 @@ function M.run(watch)
   local missing
   missing, message, code = history(watch)
   if not missing then return nil, message, code end
-  if watch.follow then go_on(watch) end
+  if watch.follow then return go_on(watch) end
   return {
     items = true,
     missing = #missing > 0 and "the output is incomplete: " .. table.concat(missing, ", ") .. " did not respond" or nil,

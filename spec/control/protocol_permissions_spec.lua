@@ -25,6 +25,15 @@ describe("the protocol servers", function()
     return talk
   end
 
+  -- Creates or updates a push consumer of the stream orders, and returns the response.
+  local function push_to(talk, subject, name)
+    local body <const> = json.encode {
+      stream_name = "orders", config = { name = name or "pushed", deliver_subject = subject, ack_policy = "none" },
+    }
+    talk:send(("PUB $JS.API.CONSUMER.CREATE.orders _INBOX.a.1 %d\r\n%s\r\n"):format(#body, body))
+    return talk:read "consumer_create_response[^\r]*\r\n"
+  end
+
   setup(function()
     site = sites.start()
     site:pulse("septum", "create", "carts", "--hyphae", "1")
@@ -108,11 +117,33 @@ describe("the protocol servers", function()
     end)
 
     it("for the reply subject of a NATS request", function()
-      site:allow("guest", "cytoplasm:write:jobs.>")
+      site:allow("guest", "cytoplasm:write:jobs.>", "cytoplasm:read:readable")
       local talk <const> = nats_client(guest.credential)
-      talk:send "PUB jobs.a _audit 0\r\n\r\nPING\r\n"
-      assert.matches('Permissions Violation for Publish to "_audit"', talk:read "PONG\r\n", 1, true)
+      for _, reply in ipairs { "_audit", "pay", "readable" } do
+        assert.matches('Violation for Publish to "' .. reply, talk:ask("PUB jobs.a " .. reply .. " 0\r\n\r\n"))
+      end
+      assert.not_matches("Violation", talk:ask "PUB jobs.a jobs.b 0\r\n\r\nPUB jobs.a _INBOX.b 0\r\n\r\n")
       talk.connection:close()
+    end)
+
+    it("for the subject to which a push consumer delivers", function()
+      site:allow("guest", "cytoplasm:*:orders", "cytoplasm:read:pay", "cytoplasm:write:mine")
+      local talk <close> = nats_client(guest.credential)
+      assert.matches('"deliver_subject":"mine"', push_to(talk, "mine"))
+      assert.matches("requires the permission cytoplasm:write:pay", push_to(talk, "pay")) -- an update
+      assert.matches("requires the permission cytoplasm:write:pay", push_to(talk, "pay", "other"))
+      talk:ask "SUB pay 2\r\n"
+      site:pulse("stream", "publish", "orders", "pay", "only stored")
+      site:pulse("pub", "pay", "published")
+      assert.not_matches("only stored", talk:read "published")
+    end)
+
+    it("for CONFIG SET", function()
+      for permission, reply in pairs { ["mycel:*:*"] = "^%-NOPERM", ["hypha:manage:config"] = "^%+OK" } do
+        site:allow("guest", permission)
+        local client <close> = redis_client(guest.credential)
+        assert.matches(reply, client:ask("config", "set", "notify-keyspace-events", ""))
+      end
     end)
 
     it("for each HTTP route", function()
@@ -161,6 +192,11 @@ describe("the protocol servers", function()
       local talk <const> = nats_client(guest.credential)
       talk:send "SUB news 2\r\nPING\r\n"
       talk:read "PONG\r\n"
+      local pushed <close> = nats_client(guest.credential)
+      pushed:ask "SUB _INBOX.pushed 2\r\n"
+      push_to(pushed, "_INBOX.pushed", "revoked")
+      site:pulse("stream", "publish", "orders", "orders", "first order")
+      assert.truthy(pushed:read "first order")
       local poll <const> = curl("/values/carts/absent?wait=60s", bearer, '-HIf-None-Match: "0"')
       for _, path in ipairs {
         "/workflows/ticks/tap", "/changes/carts", "/subjects/news", "/streams/orders/follow", "/events",
@@ -185,10 +221,27 @@ describe("the protocol servers", function()
       assert.matches("^%-NOPERM", blocked:read())
       assert.matches("^%-NOPERM", queued:ask "exec")
       assert.truthy(talk:read "Permissions Violation for Subscription")
+      assert.truthy(pushed:read 'Permissions Violation for Subscription to "_INBOX.pushed"')
       talk.connection:close()
       site:pulse("pub", "kept", "still delivered")
       helper.wait_until("the message", 10, function() return unaffected.out:find "still delivered" end)
       site:pulse("workflow", "remove", "ticks")
+    end)
+
+    it("when pulse follows events or the log", function()
+      site:allow("guest", "hypha:read:*")
+      local token <const>, followers = helper.write(site.folder .. "/guest.token", guest.credential), {}
+      for i, words in ipairs { { "events" }, { "log", "--all" } } do
+        followers[i] = site:spawn {
+          helper.build .. "/bin/pulse", "--connect", site:ask "members"[1].admin, "--token", token,
+          words[1], "--follow", words[2],
+        }
+        helper.wait_until("the first line", 20, function() return followers[i].out ~= "" end)
+      end
+      site:allow("guest", "hypha:read:status")
+      for _, process in ipairs(followers) do
+        assert.equal(2, helper.wait_until("pulse to exit", 10, function() return process.status end))
+      end
     end)
 
     it("when the user signs out, or is removed", function()
@@ -237,5 +290,22 @@ describe("the protocol servers", function()
       "redis refused", "redis done", "nats refused", "nats done", "http refused", "http refused", "http done",
     }, seen)
     assert.is_nil(json.encode(entries):find "typo" or json.encode(entries):find "old:pass")
+  end)
+
+  it("give a sign-in that overlaps a password change no access after the change", function()
+    -- Passwords are hashed in order, so these sign-ins begin before the change, and end after its hash.
+    assert.matches("^0%s*$", site:pulse("-e", [[
+      local task, access, admitted, pending = require "mycorrizal.task", node.access, 0, 5
+      assert(access:set("user", "racer", { roles = { "reader" } }, "old"))
+      local old = access:since "racer"
+      task.spawn(function() assert(access:set("user", "racer", { roles = { "reader" } }, "new")) end)
+      for _ = 1, pending do
+        task.spawn(function()
+          if access:login "racer:old" and access:since "racer" ~= old then admitted = admitted + 1 end
+          pending = pending - 1
+        end)
+      end
+      while pending > 0 do task.sleep "10ms" end
+      return admitted]]))
   end)
 end)

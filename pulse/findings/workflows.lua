@@ -14,6 +14,18 @@ function M.cluster.rollout_rolled_back(report, facts)
   end
 end
 
+-- The rollout policy gives a reason only when it holds a version beyond its normal trial.
+function M.cluster.rollout_waiting(report, facts)
+  for _, rollout in ipairs(facts.rollouts or {}) do
+    if rollout.waiting then
+      report("warning", ("the rollout of version %d of %s is not advancing: %s"):format(
+        rollout.version, rollout.name, rollout.waiting),
+        ("check the workflow with `pulse workflow list`, and publish a corrected version. To accept this version "
+          .. "anyway, run: pulse workflow rollout %s --at-once"):format(rollout.name), { workflow = rollout.name })
+    end
+  end
+end
+
 -- Calls visit(status, where) for each workflow on a node or on a connected daemon.
 local function each_workflow(facts, visit)
   for _, item in ipairs(facts.workflows or {}) do

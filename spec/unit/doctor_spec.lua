@@ -96,6 +96,12 @@ local CLUSTER_CASES <const> = {
   ["the workflow orders does not run: no such table"] = function(facts)
     facts.workflows = { { name = "orders", state = "failed", message = "no such table", node = "" } }
   end,
+  ["the rollout of version 2 of orders is not advancing: waiting for a record"] = function(facts)
+    facts.rollouts = {
+      { name = "orders", version = 2, state = "trying", waiting = "waiting for a record" },
+      { name = "carts", version = 2, state = "trying" },
+    }
+  end,
   ["this daemon is offline"] = function(facts)
     local running = { name = "orders", state = "failed" }
     facts.daemons = { { name = "berlin", state = "away", workflows = { running } }, { state = "revoked" } }

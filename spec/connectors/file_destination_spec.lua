@@ -69,6 +69,29 @@ describe("a file as a destination", function()
     assert.equal('{"id":1}\n{"id":2}\n', read())
   end)
 
+  it("keeps an empty file and a link that the user prepared, when it recovers from a crash", function()
+    local uv <const> = require "luv"
+    assert(uv.fs_chmod(helper.write(folder .. "/private.jsonl", ""), tonumber("600", 8)))
+    assert(uv.fs_symlink("target.jsonl", folder .. "/link.jsonl"))
+    for _, name in ipairs { "private.jsonl", "link.jsonl" } do
+      local output <const> = open { path = folder .. "/" .. name }
+      assert(output:write { { id = 1 } })
+      output:close()
+      open { path = folder .. "/" .. name }:close()
+      assert.equal("", read(name))
+    end
+    assert.equal(tonumber("600", 8), uv.fs_stat(folder .. "/private.jsonl").mode & tonumber("777", 8))
+    assert.equal("target.jsonl", uv.fs_readlink(folder .. "/link.jsonl"))
+  end)
+
+  it("refuses a path that is not a regular file", function()
+    assert.equal(0, helper.run_program { "mkfifo", folder .. "/pipe" }.status)
+    local output <const>, message <const> =
+      connector.destination("file", { path = folder .. "/pipe" }, { folder = folder .. "/own", base = folder })
+    assert.is_nil(output)
+    assert.matches("is a device, pipe or socket", message)
+  end)
+
   -- Lines for one batch: so many that they are written in bulk, or few.
   local function lines(from, count)
     local made = {}

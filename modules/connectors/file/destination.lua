@@ -109,11 +109,12 @@ local function begin(self)
   local path = self.is_whole and hidden(self.path) or self.path
   local is_inside <const>, escape, refusal = self.confinement:check(path)
   if not is_inside then return nil, escape, refusal end
+  local existed <const> = file.stat(path) ~= nil
   local opened, message, code = output.open(path, began)
   if not opened then return nil, message, code end
   local ok
   ok, message, code = file.sync_folder(self.folder)
-  if ok then ok, message, code = self.journal:add(opened) end
+  if ok then ok, message, code = self.journal:add(opened, existed) end
   if not ok then
     opened:close()
     return nil, message, code
@@ -175,7 +176,9 @@ end
 local function take_back(self, begun)
   local path = find(self, begun.device, begun.inode, begun.path)
   if not path then return true end
-  if begun.size == 0 then return file.remove(path) end
+  -- A file or link that the user prepared is only emptied, so that it keeps its owner and mode.
+  local is_prepared <const> = begun.existed and path == begun.path or file.is_link(path)
+  if begun.size == 0 and not is_prepared then return file.remove(path) end
   local opened <close>, message, code = output.open(path, 0)
   if not opened then return nil, message, code end
   return opened:cut(begun.size)
@@ -228,6 +231,11 @@ local function check_place(path, folder)
   if glob.is_pattern(path) and not file.stat(path) then
     return nil, path .. " is a glob pattern, but a destination needs a single file name. To use this step as a second "
       .. "source, set `after = {}`", "EINVAL"
+  end
+  local existing <const> = file.stat(path)
+  if existing and existing.type ~= "file" and existing.type ~= "directory" then
+    return nil, ("cannot write to %s, because it is a device, pipe or socket: set `path` to a regular file, or use the "
+      .. "`stdout` destination"):format(path), "EINVAL"
   end
   if stat and stat.type == "directory" then return true end
   return nil, ("the directory %s does not exist: create it, or change `path`"):format(folder), "ENOTFOUND"

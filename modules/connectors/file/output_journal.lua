@@ -13,6 +13,7 @@ local M <const> = {}
 ---@field device integer
 ---@field inode integer
 ---@field size integer
+---@field existed boolean? The file was there before the destination opened it.
 
 ---@class connectors.file.journal
 ---@field begun connectors.file.begun[]
@@ -50,12 +51,13 @@ end
 
 --- Returns once it is durable.
 ---@param output connectors.file.output
+---@param existed boolean
 ---@return true?
 ---@return string? message
 ---@return string? code
-function Journal:add(output)
+function Journal:add(output, existed)
   self.begun[#self.begun + 1] = {
-    path = output.path, device = output.device, inode = output.inode, size = output.size,
+    path = output.path, device = output.device, inode = output.inode, size = output.size, existed = existed,
   }
   local ok, message, code = write(self)
   if not ok then table.remove(self.begun) end

@@ -188,9 +188,10 @@ end
 ---@param who myco.who
 ---@param system string
 ---@param method string
+---@param group string? consider only this group and the names in it
 ---@return boolean
-function Access:could(who, system, method)
-  return right.covers_some(self:may(who) and rights_of(self, who.name) or {}, system, method)
+function Access:could(who, system, method, group)
+  return right.covers_some(self:may(who) and rights_of(self, who.name) or {}, system, method, group)
     or self:may(who, system, method) ~= nil
 end
 

@@ -9,7 +9,7 @@ local function is_for(node, who, name)
   for _, need in ipairs(rights.of { op = "command", name = name } or { { "admin", "manage", "" } }) do
     local system, method, to, group = table.unpack(need)
     local is_open = to == "" or to == (group or "") .. "/"
-    local is_allowed = is_open and node.access:could(who, system, method)
+    local is_allowed = is_open and node.access:could(who, system, method, group)
       or node.access:may(who, system, method, to, group)
     if not is_allowed then return false end
   end

@@ -76,10 +76,12 @@ end
 ---@param rights table[]
 ---@param system string
 ---@param method string
+---@param group string? consider only this group and the names in it
 ---@return boolean
-function M.covers_some(rights, system, method)
+function M.covers_some(rights, system, method, group)
   for _, right in ipairs(rights) do
-    if is_for(right, system, method) then return true end
+    local is_in_group <const> = not group or fits(right, group) or right.name:sub(1, #group + 1) == group .. "/"
+    if is_in_group and is_for(right, system, method) then return true end
   end
   return false
 end

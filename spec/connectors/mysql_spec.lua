@@ -4,6 +4,7 @@ local by_key <const> = require "spec.support.sql_lookup"
 local certificates <const> = require "spec.support.certificates"
 local conformance <const> = require "mycorrizal.workflow.conformance"
 local connector <const> = require "spec.support.connector"
+local dry_run <const> = require "spec.support.dry_run"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 local lag <const> = require "spec.support.lag"
@@ -66,6 +67,34 @@ describe("mysql", function()
     end
     assert.equal("1|a\n1|a\n2|b\n2|b", server:ask "select * from plain order by id")
     assert.equal("1|last1|7\n2|NULL|7", server:ask "select * from keyed order by id")
+  end)
+
+  it("fails a dry run for constraints and privileges, and leaves no trace", function()
+    server:ask [[create table required (id int, x text not null); create table never (id int check (id > 9));
+      create table good (n int auto_increment primary key, id int unique); create table fired (id int) engine = MyISAM;
+      create trigger note after insert on good for each row insert into fired values (1);
+      create user narrow@'127.0.0.1'; grant select on mycorrizal.* to narrow@'127.0.0.1';
+      grant insert on good to narrow@'127.0.0.1'; grant insert on required to narrow@'127.0.0.1']]
+    local url = server.url
+    local function expect(status, text, options)
+      dry_run.expect(status, text, ('{ "mysql", url = %q, %s }'):format(url, options))
+    end
+    expect(1, "every record: Field 'x'", 'table = "required"')
+    expect(1, "every record: CONSTRAINT", 'table = "never"')
+    expect(0, "does not check triggers", 'table = "good", key = "id"')
+    expect(0, "record 2", 'table = "new", create = true')
+    url = url:gsub("//[^@]*@", "//narrow@")
+    expect(1, "INSERT command denied", 'table = "never"')
+    expect(1, "CREATE command denied", 'table = "new", create = true')
+    expect(1, "mycorrizal_positions", 'table = "good"')
+    server:ask "grant create, insert, update on mycorrizal.* to narrow@'127.0.0.1'"
+    expect(0, "cannot use a temporary copy", 'table = "good"')
+    expect(1, "the column x is NOT NULL", 'table = "required"')
+    server:ask "set global read_only = 1"
+    finally(function() server:ask "set global read_only = 0" end)
+    expect(1, "the server is read-only", 'table = "good"')
+    assert.equal("4|1|0", server:ask [[select count(*), max(auto_increment), (select count(*) from fired)
+      from information_schema.tables where table_schema = database()]])
   end)
 
   it("never changes another row that is alike in another unique column", function()

@@ -7,6 +7,7 @@ package.path = package.path:find("./modules/?.lua", 1, true) and package.path
 local clients = require "connectors.s3.client"
 local conformance = require "mycorrizal.workflow.conformance"
 local core = require "mycorrizal.core"
+local dry_run = require "spec.support.dry_run"
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
 local record = require "mycorrizal.record"
@@ -358,5 +359,14 @@ describe("objects of S3", function()
     assert.equal(2, #uploads())
     side.close(open(json.decode(json.encode(place))))
     assert.same({}, uploads())
+  end)
+
+  it("are not created by a dry run, which checks the bucket and the credentials", function()
+    if why_not then return pending(why_not) end
+    local step <const> = ('{ "s3", url = %q }'):format(direct:format "dry/")
+    dry_run.expect(0, "does not check the bucket's quota", step)
+    dry_run.expect(1, "the bucket absent does not exist", (step:gsub("//spec/", "//absent/")))
+    dry_run.expect(1, "the access key", (step:gsub(" }$", ', access_key = "wrong", secret_key = "wrong" }')))
+    assert.same({}, (client:list "dry/"))
   end)
 end)

@@ -67,6 +67,7 @@ describe("the health of a workflow on a daemon", function()
       ['{ "http-send", connection = "bad" }'] = "rejects the credentials with status 401",
       ['{ "file", connection = "late" }'] = "the directory .* does not exist",
       ['{ "sqlite", connection = "shop", table = "missing" }'] = "^sqlite: ",
+      ['{ "stream", stream = "seen", subject = "a.*" }'] = "cannot publish on the subject",
       ['{ "septum", septum = "carts", key = "missing" }'] = "would reject every record: the key field missing",
     } do
       status, result = try(('return { on = { site = "a" }, { "generate", count = 2 }, %s }'):format(destination))
@@ -87,6 +88,9 @@ describe("the health of a workflow on a daemon", function()
   end)
 
   it("reports a stall in the list, doctor, the webhook and the metrics", function()
+    fleet:apply("idle",
+      'return { on = { site = "a" }, { "file", connection = "log" }, { "file", connection = "out" } }')
+    wait_listed("idle", function(found) return found.node == "d1" and found.state == "running" end)
     fleet:apply("stuck", definition "bad")
     local row <const> = wait_listed("stuck", function(row) return row.state == "stalled" end)
     assert.same({ "d1", "http-send" }, { row.node, row.stall.step })

@@ -53,6 +53,12 @@ M.OPTIONS = {
 ---@field id string? by which others name it as one of
 ---@field parents string[]? tables that its foreign keys refer to
 
+--- The checks of a dry run that depend on the database. None of them changes the database.
+---@class myco.workflow.preview
+---@field may_create fun(session: any, name: string): true?, string?
+---@field may_alter (fun(session: any, target: any): true?, string?)?
+---@field rows fun(session: any, fit: myco.workflow.fit, groups: table[]): table[]?, string? the rejected rows
+
 ---@class myco.workflow.fit what a connector gives
 ---@field options table those above, settled
 ---@field log fun(level: string, sentence: string)
@@ -61,6 +67,8 @@ M.OPTIONS = {
 ---@field create fun(types: table<string|integer, string>): true?, string?, string?
 ---@field add fun(target: myco.workflow.fit.target, types: table<string|integer, string>): true?, string?, string?
 ---@field widen fun(target: myco.workflow.fit.target, column: string): boolean?, string?, string? false: it can't be
+---@field preview myco.workflow.preview the checks of a dry run
+---@field session fun(): any the open session
 ---@field target myco.workflow.fit.target? as it was found; nil: to be looked at again
 ---@field rows any of the target's columns
 ---@field private made boolean?
@@ -144,18 +152,25 @@ function Fit:look()
   return true
 end
 
-local function create(self, batch, ...)
+-- Returns the types of the columns that a new table needs for this batch.
+local function new_columns(self, batch, ...)
   if not self.options.key then
     return nil, ("there is no table '%s', and it cannot be created automatically because its primary key is unknown: "
       .. "create the table, or set the option `key`"):format(
       self.options.table), "ENOTFOUND"
   end
-  self.made = true
   local _, _, types = self.library.rows({}):take(batch, false, ...)
   if #M.typed(types) == 0 then
     return nil, "cannot create the table: no column types can be inferred, because all fields of the records are "
       .. "null", "ENOTFOUND"
   end
+  return types
+end
+
+local function create(self, batch, ...)
+  self.made = self.options.key ~= nil
+  local types <const>, message, code = new_columns(self, batch, ...)
+  if not types then return nil, message, code end
   self.log("info", ("creating table %s"):format(self.options.table))
   return self.create(types)
 end
@@ -186,6 +201,40 @@ local function adapt(self, refused, unknown)
   return false
 end
 
+local function would_create(self, batch, ...)
+  if batch:count() > 0 then
+    local types <const>, message, code = new_columns(self, batch, ...)
+    if not types then return nil, message, code end
+    for _, key in ipairs(self.options.key) do
+      if (types[key] or "null") == "null" then
+        return nil, ("cannot create the table: no record has a value for the key column %s"):format(key), "EINVAL"
+      end
+    end
+  end
+  local allowed <const>, message = self.preview.may_create(self.session(), self.options.table)
+  return allowed and {}, message
+end
+
+--- For a dry run: rejects the rows that an insert would leave without a value for a required column.
+---@param groups myco.workflow.tables.group[]
+---@param required string[] columns that are NOT NULL and have no default
+---@return { row: integer, reason: string }[]
+function Fit:lacking(groups, required)
+  local refused <const> = {}
+  for _, group in ipairs(groups) do
+    local present, absent = {}, nil
+    for _, at in ipairs(group.columns) do present[self.target.columns[at].name] = true end
+    for _, name in ipairs(required) do absent = absent or not present[name] and name end
+    for number = group.from, group.what == "put" and absent and group.to or 0 do
+      refused[#refused + 1] = {
+        row = self.rows:row(number),
+        reason = ("the column %s is NOT NULL and has no default, but the record has no such field"):format(absent),
+      }
+    end
+  end
+  return refused
+end
+
 --- What would be refused of a batch; nothing changes.
 ---@param batch any
 ---@param ... any what `rows` is told beside it
@@ -194,17 +243,27 @@ end
 ---@return string? code
 function Fit:would(batch, ...)
   local done, message, code = self:look()
-  if not done and code == "ENOTFOUND" and self.options.create then return {} end
+  if not done and self.options.create and message:find "^there is no table " then
+    return would_create(self, batch, ...)
+  end
   if not done then return nil, message, code end
-  local _, refused, unknown = self.rows:take(batch, false, ...)
+  local _, refused, unknown = self.rows:take(batch, self.options.columns == "ignore", ...)
   local mode = mode_of(self)
   local name = unknown[1]
   if mode == "stop" and name then return nil, M.no_column(self.target, name), "ENOTFOUND" end
-  local out = {}
+  local out, alters = {}, mode == "add" and #M.typed(unknown) > 0
   for _, refusal in ipairs(refused) do
-    if mode ~= "add" or not refusal.wide then out[#out + 1] = refusal end
+    if mode == "add" and refusal.wide then alters = true else out[#out + 1] = refusal end
   end
-  return out
+  if alters and self.preview.may_alter then
+    done, message = self.preview.may_alter(self.session(), self.target)
+    if not done then return nil, message end
+  end
+  local groups <const> = self.rows:groups()
+  for _, group in ipairs(groups) do group.part = self end
+  refused, message = self.preview.rows(self.session(), self, groups)
+  if not refused then return nil, message end
+  return table.move(refused, 1, #refused, #out + 1, out)
 end
 
 --- Takes the rows of a batch into self.rows. Those that the table can't hold are given back.

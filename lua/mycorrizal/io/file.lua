@@ -194,6 +194,12 @@ function M.stat(path)
   return as_stat(found)
 end
 
+--- Returns whether this process may access a path in all of the given ways.
+---@param path string
+---@param mode string Any of the letters "R" (read), "W" (write) and "X" (execute or search).
+---@return boolean
+function M.has_access(path, mode) return uv.fs_access(path, mode) == true end
+
 --- Returns the absolute path without symbolic links, or nil if nothing exists at the path.
 ---@param path string
 ---@return string?

@@ -61,6 +61,7 @@ local M <const> = {}
 ---@field positions fun(handle: any): table<string, table>?
 ---@field forget (fun(handle: any, parts: string[]): true?, string?, string?)? of one with positions: takes these away
 ---@field would (fun(options: table, context: table, batch: any): table?, string?)? what it would refuse; writes nothing
+---@field unchecked string? what `would` cannot check; completes the sentence "the dry run does not check …"
 ---@field write fun(handle: any, batch: any, at: table): any, any, any
 ---@field flush fun(handle: any, is_end: boolean?): any, table|string|nil, string? the second: records that are to come
 ---again after a restart, since they are not safe yet: { [part] = the position from which on }

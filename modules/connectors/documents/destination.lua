@@ -4,6 +4,7 @@
 local confinement <const> = require "mycorrizal.connector.confinement"
 local file <const> = require "mycorrizal.io.file"
 local files <const> = require "mycorrizal.io.directory"
+local writable <const> = require "mycorrizal.connector.writable_path"
 
 local M <const> = {}
 
@@ -77,27 +78,51 @@ local function is_wrong(name)
     or name:find "/$"
 end
 
-function M.write(self, batch)
-  local options <const>, failures = self.options, {}
+-- Returns the name and the content of a record's file; or nil, and why the record is rejected.
+local function file_of(self, fields)
+  local options <const> = self.options
+  local name, content = fields[options.name], fields[options.content]
+  if type(name) == "number" then name = tostring(name) end
+  if is_wrong(name) then
+    local sentence <const> = "%s: '%s' is not a valid file name inside the destination directory"
+    return nil, sentence:format(options.name, tostring(name))
+  end
+  -- The file is created in the directory, and then replaces whatever has its name, so only the directory matters.
+  local is_inside <const>, escape = self.confinement:check(("%s/%s"):format(self.folder, name):match "^(.*)/")
+  if not is_inside then return nil, escape end
+  if type(content) == "string" then return name, content end
+  return nil, ("the field %s is missing or is not a string or bytes, so the file has no content")
+    :format(options.content)
+end
+
+--- For a dry run: checks each record, and that its file could be created. Creates nothing.
+function M.would(options, context, batch)
+  local self <const>, refused <const> = M.open(options, context), {}
   for fields, row in batch:rows() do
-    local name, content = fields[options.name], fields[options.content]
-    if type(name) == "number" then name = tostring(name) end
-    local is_inside, escape = false, nil
-    if not is_wrong(name) then
-      -- The file is created in the directory, and then replaces whatever has its name, so only the directory matters.
-      is_inside, escape = self.confinement:check(("%s/%s"):format(self.folder, name):match "^(.*)/")
-    end
-    if escape then
-      failures[#failures + 1] = { row = row, reason = escape }
-    elseif not is_inside then
-      local sentence = "%s: '%s' is not a valid file name inside the destination directory"
-      failures[#failures + 1] = { row = row, reason = sentence:format(options.name, tostring(name)) }
-    elseif type(content) ~= "string" then
-      failures[#failures + 1] = { row = row, reason = ("the field %s is missing or is not a string or bytes, so the "
-        .. "file has no content"):format(options.content) }
+    local name <const>, reason = file_of(self, fields)
+    if name then
+      local path <const> = ("%s/%s"):format(self.folder, name)
+      local is_writable <const>, message = writable.check_directory(path:match "^(.*)/", true)
+      if not is_writable then return nil, message end
+      if not file.is_link(path) and (file.stat(path) or {}).type == "directory" then
+        return nil, ("cannot write the file %s, because a directory has that name"):format(path)
+      end
     else
-      local done, message, code = write_file(self, name, content)
+      refused[#refused + 1] = { row = row, reason = reason }
+    end
+  end
+  return refused
+end
+
+function M.write(self, batch)
+  local failures <const> = {}
+  for fields, row in batch:rows() do
+    local name <const>, content_or_reason = file_of(self, fields)
+    if name then
+      local done, message, code = write_file(self, name, content_or_reason)
       if not done then return nil, message, code end
+    else
+      failures[#failures + 1] = { row = row, reason = content_or_reason }
     end
   end
   local done, message, code = sync_folders(self)

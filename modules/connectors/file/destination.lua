@@ -14,6 +14,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local names <const> = require "connectors.file.rotated_names"
 local output <const> = require "connectors.file.output"
 local record <const> = require "mycorrizal.record"
+local writable <const> = require "mycorrizal.connector.writable_path"
 
 local M <const> = {}
 
@@ -256,10 +257,24 @@ local function place_of(options, context)
   return path, path:match("^(.*)/[^/]*$")
 end
 
---- For a dry run: checks the path, without creating the file.
-function M.would(options, context)
-  local ok, message = check_place(place_of(options, context))
-  return ok and {}, message
+--- For a dry run: checks the path, and whether the records fit the columns of a CSV file. Creates nothing.
+function M.would(options, context, batch)
+  local path <const>, folder <const> = place_of(options, context)
+  local is_sheet <const> = options.format == "xlsx" or not options.format and path:find "%.xlsx$"
+  local is_whole <const> = options.whole or is_sheet
+  local ok, message = check_place(path, folder)
+  if ok then ok, message = confinement.new({ folder .. "/" }, options.follow_links, context, true):check(path) end
+  if ok then ok, message = writable.check_file(path, is_whole or options.size > 0 or options.every > 0) end
+  if ok and is_sheet then context.log("info", "the dry run does not check whether the records fit an Excel sheet") end
+  if not ok or options.format ~= "csv" then return ok and {}, message end
+  local stat <const> = not is_whole and file.stat(path)
+  local writer <const>, reason = new_writer(
+    { format = "csv", options = options, context = context }, { path = path, size = stat and stat.size or 0 })
+  if not writer then return nil, reason end
+  local known <const> = #batch:failures()
+  batch:write(writer)
+  local failures <const> = batch:failures()
+  return table.move(failures, known + 1, #failures, 1, {})
 end
 
 function M.open(options, context)

@@ -110,5 +110,6 @@ return {
   open = open,
   write = write,
   would = would,
+  unchecked = "whether the endpoint accepts the records, because it sends none",
   close = function(handle) handle.requests:close() end,
 }

@@ -83,6 +83,8 @@ local function find_topic(self, client)
   return client:find_new(name)
 end
 
+M.unchecked = "the permission to write or create topics, or the size limit for messages"
+
 --- For a dry run: logs in and looks for the topic, without a transactional ID that would fence the running workflow.
 function M.would(options, context)
   local server <const>, wrong = servers.read(options, context)

@@ -8,6 +8,7 @@ local fit <const> = require "mycorrizal.connector.schema"
 local kept <const> = require "mycorrizal.connector.positions"
 local native <const> = require "mycorrizal.native_module"
 local positions <const> = require "connectors.mysql.positions"
+local preview <const> = require "connectors.mysql.dry_run"
 local server <const> = require "connectors.mysql.connection_options"
 local sessions <const> = require "connectors.mysql.session"
 local tables <const> = require "mycorrizal.connector.sql_destination"
@@ -51,6 +52,7 @@ local function new_tables(handle)
     local name, keys = options.table, options.key
     return fit.new {
       options = options, log = handle.context.log, library = library,
+      preview = preview, session = function() return handle.session end,
       find = function() return targets.find(handle.session, name, keys) end,
       create = function(types) return targets.create(handle.session, name, keys or {}, types) end,
       add = function(target, types) return targets.add(handle.session, target, types) end,
@@ -79,10 +81,12 @@ end
 local function would(options, context, batch)
   local handle, message, code = open(options, context)
   if not handle then return nil, message, code end
+  local _ <close> = setmetatable({}, { __close = function() drop(handle) end })
   local refused
   refused, message, code = handle.tables:would(batch)
-  drop(handle)
-  return refused, message, code
+  if not refused then return nil, message, code end
+  local is_writable <const>, reason = preview.may_keep_positions(handle.session)
+  return is_writable and refused, reason
 end
 
 -- What failed is kept before the position passes it; with a key nothing passes it.
@@ -136,6 +140,7 @@ local destination <const> = {
   end,
 
   would = would,
+  unchecked = "triggers, foreign keys, the ALTER privilege or conflicts with existing rows",
   write = write,
   close = drop,
 }

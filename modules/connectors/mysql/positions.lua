@@ -15,6 +15,8 @@ local TABLE <const> = [[create table if not exists mycorrizal_positions (home va
   changed timestamp(3) not null default current_timestamp(3) on update current_timestamp(3),
   primary key (home, workflow, edge, number)) engine = InnoDB character set utf8mb4 collate utf8mb4_bin]]
 
+M.CREATE_TABLE = TABLE
+
 local function number(session, part) return ("sha2(%s, 256)"):format(session:text(part)) end
 local OWNER <const> = "number = sha2('', 256)"
 

@@ -7,6 +7,7 @@ local fit <const> = require "mycorrizal.connector.schema"
 local kept <const> = require "mycorrizal.connector.positions"
 local native <const> = require "mycorrizal.native_module"
 local positions <const> = require "connectors.postgres.positions"
+local preview <const> = require "connectors.postgres.dry_run"
 local replica <const> = require "connectors.postgres.replica_role"
 local server <const> = require "connectors.postgres.connection_options"
 local sessions <const> = require "connectors.postgres.session"
@@ -50,9 +51,10 @@ local function new_tables(handle)
     local name, keys = options.table, options.key
     return fit.new {
       options = options, log = handle.context.log, library = library,
+      preview = preview, session = function() return handle.session end,
       find = function()
         local target, message, code = targets.find(handle.session, name, keys)
-        if not target then return nil, message, code end
+        if not target or handle.context.dry then return target, message, code end
         local done
         done, message, code = writing.prepare(handle.session, target)
         if not done then return nil, message, code end
@@ -84,10 +86,12 @@ end
 local function would(options, context, batch)
   local handle, message, code = open(options, context)
   if not handle then return nil, message, code end
+  local _ <close> = setmetatable({}, { __close = function() drop(handle) end })
   local refused
   refused, message, code = handle.tables:would(batch)
-  drop(handle)
-  return refused, message, code
+  if not refused then return nil, message, code end
+  local is_writable <const>, reason = preview.may_keep_positions(handle.session)
+  return is_writable and refused, reason
 end
 
 local function write(handle, batch, at)
@@ -120,6 +124,7 @@ local destination <const> = {
   end,
 
   would = would,
+  unchecked = "triggers, foreign keys, row security policies, partition bounds or conflicts with existing rows",
   write = write,
   close = drop,
 }

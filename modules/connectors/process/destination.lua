@@ -1,6 +1,7 @@
 -- Records for a program, as lines of JSON. Each batch has a program of its own, which has to end well; or one stays,
 -- and answers each line with a line.
 
+local file <const> = require "mycorrizal.io.file"
 local json <const> = require "mycorrizal.json"
 local partners <const> = require "mycorrizal.connector.subprocess"
 
@@ -36,6 +37,21 @@ function M.write(handle, batch)
   if batch:count() == 0 then return true end
   if handle.answers then return ask(handle.partner, batch) end
   return handle.partner:give(batch:json())
+end
+
+M.unchecked = "whether the program accepts the records, because it does not start the program"
+
+--- For a dry run: looks for the program as the shell does, without starting it.
+function M.would(options, context)
+  local program <const> = tostring(options.command[1])
+  local search <const> = program:find("/", 1, true) and "" or os.getenv "PATH" or "/usr/local/bin:/usr/bin:/bin"
+  for directory in (search .. ":"):gmatch "([^:]*):" do
+    local path = directory == "" and program or directory .. "/" .. program
+    if not path:find "^/" then path = context.base .. "/" .. path end
+    if (file.stat(path) or {}).type == "file" and file.has_access(path, "X") then return {} end
+  end
+  return nil, ("cannot run %s: the program does not exist or is not executable. Install it, or change `command`")
+    :format(program)
 end
 
 function M.close(handle) handle.partner:stop() end

@@ -206,6 +206,8 @@ function M.write(self, batch, at)
   return true, failures
 end
 
+M.unchecked = "the permission to write, or whether the server is a replica or out of memory"
+
 --- For a dry run: logs in and checks the key's type, without writing.
 function M.would(options, context, batch)
   local self <const>, wrong = M.open(options, context)

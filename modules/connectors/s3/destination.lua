@@ -154,6 +154,23 @@ function M.open(options, context)
   return nil, message, code
 end
 
+M.unchecked = "the bucket's quota, or whether the store accepts a complete object"
+
+--- For a dry run: sends an empty part of an upload that does not exist. The store checks the credentials, the bucket
+--- and the permission to write, and stores nothing.
+function M.would(options, context)
+  local self <const>, wrong = M.open(options, context)
+  if not self then return nil, wrong end
+  local client <close> = self.client
+  local _, message, code = client:ask {
+    method = "PUT", key = key_of(self, 1, loop.wall_ms() // 1000), body = "",
+    query = { "partNumber", "1", "uploadId", "mycorrizal-dry-run" },
+  }
+  -- Stores report the unknown upload as NoSuchUpload, as NoSuchKey (ECONFLICT) or as an invalid argument (EIO).
+  if not message or message:find "no longer exists$" or code == "ECONFLICT" or code == "EIO" then return {} end
+  return nil, message
+end
+
 function M.stops(self)
   return self.outputs[1] and self.outputs[1].goal or {}
 end

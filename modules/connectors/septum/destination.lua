@@ -70,6 +70,7 @@ return {
   open = open,
   write = write,
   would = would,
+  unchecked = "whether the septum (bucket) is full, or the size limits for keys and values",
   into = function(options) return "septa/" .. options.septum end,
   address = function(options, fields)
     local key, reason = key_of(options, fields)

@@ -5,7 +5,9 @@ local core <const> = require "mycorrizal.core"
 local fit <const> = require "mycorrizal.connector.schema"
 local kept <const> = require "mycorrizal.connector.positions"
 local native <const> = require "mycorrizal.native_module"
+local paths <const> = require "mycorrizal.connector.writable_path"
 local positions <const> = require "connectors.sqlite.positions"
+local preview <const> = require "connectors.sqlite.dry_run"
 local sessions <const> = require "connectors.sqlite.session"
 local tables <const> = require "mycorrizal.connector.sql_destination"
 local targets <const> = require "connectors.sqlite.target_table"
@@ -52,6 +54,7 @@ local function new_tables(handle)
     local name, keys = options.table, options.key
     return fit.new {
       options = options, log = handle.context.log, library = library,
+      preview = preview, session = function() return handle.session end,
       find = function() return targets.find(handle.session, name, keys) end,
       create = function(types) return targets.create(handle.session, name, keys or {}, types) end,
       add = function(target, types) return targets.add(handle.session, target, types) end,
@@ -60,10 +63,13 @@ local function new_tables(handle)
   end, name_of)
 end
 
-local function open(options, context)
+local function path_of(options, context)
+  return options.path:find("^/") and options.path or ("%s/%s"):format(context.base or ".", options.path)
+end
+
+local function open_at(path, options, context)
   local library, message, code = native.load("sqlite")
   if not library then return nil, message, code end
-  local path = options.path:find("^/") and options.path or ("%s/%s"):format(context.base or ".", options.path)
   local handle = { options = options, context = context, path = path, owner = kept.owner(context, options.home) }
   handle.tables = new_tables(handle)
   local done
@@ -74,15 +80,23 @@ local function open(options, context)
   return nil, message, code
 end
 
+local function open(options, context) return open_at(path_of(options, context), options, context) end
+
 -- What `try` shows: it looks at the table, and writes nothing.
 local function would(options, context, batch)
   local handle, message, code = open(options, context)
-  if not handle and code == "ENOTFOUND" and options.create then return {} end -- the file will be made
+  if not handle and code == "ENOTFOUND" and options.create then -- the file will be created
+    local is_writable <const>, reason = paths.check_file(path_of(options, context), true)
+    if not is_writable then return nil, reason end
+    handle, message, code = open_at(":memory:", options, context)
+  end
   if not handle then return nil, message, code end
+  local _ <close> = setmetatable({}, { __close = function() drop(handle) end })
   local refused
   refused, message, code = handle.tables:would(batch)
-  drop(handle)
-  return refused, message, code
+  if not refused then return nil, message, code end
+  local is_writable <const>, reason = paths.check_file(path_of(options, context), true)
+  return is_writable and refused, reason
 end
 
 -- ── Writing ──
@@ -175,6 +189,7 @@ local destination <const> = {
   end,
 
   would = would,
+  unchecked = "triggers, foreign keys or conflicts with existing rows",
   write = write,
   close = drop,
 }

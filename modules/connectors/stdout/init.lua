@@ -26,5 +26,6 @@ return {
   },
   open = open,
   write = write,
+  would = function() return {} end, -- standard output accepts every record
   close = function() end,
 }

@@ -150,11 +150,20 @@ local function write(handle, batch, at)
   return true, failures
 end
 
+local function would(options)
+  local subject <const> = address(options, {})
+  local is_valid <const>, reason = core.check_subject(subject)
+  if is_valid then return {} end
+  return nil, ("cannot publish on the subject '%s': %s. Set `subject` to a valid subject"):format(subject, reason)
+end
+
 return {
   is_inside = true,
   options = OPTIONS,
   open = open,
   write = write,
+  would = would,
+  unchecked = "whether the stream can be created or is full, or the size limit for messages",
   flush = place_of,
   into = function(options) return "streams/" .. options.stream end,
   address = address,

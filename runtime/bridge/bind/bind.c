@@ -12,6 +12,7 @@
 #include "base/option.h"
 #include "base/parse_units.h"
 #include "base/tls_listeners.h"
+#include "stream/subjects.h"
 
 #define NAMES_MAX 255
 
@@ -230,6 +231,19 @@ static int hash(lua_State *L)
     return 1;
 }
 
+/* check_subject(subject): true if a message can have this subject; otherwise nil and the reason. */
+static int check_subject(lua_State *L)
+{
+    struct myco_err err;
+    if (myco_subject_check(myco_str(luaL_checkstring(L, 1)), false, &err)) {
+        lua_pushnil(L);
+        lua_pushstring(L, err.message);
+        return 2;
+    }
+    lua_pushboolean(L, true);
+    return 1;
+}
+
 /* nearest(names, name): which of these was probably meant, and how many letters are wrong; nil: none. */
 static int nearest(lua_State *L)
 {
@@ -289,7 +303,7 @@ int myco__open_core(lua_State *L)
     static const luaL_Reg own[] = {{"guard", myco__lua_guard}, {"release", myco__lua_release},
         {"memory", memory}, {"report", report}, {"note", note}, {"print", print},
         {"refused", refused}, {"version", version}, {"size", size}, {"hash", hash},
-        {"nearest", nearest}, {"spare_memory", spare_memory},
+        {"nearest", nearest}, {"check_subject", check_subject}, {"spare_memory", spare_memory},
         {"settle_libraries", settle_libraries}, {"own", own_file}, {"next_data", next_data},
         {NULL, NULL}};
     luaL_newlib(L, own);

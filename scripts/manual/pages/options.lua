@@ -32,6 +32,7 @@ local VARIABLES <const> = {
   { "NOTIFY_SOCKET", "Nodes", "Socket for status notifications. systemd sets it." },
   { "OTEL_*", "Nodes", "OpenTelemetry settings. See [Distributed tracing](../traces.md)." },
   { "PAGER", "`pulse`", "Program that displays long output." },
+  { "PATH", "Workflows", "Directories that are searched for the program of a `process` step." },
   { "PGHOST", "Workflows", "Default host for the PostgreSQL connectors." },
   { "PGPORT", "Workflows", "Default port for the PostgreSQL connectors." },
   { "PULSE_CONNECT", "`pulse`", "Default for `--connect`." },

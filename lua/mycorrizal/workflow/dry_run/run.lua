@@ -68,9 +68,14 @@ local function asks_destinations(options) return options.is_real or not options.
 -- What the destination would refuse; or what keeps it from taking anything.
 local function ask(plan, engine, step, batch, seen, options)
   local would <const> = step.side.would
-  if not would then return true end
-  local refused, message = task.deadline(WAIT, would, step.options, context_of(plan, engine, step, options), batch)
+  local context <const> = context_of(plan, engine, step, options)
+  if not would then
+    context.log("info", "the dry run does not check this destination, because its connector has no check")
+    return true
+  end
+  local refused, message = task.deadline(WAIT, would, step.options, context, batch)
   if not refused then return nil, ("%s: %s"):format(step.name, message) end
+  if step.side.unchecked then context.log("info", "the dry run does not check " .. step.side.unchecked) end
   local rows, count = {}, 0
   for _, refusal in ipairs(refused) do
     seen:refuse(step.name, refusal.row, refusal.reason)

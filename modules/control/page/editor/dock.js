@@ -194,6 +194,10 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen, troubles }) {
     fill(
       panel,
       records.length > 0 && errors.map((error) => h("p", { class: "note bad", role: "alert" }, error)),
+      records.length > 0 &&
+        messages
+          .filter((message) => message.includes("dry run does not check"))
+          .map((note) => h("p", { class: "note" }, note)),
       h(
         "div",
         { class: "dry" },

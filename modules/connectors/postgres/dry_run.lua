@@ -1,0 +1,216 @@
+-- The checks of a dry run. Privileges come from the catalog and from EXPLAIN, which runs nothing. Rows go to a
+-- temporary table that has the real table's NOT NULL and CHECK constraints, but not its defaults or triggers, in a
+-- read-only transaction that is rolled back. An insert into the real table would consume sequence values.
+
+local trouble <const> = require "connectors.postgres.errors"
+
+local M <const> = {}
+
+local ROWS_TRIED <const> = 100 -- of a group that has a rejected row; each costs two round trips
+
+-- Each of these queries returns the reasons why a write would fail.
+local MAY_CREATE <const> = [[select case when oid is null then 'its schema does not exist, or this user may not use it'
+    else format('permission denied. Run: grant create on schema %%I to %%I', nspname, current_user) end
+  from (select) one left join pg_namespace on nspname = %s
+  where oid is null or not has_schema_privilege(oid, 'create')]]
+local MAY_ALTER <const> = [[select format('permission denied: the records need new or wider columns, but only the owner'
+  ' of table %%s may alter it', oid::regclass) from pg_class where oid = %s and not pg_has_role(relowner, 'usage')]]
+local MAY_WRITE <const> = [[select 'the server is a read-only replica, or this user may only read'
+  where current_setting('transaction_read_only')::boolean]]
+local HAS_PRIVILEGES <const> = [[select format('permission denied for table %%s. Run: grant %%s on %%1$s to %%I',
+    t, string_agg(p, ', '), current_user)
+  from to_regclass(%s) t, unnest('{%s}'::text[]) p where not has_table_privilege(t, p) group by t]]
+local MAY_USE_SEQUENCES <const> = [[select format('permission denied for sequence %%s. Run: grant usage on sequence '
+    '%%1$s to %%I', s.seqrelid::regclass, current_user)
+  from pg_attrdef d join pg_attribute a on (a.attrelid, a.attnum) = (d.adrelid, d.adnum)
+    join pg_depend e on e.classid = 'pg_attrdef'::regclass and e.objid = d.oid and e.refclassid = 'pg_class'::regclass
+    join pg_sequence s on s.seqrelid = e.refobjid
+  where d.adrelid = %s and a.attname not in (%s) and not has_sequence_privilege(s.seqrelid, 'usage, update')]]
+local MAY_STAGE <const> = [[select format('permission denied: writing by key needs a temporary table. Run: grant '
+  'temporary on database %I to %I', current_database(), current_user)
+  where not has_database_privilege(current_database(), 'temporary')]]
+local MAY_COPY <const> = [[select 'the table has row security, which PostgreSQL does not support for COPY: set `key`'
+  where row_security_active(%s::oid)]]
+
+-- Why the constraints may not apply to the records as they are; and why there can be no temporary table.
+local OBSTACLES <const> = [[select relname,
+  case when relkind not in ('r', 'p') or relhasrules then 'it is not an ordinary table'
+    when exists (select from pg_trigger where tgtype & 7 = 7 and tgenabled <> 'D'
+      and (tgrelid = c.oid or tgrelid in (select relid from pg_partition_tree(c.oid))))
+    then 'a trigger may change the rows first' end,
+  case when not has_database_privilege(current_database(), 'temporary') then 'this user may not create temporary tables'
+    when current_setting('transaction_read_only')::boolean then 'the session is read-only'
+    when exists (select from pg_event_trigger where evtenabled <> 'D')
+    then 'creating a temporary table would fire an event trigger' end
+  from pg_class c where oid = %s]]
+local REQUIRED <const> = [[select attname from pg_attribute join pg_type t on t.oid = atttypid where attrelid = %s
+  and attnum > 0 and attnotnull and not atthasdef and attidentity = '' and typdefault is null]]
+
+-- The columns that the rows have or that stay null, and the constraints that need no other column.
+local DEFINITION <const> = [[with kept as (select * from pg_attribute where attrelid = %s and attnum > 0
+    and not attisdropped and (attname in (%s) or not atthasdef and attidentity = ''))
+  select format('%%I %%s%%s', attname, format_type(atttypid, atttypmod), case when attnotnull then ' not null' end)
+  from kept union all select format('constraint %%I check (%%s)', conname, pg_get_expr(conbin, conrelid))
+  from pg_constraint where conrelid = %s and contype = 'c' and conkey <@ array(select attnum from kept)]]
+
+local function first_values(session, sql)
+  local rows <const>, failed = session:ask(sql)
+  if not rows then return nil, (trouble.explain(failed)) end
+  local values <const> = {}
+  for i, row in ipairs(rows) do values[i] = row[1] end
+  return values
+end
+
+local function check(session, ...)
+  for _, sql in ipairs { ... } do
+    local reasons <const>, message = first_values(session, sql)
+    if not reasons or reasons[1] then return nil, message or reasons[1] end
+  end
+  return true
+end
+
+---@param session connectors.postgres.session
+---@param name string
+---@return true?
+---@return string? message
+function M.may_create(session, name)
+  local schema <const> = name:match "^([^.]+)%.[^.]+$"
+  local allowed <const>, reason = check(session, MAY_CREATE:format(schema and session:text(schema) or "current_schema"))
+  return allowed, reason and ("cannot create the table %s: %s"):format(name, reason)
+end
+
+---@param session connectors.postgres.session
+---@param target connectors.postgres.target
+---@return true?
+---@return string? message
+function M.may_alter(session, target) return check(session, MAY_ALTER:format(target.id)) end
+
+--- Checks that the workflow could store its positions.
+---@param session connectors.postgres.session
+---@return true?
+---@return string? message
+function M.may_keep_positions(session)
+  local name <const> = "mycorrizal_positions"
+  local allowed <const>, message = check(session, MAY_WRITE,
+    HAS_PRIVILEGES:format(session:text(name), "select,insert,update"))
+  if not allowed then return nil, message end
+  local found <const>, failure = first_values(session, ("select to_regclass(%s)"):format(session:text(name)))
+  if not found then return nil, failure end
+  if found[1] then return true end
+  return M.may_create(session, name)
+end
+
+-- The names of a group's columns, each passed through the session's method `quoting`.
+local function column_list(session, group, quoting)
+  local names <const> = {}
+  for i, at in ipairs(group.columns) do names[i] = session[quoting](session, group.part.target.columns[at].name) end
+  return table.concat(names, ", ")
+end
+
+local function explain_insert(session, group)
+  local target <const>, values, set = group.part.target, {}, {}
+  for i, at in ipairs(group.columns) do
+    local column <const> = target.columns[at]
+    values[i] = "default"
+    if not column.key then set[#set + 1] = ("N = excluded.N"):gsub("N", { N = session:name(column.name) }) end
+  end
+  local conflict <const> = target.keys[1] and (" on conflict (%s) do %s"):format(
+    table.concat(target.keys, ", "), set[1] and "update set " .. table.concat(set, ", ") or "nothing")
+  return ("explain insert into %s (%s) values (%s)%s"):format(
+    target.sql, column_list(session, group, "name"), table.concat(values, ", "), conflict or "")
+end
+
+local function may_write(session, group)
+  local target <const> = group.part.target
+  if group.what ~= "put" then
+    local privilege = group.what == "move" and "update" or group.what
+    if privilege == "truncate" and target.referenced then privilege = "delete" end
+    local any_column <const> = privilege == "update" and "has_any_column_privilege" or "has_table_privilege"
+    local sql <const> = HAS_PRIVILEGES:gsub("has_table_privilege", any_column)
+    return check(session, sql:format(session:text(target.sql), privilege))
+  end
+  -- A view or a foreign table may accept COPY although it does not accept INSERT, so only a denial is conclusive there.
+  local planned <const>, failed = session:ask(explain_insert(session, group))
+  if not planned and (target.keys[1] or failed.state == "42501") then return nil, (trouble.explain(failed)) end
+  return check(session, MAY_USE_SEQUENCES:format(target.id, column_list(session, group, "text")),
+    target.keys[1] and MAY_STAGE or MAY_COPY:format(target.id))
+end
+
+-- Copies rows, and takes them back. Returns the error, if there is one.
+local function copy_rows(session, sql, group, from, to)
+  session:send("rollback to empty; " .. sql)
+  while true do
+    local kind <const>, value = session:answer()
+    if kind == "copy" then break end
+    if kind == "error" or not kind then
+      session:rest()
+      return value or { message = "the database connection was closed" }
+    end
+  end
+  session:put(group.part.rows, from, to)
+  return session:rest()
+end
+
+-- Adds the rejected rows to `refused`. Returns the error that kept it from finding them, if there is one.
+local function find_rejected(session, name, group, refused)
+  local id <const>, before <const> = group.part.target.id, #refused
+  local parts, failed = session:ask(DEFINITION:format(id, column_list(session, group, "text"), id))
+  if not parts then return failed end
+  for i, row in ipairs(parts) do parts[i] = row[1] end
+  local copy <const> = "pg_temp." .. session:name(name)
+  local columns = column_list(session, group, "name")
+  if group.part.target.keys[1] then -- each row then begins with its number
+    columns, parts[#parts + 1] = "mycorrizal_row, " .. columns, "mycorrizal_row int"
+  end
+  local sql <const> = ("copy %s (%s) from stdin"):format(copy, columns)
+  parts, failed = session:ask(("begin; create temporary table %s (%s); set transaction read only; savepoint empty")
+    :format(copy, table.concat(parts, ", ")))
+  if not parts then return failed end
+  failed = copy_rows(session, sql, group, group.from, group.to)
+  for number = group.from, failed and math.min(group.to, group.from + ROWS_TRIED - 1) or 0 do
+    failed = copy_rows(session, sql, group, number, number)
+    if failed and not trouble.is_data(failed) then return failed end
+    if failed then refused[#refused + 1] = { row = group.part.rows:row(number), reason = trouble.sentence(failed) } end
+  end
+  -- If all of those were rejected, the rest of the group counts as rejected too.
+  for number = group.from + ROWS_TRIED, #refused - before == ROWS_TRIED and group.to or 0 do
+    refused[#refused + 1] = {
+      row = group.part.rows:row(number),
+      reason = ("the record was not checked, because the table rejects the %d similar records before it"):format(
+        ROWS_TRIED),
+    }
+  end
+end
+
+--- Checks the privileges for these groups, and returns the rows that the table's constraints reject.
+---@param session connectors.postgres.session
+---@param fit myco.workflow.fit
+---@param groups myco.workflow.tables.group[]
+---@return { row: integer, reason: string }[]?
+---@return string? message
+function M.rows(session, fit, groups)
+  local target <const> = fit.target --[[@as connectors.postgres.target]]
+  for _, group in ipairs(groups) do
+    local allowed <const>, message = may_write(session, group)
+    if not allowed then return nil, message end
+  end
+  local found <const>, failed = session:ask(OBSTACLES:format(target.id))
+  if not found then return nil, (trouble.explain(failed)) end
+  local name <const>, rewritten, obstacle = found[1][1], found[1][2], found[1][3]
+  local refused <const> = {}
+  for _, group in ipairs(groups) do
+    if group.what == "put" and not rewritten and not obstacle then
+      failed = find_rejected(session, name, group, refused)
+      if session.closed then return nil, (trouble.explain(failed or { message = "the connection was closed" })) end
+      session:ask "rollback"
+      obstacle = failed and "the trial failed: " .. trouble.sentence(failed)
+    end
+  end
+  if not rewritten and not obstacle then return refused end
+  fit.log("info", ("the dry run does not check the constraints of %s, because %s"):format(name, rewritten or obstacle))
+  if rewritten then return {} end
+  local required <const>, message = first_values(session, REQUIRED:format(target.id))
+  return required and fit:lacking(groups, required), message
+end
+
+return M

@@ -76,12 +76,10 @@ end
 --- Whether a client may do that to the clients of this server.
 ---@param client table
 ---@param method "read"|"manage"
----@param name string? another object than the clients, such as "config"
 ---@return boolean
-function Who:may(client, method, name)
+function Who:may(client, method)
   local since <const> = client.since ~= 0 and client.since or nil
-  local who <const> = { name = client.user, since = since, from = "redis" }
-  return self.node.access:may(who, "hypha", method, name or "clients") ~= nil
+  return self.node.access:may({ name = client.user, since = since, from = "redis" }, "hypha", method, "clients") ~= nil
 end
 
 ---@param node myco.node

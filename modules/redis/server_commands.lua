@@ -88,9 +88,7 @@ function M.config(self, client, what, ...)
     return reply.error("ERR CONFIG SET supports only notify-keyspace-events: change other settings in the node's "
       .. "configuration")
   end
-  if not self.who:may(client, "manage", "config") then
-    return reply.error "NOPERM CONFIG SET requires the permission hypha:manage:config"
-  end
+  if client.writes == 0 then return reply.error "NOPERM CONFIG SET requires permission to write to a database" end
   local done <const>, message = events.choose(self, value)
   return done and OK or reply.error("ERR " .. message)
 end

@@ -139,7 +139,7 @@ describe("the protocol servers", function()
     end)
 
     it("for CONFIG SET", function()
-      for permission, reply in pairs { ["mycel:*:*"] = "^%-NOPERM", ["hypha:manage:config"] = "^%+OK" } do
+      for permission, reply in pairs { ["mycel:read:*"] = "^%-NOPERM", ["mycel:*:*"] = "^%+OK" } do
         site:allow("guest", permission)
         local client <close> = redis_client(guest.credential)
         assert.matches(reply, client:ask("config", "set", "notify-keyspace-events", ""))

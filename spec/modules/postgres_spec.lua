@@ -1,6 +1,5 @@
 -- The destination postgres against a real server: what arrives, what is refused, and who may write.
 
-local check_dry_runs <const> = require "spec.support.postgres_dry_run"
 local connector <const> = require "spec.support.connector"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
@@ -317,7 +316,7 @@ describe("postgres", function()
     helper.remove(folder)
   end)
 
-  it("fails a dry run for constraints and privileges, and leaves no trace", function() check_dry_runs(server) end)
+  it("checks constraints and privileges in dry runs", function() require "spec.support.postgres_dry_run"(server) end)
 
   it("makes and widens a table when it is asked to", function()
     local destination = assert(open { table = "made", key = { "shop", "id" }, create = true })

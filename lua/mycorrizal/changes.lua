@@ -85,7 +85,7 @@ function M.item_options(options, fields, batch)
     local name <const>, epoch <const> = fence.of(options)
     local batch_name <const>, batch_epoch <const> = fence.of(batch)
     if name ~= batch_name or epoch ~= batch_epoch then
-      error("one item does not support the option fence; pass it in the options of the whole call",
+      error("an item of a batch does not support the option `fence`; set it in the options of the whole call",
         (select(2, call_site())))
     end
   end

@@ -140,7 +140,7 @@ local STATES <const> = { waiting = 1, running = 2, dead = 4 }
 ---@return string? code
 function Jobs:list(queue, state)
   if state and state ~= "all" and not STATES[state] then
-    return nil, ("cannot list jobs: invalid state '%s'; use waiting, running or dead"):format(state), "EINVAL"
+    return nil, ("cannot list jobs: invalid state '%s'; use 'waiting', 'running' or 'dead'"):format(state), "EINVAL"
   end
   return later.list(self.node, { verb = "list", queue = queue, states = STATES[state] or 7 })
 end

@@ -23,7 +23,7 @@ function M.problem(list)
     return ("item %d of the list is nil, but more items follow; remove the gap"):format(hole)
   end
   local n <const> = rawget(list, "n")
-  if n ~= nil and n ~= count then return ("the list has %d items, but its key 'n' is %s"):format(count, n) end
+  if n ~= nil and n ~= count then return ("the list has %d items, but its length field 'n' is %s"):format(count, n) end
 end
 
 --- Returns `list`. Raises an error if it is a table with a gap or a named key.

@@ -248,7 +248,7 @@ end
 --- - `first` and `last`: the offsets of its oldest and newest messages.
 --- - `first_ms`: the time of its oldest message.
 --- - `bytes`: its size in memory.
---- - `stored` and `segments`: its size in bytes and its number of segments in the object store.
+--- - `stored` and `segments`: how many bytes and segments of the partition are in the object store.
 --- - `asked`: the number of reads that are waiting for messages.
 --- - `groups`: its consumer groups.
 ---

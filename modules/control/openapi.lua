@@ -11,7 +11,7 @@ local SAFE <const> = { GET = true }
 local BYTES <const> = "application/octet-stream"
 local BINARY <const> = { schema = { type = "string", format = "binary" } }
 local ETAG <const> = {
-  ETag = { description = "The tag to send in If-Match or If-None-Match.", schema = { type = "string" } },
+  ETag = { description = "The ETag to send later in If-Match or If-None-Match.", schema = { type = "string" } },
 }
 
 -- "/failed/records/*key" as OpenAPI writes it, and the names in it.
@@ -112,7 +112,7 @@ local function responses(route, has_etag)
   }
   if has_etag then
     found["200"].headers = ETAG
-    found["304"] = { description = "The response still matches the ETag in If-None-Match.", headers = ETAG }
+    found["304"] = { description = "The resource still has the ETag given in If-None-Match.", headers = ETAG }
   end
   return found
 end

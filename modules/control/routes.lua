@@ -77,7 +77,7 @@ local function for_users(node, who_asks, calls)
       function(who, request) return tap.answer(node, who, request) end,
       who = "user", gives = STREAM,
       query = {
-        step = "Shows only the input and output of this step.", daemon = "The daemon that runs the workflow.",
+        step = "Shows only the input and output of this workflow step.", daemon = "The daemon that runs the workflow.",
       },
     },
     {

@@ -52,7 +52,9 @@ function M.cluster.workflow_stalled(report, facts)
   each_workflow(facts, function(item, where)
     if item.state ~= "stalled" then return end
     local advice = "fix the cause, and the workflow continues automatically; see pulse workflow log " .. item.name
-    if (item.failed or 0) > 0 then advice = advice .. ". Its failed records must be retried: see pulse failed list" end
+    if (item.failed or 0) > 0 then
+      advice = advice .. ". Records that already failed are not retried automatically: see pulse failed list"
+    end
     report("problem", ("the workflow %s is stalled: %s"):format(item.name, item.message), advice, where)
   end)
 end

@@ -37,7 +37,8 @@ int node_tls_mode_parse(
             "tls_mode %s: the node was started without a certificate; start it with --tls DIR",
             text);
     }
-    return myco_err(err, MYCO_EINVAL, "tls_mode: '%.40s' is not require, prefer or accept", text);
+    return myco_err(
+        err, MYCO_EINVAL, "invalid tls_mode '%.40s': use 'require', 'prefer' or 'accept'", text);
 }
 
 int node_check_exposure(

@@ -334,8 +334,8 @@ static int set_reading(struct csv *csv, const struct rec_option *option, struct 
     int reading = rec_reading_find(option->value);
     if (!column || column > csv->width || reading < 0)
         return myco_err(err, MYCO_EINVAL,
-            "invalid entry %.*s = \"%.*s\" in the option `read`: it must map a column number to "
-            "dmy, mdy, comma or point",
+            "invalid entry %.*s = \"%.*s\" in the option `read`: map a column number to a date "
+            "order (dmy, mdy) or a decimal separator (comma, point)",
             (int)option->key.size, (const char *)digits, (int)option->value.size,
             (const char *)option->value.data);
     csv->columns[column - 1].reading = (uint8_t)reading;

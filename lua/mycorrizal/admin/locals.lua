@@ -57,7 +57,7 @@ local function unset_variable(name)
   local value = UNSET
   return function()
     if value ~= UNSET then return value end -- `value` must be the first upvalue, for assign().
-    error(("the variable '%s' has no value, because the input that declared it failed; assign it again"):format(name),
+    error(("the variable '%s' has no value, because the code that declared it failed; assign it again"):format(name),
       0)
   end
 end

@@ -332,7 +332,7 @@ return {
     args = { { "kind" } }, flags = { json = JSON }, missing = "the policy kind is unknown", run = history,
   },
   {
-    name = "policy diff", summary = "Compares a policy file or a stored policy version with a stored version.",
+    name = "policy diff", summary = "Compares two stored versions of a policy, or a policy file with a stored version.",
     doc = "`policy diff FILE [VERSION]` compares the file with a stored version, by default the active one.\n`policy "
       .. "diff KIND VERSION [VERSION]` compares two stored versions; the second defaults to the active one.\nVersion 0 "
       .. "is the built-in policy.",

@@ -62,7 +62,7 @@ local MISSED_RULES <const> = { once = true, skip = true, all = true }
 
 local function add_cron(context, args, flags)
   if flags.missed and not MISSED_RULES[flags.missed] then
-    return nil, "--missed must be once, skip or all", "EINVAL"
+    return nil, "--missed must be 'once', 'skip' or 'all'", "EINVAL"
   end
   local allowed, message, code = replace.may(context, "manage", args.name, true)
   if not allowed then return nil, message, code end

@@ -272,7 +272,7 @@ return {
   {
     name = "stream forget", summary = "Deletes a stream's reader or consumer group, and its saved offset.",
     args = { { "stream" }, { "reader", "Name of the reader or consumer group." } },
-    flags = { json = JSON }, missing = "the reader or group does not exist",
+    flags = { json = JSON }, missing = "the stream has no named reader or consumer group with that name",
     run = forget,
   },
   {

@@ -198,8 +198,8 @@ end
 return {
   {
     name = "workflow list", summary = "Lists the workflows, where they run, and their progress.",
-    doc = "The command prints a row for each node that runs a workflow, and a row for each workflow that runs on "
-      .. "daemons or is not running anywhere. LAG is the number of records that have not been read yet.",
+    doc = "A workflow that runs on cluster nodes has one row per node. Any other workflow has a single row. "
+      .. "LAG is the input that has not been delivered yet, in records or bytes, depending on the source.",
     args = {}, client = list, run = list_here,
     flags = {
       json = JSON,

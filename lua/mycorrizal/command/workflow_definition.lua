@@ -199,7 +199,7 @@ return {
   {
     name = "workflow connections", summary = "Lists the named connections that nodes and daemons provide.",
     doc = "Addresses and passwords stay on the machines that define them, and are not shown.", args = {},
-    flags = { json = JSON, daemons = { false, "List only the connections that daemons "
+    flags = { json = JSON, daemons = { false, "List only the named connections that daemons "
       .. "provide." } }, client = connections,
     run = connections_here,
   },

@@ -72,7 +72,7 @@ function Confinement:admits(path)
   local allowed <const>, message = self:check(path)
   if not allowed and not self.has_warned then
     self.has_warned = true
-    self.log("warn", "skipping a file, and any others like it: " .. message)
+    self.log("warn", "skipping a file (further skipped files are not logged): " .. message)
   end
   return allowed == true
 end

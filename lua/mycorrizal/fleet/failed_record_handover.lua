@@ -95,7 +95,8 @@ function M.took(fleet, daemon, body)
   for i, key in ipairs(body.took) do
     keys[i] = tostring(key)
     if keys[i]:sub(1, #body.workflow + 1) ~= body.workflow .. "/" then
-      return nil, "request rejected: one of its failed records belongs to a different workflow", "EINVAL"
+      return nil, ("cannot hand over the failed records of the workflow %s: the request lists a record of "
+        .. "another workflow"):format(body.workflow), "EINVAL"
     end
   end
   local done, message, code = septum:del_many(keys)

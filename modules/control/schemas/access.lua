@@ -3,40 +3,47 @@
 return {
   types = {
     User = {
-      "A user.",
+      "A user account of the cluster.",
       name = "string", roles = "string: The user's roles, separated by commas.", version = "integer",
-      by = "string?: The user who made the last change.",
+      by = "string?: The user who last changed this user account.",
     },
     Role = {
-      "A role.",
+      "A role: a named set of permissions that users can be given.",
       name = "string", rights = "Text: The role's permissions, separated by commas.",
-      version = "integer: The version, which is 0 for a built-in role.",
-      by = "string?: The user who made the last change.",
+      version = "integer: The version of the role's definition, or 0 for a built-in role.",
+      by = "string?: The user who last changed the role.",
     },
     AuditEntry = {
       "An entry of the audit log.",
-      n = "integer?: The entry's sequence number.", time = "string: In RFC 3339 format.", time_ms = "integer?",
-      who = "Text?: The user.", from = "string?: The client's address.", what = "Text: The operation.",
-      on = "Text?: The operation's arguments.", outcome = "Text?", node = "string?: The node that wrote the entry.",
+      n = "integer?: The entry's sequence number in the audit log.",
+      time = "string: When the operation was logged, in RFC 3339 format.", time_ms = "integer?",
+      who = "Text?: The user who requested the operation.",
+      from = "string?: The network address of the client that sent the request.",
+      what = "Text: The operation that was requested.",
+      on = "Text?: The operation's arguments.", outcome = "Text?",
+      node = "string?: The node that wrote the audit log entry.",
     },
     ClusterAudit = {
       "The audit logs of all nodes.",
-      entries = "AuditEntry[]", unreachable = "string[]: The nodes that did not respond.",
+      entries = "AuditEntry[]",
+      unreachable = "string[]: The nodes whose audit logs are missing because the nodes did not respond.",
     },
     AuditVerification = {
-      "The audit log's hash chain is intact.", entries = "integer", hash = "string?: The hash of the last entry.",
+      "The audit log's hash chain is intact.", entries = "integer",
+      hash = "string?: The hash of the last entry in the audit log.",
     },
   },
   responses = {
     ["GET /session"] = {
       "The authenticated user.",
-      name = "string?", node = "string: The responding node.", cluster = "string?",
+      name = "string?", node = "string: The name of the node that answered the request.", cluster = "string?",
       may = "string[]: The pulse commands that the user may run.",
     },
     ["GET /sign-in"] = {
       "The state of the client's session, for the sign-in page.",
-      signed_in = "boolean", has_users = "boolean", node = "string?: The responding node, while there are no users.",
-      oidc_url = "string?: Where single sign-on begins, if it is configured.",
+      signed_in = "boolean", has_users = "boolean",
+      node = "string?: The name of the node that answered. Present only while the cluster has no users.",
+      oidc_url = "string?: The URL that starts single sign-on, if single sign-on is configured.",
     },
     ["POST /session"] = { "The user is signed in, and the response sets the session cookie.", name = "string" },
     ["GET /users"] = "page<User>",
@@ -44,7 +51,7 @@ return {
     ["PUT /users/:name"] = {
       "The user was created or changed.",
       name = "string", roles = "string[]", version = "integer",
-      credential = "string?: The new bearer token, if one was generated. It cannot be retrieved again.",
+      credential = "string?: The new bearer token, if one was generated. The token cannot be retrieved again.",
     },
     ["DELETE /users/:name"] = "Removed",
     ["GET /roles"] = "page<Role>",
@@ -53,7 +60,8 @@ return {
       "The role was created or changed.", name = "string", rights = "Text[]", version = "integer",
     },
     ["DELETE /roles/:name"] = "Removed",
-    ["GET /audit"] = "AuditEntry[]|ClusterAudit|AuditVerification: The entries of the responding node, those of all "
-      .. "nodes (with `all`), or the result of `verify`.",
+    ["GET /audit"] = "AuditEntry[]|ClusterAudit|AuditVerification: The audit log entries of the responding node. "
+      .. "With the parameter `all`, the entries of all nodes. "
+      .. "With `verify`, the result of checking the log's hash chain.",
   },
 }

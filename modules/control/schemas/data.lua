@@ -1,55 +1,65 @@
 -- Response schemas: septa, keys, streams, messages, schedules and jobs.
 
-local EXPIRES <const> = "integer?: The remaining TTL in milliseconds."
+local EXPIRES <const> = "integer?: The key's remaining TTL, in milliseconds."
 
 return {
   types = {
     Septum = {
       "A septum (key-value bucket).",
-      name = "string", id = "integer", version = "integer: The version of its options.",
-      kind = "string: Such as cache or durable.", level = "string: Where a write is stored before it is acknowledged.",
-      hyphae = "integer: The number of shards.", replicas = "integer", min_in_sync = "integer", sharding = "string",
-      ttl_ms = "integer: The default TTL, or 0 for no expiry.", options = "SeptumOption[]?", reshard = "Reshard?",
-      here = "SeptumUsage?", keys = "integer?: The number of keys, with `sizes`.", bytes = "integer?",
-      used = "number?: How much of its size limit is used.",
-      primaries = "map<integer>?: The number of primary shards on each node.",
+      name = "string", id = "integer", version = "integer: The version number of the septum's options.",
+      kind = "string: The kind of septum, such as `cache` or `durable`.",
+      level = "string: The durability level: where a write must be stored before it is acknowledged.",
+      hyphae = "integer: The number of shards in the septum.", replicas = "integer", min_in_sync = "integer",
+      sharding = "string",
+      ttl_ms = "integer: The default TTL of the septum's keys in milliseconds, or 0 for no expiry.",
+      options = "SeptumOption[]?", reshard = "Reshard?",
+      here = "SeptumUsage?",
+      keys = "integer?: The number of keys in the septum. Present if the request has the parameter `sizes`.",
+      bytes = "integer?",
+      used = "number?: The fraction of the septum's size or entry limit in use, whichever is higher.",
+      primaries = "map<integer>?: For each node, the number of the septum's shards for which that node is the primary.",
     },
     SeptumOption = {
       "An option of a septum.",
       option = "string", value = "string", default = "string?", doc = "string",
-      fixed = "string: Why the option cannot be changed, or an empty string.",
+      fixed = "string: Why the option cannot be changed, or an empty string if it can be changed.",
     },
     SeptumUsage = {
-      "A septum's counters on the responding node.",
+      "A septum's usage statistics on the responding node.",
       entries = "integer", bytes = "integer", hits = "integer", misses = "integer", evictions = "integer",
       expirations = "integer", refused = "integer", compression_in = "integer", compression_out = "integer",
     },
     Reshard = {
-      "The progress of a change to the number of shards.",
+      "The progress of resharding, which changes a septum's number of shards.",
       phase = "string", percent = "integer", hyphae = "integer", layout = "integer", attempts = "integer",
       error = "string",
     },
     Entry = {
       "A key and its value.",
       key = "Text", value = "any?", version = "integer", expires_ms = EXPIRES,
-      type = "string?: The type of a collection, such as hash or list.",
+      type = "string?: The value's type if the value is a collection, such as `hash` or `list`.",
     },
     VersionedValue = { "A value and its version.", value = "any", version = "integer", expires_ms = EXPIRES },
     ScanCursor = {
-      "The last item of an incomplete scan.", cursor = "string: Pass it as `cursor` to continue.", note = "string?",
+      "A marker that ends the list of scanned keys when more keys remain.",
+      cursor = "string: The value to pass as the parameter `cursor` to continue the scan.", note = "string?",
     },
     ScanItem = "Entry|ScanCursor",
     Written = { "The value was stored.", version = "integer: The key's new version." },
     Stream = {
-      "A stream.",
-      name = "string", partitions = "integer", messages = "integer?", bytes = "integer?: The bytes in memory.",
-      stored = "integer?: The bytes that are only in the object store.", last = "integer?: The last offset.",
-      groups = "integer?: The number of consumer groups.", since_ms = "integer?: The time of the oldest message.",
+      "A stream: a stored, partitioned log of messages.",
+      name = "string", partitions = "integer", messages = "integer?",
+      bytes = "integer?: How many bytes of the stream are in memory.",
+      stored = "integer?: How many bytes of the stream are only in the object store.",
+      last = "integer?: The offset of the stream's newest message.",
+      groups = "integer?: The number of consumer groups that read the stream.",
+      since_ms = "integer?: The time of the stream's oldest message, in Unix milliseconds.",
     },
     Consumer = {
-      "A consumer group's progress in one partition.",
+      "A consumer group's progress in one partition of a stream.",
       id = "string", stream = "string", name = "string", group = "string?", partition = "integer",
-      members = "string?: The nodes that consume.", lag = "integer", floor = "integer: All up to this offset is done.",
+      members = "string?: The nodes on which the group's consumers run.", lag = "integer",
+      floor = "integer: The offset up to which the consumer group has finished with every message.",
       given = "integer?", held = "integer?", waiting = "integer?", failures = "integer?", dead = "integer?",
     },
     Message = {
@@ -58,8 +68,9 @@ return {
       id = "Text?", headers = "map<Text>?",
     },
     DeadLetter = {
-      "A message that a consumer group gave up on.",
-      offset = "integer", partition = "integer", subject = "Text", data = "any", stream = "string?: Its origin.",
+      "A dead letter: a message that a consumer group failed to process and no longer retries.",
+      offset = "integer", partition = "integer", subject = "Text", data = "any",
+      stream = "string?: The stream that the message came from.",
       group = "string?", attempts = "string?", reason = "Text?",
     },
     DelayedMessage = {
@@ -68,16 +79,20 @@ return {
     },
     Schedule = {
       "A cron schedule.",
-      id = "Text: Its name.", line = "string: The cron expression.", subject = "Text?", queue = "Text?", data = "any?",
-      size = "integer", paused = "boolean", missed = "string: What happens to missed runs.", fired = "integer",
+      id = "Text: The schedule's name.", line = "string: The cron expression.", subject = "Text?", queue = "Text?",
+      data = "any?",
+      size = "integer", paused = "boolean",
+      missed = "string: How the schedule handles runs that it missed: `once` (run once), `skip` or `all` (run each).",
+      fired = "integer",
       skipped = "integer", due_ms = "integer", last_ms = "integer?", made_ms = "integer",
     },
     Queue = { "A job queue.", queue = "Text", waiting = "integer", running = "integer", dead = "integer" },
     Job = {
-      "A job.",
-      id = "Text", queue = "Text", state = "string: Such as waiting, running or dead.", data = "any?",
+      "A job in a job queue.",
+      id = "Text", queue = "Text", state = "string: The job's state, such as `waiting`, `running` or `dead`.",
+      data = "any?",
       size = "integer", priority = "integer", attempts = "integer", retries = "integer", progress = "number",
-      node = "string: The node that ran it last.", note = "Text: The last error or progress note.",
+      node = "string: The node that last ran the job.", note = "Text: The job's last error message or progress note.",
       due_ms = "integer", made_ms = "integer",
     },
   },
@@ -85,23 +100,27 @@ return {
     ["GET /septa"] = "page<Septum>",
     ["POST /septa"] = "Named",
     ["GET /septa/:name"] = "Septum",
-    ["PATCH /septa/:name"] = { "The options were changed.", name = "string", version = "integer" },
+    ["PATCH /septa/:name"] = { "The septum's options were changed.", name = "string", version = "integer" },
     ["DELETE /septa/:name"] = "Deleted",
-    ["GET /septa/:septum/keys"] = "ScanItem[]: The entries, followed by a cursor if there are more.",
-    ["GET /septa/:septum/keys/*key"] = "VersionedValue|Entry[]|any: The stored value. With `version`, the response is "
-      .. "a VersionedValue, and with `keys` it is a list of entries.",
+    ["GET /septa/:septum/keys"] = "ScanItem[]: The key-value entries, followed by a cursor if more remain.",
+    ["GET /septa/:septum/keys/*key"] = "VersionedValue|Entry[]|any: The stored value. With the parameter `version`, "
+      .. "the response is a VersionedValue. With the parameter `keys`, the response is a list of entries.",
     ["PUT /septa/:septum/keys/*key"] = "Written",
     ["DELETE /septa/:septum/keys/*key"] = {
-      "The keys were deleted.", deleted = "boolean|integer: True, or with `keys` the number of deleted keys.",
+      "The keys were deleted.",
+      deleted = "boolean|integer: The number of deleted keys if the request has the parameter "
+        .. "`keys`, and otherwise true.",
     },
     ["POST /septa/:septum/commit"] = {
-      "All changes were applied.",
-      version = "integer", results = "any[]?: The result of each change, if the user may read the septum.",
+      "All changes in the commit were applied.",
+      version = "integer",
+      results = "any[]?: The result of each change in the commit. Present only if the user may read the septum.",
     },
     ["GET /values/:septum"] = {
-      "A page of entries.", items = "Entry[]", next = "string?: The cursor to pass as `after` for the next page.",
+      "A page of a septum's key-value entries.", items = "Entry[]",
+      next = "string?: The cursor to pass as `after` for the next page.",
     },
-    ["GET /values/:septum/*key"] = "any: The value: as bytes if it is a string, and as JSON otherwise.",
+    ["GET /values/:septum/*key"] = "any: The key's value. A string is returned as raw bytes, any other value as JSON.",
     ["PUT /values/:septum/*key"] = "Written",
     ["DELETE /values/:septum/*key"] = { "The key was deleted.", deleted = "boolean" },
 
@@ -109,18 +128,22 @@ return {
     ["POST /streams"] = "Named",
     ["DELETE /streams/:name"] = "Deleted",
     ["GET /streams/:stream/consumers"] = "Consumer[]",
-    ["GET /consumers"] = "Consumer[]|page<Consumer>: All rows, or a page if the request has a list parameter.",
+    ["GET /consumers"] = "Consumer[]|page<Consumer>: All consumers, or one page of them if the request has a paging "
+      .. "or filter parameter.",
     ["GET /streams/:stream/messages"] = "Message[]",
-    ["POST /streams/:stream/messages"] = { "The message was stored.", offset = "integer", partition = "integer" },
+    ["POST /streams/:stream/messages"] = {
+      "The message was stored in the stream.", offset = "integer", partition = "integer",
+    },
     ["GET /streams/:stream/dead-letters"] = "DeadLetter[]",
     ["POST /streams/:stream/dead-letters/retry"] = "Retried",
 
     ["POST /messages"] = {
       "The message was published or scheduled.",
-      published = "integer?: The number of published messages.", id = "Text?: The ID of a delayed message.",
+      published = "integer?: The number of published messages.",
+      id = "Text?: The message's ID, if the message was scheduled for later.",
     },
     ["POST /subjects/*subject"] = "any: An object with the field `published`, and with `offset` if a stream stored the "
-      .. "message. With `wait`, the response is the subscriber's reply.",
+      .. "message. With the parameter `wait`, the response is the subscriber's reply.",
     ["GET /delayed"] = "DelayedMessage[]",
     ["DELETE /delayed/:id"] = "Done",
     ["GET /schedules"] = "page<Schedule>",
@@ -132,7 +155,8 @@ return {
     ["GET /jobs"] = "Queue[]",
     ["GET /jobs/:queue"] = "page<Job>",
     ["POST /jobs/:queue"] = { "The job was queued.", id = "Text" },
-    ["POST /jobs/:queue/retry"] = "Retried|Done: The number of dead jobs that were queued, or Done for a single job.",
+    ["POST /jobs/:queue/retry"] = "Retried|Done: The number of dead jobs that were queued again, or a Done object if "
+      .. "the request named a single job.",
     ["DELETE /jobs/:queue/:id"] = "Done",
   },
 }

@@ -16,9 +16,10 @@ local compile
 
 local function page_of(item)
   return compile {
-    items = item .. "[]: The rows. With the parameter `fields`, each row has only the requested fields.",
-    next = "string?: The cursor to pass as `after` for the next page. The last page has none.",
-    found = "integer?: The total number of matching rows, if `skip` was given.",
+    items = item .. "[]: The rows on this page of the list. With the parameter `fields`, each row has only the "
+      .. "requested fields.",
+    next = "string?: The cursor to pass as `after` for the next page. The last page has no cursor.",
+    found = "integer?: The total number of matching rows, if the request has the parameter `skip`.",
     counts = "map<integer>?: The number of rows for each value of the field named in the `count` parameter.",
     sums = "map<number>?: The total of each field named in the `sum` parameter.",
   }

@@ -3,17 +3,19 @@
 return {
   types = {
     PolicySummary = {
-      "A stored or built-in policy.",
+      "A summary of a policy that is stored in the cluster or is built in.",
       kind = "string", name = "string", version = "integer?", author = "Text?", time_ms = "integer?",
       in_force = "boolean?: Whether the policy is active.", doc = "string?",
       default = "boolean?: Whether this built-in policy is the default of its kind.",
     },
     Policy = {
-      "A policy and its source.",
-      kind = "string", name = "string", source = "Text: The Lua source.", version = "integer?", author = "Text?",
+      "A policy and its Lua source code.",
+      kind = "string", name = "string", source = "Text: The policy's Lua source code.", version = "integer?",
+      author = "Text?",
       time_ms = "integer?", reason = "Text?", built_in = "boolean?", current = "boolean?",
-      restores = "integer?: The version that this one restores, or 0.",
-      failed = "integer?: The version whose failure caused this rollback, or 0.", template = "Text?",
+      restores = "integer?: The earlier policy version that this version restores, or 0 if it is not a rollback.",
+      failed = "integer?: The policy version whose failure caused a rollback to this version, or 0 if none failed.",
+      template = "Text?",
       options = "PolicyOption[]?",
     },
     PolicyOption = {
@@ -21,13 +23,14 @@ return {
     },
     PolicyChange = {
       "An entry of a policy's history.",
-      version = "integer", name = "string?", time = "string: In RFC 3339 format.", time_ms = "integer",
+      version = "integer", name = "string?", time = "string: When the policy was changed, in RFC 3339 format.",
+      time_ms = "integer",
       author = "Text", event = "string", reason = "Text", in_force = "boolean", restores = "integer",
       failed = "integer",
     },
     ActivePolicy = { "The policy is now active.", kind = "string", name = "string", version = "integer" },
     PlacementPreview = {
-      "What a placement policy would move.",
+      "How many shards and bytes of a septum a placement policy would move.",
       septum = "string", hyphae = "integer", moved = "integer", bytes = "integer", primaries = "integer",
     },
     ElectionPreview = {
@@ -35,17 +38,17 @@ return {
       election = "string", leader = "string?", ["would be"] = "string?",
     },
     TopologyPreview = {
-      "The connections that a topology policy would open and close.",
+      "The connections between nodes that a topology policy would open and close.",
       node = "string", role = "string", hub = "string", standby = "string", connections = "integer",
       opens = "integer", closes = "integer",
     },
     WorkflowPreview = {
-      "What an assignment or rollout policy would decide.",
+      "What an assignment or rollout policy would decide for one workflow.",
       workflow = "string", ["would be"] = "string", daemon = "string?", version = "integer?", state = "string?",
       why = "string?",
     },
     ShardingPreview = {
-      "How a sharding policy would distribute a septum's keys.",
+      "How a sharding policy would distribute a septum's keys among the shards.",
       septum = "string", strategy = "string", hyphae = "integer", keys = "integer", counts = "integer[]",
       smallest = "integer", largest = "integer", empty = "integer", complete = "boolean",
     },
@@ -54,9 +57,12 @@ return {
       septum = "string", every_ms = "integer?", retain_ms = "integer?", snapshot_segments = "integer?",
       thin = "ThinningRule[]?",
     },
-    ThinningRule = { "How many older backups are retained.", after_ms = "integer", every_ms = "integer" },
+    ThinningRule = {
+      "A retention rule: of the backups older than `after_ms`, one is kept per `every_ms`.", after_ms = "integer",
+      every_ms = "integer",
+    },
     PolicyPreview = "PlacementPreview|ElectionPreview|TopologyPreview|WorkflowPreview|ShardingPreview"
-      .. "|PersistencePreview: A row of a preview. Its type depends on the kind of the policy.",
+      .. "|PersistencePreview: A row of a policy's dry run. The row's type depends on the kind of policy.",
   },
   responses = {
     ["GET /policies"] = "PolicySummary[]",

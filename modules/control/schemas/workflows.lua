@@ -1,108 +1,137 @@
 -- Response schemas: workflows, their definitions, and failed records.
 
-local STATE <const> = "string: Such as running, waiting, stalled, paused, done, failed or wrong (invalid)."
-local WARNINGS <const> = "string[]?: Problems that do not prevent publishing, such as inline secrets."
+local STATE <const> = "string: The workflow's state, such as `running`, `waiting`, `stalled`, `paused`, `done`, "
+  .. "`failed` or `wrong` (invalid definition)."
+local WARNINGS <const> = "string[]?: Problems that do not prevent publishing the workflow, such as a secret written "
+  .. "in its definition."
 
 return {
   types = {
     Workflow = {
-      "The status of a workflow. Counters are absent while no node or daemon reports on it.",
-      name = "string", state = STATE, message = "Text?: The reason for the state.", doc = "string?", file = "string?",
-      version = "integer?", node = "string?: Where it runs.", epoch = "integer?", since_ms = "number?",
-      records = "integer?: The records read.", written = "integer?", failed = "integer?", bytes = "integer?",
-      rate = "number?: Records per second.", lag = "number?: The records that the source has yet to deliver.",
+      "The status of a workflow. Counters are omitted if no node or daemon reports on the workflow.",
+      name = "string", state = STATE, message = "Text?: Why the workflow is in its current state.", doc = "string?",
+      file = "string?",
+      version = "integer?", node = "string?: The machine on which the workflow runs.", epoch = "integer?",
+      since_ms = "number?",
+      records = "integer?: The number of records that the workflow has read.", written = "integer?",
+      failed = "integer?", bytes = "integer?",
+      rate = "number?: The number of records that the workflow processes per second.",
+      lag = "number?: The input that the workflow has not delivered yet, in records or bytes, depending on the source.",
       of_version = "VersionCounters?", given = "Assignment?", refused = "any?", steps = "Step[]?",
       connections = "StepLink[]?", log = "WorkflowLogLine[]?",
-      nodes = "string[]?: With `all`, the nodes that run it.", daemons = "string[]?: With `all`, the daemons that do.",
+      nodes = "string[]?: The nodes that run the workflow. Present if the request has the parameter `all`.",
+      daemons = "string[]?: The daemons that run the workflow. Present if the request has the parameter `all`.",
       stall = "Stall?", is_retrying = "boolean?", is_busy = "boolean?",
-      waiting_for = "string?: What a waiting workflow waits for: schedule, daemon or node.",
-      urgency = "number?: With `all`, a rank for sorting by the need for attention.",
+      waiting_for = "string?: What the workflow needs before it can run: `schedule` (its next run time), "
+        .. "`daemon` or `node`.",
+      urgency = "number?: How urgently the workflow needs attention, from 1 (done) to 9 (failed). "
+        .. "Present if the request has the parameter `all`.",
     },
-    Stall = { "Where and since when a workflow has made no progress.", step = "string?", since_ms = "number" },
+    Stall = {
+      "The step at which a workflow is stalled, and the time at which it stalled.", step = "string?",
+      since_ms = "number",
+    },
     VersionCounters = {
-      "The counters since the current version started.", records = "integer", written = "integer?", failed = "integer",
+      "A workflow's record counts since its current version started running.", records = "integer",
+      written = "integer?", failed = "integer",
     },
     Histogram = {
-      "A latency histogram.", bounds_us = "integer[]: The upper bounds of the buckets.", counts = "integer[]",
+      "A latency histogram.", bounds_us = "integer[]: The upper bound of each histogram bucket, in microseconds.",
+      counts = "integer[]",
       sum_us = "number",
     },
     Assignment = {
       "The assignment of a workflow to a single daemon.",
-      epoch = "integer: Increases each time the workflow moves.", home = "string: Identifies its stored positions.",
+      epoch = "integer: A counter that increases each time the workflow moves to another daemon.",
+      home = "string: The ID under which destinations store the workflow's read positions, whichever daemon runs it.",
     },
     Step = {
       "The counters of a workflow's step.",
-      name = "string", kind = "string", role = "string: source, transform or destination.", received = "integer",
+      name = "string", kind = "string",
+      role = "string: The step's role in the workflow: `source`, `transform` or `destination`.", received = "integer",
       sent = "integer", failed = "integer", rate = "number?", took_ms = "number", waiting = "integer?",
       write_latency = "Histogram?",
     },
     StepLink = {
-      "The flow of records between two steps.",
+      "The flow of records between two steps of a workflow.",
       from = "string", to = "string", records = "integer", failed = "integer", waiting = "integer?", rate = "number?",
-      rates = "number[]?: The recent rates.",
+      rates = "number[]?: Recent measurements of the records per second between the two steps.",
     },
     WorkflowLogLine = { "A line of a workflow's log.", time_ms = "number", level = "string", text = "Text" },
     Checkpoint = {
-      "How far a destination had received the records at a point in time.",
-      time = "string: In RFC 3339 format.", time_ms = "number", destination = "string",
-      places = "map<any>[]: The position in each part of the source. The fields depend on the source.",
+      "A checkpoint: the source positions up to which a destination had received records at a given time.",
+      time = "string: The time of the checkpoint, in RFC 3339 format.", time_ms = "number", destination = "string",
+      places = "map<any>[]: The read position in each part of the source, such as a file or partition. "
+        .. "The fields depend on the source.",
     },
     Connector = {
-      "A source, transform or destination.",
-      id = "string", kind = "string: source, step or destination.", use = "string: Its name in a definition.",
-      title = "string", doc = "string", connection = "string?: The type of connection that it uses.",
+      "A source, transform or destination that workflows can use.",
+      id = "string", kind = "string: The kind of connector: `source`, `step` (a transform) or `destination`.",
+      use = "string: The name by which a workflow definition refers to the connector.",
+      title = "string", doc = "string", connection = "string?: The type of connection that the connector uses.",
       near = "string?", options = "ConnectorOption[]",
     },
     ConnectorOption = {
       "An option of a connector.",
       name = "string", type = "string", doc = "string", default = "any?", choices = "string[]?", min = "number?",
       max = "number?", required = "boolean?", essential = "boolean?", secret = "boolean?",
-      address = "boolean?: Whether the option belongs in a connection.",
+      address = "boolean?: Whether the option should be set in a named connection instead of in the workflow "
+        .. "definition.",
     },
     Connection = {
-      "A named connection, and the machines that define it.",
-      name = "string", uses = "string[]: Its types.", nodes = "string[]", daemons = "string[]",
+      "A named connection to an external system, and the machines that define it.",
+      name = "string", uses = "string[]: The types with which the machines define the connection.", nodes = "string[]",
+      daemons = "string[]",
     },
     Publication = {
       "A published version of a workflow.",
       name = "string", version = "integer", file = "Text", time_ms = "number", author = "string?", note = "Text?",
-      source = "Text?: The definition. Only GET /definitions/{name} returns it.", warnings = WARNINGS,
-      would_be_refused = "string?: Why its author could not publish it with their current permissions.",
+      source = "Text?: The text of the workflow definition. Only GET /definitions/{name} returns this field.",
+      warnings = WARNINGS,
+      would_be_refused = "string?: Why the author's current permissions would no longer allow publishing this version.",
     },
-    DefinitionProblem = { "An error in a definition.", message = "Text", where = "Text?", line = "integer?" },
+    DefinitionProblem = { "An error in a workflow definition.", message = "Text", where = "Text?", line = "integer?" },
     DefinitionStep = {
-      "A step of a definition.",
+      "A step of a workflow definition.",
       index = "integer", name = "string", kind = "string", use = "string", line = "integer?", options = "map<any>?",
-      after = "string[]: The steps from which it receives records.",
+      after = "string[]: The steps from which this step receives records.",
     },
     DryRun = {
-      "The result of a dry run.", records = "DryRunRecord[]", messages = "Text[]: What the steps logged.",
-      ok = "boolean?: False if the run found an error.", errors = "Text[]?",
+      "The result of a workflow's dry run.", records = "DryRunRecord[]",
+      messages = "Text[]: The messages that the steps logged during the dry run.",
+      ok = "boolean?: False if the dry run found an error.", errors = "Text[]?",
     },
     DryRunRecord = {
-      "One record's path through the steps.", record = "integer", source = "string?", steps = "DryRunStep[]",
+      "One record's path through the workflow's steps in a dry run.", record = "integer", source = "string?",
+      steps = "DryRunStep[]",
     },
     DryRunStep = {
-      "What a step did with a record.",
-      step = "string", json = "Text?: The resulting record, as JSON.", failed = "Text?: The error.",
+      "The result of one workflow step for one record in a dry run.",
+      step = "string", json = "Text?: The record that the step produced, as JSON.",
+      failed = "Text?: The error message, if the step failed on the record.",
     },
     Rollout = {
-      "The rollout of a new version to daemons.",
-      name = "string", version = "integer", before = "integer: The previous version.", state = "string",
-      by = "string?: The canary daemon.", since_ms = "integer", reason = "Text?: Why it was rolled back.",
-      waiting = "Text?: What the rollout waits for.",
+      "The rollout of a new workflow version to daemons.",
+      name = "string", version = "integer", before = "integer: The workflow version that ran before the rollout.",
+      state = "string",
+      by = "string?: The canary: the daemon that tries the new version first.", since_ms = "integer",
+      reason = "Text?: Why the new version was rolled back.",
+      waiting = "Text?: What must happen before the rollout can continue.",
     },
     FailedRecord = {
       "A record that a workflow could not deliver.",
       key = "Text?", workflow = "string", source = "string?", part = "Text?", step = "string", reason = "Text",
-      record = "Text: The record, as JSON.", size = "integer?", time_ms = "number",
+      record = "Text: The failed record, as JSON.", size = "integer?", time_ms = "number",
     },
     FailureReason = {
-      "A group of failed records that have the same reason.",
+      "A group of failed records that failed for the same reason.",
       workflow = "string", step = "string", reason = "Text", count = "integer", last_ms = "number?",
-      general = "Text?: The reason without the values of individual records.", daemon = "string?",
+      general = "Text?: The failure reason, with the values that are specific to one record left out.",
+      daemon = "string?",
     },
-    Discarded = { "The failed records were discarded.", discarded = "integer: The number of records." },
+    Discarded = {
+      "The failed records were discarded.", discarded = "integer: The number of failed records that were discarded.",
+    },
   },
   responses = {
     ["GET /workflows"] = "page<Workflow>",
@@ -117,27 +146,31 @@ return {
     ["GET /connections"] = "page<Connection>",
     ["GET /definitions"] = "page<Publication>",
     ["POST /definitions"] = {
-      "The definition was published, or a dry run succeeded.",
+      "The workflow definition was published, or a dry run succeeded.",
       name = "string", version = "integer?", warnings = WARNINGS,
-      what = "string: new, changed or unchanged. A dry run reports \"would be new\" or \"would change\".",
+      what = "string: The effect on the workflow: `new`, `changed` or `unchanged`. "
+        .. "A dry run reports \"would be new\" or \"would change\".",
     },
     ["POST /definitions/check"] = {
-      "The result of the check. The definition is valid if there are no problems.",
-      name = "string?", doc = "string?", on = "map<any>?: The labels of the daemons that run it.",
+      "The result of checking a workflow definition. The definition is valid if `problems` is empty.",
+      name = "string?", doc = "string?", on = "map<any>?: The labels that a daemon must have to run the workflow.",
       problems = "DefinitionProblem[]", steps = "DefinitionStep[]?", warnings = WARNINGS,
     },
     ["POST /definitions/try"] = "DryRun",
     ["GET /definitions/:name"] = "Publication",
     ["GET /definitions/:name/diff"] = {
-      "The differences between two versions.",
-      name = "string", from = "integer", to = "integer", differs = "boolean", diff = "Text: A unified diff.",
+      "The differences between two versions of a workflow definition.",
+      name = "string", from = "integer", to = "integer", differs = "boolean",
+      diff = "Text: The changes to the definition, as a unified diff.",
     },
     ["DELETE /definitions/:name"] = "Removed",
     ["GET /definitions/:name/versions"] = "page<Publication>",
     ["POST /definitions/:name/rollback"] = "Publication",
     ["POST /definitions/:name/move"] = {
-      "The move has started or finished.",
-      name = "Text", daemon = "string", has_moved = "boolean: False while the former daemon is still handing over.",
+      "The workflow's move to another daemon has started or finished.",
+      name = "Text", daemon = "string",
+      has_moved = "boolean: Whether the move is complete. False while the previous daemon is still handing the "
+        .. "workflow over.",
     },
     ["POST /definitions/:name/rollout"] = "Rollout",
     ["GET /rollouts"] = "page<Rollout>",

@@ -112,8 +112,8 @@ static const struct {
         "option separator: the value must be one character, such as ';'",
         {OPTION("separator", "", "::")}},
     {"a reading of a column that is not there", "",
-        "invalid entry 2 = \"dmy\" in the option `read`: it must map a column number to dmy, mdy, "
-        "comma or point",
+        "invalid entry 2 = \"dmy\" in the option `read`: map a column number to a date order "
+        "(dmy, mdy) or a decimal separator (comma, point)",
         {OPTION("columns", "", "a"), OPTION("read", "2", "dmy")}},
 };
 

@@ -38,10 +38,13 @@ end
 
 -- The start of a stall is remembered, so that the status does not change while nothing happens.
 local function add_progress(duty, status)
+  ---@type myco.workflow.run?
   local run <const> = duty.state == "running" and duty.run or nil
-  for _, step in ipairs(run and status.steps or {}) do
-    local accepted <const> = step.role == "source" and step.sent or step.received - step.failed
-    run.trouble.progress:count(step.name, accepted, step.failed, loop.now_ms())
+  if run then
+    for _, step in ipairs(status.steps or {}) do
+      local accepted <const> = step.role == "source" and step.sent or step.received - step.failed
+      run.trouble.progress:count(step.name, accepted, step.failed, loop.now_ms())
+    end
   end
   local obstacle <const> = run and run.trouble.progress:obstacle(loop.now_ms(), duty.stalled_after_ms)
   local message <const> = obstacle and ("%s: %s"):format(obstacle.step, obstacle.reason:match "^[^\n]*")

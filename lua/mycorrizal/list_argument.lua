@@ -37,6 +37,21 @@ function M.check(call, list)
   return list
 end
 
+--- Like check(), but also raises an error if an item of the list is not a table.
+---@param call string The name of the call, for the error message.
+---@param list table
+---@param example string The form of an item, for the error message.
+---@return table[]
+function M.check_tables(call, list, example)
+  for i, item in ipairs(M.check(call, list)) do
+    if type(item) ~= "table" then
+      error(("%s: item %d of the list is a %s; each item must be a table such as %s"):format(
+        call, i, type(item), example), (select(2, call_site())))
+    end
+  end
+  return list
+end
+
 --- Returns the named fields of an item such as { "put", key, value, if_absent = true }, or nil if it has none.
 ---@param item table
 ---@return table?

@@ -88,7 +88,7 @@ return function(methods)
       pairs_of = {}
       for key, item in pairs(items) do pairs_of[#pairs_of + 1] = { key, item } end
     end
-    for i, item in ipairs(lists.check("put_many", pairs_of)) do
+    for i, item in ipairs(lists.check_tables("put_many", pairs_of, "{ key, value }")) do
       local own <const> = changes.item_options(options, lists.named_fields(item), options)
       local bytes, message, code = item[2], nil, nil
       if not (own and own.raw) then bytes, message, code = value.encode(bytes) end

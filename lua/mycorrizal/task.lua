@@ -251,8 +251,7 @@ end
 local function create(parent, guard, co)
   local task = setmetatable(
     { status = "running", parent = parent, guard = guard, children = {}, on_end = {}, shields = 0 }, Task)
-  task.owner = belongings.of()
-  task.co = co
+  task.owner, task.co = belongings.of(), co
   if parent then parent.children[#parent.children + 1], task.span = task, parent.span end
   return task
 end
@@ -282,6 +281,7 @@ function M.try(fn, ...)
   local parent = running_task()
   check_cancelled(parent)
   local child = create(parent, parent.guard, parent.co) -- Sharing the coroutine keeps this cheap for every message.
+  if parent.shields > 0 then forget_child(parent, child) end -- Inside shield(), a cancellation must not reach it.
   child.joined, current = true, child
   body(child, fn, ...)
   current = parent

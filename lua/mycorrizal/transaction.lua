@@ -1,6 +1,7 @@
 -- Transactions: several keys of one hypha, all or nothing. What stands between { and } in a key alone chooses its
 -- hypha, so "{u:7}.cart" and "{u:7}.total" may go together.
 
+local call_site <const> = require "mycorrizal.call_site"
 local changes <const> = require "mycorrizal.changes"
 local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.fence"
@@ -61,6 +62,23 @@ local function change_of(item, batch)
   return change
 end
 
+local READS <const> = { get = true, check = true }
+
+-- The node rejects a commit that writes a key twice without naming the key.
+local function explain(list, message, code)
+  local written <const> = {}
+  for _, change in ipairs(code == "EINVAL" and list or {}) do
+    if not READS[change.kind] then
+      if written[change.key] then
+        return nil, ("cannot commit: more than one operation writes the key '%s'; combine them into one operation")
+          :format(change.key), code
+      end
+      written[change.key] = true
+    end
+  end
+  return nil, message, code
+end
+
 local function given(change, result)
   local field = GIVES[change.kind]
   if result.code or (change.kind == "swap" and result.count == 0) then return nil end
@@ -71,7 +89,7 @@ end
 -- ── Step by step ──
 
 --- The object that `septum:transaction()` passes to your function. All writes made through this object are committed
---- together.
+--- together. Its methods raise an error once your function and its child tasks have ended.
 ---@class myco.transaction
 ---@field private septum myco.septum
 ---@field private seen table<string, { item: any, version: integer? }> what was read
@@ -80,8 +98,15 @@ end
 ---@field private options table?
 ---@field private conditions { key: string, options: table }[] The conditions of its writes.
 ---@field private failure { [1]: string, [2]: string }?
+---@field private is_finished boolean?
 local Transaction <const> = {}
 Transaction.__index = Transaction
+
+local function check_open(self, verb, key)
+  if not self.is_finished then return end
+  error(("cannot %s '%s': the transaction has already finished; use it only in the function that received it, or in "
+    .. "tasks that this function starts with task.spawn()"):format(verb, key), (select(2, call_site())))
+end
 
 local function note(self, key)
   if not self.seen[key] and not self.writes[key] then self.order[#self.order + 1] = key end
@@ -96,17 +121,19 @@ local function read(self, key)
       return nil, version, code
     end
     note(self, key)
-    seen = { item = item, version = version }
+    seen = self.seen[key] or { item = item, version = version } -- Another task may have read the key meanwhile.
     self.seen[key] = seen
   end
   return seen.item
 end
 
 local function add_write(self, key, write, options)
+  check_open(self, "write", key)
   changes.check(options)
   write.options = changes.item_options(options, nil, self.options)
   if changes.has_condition(write.options) then
     read(self, key) -- A failure is kept in self.failure.
+    check_open(self, "write", key)
     self.conditions[#self.conditions + 1] = { key = key, options = options }
   end
   note(self, key)
@@ -120,9 +147,16 @@ end
 ---@return string? message
 ---@return string? code
 function Transaction:get(key)
-  local write = self.writes[key]
-  if write then return write.item end
-  return read(self, key)
+  check_open(self, "read", key)
+  if not self.writes[key] then
+    local item, message, code = read(self, key)
+    check_open(self, "read", key)
+    if code then return nil, message, code end
+    if not self.writes[key] then return item end -- Another task may have written the key during the read.
+  end
+  local write <const> = self.writes[key]
+  if write.bytes and write.item == nil then write.item = value.decode(write.bytes) end
+  return write.item
 end
 
 --- Stores a value. The write takes effect only if the transaction commits. A condition refers to the key as it was
@@ -133,7 +167,7 @@ end
 function Transaction:put(key, item, options)
   local bytes, message = value.encode(item)
   if not bytes then error(("'%s': %s"):format(key, message), 2) end
-  add_write(self, key, { kind = "put", item = item, bytes = bytes }, options)
+  add_write(self, key, { kind = "put", bytes = bytes }, options)
 end
 
 --- Deletes a key. The deletion takes effect only if the transaction commits.
@@ -156,6 +190,14 @@ local function changes_of(self, anchor)
   end
   if not anchored then list[#list + 1] = { kind = "check", key = anchor } end
   return list
+end
+
+-- Runs the body and waits for its child tasks. Returns the results of the body, or raises the first error.
+local function run(self, body)
+  local _ <close> = setmetatable({}, { __close = function() self.is_finished = true end })
+  local ended <const> = task.try(body, self)
+  if ended.status == "done" and ended.cancelled then return nil, "cancelled", "ECANCELED" end
+  return ended:result()
 end
 
 -- Returns the commit's version, false if the body must run again, or a failure.
@@ -196,15 +238,15 @@ return function(methods)
   function Septum:commit(items, options)
     check(options)
     local list, out = {}, {}
-    for i, item in ipairs(lists.check("commit", items)) do
+    for i, item in ipairs(lists.check_tables("commit", items, '{ "put", key, value }')) do
       local change, message, code = change_of(item, options)
       if not change then return nil, message, code end
       list[i] = change
     end
     local results, message, code = commit(self, list, options)
-    if not results then return nil, message, code end
+    if not results then return explain(list, message, code) end
     local refused = refusal(results)
-    if refused then return nil, refused.message, refused.code end
+    if refused then return explain(list, refused.message, refused.code) end
     for i, result in ipairs(results) do out[i] = given(list[i], result) end
     return version_of(results), out
   end
@@ -215,7 +257,8 @@ return function(methods)
   --- attempts, the call fails with ECONFLICT. All keys that the transaction uses must be in the same hypha (shard) as
   --- `key`. Returns the return values of `body`. If `body` returns nothing, the call returns the version of the commit.
   --- Nothing is written if the `body` function returns false or raises an error. If the body returns `nil, message`,
-  --- nothing is written and the call fails with that message.
+  --- nothing is written and the call fails with that message. The commit waits for the tasks that `body` starts with
+  --- task.spawn(), and includes their writes. An error in such a task counts as an error in `body`.
   ---@param key string
   ---@param body fun(tx: myco.transaction): any
   ---@param options { timeout: number|string?, fence: any }?
@@ -225,7 +268,7 @@ return function(methods)
     for attempt = 1, ATTEMPTS_MAX do
       local tx = setmetatable(
         { septum = self, options = options, seen = {}, writes = {}, order = {}, conditions = {} }, Transaction)
-      local returned = table.pack(body(tx))
+      local returned = table.pack(run(tx, body))
       if returned[1] == false then return table.unpack(returned, 1, returned.n) end
       local reason, reason_code = handlers.failure(table.unpack(returned, 1, 3))
       if reason then return nil, reason, reason_code end
@@ -264,13 +307,16 @@ return function(methods)
         local fresh, reason, reason_code = change(item)
         message, failed = handlers.failure(fresh, reason, reason_code)
         if message then return nil, message, failed end
-        if fresh == nil then return item, version end
+        if fresh == nil then return stored and value.decode(stored), version end -- `change` may have modified `item`.
         local put = { ttl = options and options.ttl, timeout = options and options.timeout }
         put.fence, put.keep_ttl = options and options.fence, keep_ttl
         put.if_version, put.if_absent = version, version == nil
         local bytes, done
         bytes, message, failed = encode(fresh)
         if bytes then done, message, failed = self:put_bytes(key, bytes, put) end
+        if done and type(fresh) == "table" and encode(fresh) ~= bytes then -- Another task modified it meanwhile.
+          return value.decode(bytes --[[@as string]]), done
+        end
         if done then return fresh, done end
         if failed ~= "ECONFLICT" and failed ~= "EEXISTS" then return nil, message, failed end
       end

@@ -88,4 +88,93 @@ describe("transactions", function()
     assert.equal("integer", math.type(septum:transaction("{t}", function(tx) tx:del("{t}1") end)))
     assert.is_nil(septum:get("{t}1"))
   end)
+
+  it("include the writes of child tasks", function()
+    assert(septum:transaction("{c}", function(tx)
+      tx:put("{c}from", 70)
+      task.spawn(function()
+        task.spawn(function() tx:put("{c}to", (tx:get "{c}to" or 0) + 30) end)
+      end)
+    end))
+    assert.same({ ["{c}from"] = 70, ["{c}to"] = 30 }, (septum:get_many { "{c}from", "{c}to" }))
+  end)
+
+  it("let child tasks that read one key at the same time see each other's writes", function()
+    assert(septum:transaction("{c}", function(tx)
+      local function add() tx:put("{c}sum", (tx:get "{c}sum" or 0) + 1) end
+      for _, child in ipairs { task.spawn(add), task.spawn(add), task.spawn(add) } do child:join() end
+    end, { timeout = "30s" })) -- A read with options always waits.
+    assert.equal(3, (septum:get "{c}sum"))
+  end)
+
+  it("write nothing if a child task fails or the caller is cancelled", function()
+    local failed = task.try(septum.transaction, septum, "{c}", function(tx)
+      tx:put("{c}half", 1)
+      task.spawn(error, "no funds", 0)
+    end)
+    assert.equal("no funds", failed.error)
+    assert.same({ nil, "timed out", "ETIMEDOUT" }, { task.deadline("20ms", septum.transaction, septum, "{c}",
+      function(tx)
+        tx:put("{c}half", 1)
+        task.spawn(task.sleep, "1h")
+      end) })
+    assert.is_nil(septum:get "{c}half")
+  end)
+
+  it("commit in task.shield() although the caller is cancelled", function()
+    task.spawn(function()
+      local caller = assert(task.current())
+      task.shield(septum.transaction, septum, "{c}", function(tx)
+        task.spawn(function() tx:put("{c}shielded", (tx:get "{c}shielded" or 0) + 1) end)
+        caller:cancel()
+        tx:get "{c}other"
+      end)
+    end):join()
+    assert.equal(1, (septum:get "{c}shielded"))
+  end)
+
+  it("raise an error when they are used after they have finished", function()
+    for _, ending in ipairs { function() end, function() return false end, error } do
+      local kept
+      pcall(septum.transaction, septum, "{c}", function(tx)
+        kept = tx
+        return ending()
+      end)
+      for _, method in ipairs { "get", "put", "del" } do
+        local _, message = pcall(function() kept[method](kept, "{c}late", method == "put" and 1 or nil) end)
+        assert.matches("commit_spec.lua:%d+: cannot .* '{c}late': the transaction has already finished", message)
+      end
+    end
+  end)
+
+  it("read back a table as it was when it was put", function()
+    assert.same({ n = 1 }, septum:transaction("{c}", function(tx)
+      local cart = { n = 1 }
+      tx:put("{c}cart", cart)
+      cart.n = 2
+      return tx:get "{c}cart"
+    end))
+  end)
+
+  it("return only stored values from update", function()
+    local version = assert(septum:put("cart", { n = 1 }))
+    assert.same({ { n = 1 }, version }, { septum:update("cart", function(cart) cart.n = 2 end) })
+    local returned = septum:update("cart", function(cart)
+      cart.n = 3
+      task.spawn(function() cart.n = 4 end)
+      return cart
+    end)
+    assert.same({ { n = 3 }, { n = 3 } }, { returned, (septum:get "cart") })
+  end)
+
+  it("name a list item that is not a table", function()
+    assert.error_matches(function() septum:put_many { "a", "b" } end, "put_many: item 1 of the list is a string")
+    assert.error_matches(function() septum:commit { "put", "a", 1 } end, "commit: item 1 of the list is a string")
+  end)
+
+  it("name a key that a commit writes twice", function()
+    local _, message, code = septum:commit { { "incr", "twice", 1 }, { "get", "twice" }, { "incr", "twice", 2 } }
+    assert.equal("EINVAL", code)
+    assert.matches("more than one operation writes the key 'twice'", message)
+  end)
 end)

@@ -1,65 +1,126 @@
-/* The line that is typed: libedit by its callback interface, fed when stdin has something, so that
- * it never blocks the loop. libedit is one editor for each process, and its callbacks carry no
- * data: hence the one static here. Nothing calls into Lua from within libedit: what happened is
- * noted, and returned by read(). */
+/* The REPL's line editor: libedit in unbuffered mode, which handles one key whenever standard input
+ * is readable, so that it does not block the loop. Its callbacks only record what happened, and
+ * read() returns that to Lua.
+ *
+ * Do not use libedit's readline emulation here. Its rl_callback_read_char() writes through
+ * rl_line_buffer after it has reallocated that buffer for a long line. */
 #include "line_editor.h"
 
+#include <histedit.h>
 #include <lauxlib.h>
+#include <limits.h>
 #include <locale.h>
 #include <stdbool.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
 #include <wchar.h>
 
-#include <editline/readline.h>
+/* In bracketed paste mode, the terminal sends pasted text between two markers. */
+#define PASTE_MODE_ON  "\033[?2004h"
+#define PASTE_MODE_OFF "\033[?2004l"
+#define PASTE_START    "\033[200~"
+#define PASTE_END      "\033[201~"
+
+enum {
+    RAW_BYTE = 0xDC00, /* Plus a byte: stands for a byte that the locale cannot decode. */
+    CTRL_D = 4,
+    TAB_WIDTH = 8,
+};
 
 static struct {
-    bool started, prepared, at_end, has_line, tab;
-    char *text;
+    EditLine *line;
+    History *history;
+    bool started, tab, pasting;
+    size_t end_matched; /* How many bytes of PASTE_END were just read. */
+    char prompt[256];
 } editor;
 
-static void on_line(char *text)
+static bool has_input(void)
 {
-    editor.has_line = text != NULL;
-    editor.at_end = text == NULL;
-    editor.text = text;
-    rl_set_prompt(""); /* libedit shows a prompt at once; the next one comes with start() */
+    int count = 0;
+    return ioctl(STDIN_FILENO, FIONREAD, &count) == 0 && count > 0;
 }
 
-static int on_tab(int count, int key)
+static char *get_prompt(EditLine *line)
 {
-    (void)count, (void)key;
+    (void)line;
+    return editor.prompt;
+}
+
+/* A tab that more input follows at once was pasted by a terminal that does not mark pastes. */
+static unsigned char on_tab(EditLine *line, int key)
+{
+    (void)key;
+    if (has_input()) return el_winsertstr(line, L"\t") == 0 ? CC_REFRESH : CC_ERROR;
     editor.tab = true;
-    return 0;
+    return CC_NORM;
 }
 
-static void prepare(void)
+static unsigned char on_paste(EditLine *line, int key)
 {
-    if (editor.prepared) return;
-    rl_readline_name = "pulse";
-    rl_initialize();
-    using_history();
-    rl_add_defun("pulse-complete", on_tab, '\t');
-    editor.prepared = true;
+    (void)line, (void)key;
+    editor.pasting = true;
+    editor.end_matched = 0;
+    return CC_NORM;
+}
+
+static void bind_keys(EditLine *line)
+{
+    static const char *const keys[][2] = {{"^R", "em-inc-search-prev"},
+        {"\\e[1~", "ed-move-to-beg"}, {"\\e[4~", "ed-move-to-end"}, {"\\e[7~", "ed-move-to-beg"},
+        {"\\e[8~", "ed-move-to-end"}, {"\\e[H", "ed-move-to-beg"}, {"\\e[F", "ed-move-to-end"},
+        {"\\e[3~", "ed-delete-next-char"}, {"\\e[1;5C", "em-next-word"},
+        {"\\e[1;5D", "ed-prev-word"}, {"\\e[5C", "em-next-word"}, {"\\e[5D", "ed-prev-word"},
+        {"\\e\\e[C", "em-next-word"}, {"\\e\\e[D", "ed-prev-word"}};
+    el_set(line, EL_EDITOR, "emacs");
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++)
+        el_set(line, EL_BIND, keys[i][0], keys[i][1], NULL);
+    el_source(line, NULL); /* the user's ~/.editrc */
+    el_set(line, EL_ADDFN, "pulse-complete", "Complete a name", on_tab);
+    el_set(line, EL_ADDFN, "pulse-paste", "Read pasted text", on_paste);
+    el_set(line, EL_BIND, "^I", "pulse-complete", NULL);
+    el_set(line, EL_BIND, PASTE_START, "pulse-paste", NULL);
+}
+
+static void prepare(lua_State *L)
+{
+    if (editor.line) return;
+    if (!editor.history) editor.history = history_init();
+    if (editor.history) editor.line = el_init("pulse", stdin, stdout, stderr);
+    if (!editor.line) luaL_error(L, "cannot start the line editor: out of memory");
+    HistEvent event;
+    history(editor.history, &event, H_SETSIZE, INT_MAX);
+    el_set(editor.line, EL_HIST, history, editor.history);
+    el_set(editor.line, EL_PROMPT, get_prompt);
+    el_set(editor.line, EL_SIGNAL, 1);
+    bind_keys(editor.line);
+}
+
+static void write_control(const char *sequence)
+{
+    if (isatty(STDOUT_FILENO)) fputs(sequence, stdout);
+    fflush(stdout);
 }
 
 /* start(prompt): shows it, and takes the terminal. */
 static int line_start(lua_State *L)
 {
-    const char *prompt = luaL_checkstring(L, 1);
-    prepare();
-    rl_callback_handler_install(prompt, on_line);
+    snprintf(editor.prompt, sizeof editor.prompt, "%s", luaL_checkstring(L, 1));
+    prepare(L);
+    write_control(PASTE_MODE_ON);
+    el_set(editor.line, EL_UNBUFFERED, 1);
     editor.started = true;
     return 0;
 }
 
 static void stop(void)
 {
-    if (editor.started) rl_callback_handler_remove();
-    editor.started = false;
+    if (!editor.started) return;
+    el_set(editor.line, EL_UNBUFFERED, 0);
+    write_control(PASTE_MODE_OFF);
+    editor.started = editor.pasting = false;
 }
 
 /* stop(): gives the terminal back. */
@@ -70,75 +131,140 @@ static int line_stop(lua_State *L)
     return 0;
 }
 
-static int push_line(lua_State *L)
+static bool is_raw_byte(wchar_t character)
 {
-    lua_pushliteral(L, "line");
-    lua_pushstring(L, editor.text);
-    free(editor.text);
-    editor.text = NULL;
-    editor.has_line = false;
-    return 2;
+    return character >= RAW_BYTE && character <= RAW_BYTE + UCHAR_MAX;
 }
 
-/* read(): takes what was typed. nil, "tab", "end", or "line" and its text; after these two, start()
- * anew. */
+static void push_text(lua_State *L, const wchar_t *from, const wchar_t *to)
+{
+    luaL_Buffer text;
+    luaL_buffinit(L, &text);
+    for (; from < to; from++) {
+        char bytes[MB_LEN_MAX];
+        mbstate_t state = {0};
+        size_t size = is_raw_byte(*from) ? (size_t)-1 : wcrtomb(bytes, *from, &state);
+        if (size == (size_t)-1)
+            luaL_addchar(&text, (char)(*from & UCHAR_MAX));
+        else
+            luaL_addlstring(&text, bytes, size);
+    }
+    luaL_pushresult(&text);
+}
+
+/* Reads single bytes, so that what is typed after the paste is left for libedit. */
+static int read_paste(lua_State *L)
+{
+    luaL_Buffer text;
+    lua_pushliteral(L, "paste");
+    luaL_buffinit(L, &text);
+    char byte = 0;
+    while (editor.pasting && has_input() && read(STDIN_FILENO, &byte, 1) == 1) {
+        if (byte != PASTE_END[editor.end_matched]) {
+            luaL_addlstring(&text, PASTE_END, editor.end_matched);
+            editor.end_matched = 0;
+        }
+        if (byte == PASTE_END[editor.end_matched])
+            editor.pasting = ++editor.end_matched < strlen(PASTE_END);
+        else
+            luaL_addchar(&text, byte);
+    }
+    luaL_pushresult(&text);
+    lua_pushboolean(L, !editor.pasting);
+    return 3;
+}
+
+/* read(): handles one key. Returns nothing; "tab"; "paste", a part of the pasted text and whether
+ * it is the last; "end"; or "line" and its text. After the last two, call start() again. */
 static int line_read(lua_State *L)
 {
     if (!editor.started) return 0;
-    rl_callback_read_char();
+    if (editor.pasting) return read_paste(L);
+    int count = 0;
+    const wchar_t *text = el_wgets(editor.line, &count);
     if (editor.tab) {
         editor.tab = false;
         lua_pushliteral(L, "tab");
         return 1;
     }
-    if (!editor.has_line && !editor.at_end) return 0;
+    if (!text || count <= 0 || editor.pasting) return 0;
+    bool at_end = count == 1 && text[0] == CTRL_D;
+    if (!at_end && text[count - 1] != L'\n' && text[count - 1] != L'\r') return 0;
+    lua_pushstring(L, at_end ? "end" : "line");
+    push_text(L, text, text + count - 1);
     stop();
-    if (editor.has_line) return push_line(L);
-    editor.at_end = false;
-    lua_pushliteral(L, "end");
-    return 1;
+    return 2;
+}
+
+/* enter(): acts as the Enter key, and returns what read() returns. */
+static int line_enter(lua_State *L)
+{
+    if (editor.started) el_wpush(editor.line, L"\n");
+    return line_read(L);
 }
 
 /* buffer(): the text, and how many of its bytes stand before the cursor. */
 static int line_buffer(lua_State *L)
 {
-    lua_pushlstring(L, rl_line_buffer ? rl_line_buffer : "", rl_line_buffer ? (size_t)rl_end : 0);
-    lua_pushinteger(L, rl_point);
+    prepare(L);
+    const LineInfoW *line = el_wline(editor.line);
+    push_text(L, line->buffer, line->lastchar);
+    push_text(L, line->buffer, line->cursor);
+    lua_pushinteger(L, (lua_Integer)lua_rawlen(L, -1));
+    lua_remove(L, -2);
     return 2;
 }
 
-/* How many columns the text takes; a byte each when it is not in the locale's encoding. */
-static int columns(const char *text, size_t size)
+/* Returns the column after a character. libedit shows a control character as ^X, and any other
+ * unprintable one as \U+XXXX. */
+static int advance(int column, wchar_t character)
 {
-    wchar_t wide[1024];
-    char copy[1024];
-    snprintf(copy, sizeof copy, "%.*s", (int)size, text);
-    size_t count = mbstowcs(wide, copy, sizeof wide / sizeof *wide - 1);
-    if (count == (size_t)-1) return (int)strlen(copy);
-    int width = wcswidth(wide, count);
-    return width < 0 ? (int)count : width;
+    if (character == L'\t') return column + TAB_WIDTH - column % TAB_WIDTH;
+    int width = wcwidth(character);
+    if (width >= 0) return column + width;
+    return column + (int)(character <= UCHAR_MAX ? strlen("^X") : strlen("\\U+XXXX"));
 }
 
 /* Wipes what is shown of prompt and line. libedit's own redrawing takes for granted that the cursor
  * stands at the beginning of an empty row. */
 static void wipe(void)
 {
-    int rows = 0, width = 0;
-    rl_get_screen_size(&rows, &width);
-    int before = columns(rl_prompt, strlen(rl_prompt)) + columns(rl_line_buffer, (size_t)rl_point);
-    if (width > 0 && before >= width) printf("\033[%dA", before / width);
+    int width = 0, rows = 0, column = (int)strlen(editor.prompt);
+    el_get(editor.line, EL_GETTC, "co", &width, NULL);
+    const LineInfoW *line = el_wline(editor.line);
+    for (const wchar_t *at = line->buffer; at < line->cursor && width > 0; at++) {
+        column = advance(column, *at);
+        if (*at == L'\n' || column >= width) {
+            rows++;
+            column = 0;
+        }
+    }
+    if (rows > 0) printf("\033[%dA", rows);
     printf("\r\033[J");
     fflush(stdout);
 }
 
-/* insert(text): at the cursor. */
+/* insert(text): at the cursor. Every byte is kept, whatever the locale. */
 static int line_insert(lua_State *L)
 {
-    const char *text = luaL_checkstring(L, 1);
-    if (!editor.started) return 0;
+    size_t size = 0, count = 0;
+    const char *text = luaL_checklstring(L, 1, &size);
+    if (!editor.started || size == 0) return 0;
+    wchar_t *wide = lua_newuserdatauv(L, (size + 1) * sizeof *wide, 0);
+    for (size_t at = 0; at < size; count++) {
+        mbstate_t state = {0};
+        size_t used = mbrtowc(&wide[count], text + at, size - at, &state);
+        if (used == 0 || used > size - at) {
+            wide[count] = RAW_BYTE + (unsigned char)text[at];
+            used = 1;
+        }
+        at += used;
+    }
+    wide[count] = L'\0';
     wipe();
-    rl_insert_text(text);
-    rl_forced_update_display();
+    if (el_winsertstr(editor.line, wide) != 0)
+        return luaL_error(L, "cannot insert text into the line: out of memory");
+    el_set(editor.line, EL_REFRESH);
     return 0;
 }
 
@@ -146,7 +272,7 @@ static int line_insert(lua_State *L)
 static int line_redisplay(lua_State *L)
 {
     (void)L;
-    if (editor.started) rl_forced_update_display();
+    if (editor.started) el_set(editor.line, EL_REFRESH);
     return 0;
 }
 
@@ -164,10 +290,11 @@ static int line_size(lua_State *L)
 static int line_set_history(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
-    prepare();
-    clear_history();
+    prepare(L);
+    HistEvent event;
+    history(editor.history, &event, H_CLEAR);
     for (lua_Integer i = 1; lua_geti(L, 1, i) == LUA_TSTRING; i++) {
-        add_history(lua_tostring(L, -1));
+        history(editor.history, &event, H_ENTER, lua_tostring(L, -1));
         lua_pop(L, 1);
     }
     return 0;
@@ -177,22 +304,24 @@ static int line_set_history(lua_State *L)
 static int line_read_history(lua_State *L)
 {
     const char *file = luaL_checkstring(L, 1);
-    prepare();
-    clear_history();
-    read_history(file);
+    prepare(L);
+    HistEvent event;
+    history(editor.history, &event, H_CLEAR);
+    history(editor.history, &event, H_LOAD, file);
     lua_newtable(L);
-    for (int i = 0; i < history_length; i++) {
-        const HIST_ENTRY *entry = history_get(history_base + i);
-        if (!entry) break;
-        lua_pushstring(L, entry->line);
-        lua_rawseti(L, -2, i + 1);
+    for (int i = 1; history(editor.history, &event, i == 1 ? H_LAST : H_PREV) == 0; i++) {
+        lua_pushstring(L, event.str);
+        lua_rawseti(L, -2, i);
     }
     return 1;
 }
 
 static int line_write_history(lua_State *L)
 {
-    write_history(luaL_checkstring(L, 1));
+    const char *file = luaL_checkstring(L, 1);
+    prepare(L);
+    HistEvent event;
+    history(editor.history, &event, H_SAVE, file);
     return 0;
 }
 
@@ -208,9 +337,10 @@ static int in_terminals_locale(lua_State *L)
 int pulse_open_line(lua_State *L)
 {
     static const luaL_Reg functions[] = {{"start", line_start}, {"stop", line_stop},
-        {"read", line_read}, {"buffer", line_buffer}, {"insert", line_insert},
-        {"redisplay", line_redisplay}, {"size", line_size}, {"set_history", line_set_history},
-        {"read_history", line_read_history}, {"write_history", line_write_history}, {NULL, NULL}};
+        {"read", line_read}, {"enter", line_enter}, {"buffer", line_buffer},
+        {"insert", line_insert}, {"redisplay", line_redisplay}, {"size", line_size},
+        {"set_history", line_set_history}, {"read_history", line_read_history},
+        {"write_history", line_write_history}, {NULL, NULL}};
     lua_newtable(L);
     for (const luaL_Reg *function = functions; function->name; function++) {
         lua_pushcfunction(L, function->func);

@@ -27,9 +27,10 @@ local SHOWN_MAX <const> = 200
 function M.is_incomplete(code)
   if code:match("^%s*:%a") then return false end
   code = select(2, targets.split(code)) or code
-  if load("return " .. code) then return false end
+  local expression, reason = load("return " .. code)
+  if expression then return false end
   local chunk, message = load(code)
-  return not chunk and message:match("near <eof>$") ~= nil
+  return not chunk and (message:match("near <eof>$") or reason:match("near <eof>$")) ~= nil
 end
 
 --- Returns whether the text is a Lua expression or chunk.
@@ -274,16 +275,40 @@ local function next_event(state)
   return event
 end
 
+-- Inserts the next line of the pasted text. Returns the edited line if a line break follows.
+local function take_pasted(state)
+  local text = table.remove(state.pasted, 1)
+  if not text then return nil end
+  line.insert(text)
+  return state.pasted[1] and select(2, line.enter())
+end
+
+-- Splits pasted text at its line breaks. As in Lua, CR LF and LF CR are one line break.
+local function split_pasted(text)
+  local lines, at = {}, 1
+  repeat
+    local content, ending = text:match("^([^\r\n]*)([\r\n]?[\r\n]?)", at)
+    lines[#lines + 1] = content
+    at = at + #content + ((ending == "\r\n" or ending == "\n\r") and 2 or 1)
+  until ending == ""
+  return lines
+end
+
 -- One line, with Tab on the way; false at Ctrl-C, nil at Ctrl-D.
 local function read_line(state, prompt)
+  local parts = {}
   line.start(prompt)
   while true do
+    local pasted = take_pasted(state)
+    if pasted then return pasted end
     if next_event(state) == "interrupt" then
       line.stop()
       io.stdout:write("^C\n")
       return false
     end
-    local event, text = line.read()
+    local event, text, is_last = line.read()
+    if event == "paste" then parts[#parts + 1] = text end
+    if is_last then state.pasted, parts = split_pasted(table.concat(parts)), {} end
     if event == "line" then return text end
     if event == "end" then return nil end
     if event == "tab" then complete(state.targets.client) end
@@ -345,8 +370,9 @@ function M.run(client, as_json)
     return 3
   end
   print(banner)
-  local state = { node = hello, targets = to }
+  local state = { node = hello, targets = to, pasted = {} }
   local stop = tty.watch_interrupt(function()
+    state.pasted = {}
     if state.interrupt then state.interrupt() else to:cancel() end
   end)
   local status = converse(state, as_json)

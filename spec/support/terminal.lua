@@ -58,6 +58,14 @@ function Terminal:type_line(text)
   self:press("Enter")
 end
 
+--- Pastes text.
+---@param text string
+---@param unmarked boolean? Act as a terminal without bracketed paste.
+function Terminal:paste(text, unmarked)
+  tmux(self, "set-buffer", text)
+  tmux(self, "paste-buffer", unmarked and "-d" or "-dpr")
+end
+
 --- Presses a key, as tmux calls it: "Tab", "C-c".
 ---@param key string
 function Terminal:press(key)

@@ -2,6 +2,7 @@
 
 local json <const> = require "mycorrizal.json"
 local task <const> = require "mycorrizal.task"
+local variables <const> = require "pulse.variables"
 
 local M <const> = {}
 
@@ -14,6 +15,7 @@ local REPLY_GRACE_S <const> = 10 -- A node enforces the time limit itself. This 
 ---@field conversing boolean? what is evaluated belongs to a conversation, and ends with it
 ---@field scripted boolean? The inputs are a script, so each waits for its child tasks.
 ---@field private variables table<string, { client: pulse.client, names: string[] }> of the last session on each node
+---@field private assigned pulse.variables
 ---@field private others table<string, pulse.client>
 local Targets <const> = {}
 Targets.__index = Targets
@@ -22,7 +24,7 @@ Targets.__index = Targets
 ---@param client pulse.client
 ---@return pulse.targets
 function M.new(client)
-  return setmetatable({ client = client, others = {}, variables = {} }, Targets)
+  return setmetatable({ client = client, others = {}, variables = {}, assigned = variables.new() }, Targets)
 end
 
 --- Cuts "@WHO CODE" apart; nil: it goes to the node of the connection.
@@ -149,8 +151,19 @@ local function failure_in(text)
   return message and { message = message, code = code }
 end
 
+-- An older node ignores `elsewhere`, and would read these variables as nil.
+local function check_older_node(self, client, key, request)
+  local name = self.assigned:find_missing(key, request.code, request.elsewhere)
+  if not name then return true end
+  local hello, message, code = client:request({ op = "hello" })
+  if not hello then return nil, message, code end
+  if hello.script_arguments then return true end
+  return nil, ("the code was not run, because the variable '%s' is not defined on %s; each node has its own variables, "
+    .. "so assign it there first"):format(name, hello.name), "ELUA"
+end
+
 --- Sends an eval request. If the connection is new, the request names the variables of the previous session, so that
---- reading one of them raises an error instead of returning nil.
+--- reading one of them raises an error instead of returning nil. So does reading a variable of another node.
 ---@param client pulse.client
 ---@param request table
 ---@param on_part fun(part: table)
@@ -166,10 +179,15 @@ function Targets:send_eval(client, request, on_part)
   local before = self.variables[key]
   request.op, request.conversation, request.script = "eval", self.conversing, self.scripted
   request.lost = before and before.client ~= client and before.names or nil
+  request.elsewhere = request.elsewhere or self.assigned:elsewhere(key)
+  local allowed, reason, refusal = check_older_node(self, client, key, request)
+  if not allowed then return nil, reason, refusal end
+  if self.conversing then self.assigned:record(key, request.code) end
   local reply, message, code, traceback = client:request(request, on_part)
   if not reply then return nil, message, code, traceback end
   reply.failure = reply.failure or reply.count == 3 and failure_in(reply.text) or nil
   if reply.variables then
+    self.assigned:record(key, "", reply.variables)
     self.variables[key] = { client = client, names = reply.variables }
   elseif self.conversing and reply.count == 0 and request.code:match("^%s*local%s") then
     return nil, "the node runs an older version, whose REPL forgets local variables after each input; use a global "
@@ -185,7 +203,7 @@ function Targets:replace(client)
   self.client = client
 end
 
-local function ask(self, member, code, limit, structured)
+local function ask(self, member, request)
   if not member.self and not is_running(member) then
     return { failed = ("the code was not run, because the node is %s"):format(member.state), code = "EUNAVAILABLE" }
   end
@@ -193,8 +211,7 @@ local function ask(self, member, code, limit, structured)
   if not client then return { failed = message, code = failure } end
   local out = {}
   local reply
-  reply, message, failure = self:send_eval(client,
-    { code = code, limit = limit, structured = structured }, function(part) out[#out + 1] = part.out end)
+  reply, message, failure = self:send_eval(client, request, function(part) out[#out + 1] = part.out end)
   if reply and reply.failure then
     message, failure = reply.failure.message, reply.failure.code
     return { out = table.concat(out), failed = message, code = failure, text = ("%s (%s)"):format(message, failure) }
@@ -229,9 +246,13 @@ end
 ---@param structured boolean? Also request the first result as a value.
 ---@return table[]
 function Targets:evaluate(members, code, limit, structured)
-  local tasks, answers = {}, {}
+  local requests, tasks, answers = {}, {}, {}
   for i, member in ipairs(members) do
-    tasks[i] = task.spawn(task.deadline, limit + REPLY_GRACE_S, ask, self, member, code, limit, structured)
+    local elsewhere = self.assigned:elsewhere(member.self and "" or member.id)
+    requests[i] = { code = code, limit = limit, structured = structured, elsewhere = elsewhere }
+  end
+  for i, member in ipairs(members) do
+    tasks[i] = task.spawn(task.deadline, limit + REPLY_GRACE_S, ask, self, member, requests[i])
   end
   local watcher = task.spawn(watch_members, self, members, tasks)
   for i, running in ipairs(tasks) do

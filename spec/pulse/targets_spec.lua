@@ -40,6 +40,27 @@ describe("pulse on several nodes", function()
     assert.equal("7\n", helper.pulse(a, { "-e", "3 + 4", "--json" }).out)
   end)
 
+  it("does not read a variable of another node as nil", function()
+    for input, missing in pairs {
+      ["local p = 'tmp:'\n@b print('read', p)"] = "'p' is not defined on b",
+      ["p = 'tmp:'\n@b,c print('read', p)"] = "'p' is not defined on c",
+      ["@b local p = 'tmp:'\nprint('read', p)"] = "'p' is not defined on a",
+      ["@b p = 'tmp:'\n@c print('read', p)"] = "'p' is not defined on c",
+      ["p, q = 'tmp:', 1 error 'x'\n@b print('read', p)"] = "'p' is not defined on b",
+      ["@b function f() print('read', p) end\n_G['p'] = 1\n@b f()"] = "'p' is not defined on b",
+      ["'tmp:'\n@b print('read', _)"] = "'_' is not defined on b",
+    } do
+      local ran = helper.pulse(a, { "-i" }, input)
+      assert.equal(2, ran.status, input)
+      assert.matches(missing, ran.out .. ran.err)
+      assert.not_matches("read", ran.out)
+    end
+    assert.equal(2, helper.pulse(a, {}, "local p = 'tmp:'\n@b print(p)\n").status)
+    local ran = helper.pulse(a, {}, "p = 1\n@all n = (n or 0) + 1\n@b p = nil\n@b p, n, unknown\n")
+    assert.equal(0, ran.status)
+    assert.matches("b  nil\t1\tnil\n$", ran.out)
+  end)
+
   it("fails when one of them fails, and shows the others", function()
     local ran = helper.pulse(a, { "-e", "@all node.name == 'b' and error('no') or 1" })
     assert.same({ 2, "a  1\nb  pulse:1: no\nc  1\n" }, { ran.status, ran.out })

@@ -84,6 +84,15 @@ function M.guard(locals, env, code)
   end })
 end
 
+--- Sets the names that a client sent to true, except those that are set to false.
+---@param set table<string, boolean>
+---@param names any
+function M.mark(set, names)
+  for _, name in ipairs(type(names) == "table" and names or {}) do
+    if type(name) == "string" and set[name] == nil then set[name] = true end
+  end
+end
+
 --- Assigns to a kept local.
 ---@param locals myco.locals
 ---@param name string

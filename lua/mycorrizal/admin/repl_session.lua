@@ -17,6 +17,7 @@ local M <const> = {}
 ---@field lasting table<any, true> what keep() was given
 ---@field private locals myco.locals Top-level locals of earlier inputs, and `_`.
 ---@field private lost table<string, true> Variables of the client's previous session.
+---@field private elsewhere table<string, boolean> True if only other nodes have the variable; false if this one has.
 ---@field private node myco.node
 ---@field private out fun(text: string)
 ---@field private keep fun(text: string) where it goes between two evaluations
@@ -26,6 +27,7 @@ Session.__index = Session
 
 local KEPT_MAX <const> = 16384 -- bytes printed while nothing is evaluated: the last ones
 local VARIABLES_MAX <const> = 1000 -- names that are reported to the client
+local ELSEWHERE <const> = "the variable '%s' is not defined on %s; each node has its own variables, so assign it there"
 
 local HELP <const> = [[
 Globals: node, mycel, cytoplasm, nodosum, hypha, myco, task, runtime
@@ -126,11 +128,12 @@ local function new_env(self, node)
         error(("the variable '%s' was lost with the previous connection; assign it again"):format(name), 2)
       end
       local global = _G[name]
-      if global ~= nil then return global end
-      return exposed(node)[name]
+      if global == nil then global = exposed(node)[name] end
+      if global == nil and self.elsewhere[name] then error(ELSEWHERE:format(name, node.name), 2) end
+      return global
     end,
     __newindex = function(env, name, value)
-      self.lost[name] = nil
+      self.lost[name], self.elsewhere[name] = nil, false
       if self.locals[name] then locals.assign(self.locals, name, value) else rawset(env, name, value) end
     end,
   })
@@ -143,7 +146,7 @@ function M.new(node)
   local self = setmetatable(
     { kept = "", node = node, begun = {}, lasting = setmetatable({}, { __mode = "k" }) }, Session)
   self.keep = function(text) self.kept = (self.kept .. text):sub(-KEPT_MAX) end
-  self.out, self.locals, self.lost = self.keep, {}, {}
+  self.out, self.locals, self.lost, self.elsewhere = self.keep, {}, {}, {}
   self.env = new_env(self, node)
   self.given = {}
   for name, value in next, self.env do self.given[name] = value end
@@ -204,20 +207,15 @@ local function compile(self, request)
   return keeping, { function(candidates) locals.keep(self.locals, candidates) end }
 end
 
-local function mark_lost(self, names)
-  for _, name in ipairs(type(names) == "table" and names or {}) do
-    if type(name) == "string" then self.lost[name] = true end
-  end
-end
-
 --- Evaluates an expression or statements, in the running task, which is the session's from now on. What it raises is
 --- raised.
----@param request { code: string, name: string?, arguments: string[]?, conversation: boolean?, lost: string[]? }
+---@param request table With `code`, and optionally `name`, `arguments`, `conversation`, `lost` and `elsewhere`.
 ---@return table? results as table.pack
 ---@return string? message
 ---@return string? code
 function Session:eval(request)
-  mark_lost(self, request.lost)
+  locals.mark(self.lost, request.lost)
+  locals.mark(self.elsewhere, request.elsewhere)
   local chunk, arguments = compile(self, request)
   if not chunk then return nil, arguments --[[@as string]], "ELUA" end
   task.current().owner = self.begun

@@ -1,0 +1,62 @@
+-- Each node keeps its own variables for a REPL session. This module tracks their names, so that code on one node raises
+-- an error, instead of reading nil, when it uses a variable of another node.
+
+local M <const> = {}
+
+---@class pulse.variables
+---@field private by_node table<string, table<string, true>>
+local Variables <const> = {}
+Variables.__index = Variables
+
+--- Returns a tracker that knows no variables.
+---@return pulse.variables
+function M.new()
+  return setmetatable({ by_node = {} }, Variables)
+end
+
+--- Records the variables that a node reported, and the names that the code may assign. A node reports nothing after an
+--- error, and a task can assign a variable after the report. A surplus name, such as a table key, matters only to code
+--- that reads an undefined variable of that name.
+---@param node string
+---@param code string
+---@param reported string[]?
+function Variables:record(node, code, reported)
+  local names = self.by_node[node] or {}
+  self.by_node[node] = names
+  for _, name in ipairs(reported or {}) do names[name] = true end
+  for list, after in code:gmatch("([%w_,%s<>]*)(.?)") do
+    if after == "=" or list:find("%f[%w_]local%s") or list:find("%f[%w_]function%s") then
+      for name in list:gmatch("[%a_][%w_]*") do names[name] = load("local " .. name) and true or nil end
+    end
+  end
+end
+
+--- Returns the names that were recorded for any other node.
+---@param node string
+---@return string[]
+function Variables:elsewhere(node)
+  local list, seen = {}, {}
+  for other, names in pairs(self.by_node) do
+    for name in pairs(other ~= node and names or {}) do
+      if not seen[name] then list[#list + 1], seen[name] = name, true end
+    end
+  end
+  return list
+end
+
+--- Returns one of `names` that the code appears to read, and that was never assigned on the node.
+---@param node string
+---@param code string
+---@param names string[]
+---@return string?
+function Variables:find_missing(node, code, names)
+  local read, own = {}, self.by_node[node] or {}
+  for before, name, after in code:gsub("%.%.", " "):gmatch("([.:]?)([%a_][%w_]*)%s*(=?=?)") do
+    if before == "" and after ~= "=" then read[name] = true end
+  end
+  for _, name in ipairs(names) do
+    if read[name] and not own[name] then return name end
+  end
+end
+
+return M

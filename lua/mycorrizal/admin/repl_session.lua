@@ -12,7 +12,7 @@ local M <const> = {}
 
 ---@class myco.session
 ---@field env table
----@field private given table what was in `env` at the start
+---@field given table what was in `env` at the start
 ---@field private begun myco.belongings what ends with the session
 ---@field lasting table<any, true> what keep() was given
 ---@field private locals myco.locals Top-level locals of earlier inputs, and `_`.

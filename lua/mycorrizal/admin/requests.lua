@@ -210,6 +210,17 @@ local function join_children(session)
   end
 end
 
+-- A REPL input is answered while its tasks still run, so a later error is printed instead.
+local function print_late_failure(session)
+  local running = task.current()
+  running.on_end[#running.on_end + 1] = function()
+    if running.status ~= "failed" then return end
+    task.start_guarded("1s", function() -- The error's __tostring is the user's code.
+      session.given.print("a task that an earlier input started has failed: " .. sessions.error_text(running.error))
+    end)
+  end
+end
+
 --- Evaluates Lua. The results are shown as text; a value that can travel is given too.
 function M.eval(context, request)
   if type(request.code) ~= "string" then return nil, "invalid eval request: the Lua code is missing", "EINVAL" end
@@ -224,7 +235,10 @@ function M.eval(context, request)
   reply.text, reply.shortened = show.results(results, is_brief)
   reply.page = results.n == 1 and context.session.is_page(results[1]) or nil
   if results[1] == nil and results[3] == "EINVAL" then reply.hint = sessions.hint(context.session, request.code) end
-  if request.conversation then reply.variables = context.session:variables() end
+  if request.conversation then
+    reply.variables = context.session:variables()
+    print_late_failure(context.session)
+  end
   return reply
 end
 

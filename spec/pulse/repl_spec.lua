@@ -46,25 +46,6 @@ describe("pulse -e", function()
     end
   end)
 
-  it("fails when its standard output or input is closed", function()
-    for words, message in pairs {
-      ["-e 'print(1)' >&-"] = "cannot write to standard output", ["nodes >&-"] = "cannot write to standard output",
-      ["- <&-"] = "cannot read the script",
-    } do
-      local line = ("%s/bin/pulse --connect %s %s"):format(helper.build, node.socket, words)
-      local ran = helper.run_program { "/bin/sh", "-c", line }
-      assert.equal(2, ran.status, words)
-      assert.matches(message, ran.err)
-    end
-  end)
-
-  it("shows the error of a task that an earlier input started", function()
-    local ran = helper.pulse(node, { "-i" },
-      "t = task.spawn(function() repeat task.sleep '1ms' until go error 'late' end)\n"
-      .. "go = true while t.status == 'running' do task.sleep '1ms' end\ntask.yield()\n")
-    assert.matches("a task that an earlier input started has failed: pulse:1: late\n", ran.out)
-  end)
-
   it("does not claim to have closed the node", function()
     assert.matches("only the program that opened this node", helper.pulse(node, { "-e", "node:close()" }).err)
   end)

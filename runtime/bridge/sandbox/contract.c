@@ -203,7 +203,7 @@ static void call_processor(lua_State *L, int policy, int world)
         luaL_error(L, "unknown processor '%s'", name ? name : "?");
     lua_getfield(L, world, "value");
     compare = compare && try_pack(L, -1, packed);
-    size_t size = compare ? packed->size : 0;
+    size_t size = packed ? packed->size : 0;
     lua_getfield(L, world, "args");
     lua_pushvalue(L, world);
     lua_call(L, 3, 2);

@@ -95,7 +95,14 @@ describe("access control", function()
       assert.equal(200, (post(publisher("guest", "mycel:read:*", "cytoplasm:write:out"), "/definitions", body)))
       site:wait_for("team-late", "running") -- its permissions have been checked, and it waits for the septum
       site:pulse("stream", "create", "late")
-      assert.matches("late is a stream", site:wait_for("team-late", "failed").message)
+      -- Either the source opens the stream first, or the periodic check of permissions sees it first.
+      local reasons <const> = { failed = "late is a stream", wrong = "does not have the permission mycel:read:late" }
+      local row <const> = helper.wait_until("team-late to stop", 30, function()
+        for _, each in ipairs(site:ask("workflow", "list", "--all")) do
+          if each.name == "team-late" and reasons[each.state] then return each end
+        end
+      end, "100ms")
+      assert.matches(reasons[row.state], row.message, 1, true)
     end)
 
     it("warns about inline secrets, and hides them from users who cannot change it", function()

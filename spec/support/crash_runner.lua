@@ -18,6 +18,7 @@ local M <const> = {}
 ---@field count integer records so far
 ---@field bad integer of these, records that no destination takes
 ---@field sum integer of all others
+---@field is_interrupted boolean? The last run was killed.
 ---@field deaths table<string, integer> by where it died
 ---@field records integer? that come anew for each death, where nobody says it
 ---@field private feed fun(workflow: spec.kills)? makes more records, where the input is another one
@@ -95,6 +96,7 @@ function Kills:die(times, point, options)
     local pass = options.pass or math.random(2)
     killed = run(self, point and ("%s:%d"):format(point, pass), not point and math.random(60, 400))
     if killed then died = died + 1 end
+    self.is_interrupted = killed
   end
   local where = point or "anywhere"
   self.deaths[where] = (self.deaths[where] or 0) + died

@@ -14,6 +14,7 @@ return {
   kills = 5,
   run = function(times)
     local workflow <close> = kills.new(DEFINITION, function(self)
+      if self.is_interrupted then return end -- A resumed copy may have passed the place of a new key.
       local values <const> = {}
       for _, line in ipairs(self:lines(600)) do values[tostring(json.decode(line).id)] = line end
       way.with_node(self, function(node)

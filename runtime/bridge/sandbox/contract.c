@@ -207,7 +207,7 @@ static void call_processor(lua_State *L, int policy, int world)
     lua_getfield(L, world, "args");
     lua_pushvalue(L, world);
     lua_call(L, 3, 2);
-    bool unchanged = compare && try_pack(L, -2, packed) && answers_equal(packed, 0, size);
+    bool unchanged = packed && compare && try_pack(L, -2, packed) && answers_equal(packed, 0, size);
     if (packed) lua_closeslot(L, packed_index);
     if (unchanged) {
         lua_pushboolean(L, true);

@@ -139,8 +139,9 @@ end
 function Reader:converse(code)
   local base = self.folder .. "/.typed/pulse"
   if not self.talks then
+    -- The output files are created here, because the background job may open them only after the first read below.
     ask(self, ([[
-rm -f %s.*; mkfifo %s.in
+rm -f %s.*; mkfifo %s.in; touch %s.out %s.err
 { pulse -i <%s.in >>%s.out 2>>%s.err; echo 'pulse has ended' >>%s.out; } & disown; exec 9>%s.in]]):gsub("%%s", base))
     self.talks, self.heard, self.complained = true, 0, 0
   end

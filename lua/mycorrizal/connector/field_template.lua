@@ -1,0 +1,217 @@
+-- Templates that put record fields into a file path, an object key, a URL or a header, such as "logs/{service}.jsonl".
+-- Each value is escaped for its position, so a record cannot choose another directory, host, parameter or header.
+--
+-- Braces are legal in paths, URLs and headers. An option that also accepts plain text must therefore be treated as a
+-- template only if the step sets `template = true` (see M.OPTION).
+
+local M <const> = {}
+
+--- The option `template`. It is part of the address, so a step cannot change the meaning of its connection's address.
+M.OPTION = {
+  type = "boolean", address = true,
+  doc = "replace {name} in the destination's address with the record's field of that name, and {name:%Y-%m-%d} with a "
+    .. "time field in UTC; write {{ and }} for literal braces (default: false)",
+}
+
+local NAME_MAX <const> = 220 -- File systems allow 255 bytes. The rest is for the suffixes of rotated and hidden files.
+local KEY_MAX <const> = 900 -- S3 allows 1024 bytes. The rest is for the placeholders that the connector fills in.
+local HEADER_MAX <const> = 8192
+local TIME_FIELD <const> = "formatted time" -- Exists only in a private copy of the batch.
+
+---@alias myco.field_template.kind "path"|"key"|"url"|"header"|"text"
+
+---@class myco.field_template.field
+---@field name string
+---@field index integer The field's position among the pieces of the template.
+---@field time myco.record.steps? Formats the field, if the template gives a time pattern.
+---@field is_in_query boolean The field follows the `?` of a URL.
+
+---@class myco.field_template
+---@field is_constant boolean The template contains no field.
+---@field prefix string The text before the first field. For a constant template, this is the whole text.
+---@field private kind myco.field_template.kind
+---@field private pieces string[]
+---@field private fields myco.field_template.field[]
+---@field private scratch myco.record.batch?
+local Template <const> = {}
+Template.__index = Template
+
+local PERCENT <const> = {}
+for byte = 0, 255 do PERCENT[string.char(byte)] = ("%%%02X"):format(byte) end
+
+local function escape_name(value, field)
+  if value == "" then return nil, "is empty" end
+  if field.time then return value end -- Its slashes come from the template's own pattern.
+  local escaped <const> = value:gsub("[%c%%/\\{}]", PERCENT):gsub("^%.", PERCENT)
+  return utf8.len(escaped) and escaped or (escaped:gsub("[\128-\255]", PERCENT))
+end
+
+-- Each function returns the escaped value, or nil and the end of a sentence about the field.
+---@type table<string, fun(value: string, field: myco.field_template.field): string?, string?>
+local ESCAPES <const> = {
+  path = escape_name,
+  key = escape_name,
+  url = function(value, field)
+    -- Servers and proxies remove these path segments, even if the dots are percent-encoded.
+    if not field.is_in_query and value:find "^%.?%.?$" then
+      return nil, value == "" and "is empty" or ("is '%s'"):format(value)
+    end
+    return (value:gsub(field.time and "[^A-Za-z0-9._~/-]" or "[^A-Za-z0-9._~-]", PERCENT))
+  end,
+  header = function(value)
+    if value:find "[%z\1-\8\10-\31\127]" then return nil, "contains a line break or another control character" end
+    return value
+  end,
+  text = function(value) return value end,
+}
+
+local NOUNS <const> = {
+  path = "the file path", key = "the object key", url = "the URL", header = "the header", text = "the template",
+}
+
+local function check_length(kind, text)
+  if kind == "key" and #text > KEY_MAX then return ("the object key would be longer than %d bytes"):format(KEY_MAX) end
+  if kind == "header" and #text > HEADER_MAX then
+    return ("the header would be longer than %d bytes"):format(HEADER_MAX)
+  end
+  if kind ~= "path" or #text <= NAME_MAX then return nil end
+  for name in text:gmatch "[^/]+" do
+    if #name > NAME_MAX then return ("a name in the file path would be longer than %d bytes"):format(NAME_MAX) end
+  end
+end
+
+-- Returns the escaped value of a field for each row, and adds the rows that have none to `reasons`.
+---@param field myco.field_template.field
+---@param batch myco.record.batch
+---@param reasons table<integer, string>
+---@return table<integer, string>
+function Template:values_of(field, batch, reasons)
+  local values <const>, escape <const>, known <const> = batch:column(field.name), ESCAPES[self.kind], {}
+  local times
+  if field.time then
+    self.scratch = batch:copy(self.scratch)
+    field.time:run(self.scratch)
+    times = self.scratch:column(TIME_FIELD)
+  end
+  local results <const> = {}
+  for row, original in pairs(values) do
+    local value, problem = original, "is missing or null"
+    if original and times then value, problem = times[row], "is not a valid time" end
+    local escaped = value and known[value] or nil
+    if value and not escaped then
+      local reason
+      escaped, reason = escape(value, field)
+      known[value], problem = escaped, reason or problem
+    end
+    results[row] = escaped
+    if not escaped and not reasons[row] then
+      reasons[row] = ("%s needs the field %s, which %s"):format(NOUNS[self.kind], field.name, problem)
+    end
+  end
+  return results
+end
+
+--- Fills in the template for each record of a batch. The batch is not changed.
+---@param batch myco.record.batch
+---@return table<integer, string> texts The result for each row that has one.
+---@return { row: integer, reason: string }[] failures The other rows in order, as a destination's `write` returns them.
+---@return integer[] rows The rows of `texts` in order.
+function Template:render(batch)
+  local reasons <const>, columns <const> = {}, {}
+  for i, field in ipairs(self.fields) do columns[i] = self:values_of(field, batch, reasons) end
+  local present <const> = columns[1] or batch:column(TIME_FIELD)
+  local _, last <const> = batch:sample(1, 0)
+  local texts <const>, failures <const>, rows <const> = {}, {}, {}
+  for row = 1, last do
+    local reason = reasons[row]
+    if not reason and present[row] ~= nil then
+      for i, field in ipairs(self.fields) do self.pieces[field.index] = columns[i][row] end
+      local text <const> = table.concat(self.pieces)
+      reason = not self.is_constant and check_length(self.kind, text) or nil
+      if not reason then texts[row], rows[#rows + 1] = text, row end
+    end
+    if reason then failures[#failures + 1] = { row = row, reason = reason } end
+  end
+  return texts, failures, rows
+end
+
+--- Groups the records of a batch by the result of the template, in the order of first appearance.
+---@param batch myco.record.batch
+---@return { text: string, rows: integer[] }[] groups
+---@return { row: integer, reason: string }[] failures
+function Template:group(batch)
+  local texts <const>, failures <const>, rows <const> = self:render(batch)
+  local groups <const>, by_text <const> = {}, {}
+  for _, row in ipairs(rows) do
+    local group = by_text[texts[row]]
+    if not group then
+      group = { text = texts[row], rows = {} }
+      groups[#groups + 1], by_text[group.text] = group, group
+    end
+    group.rows[#group.rows + 1] = row
+  end
+  return groups, failures
+end
+
+-- Parses what stands between two braces. `before` is the literal text so far.
+local function parse_field(inside, before, kind, engine)
+  local name <const>, pattern <const> = inside:match "^%.?([^:]*):?(.*)$"
+  if name == "" then return nil, ("{%s} does not name a field"):format(inside) end
+  if kind == "url" and not before:find "^%a[%w+.-]*://[^/?#]+[/?]" then
+    return nil, ("{%s} is part of the URL's host or port. Fields are allowed only in the path and the query")
+      :format(inside)
+  end
+  local field <const> = { name = name, is_in_query = before:find("?", 1, true) ~= nil }
+  if pattern == "" then return field end
+  if not pattern:find("%", 1, true) then
+    return nil, ("the text after the colon in {%s} must be a time pattern, such as %%Y-%%m-%%d"):format(inside)
+  end
+  local message
+  field.time, message = engine:steps {
+    { "format", zone = "UTC", fields = { [TIME_FIELD] = ("{%s:%s}"):format(name, pattern) } },
+  }
+  return field.time and field, message
+end
+
+--- Compiles a template. `{name}` and `{customer.city}` are fields, `{at:%Y-%m-%d}` is a time field in UTC, and `{{` and
+--- `}}` are literal braces. The kind "text" escapes nothing, and is for values that the caller encodes itself.
+---@param text string
+---@param kind myco.field_template.kind
+---@param engine myco.record.engine The engine of the batches, which is `context.engine`.
+---@param reserved table<string, any>? Placeholders that stay in the result, for the caller to fill in. A field with
+--- such a name is written with a leading dot, as in `{.date}`.
+---@return myco.field_template?
+---@return string? message
+---@return string? code
+function M.compile(text, kind, engine, reserved)
+  assert(ESCAPES[kind], "unknown kind of template")
+  local pieces <const>, fields <const> = { "" }, {}
+  local at = 1
+  while at <= #text do
+    local literal, after = text:match("^([^{}]+)()", at)
+    local pair <const> = text:sub(at, at + 1)
+    if pair == "{{" or pair == "}}" then
+      literal, after = reserved and PERCENT[pair:sub(2)] or pair:sub(2), at + 2
+    elseif not literal then
+      local inside
+      inside, after = text:match("^{([^{}]*)}()", at)
+      if not inside then
+        return nil, ("the template has an unmatched %s at byte %d. Write it twice for a literal brace")
+          :format(pair:sub(1, 1), at), "EINVAL"
+      elseif reserved and reserved[inside] then
+        literal = "{" .. inside .. "}"
+      else
+        local field <const>, message = parse_field(inside, table.concat(pieces), kind, engine)
+        if not field then return nil, message, "EINVAL" end
+        field.index, fields[#fields + 1] = #pieces + 1, field
+        pieces[field.index], pieces[field.index + 1] = "", ""
+      end
+    end
+    pieces[#pieces], at = pieces[#pieces] .. (literal or ""), after
+  end
+  return (setmetatable({
+    kind = kind, pieces = pieces, fields = fields, is_constant = #fields == 0, prefix = pieces[1],
+  }, Template))
+end
+
+return M

@@ -29,7 +29,14 @@ M.options = {
     doc = "character that escapes a quote inside a quoted CSV value, for files that do not double the quote",
   },
   header = {
-    type = "boolean", doc = "whether the first CSV row contains the column names (default: detected automatically)",
+    type = "any",
+    doc = "number of the row that contains the column names, counted from 1; false if the table has no header, or "
+      .. "true if it has one (default: detected automatically)",
+  },
+  types = {
+    type = "table",
+    doc = 'types of columns by name, such as { zip = "text", total = "number" }; the types are text, integer, number, '
+      .. "boolean, date, time, timestamp and uuid",
   },
   columns = { type = "list", doc = "column names for CSV input (default: the names in the header row)" },
   dates = {
@@ -55,6 +62,30 @@ function M.said(options)
   for name in pairs(M.options) do said[name] = options[name] end
   said.path, said.records = said.records, nil
   return said
+end
+
+--- The number of bytes that `packing` needs.
+M.PACKING_BYTES = 10
+
+local SIGNATURES <const> = {
+  gzip = "^\x1f\x8b\x08", zstd = "^%(\xb5\x2f\xfd", xz = "^\xfd7zXZ\0", xlsx = "^PK\3\4",
+  bzip2 = "^BZh[1-9][1\x17][Ar][YE][&8][SP][Y\x90]", -- The marker of the first block, or of an empty stream.
+}
+local SKIPPABLE_FRAME <const> = "^[P-_]%*M\x18" -- pzstd starts its output with one.
+local EXTENSIONS <const> = { gz = "gzip", zst = "zstd", xz = "xz", bz2 = "bzip2", xlsx = "xlsx", xlsm = "xlsx" }
+
+--- Returns how a file or object is packed, or nil if it is not packed. The content decides. The name counts only while
+--- there are too few bytes to tell. Every zip archive is reported as "xlsx"; the workbook reader rejects other ones.
+---@param head string The first PACKING_BYTES bytes, or all bytes if there are fewer.
+---@param name string?
+---@return myco.io.packed.kind?
+function M.packing(head, name)
+  for kind, signature in pairs(SIGNATURES) do
+    if head:find(signature) then return kind end
+  end
+  if head:find(SKIPPABLE_FRAME) then return "zstd" end
+  if not name or #head >= M.PACKING_BYTES or head:find("\n", 1, true) then return nil end
+  return EXTENSIONS[name:lower():match("%.(%w+)$")]
 end
 
 -- Up to the end of the last line, since the rest of it may change what it looks like.

@@ -60,6 +60,7 @@ if(MYCO_LUA51_FOUND)
 endif()
 
 message(STATUS "Native modules to build:")
+myco_module_option(curl NEEDS MYCO_CURL_FOUND libcurl4-openssl-dev)
 myco_module_option(http NEEDS MYCO_WEBSOCKETS_FOUND libwebsockets-dev)
 myco_module_option(jose NEEDS MYCO_CJOSE_FOUND libcjose-dev MYCO_JANSSON_FOUND libjansson-dev)
 myco_module_option(kafka NEEDS MYCO_RDKAFKA_FOUND librdkafka-dev)

@@ -179,7 +179,7 @@ function M.secrets_of(url, fields)
 end
 
 --- Seconds that a server asks to be left alone for, in numbers or as a date; nil: it does not.
----@param response myco.http.response
+---@param response { fields: table<string, string> }
 ---@return number?
 function M.retry_after(response)
   local said <const> = response.fields["retry-after"]

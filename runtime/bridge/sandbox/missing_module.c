@@ -9,6 +9,7 @@ static const struct {
     bool has_own_package;
 } modules[] = {
     {"bucket", "S3", "libcurl4-openssl-dev libexpat1-dev", false},
+    {"curl", "CURL", "libcurl4-openssl-dev", false},
     {"http", "HTTP", "libwebsockets-dev", false},
     {"jose", "JOSE", "libcjose-dev libjansson-dev", true},
     {"kafka", "KAFKA", "librdkafka-dev", true},

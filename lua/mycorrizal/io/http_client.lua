@@ -1,0 +1,235 @@
+-- The HTTP client for connectors, built on libcurl (modules/curl). A request suspends only the calling task.
+
+local http <const> = require "mycorrizal.io.http"
+local native <const> = require "mycorrizal.native_module"
+local poll <const> = require "mycorrizal.io.poll"
+local proxies <const> = require "mycorrizal.io.proxy"
+local redact <const> = require "mycorrizal.redact"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local TIMEOUT <const> = 30
+local RESPONSE_MAX <const> = 1 << 20
+local IDLE_SESSIONS_MAX <const> = 8
+local REDIRECTS_MAX <const> = 10
+local EXCERPT_MAX <const> = 200
+local REDIRECTS <const> = { [301] = true, [302] = true, [303] = true, [307] = true, [308] = true }
+
+---@class myco.io.http_client.options
+---@field ca string? PEM file of the CA certificates to trust instead of the system's.
+---@field certificate string? PEM file of a client certificate.
+---@field key string? PEM file of the client certificate's private key.
+---@field proxy string|false|nil URL of a proxy, or false for none. (default: from the environment)
+---@field timeout number|string|nil Time limit for a request, including its response. (default: 30 s)
+---@field response_max integer? Maximum size of a response body after decompression, in bytes. (default: 1 MiB)
+
+---@class myco.io.http_client.request
+---@field url string
+---@field method string? (default: POST with a body, otherwise GET)
+---@field headers table<string, string>?
+---@field body string?
+---@field timeout number|string|nil Overrides the client's option.
+---@field response_max integer? Overrides the client's option.
+---@field partial boolean? Returns the response even if its body is too large or breaks off.
+---@field follow boolean? Follows the redirects of a GET request.
+
+---@class myco.io.http_client.response
+---@field status integer
+---@field fields table<string, string> Headers by lowercase name. Repeated headers are joined with ", ".
+---@field body string
+---@field url string URL of the last request, after redirects.
+---@field is_partial boolean Whether the body is incomplete. See the request's `partial`.
+
+---@class myco.io.http_client
+---@field private options myco.io.http_client.options
+---@field private curl table
+---@field private idle { native: any, poll: myco.io.poll }[] Sessions that have no request in progress.
+---@field private is_closed boolean?
+local Client <const> = {}
+Client.__index = Client
+
+--- Creates a client, which keeps its connections open between requests. Several tasks can use it concurrently.
+---@param options myco.io.http_client.options?
+---@return myco.io.http_client?
+---@return string? message
+---@return string? code
+function M.new(options)
+  options = options or {}
+  if options.key and not options.certificate then
+    return nil, "`key` is the key of a client certificate: set `certificate` too", "EINVAL"
+  end
+  local curl <const>, message, code = native.load "curl"
+  if not curl then return nil, message, code end
+  return setmetatable({ options = options, curl = curl, idle = {} }, Client)
+end
+
+local function percent_encode(char) return ("%%%02X"):format(char:byte()) end
+
+--- Percent-encodes a value for a path segment, a query parameter or a form.
+---@param value string
+---@return string
+function M.escape(value) return (value:gsub("[^%w%-._~]", percent_encode)) end
+
+--- Resolves a link against a URL. Returns nil unless the result is a valid HTTP or HTTPS URL.
+---@param url string
+---@param link string?
+---@return string? url
+---@return string? origin Scheme, host and port.
+function Client:resolve(url, link)
+  link = link and link:match "^[^#]*":gsub("[%c \128-\255]", percent_encode)
+  local resolved <const>, origin <const> = self.curl.resolve(url, link ~= "" and link or nil)
+  if not resolved or not origin:find "^https?:" then return nil end
+  return resolved, origin:lower()
+end
+
+-- libcurl omits the header "Name:", and sends "Name;" with an empty value.
+local function header_lines(headers, address)
+  local lines <const> = {}
+  local defaults <const> = { ["user-agent"] = "User-Agent: mycorrizal", expect = "Expect:",
+    ["content-type"] = "Content-Type:",
+    authorization = address.authorization and "Authorization: " .. address.authorization }
+  for name, value in pairs(headers or {}) do
+    if not tostring(name):find "^[%w!#$%%&'*+.^_`|~-]+$" then
+      return nil, ("%q is not a valid name for an HTTP header"):format(tostring(name))
+    elseif value:find "[\0-\8\10-\31\127]" then
+      return nil, ("the HTTP header %s contains a control character"):format(name)
+    end
+    defaults[name:lower()] = nil
+    lines[#lines + 1] = value:find "%S" and ("%s: %s"):format(name, value) or name .. ";"
+  end
+  for _, line in pairs(defaults) do lines[#lines + 1] = line end
+  return lines
+end
+
+local function close_session(session)
+  session.poll:close()
+  session.native:close()
+end
+
+local function take_session(self)
+  if self.idle[1] then return table.remove(self.idle) end
+  local session <const>, descriptor_or_message <const>, code <const> = self.curl.open()
+  if not session then return nil, descriptor_or_message, code end
+  return { native = session, poll = poll.open(descriptor_or_message) }
+end
+
+local function transfer(self, settings)
+  local session, message, code = take_session(self)
+  if not session then return { message = message, code = code } end
+  local result, wait_ms
+  local _ <close> = setmetatable({}, { __close = function() -- There is no result if the task was cancelled.
+    if not result or self.is_closed or #self.idle >= IDLE_SESSIONS_MAX then return close_session(session) end
+    self.idle[#self.idle + 1] = session
+  end })
+  local is_started
+  is_started, message, code = session.native:start(settings)
+  if not is_started then return { message = message, code = code } end
+  while true do
+    result, wait_ms = session.native:step()
+    if result then return result end
+    session.poll:wait(wait_ms)
+  end
+end
+
+local function settings_of(self, request, address, is_anonymous)
+  local options <const> = self.options
+  local settings <const> = {
+    url = ("%s://%s%s"):format(address.tls and "https" or "http", address.host_field, address.target),
+    method = request.method or request.body and "POST" or "GET", body = request.body,
+    timeout_ms = math.max(1, math.ceil(text.duration_ms(request.timeout or options.timeout or TIMEOUT))),
+    response_max = request.response_max or options.response_max or RESPONSE_MAX,
+    proxy = options.proxy or options.proxy == nil and proxies.from_environment(address) or "",
+    ca = options.ca or os.getenv "SSL_CERT_FILE", ca_directory = not options.ca and os.getenv "SSL_CERT_DIR",
+  }
+  if not is_anonymous then settings.certificate, settings.key = options.certificate, options.key end
+  return settings
+end
+
+local function failure_of(result, settings)
+  if result.code == "ETOOBIG" then
+    return result.status and ("the response is larger than %d bytes"):format(settings.response_max)
+      or "the headers of the response are too large", result.code
+  elseif (result.proxy_status or 0) >= 300 then
+    return ("the proxy rejected the connection with status %d"):format(result.proxy_status),
+      result.proxy_status < 500 and "EDENIED" or "ENOTCONN"
+  end
+  return result.message, result.code
+end
+
+local function exchange(self, request, is_anonymous)
+  local address, message, code = http.parse_url(request.url)
+  if not address then return nil, message, code end
+  local settings <const> = settings_of(self, request, address, is_anonymous)
+  settings.headers, message = header_lines(request.headers, address)
+  if not settings.headers then return nil, message, "EINVAL" end
+  local result <const> = transfer(self, settings)
+  if result.code and not (request.partial and result.status) then
+    message, code = failure_of(result, settings)
+    return nil, redact.text(("%s: %s"):format(request.url, message)), code
+  end
+  local fields <const> = {}
+  for i = 1, #result, 2 do
+    local name <const>, value <const> = result[i]:lower(), result[i + 1]:gsub("[\r\n]", "")
+    fields[name] = fields[name] and ("%s, %s"):format(fields[name], value) or value
+  end
+  return { status = result.status, fields = fields, body = result.body, url = request.url,
+    is_partial = result.code ~= nil }
+end
+
+-- After a redirect to another origin, the requests have no headers of the caller and no client certificate.
+local function follow_redirects(self, request)
+  local _, home <const> = self:resolve(request.url)
+  local current, is_anonymous = request, false
+  for _ = 0, REDIRECTS_MAX do
+    local response <const>, message, code = exchange(self, current, is_anonymous)
+    if not response or not REDIRECTS[response.status] or not response.fields.location then
+      return response, message, code
+    end
+    local url <const>, origin <const> = self:resolve(current.url, response.fields.location)
+    if not url or current.url:find "^https:" and not url:find "^https:" then
+      return nil, redact.text(("%s redirects to %s, which is not followed because it is %s"):format(current.url,
+        text.printable(response.fields.location), url and "not encrypted" or "not a valid HTTP URL")), "EDENIED"
+    end
+    is_anonymous = is_anonymous or origin ~= home
+    current = { url = url, headers = not is_anonymous and request.headers or nil, timeout = request.timeout,
+      response_max = request.response_max, partial = request.partial }
+  end
+  return nil, ("%s redirects more than %d times"):format(redact.text(request.url), REDIRECTS_MAX), "EDENIED"
+end
+
+--- Sends a request and waits for the response, whatever its status. An error message names the URL without its secrets.
+---@param request myco.io.http_client.request
+---@return myco.io.http_client.response?
+---@return string? message
+---@return string? code
+function Client:request(request)
+  local is_get <const> = not request.body and (request.method or "GET") == "GET"
+  if request.follow and is_get then return follow_redirects(self, request) end
+  return exchange(self, request, false)
+end
+
+--- Closes the connections. A request that is in progress finishes first.
+function Client:close()
+  self.is_closed = true
+  while self.idle[1] do close_session(table.remove(self.idle)) end
+end
+Client.__close = Client.close
+
+--- Returns the status and the start of the body for an error message, without the secrets of the request.
+---@param response myco.io.http_client.response
+---@param request myco.io.http_client.request
+---@param secrets string[]? Further values to mask.
+---@return string
+function M.describe(response, request, secrets)
+  local body <const> = redact.text(redact.text(response.body:sub(1, 1 << 16), secrets),
+    http.secrets_of(request.url, request.headers or {}))
+  local excerpt <const> = text.printable((body:gsub("%s+", " "):sub(1, EXCERPT_MAX)))
+  return excerpt ~= "" and ("%d: %s"):format(response.status, excerpt) or tostring(response.status)
+end
+
+--- Returns the seconds in the response's Retry-After header, at most one hour, or nil.
+---@type fun(response: { fields: table<string, string> }): number?
+M.retry_after = http.retry_after
+
+return M

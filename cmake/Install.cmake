@@ -40,7 +40,7 @@ function(myco_lua_folder name folder)
   file(MAKE_DIRECTORY ${PROJECT_BINARY_DIR}/share/mycorrizal/lua)
   file(CREATE_LINK ${PROJECT_SOURCE_DIR}/${folder} ${PROJECT_BINARY_DIR}/share/mycorrizal/lua/${name} SYMBOLIC)
   set(files DIRECTORY ${folder}/ DESTINATION ${MYCO_LUA_DIR}/${name})
-  set(which FILES_MATCHING REGEX "\\.(lua|html|css|js|json|yml)$") # a page, a dashboard
+  set(which FILES_MATCHING REGEX "\\.(lua|html|css|js|json|yml|py)$") # a page, a dashboard, the Python helper
   install(${files} ${library} ${which})
   install(${files} COMPONENT rock EXCLUDE_FROM_ALL ${which})
 endfunction()

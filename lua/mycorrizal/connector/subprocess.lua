@@ -14,6 +14,7 @@ local OWN_END <const> = "1s" -- between the end of its input, and being asked to
 local GRACE <const> = "5s" -- between being asked to end, and being ended
 local SAID_MAX <const> = 1000 -- bytes of a line for the log
 local DEATHS <const> = 2 -- of which a line is the reason when it was the next one each time
+local SETTLE <const> = "50ms" -- Time to wait for an extra line after a program's first batch.
 
 -- The limit counts what it may write to, and not what is only mapped; the shell sets it, and is gone.
 local LIMITED <const> = 'ulimit -d "$1" && shift && exec "$@"'
@@ -24,6 +25,7 @@ local LIMITED <const> = 'ulimit -d "$1" && shift && exec "$@"'
 ---@field memory integer bytes that it may take
 ---@field environment table<string, string>? besides ours
 ---@field timeout number? seconds for an answer of ask()
+---@field confirms boolean? Whether ask() checks the replies that precede a crash or timeout, by a replay.
 ---@field log fun(level: string, sentence: string)
 
 ---@class myco.workflow.partner
@@ -35,6 +37,9 @@ local LIMITED <const> = 'ulimit -d "$1" && shift && exec "$@"'
 ---@field private lines fun(): string? that came, and were not taken
 ---@field private last_word string? that it said on standard error
 ---@field private listener myco.task
+---@field private is_waiting boolean? Whether the running program owes replies.
+---@field private has_served boolean? Whether the running program has replied to a whole batch.
+---@field private usual_ending string? How the program ends when its input is empty.
 local Partner <const> = {}
 Partner.__index = Partner
 
@@ -107,7 +112,7 @@ function Partner:start()
     return nil, message, code
   end
   self.process, self.out, self.rest, self.last_word = started, input.open(out.read), "", nil
-  self.lines = function() end
+  self.lines, self.is_waiting, self.has_served = function() end, false, false
   self.listener = task.start(listen, self, input.open(errors.read))
   return true
 end
@@ -185,30 +190,144 @@ end
 local function talk(self, lines, first, answers)
   local started, message = self:start()
   if not started then return message end
+  self.is_waiting = true
   self.process:write(table.concat(lines, "\n", first) .. "\n")
   for i = first, #lines do
     local answer, reason = hear(self)
     if not answer then return reason end
     answers[i], self.has_answered = answer, true
   end
+  self.is_waiting = false
+end
+
+-- ── Replies that are out of step ──
+--
+-- Only its position ties a reply to an input line. One extra or missing line therefore shifts all later replies.
+
+local function out_of_step(self, detail)
+  self:stop()
+  return nil, ("the replies of %s are out of step: %s. The program must print exactly one line for each input line, "
+    .. "and write other output to standard error"):format(self.options.command[1], detail), "EINVAL"
+end
+
+-- `is_late` means that shifted replies may have been returned to the caller already.
+local function extra_line(self, line, is_late)
+  return out_of_step(self, ("it printed more lines than it received, such as '%s'%s"):format(line:sub(1, 100),
+    is_late and ", so records that were already delivered may be wrong or missing and must be read again" or ""))
+end
+
+-- Returns output that has arrived although no reply is due. It does not wait.
+local function pending_output(self)
+  if not self.process then return nil end
+  for line in self.lines do
+    if line:find "%S" then return line end
+  end
+  local text <const> = self.rest .. (self.out:is_ready() and self.out:read() or "")
+  self.rest = ""
+  return text:match "%S[^\n]*"
+end
+
+-- Closes the program's input, and reads until the program exits, is silent for `timeout`, or prints an extra line.
+-- Returns the lines, and how the program ended.
+local function drain(self, expected)
+  local lines <const>, timeout <const> = {}, self.options.timeout
+  self.process:hang_up()
+  while #lines <= expected do
+    local line <const> = self.lines() or task.deadline(timeout, next_line, self)
+    if not line then break end
+    if #lines < expected or line:find "%S" then lines[#lines + 1] = line end
+  end
+  if #lines == expected and self.rest:find "%S" then lines[#lines + 1] = self.rest end
+  local status <const> = #lines <= expected and task.deadline(OWN_END, self.process.wait_end, self.process)
+  self:stop()
+  return lines, status and tostring(status) or "running"
+end
+
+-- Runs a new process on exactly these lines. The end of its output shows whether it printed one line for each.
+local function replay(self, lines, first, last)
+  if not self:start() then return {}, "not started" end
+  self.is_waiting = true
+  if first <= last then self.process:write(table.concat(lines, "\n", first, last) .. "\n") end
+  return drain(self, last - first + 1)
+end
+
+-- Some programs never exit at the end of their input, or always exit with an error.
+local function is_usual(self, ending)
+  if ending == "0" then return true end
+  self.usual_ending = self.usual_ending or select(2, replay(self, {}, 1, 0))
+  return ending == self.usual_ending
+end
+
+-- Whether the record that belongs at `first` came later, which means that a line of an earlier batch preceded it.
+local function is_shifted(answers, first, reply)
+  if not reply or reply == answers[first] or not reply:find "^%s*[{%[]" then return false end
+  for i = first + 1, #answers do
+    if answers[i] == reply then return true end
+  end
+  return false
+end
+
+-- After a crash or timeout, the count of replies proves nothing. Keeps only the answers that a replay confirms.
+local function confirm(self, lines, first, answers, had_served)
+  local count, confirmed = #answers - first + 1, {}
+  while count > 0 do
+    local replies <const>, ending <const> = replay(self, lines, first, first + count - 1)
+    if #replies > count then return extra_line(self, replies[#replies], false) end
+    if had_served and is_shifted(answers, first, replies[1]) then
+      return extra_line(self, answers[first], true)
+    end
+    if #replies < count and ending == "0" then
+      return out_of_step(self, ("it printed %d lines for %d records"):format(#replies, count))
+    end
+    if #replies == count and is_usual(self, ending) then
+      confirmed = replies
+      break
+    end
+    count = count // 2
+  end
+  for i = #answers, first, -1 do answers[i] = confirmed[i - first + 1] end
+  return true
 end
 
 --- An answer for each line. One that the program can't stand, it has ended twice over it, gets the reason as a text of
 --- JSON. A program that never answered anything has another trouble: nil, message, code.
+--- Fails with EINVAL if the replies are out of step.
 ---@param lines string[]
 ---@return string[]?
 ---@return string? message
 ---@return string? code
 function Partner:ask(lines)
+  local extra = pending_output(self)
+  if extra then return extra_line(self, extra, true) end
   local answers, deaths = {}, 0
   while #answers < #lines do
-    local before = #answers
+    local before, had_served = #answers, self.process ~= nil and self.has_served
     local reason = talk(self, lines, before + 1, answers)
     if reason and not self.has_answered then return nil, reason, "EIO" end
+    if reason and self.options.confirms then
+      local ok, message, code = confirm(self, lines, before + 1, answers, had_served)
+      if not ok then return nil, message, code end
+    end
     deaths = #answers == before and deaths + 1 or 1
     if reason and deaths >= DEATHS then answers[#answers + 1], deaths = json.encode(reason), 0 end
   end
+  if not self.has_served then task.sleep(SETTLE) end
+  extra = pending_output(self)
+  if extra then return extra_line(self, extra, self.has_served) end
+  self.has_served = true
   return answers
+end
+
+--- Ends the program after the last call of ask(). Fails with EINVAL if the program still prints a line, because its
+--- earlier replies were then out of step. Waits for up to `timeout` if the program does not exit.
+---@return true?
+---@return string? message
+---@return string? code
+function Partner:finish()
+  if not self.process or self.is_waiting then return true end
+  local extra <const> = drain(self, 0)[1]
+  if extra then return extra_line(self, extra, true) end
+  return true
 end
 
 local function wait_end(running)

@@ -91,6 +91,7 @@ local M <const> = {}
 ---@field open (fun(options: table, context: table): any, string?, string?)? this and the next two:
 --- see engine/external_step.lua
 ---@field pass (fun(handle: any, batch: myco.record.batch): true?, string?, string?)?
+---@field finish (fun(handle: any): true?, string?, string?)? The last check before close().
 ---@field check (fun(options: table): string?)? what is wrong with them
 ---@field gathers myco.workflow.gathers? in place of these: see engine/aggregating_step.lua
 ---@field close fun(handle: any)?

@@ -1,43 +1,48 @@
--- exec: records go through a program. It reads lines of JSON, and answers each with a line: a record comes in its
--- place, null drops it, and a text says why it fails.
+-- exec: sends records through a program. The program reads JSON Lines and replies to each line with one line. An object
+-- replaces the record, an array of objects replaces it with several, null drops it, and a string says why it failed.
 
 local json <const> = require "mycorrizal.json"
 local partners <const> = require "mycorrizal.connector.subprocess"
+local python <const> = require "transforms.exec.python_path"
+
+-- An array is stored in this temporary field, and then split into records.
+local SEVERAL <const>, SEVERAL_JSON <const> = "\1records", '{"\\u0001records":%s}'
 
 local function open(options, context)
   local partner = partners.new {
     command = options.command, folder = context.base, memory = options.memory, timeout = options.timeout,
-    log = context.log,
+    log = context.log, confirms = true, environment = { PYTHONPATH = python.search_path() },
   }
   local started, message, code = partner:start()
   if not started then return nil, message, code end
   local engine <const> = context.engine
-  return { partner = partner, options = options, parser = assert(engine:parser "jsonl"), came = engine:batch() }
+  return {
+    partner = partner, options = options, parser = assert(engine:parser "jsonl"), came = engine:batch(),
+    elements = engine:batch(), split = assert(engine:steps { { "split", field = SEVERAL, spread = true } }),
+  }
 end
 
--- Does what the answers say.
-local function obey(handle, batch, numbers, answers)
-  local records, rows = {}, {}
-  for i, answer in ipairs(answers) do
-    local number, first = numbers[i], answer:match "^%s*(.)"
-    if first == "{" then
-      records[#records + 1] = answer
-      rows[number] = #records
-    elseif first == '"' then
-      batch:fail(number, tostring(json.decode(answer) or answer))
-    elseif answer:match "^%s*null%s*$" then
-      batch:drop(number)
-    else
-      batch:fail(number, ("%s replied '%s', which is not a JSON record")
-        :format(handle.options.command[1], answer:sub(1, 100)))
+-- Adds the arrays that contain anything but objects to `wrong`. Splitting leaves the temporary field in such elements.
+local function check_arrays(handle, wrong)
+  local elements <const> = handle.came:copy(handle.elements)
+  handle.split:run(elements)
+  local texts <const> = elements:sample(1, elements:count())
+  for row, text in pairs(texts) do
+    if text:find '^{"\\u0001records":' then
+      wrong[elements:origin(row).number] = "the reply is an array with an element that is not a JSON object"
     end
   end
-  if not records[1] then return end
+end
+
+-- Replaces records with the replies in `records`. `rows` maps each row of the batch to the index of its reply.
+local function replace(handle, batch, records, rows, has_arrays)
   handle.came:turn()
+  handle.came:seek(0, 0)
   assert(handle.came:fill(table.concat(records, "\n") .. "\n"))
   assert(handle.parser:parse(handle.came, true))
   local wrong = {}
   for _, failure in ipairs(handle.came:failures()) do wrong[failure.row] = failure.reason end
+  if has_arrays then check_arrays(handle, wrong) end
   for number, row in pairs(rows) do
     if wrong[row] then
       batch:fail(number, ("%s: %s"):format(handle.options.command[1], wrong[row]))
@@ -45,6 +50,27 @@ local function obey(handle, batch, numbers, answers)
     end
   end
   batch:take(handle.came, rows, true)
+  if has_arrays then handle.split:run(batch) end
+end
+
+-- Does what the answers say.
+local function obey(handle, batch, numbers, answers)
+  local records, rows, has_arrays = {}, {}, false
+  for i, answer in ipairs(answers) do
+    local number, first = numbers[i], answer:match "^%s*(.)"
+    if answer:match "^%s*null%s*$" or answer:match "^%s*%[%s*%]%s*$" then
+      batch:drop(number)
+    elseif first == "{" or answer:find "^%s*%[%s*{" then
+      records[#records + 1] = first == "{" and answer or SEVERAL_JSON:format(answer)
+      rows[number], has_arrays = #records, has_arrays or first == "["
+    elseif first == '"' then
+      batch:fail(number, tostring(json.decode(answer) or answer))
+    else
+      batch:fail(number, ("%s replied '%s', which is not a JSON record")
+        :format(handle.options.command[1], answer:sub(1, 100)))
+    end
+  end
+  if records[1] then replace(handle, batch, records, rows, has_arrays) end
 end
 
 local function pass(handle, batch)
@@ -62,8 +88,8 @@ end
 return {
   name = "exec",
   doc = "Passes records through a program written in any language. The program reads one JSON line per record, and "
-    .. "replies with one line. The reply is the new record, null to drop the record, or a string that says why the "
-    .. "record failed.",
+    .. "replies with one line. The reply is the new record, an array of records, null to drop the record, or a "
+    .. "string that says why the record failed.",
   reaches = true,
   options = {
     command = {
@@ -89,5 +115,6 @@ return {
   },
   open = open,
   pass = pass,
+  finish = function(handle) return handle.partner:finish() end,
   close = function(handle) handle.partner:stop() end,
 }

@@ -3,6 +3,7 @@
 --
 --     open(options, context)   gives its handle, as that of a connector does
 --     pass(handle, batch)      true; or nil, message, code: the same batch comes again soon
+--     finish(handle)           optional last check before close(); nil, message, code fails the run
 --     close(handle)
 
 local loop <const> = require "mycorrizal.io.loop"
@@ -66,6 +67,22 @@ end
 
 --- As a list of steps of the engine has it.
 function Company:counts() return { self.did } end
+
+--- Runs the last checks of a run's steps, after all batches have passed. Returns the first failure.
+---@param run table
+---@return true?
+---@return string? message
+---@return string? code
+function M.finish(run)
+  for step, compiled in pairs(run.compiled) do
+    local handle <const> = compiled.company and compiled.company.handle
+    if handle and step.transform.finish then
+      local done, message, code = step.transform.finish(handle)
+      if not done then return nil, ("%s: %s"):format(step.name, message), code end
+    end
+  end
+  return true
+end
 
 function Company:close()
   if self.handle and self.step.transform.close then self.step.transform.close(self.handle) end

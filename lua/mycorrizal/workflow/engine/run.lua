@@ -6,6 +6,7 @@ local beginnings <const> = require "mycorrizal.workflow.engine.start_position"
 local contexts <const> = require "mycorrizal.workflow.engine.connector_context"
 local contract <const> = require "mycorrizal.workflow.connector_contract"
 local crowd <const> = require "mycorrizal.workflow.engine.read_ahead_limit"
+local external_steps <const> = require "mycorrizal.workflow.engine.external_step"
 local flow <const> = require "mycorrizal.workflow.engine.batch_routing"
 local gatherings <const> = require "mycorrizal.workflow.engine.aggregating_step"
 local intakes <const> = require "mycorrizal.workflow.engine.source_buffer"
@@ -298,6 +299,11 @@ local function close(self)
   end
   for step, handle in pairs(self.ahead) do step.side.close(handle) end
   for _, edge in ipairs(self.edges) do edge:close() end
+  if self.status ~= "failed" then
+    -- This fails even a run that is stopping, because the affected records are not read again.
+    local done, message, code = external_steps.finish(self)
+    if not done then self.status, self.message, self.code = "failed", message, code end
+  end
   flow.close(self)
 end
 

@@ -1,0 +1,115 @@
+-- The transform `exec`: several records for one, replies that are out of step, and the Python helper.
+
+local helper <const> = require "spec.support.helper"
+local subprocess <const> = require "mycorrizal.connector.subprocess"
+
+describe("exec", function()
+  local folder
+  before_each(function()
+    folder = helper.new_folder()
+    helper.write(folder .. "/in.jsonl", '{"id":1}\n{"id":2}\n{"id":3}\n{"id":4}\n')
+  end)
+  after_each(function() helper.remove(folder) end)
+
+  local function start(program, source, ...)
+    helper.write(folder .. "/step", source)
+    local workflow <const> = helper.write(folder .. "/it.lua", ([[return {
+      { "file", path = "in.jsonl" }, { "exec", command = { %q, "step" }, timeout = "30s" }, { "stdout" },
+    }]]):format(program))
+    return helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", workflow, ... }
+  end
+
+  local function run(program, source)
+    local process <const> = start(program, source, "--once")
+    return process:wait_end(), process.out, process.err
+  end
+
+  -- A shell program that echoes each line, except for these cases.
+  local function echo_except(cases)
+    return ('while read -r line; do case $line in %s ;; *) echo "$line" ;; esac; done'):format(cases)
+  end
+
+  local EXTRA <const> = [[*:1*) echo '{"id":100}'; echo "$line" ;; ]]
+
+  local function partner(source, timeout)
+    return subprocess.new {
+      command = { "sh", "-c", source }, folder = folder, memory = 1 << 29, timeout = timeout or 30, confirms = true,
+      log = function() end,
+    }
+  end
+
+  it("replaces a record with the objects of an array, and fails it for any other element", function()
+    local status, out, err = run("sh", echo_except [[
+      *:1*) echo '[{"a":1.10}, {"b":[2]}]' ;; *:2*) echo '[]' ;; *:3*) echo '[{"c":3},null]' ]])
+    assert.same({ 1, '{"a":1.10}\n{"b":[2]}\n{"id":4}\n' }, { status, out })
+    assert.matches("in.jsonl:3: in step exec, a record failed: sh: the reply is an array with an element", err, 1, true)
+  end)
+
+  it("fails if an extra line comes only after the batch was delivered", function()
+    local status, _, err = run("sh", echo_except(EXTRA .. '*:4*) sleep 1.5; echo "$line"'))
+    assert.equal(1, status)
+    assert.matches("the replies of sh are out of step.*must be read again", err)
+  end)
+
+  it("fails if an extra line comes while the workflow stops", function()
+    local process <const> = start("sh", echo_except(EXTRA .. '*:4*) cat; echo "$line"'))
+    helper.wait_until("the batch", 60, function() return process.out:find '"id":3' end)
+    process:kill "sigterm"
+    assert.equal(1, process:wait_end())
+    assert.matches("out of step", process.err)
+  end)
+
+  it("does not let a crash hide an extra line", function()
+    local program <const> = partner(
+      echo_except(EXTRA .. '*:3*) [ -e crashed ] || { : >crashed; exit 3; }; echo "$line"'))
+    assert.matches("more lines than it received", select(2, program:ask { '{"id":1}', '{"id":2}', '{"id":3}', "{}" }))
+  end)
+
+  it("does not let a crash hide an extra line of the previous batch", function()
+    local program <const> = partner [[
+      [ -e crashed ] && exec cat
+      read -r first; echo '{"id":100}'; read -r line; echo "$first"; echo "$line"; : >crashed; exit 3]]
+    assert(program:ask { '{"id":1}' })
+    assert.matches("must be read again", select(2, program:ask { '{"id":2}', '{"id":3}', '{"id":4}' }))
+  end)
+
+  it("fails if the program skips a record", function()
+    local program <const> = partner("head -n 3 | grep -v 2")
+    assert.matches("printed 1 lines for 2 records", select(2, program:ask { '{"id":1}', '{"id":2}', '{"id":3}' }))
+  end)
+
+  it("reads the same replies when they are split at any byte", function()
+    local replies <const> = '{"a":"ü"}\nnull\n"no"\n'
+    for cut = 1, #replies - 1 do
+      local program <const>, reads <const> = partner "cat >/dev/null", { replies:sub(1, cut), replies:sub(cut + 1) }
+      assert(program:start())
+      program.out.read = function() return table.remove(reads, 1) or "" end
+      assert.same({ '{"a":"ü"}', "null", '"no"' }, program:ask { "{}", "{}", "{}" })
+      assert.is_true(program:finish())
+    end
+  end)
+
+  it("runs one Python function, whatever it prints", function()
+    helper.write(folder .. "/in.jsonl", '{"id":1,"n":0.1000000000000000001,"big":1e400,"s":"ü"}\n'
+      .. '{"id":2}\n{"id":3}\n{"id":4}\n{"id":5}\n{"id":6}\n')
+    local status, out, err = run("python3", [[
+import mycorrizal_exec, os
+
+def transform(record):
+    print("debug", record["id"])
+    os.system("echo child; cat")
+    if record["id"] == 2: return ({"part": part} for part in (1, 2))
+    if record["id"] == 3: return False
+    if record["id"] == 4: return record["missing"]
+    if record["id"] == 5: return "text"
+    record["id"] *= 10
+
+mycorrizal_exec.run(transform)
+]])
+    assert.equal('{"id":10,"n":0.1000000000000000001,"big":1e400,"s":"ü"}\n{"part":1}\n{"part":2}\n{"id":60}\n', out)
+    assert.equal(1, status)
+    assert.matches("in.jsonl:4: in step exec, a record failed: KeyError: 'missing' (step:8)", err, 1, true)
+    assert.matches("in.jsonl:5: in step exec, a record failed: TypeError: a record must be a dict", err, 1, true)
+    assert.matches("exec: debug 6", err, 1, true)
+  end)
+end)

@@ -49,6 +49,7 @@ local DEFAULTS <const> = {
 ---@field method string The method, such as "GET".
 ---@field path string Request path, as the client sent it.
 ---@field query table<string, string> Decoded query parameters. If a name is repeated, the last value is used.
+---@field query_string string? The query as the client sent it, without the question mark.
 ---@field headers table<string, string> Headers by lowercase name. Repeated headers are joined with ", ".
 ---@field params table<string, string> Path parameters of the route, such as { name = "Ada" }.
 ---@field body string The request body.
@@ -267,7 +268,8 @@ local function serve_one(self, key, exchange)
   local asked = exchange:request() ---@type any
   local route = self.routes[asked.route]
   asked.params, asked.route = params_of(route, asked.path), nil
-  asked.query = M.parse_query(asked.query --[[@as string]])
+  asked.query_string = asked.query
+  asked.query = M.parse_query(asked.query_string)
   local _ <close> = setmetatable({}, {
     __close = function()
       if self.handled[key] == asked then self.handled[key] = nil end

@@ -74,11 +74,11 @@ static void free_zstd(struct rec_unpack *unpack)
     myco_free(unpack);
 }
 
-static struct rec_unpack *new_gzip(void)
+static struct rec_unpack *new_inflate(int window)
 {
     struct gzip *gzip = myco_alloc(sizeof *gzip);
-    *gzip = (struct gzip){.unpack = {next_gzip, free_gzip, true, false}};
-    if (inflateInit2(&gzip->stream, ANY_WINDOW + GZIP) == Z_OK) return &gzip->unpack;
+    *gzip = (struct gzip){.unpack = {next_gzip, free_gzip, window > ANY_WINDOW, false}};
+    if (inflateInit2(&gzip->stream, window) == Z_OK) return &gzip->unpack;
     myco_free(gzip);
     return NULL;
 }
@@ -95,7 +95,11 @@ static struct rec_unpack *new_zstd(void)
 int rec_unpack_new(struct rec_unpack **unpack, const char *kind, struct myco_err *err)
 {
     if (strcmp(kind, "gzip") == 0)
-        *unpack = new_gzip();
+        *unpack = new_inflate(ANY_WINDOW + GZIP);
+    else if (strcmp(kind, "zlib") == 0) /* RFC 1950 */
+        *unpack = new_inflate(ANY_WINDOW);
+    else if (strcmp(kind, "deflate") == 0) /* RFC 1951, without a header */
+        *unpack = new_inflate(-ANY_WINDOW);
     else if (strcmp(kind, "zstd") == 0)
         *unpack = new_zstd();
     else

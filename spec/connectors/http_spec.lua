@@ -65,6 +65,70 @@ describe("the source http", function()
       brings("application/json", "[]", "")
     end)
 
+    it("every value of a repeated form field or query parameter", function()
+      assert(listen { methods = { "GET", "POST" } })
+      brings("application/x-www-form-urlencoded", "item=tea&n=7&item=milk&item=",
+        '{"item":["tea","milk",""],"n":"7"}\n')
+      brings("application/x-www-form-urlencoded", "a=%7B%7D&a=%7B%7D", '{"a":["{}","{}"]}\n')
+      helper.run_program { "curl", "-s", ("http://%s/?a=1&a=2"):format(server.address) }
+      assert.equal('{"a":["1","2"]}\n', kept[2])
+    end)
+
+    it("text that begins with a bracket, but not broken JSON", function()
+      assert(listen {})
+      brings("text/plain", "[INFO] up\n[2026-12-24] down\n", '{"line":"[INFO] up"}\n{"line":"[2026-12-24] down"}\n')
+      brings("text/plain", "[1] started", '{"line":"[1] started"}\n')
+      brings("text/plain", '[ {"a":1}]', '{"a":1}\n')
+      brings("application/x-www-form-urlencoded", "text=%5Burgent%5D+call", '{"text":"[urgent] call"}\n')
+      assert.equal(400, (send('[{"a":1},{"a"', { ["Content-Type"] = "text/plain" })))
+      assert.equal(400, (send("[INFO] up", { ["Content-Type"] = "application/json" })))
+    end)
+
+    it("multipart forms from curl, and rejects one that is cut off at any byte", function()
+      assert(listen {})
+      local folder = helper.new_folder()
+      finally(function() helper.remove(folder) end)
+      helper.run_program { "curl", "-s", "-F", "item=tea", "-F", "item=a\r\n--b", "-F", 'say "hi"=grün',
+        "-F", "photo=@" .. helper.write(folder .. "/a.png", "\xff\0\r\n"),
+        "-F", "note=@" .. helper.write(folder .. "/b.txt", "text\n"), ("http://%s/"):format(server.address) }
+      assert.same({
+        item = { "tea", "a\r\n--b" }, ['say "hi"'] = "grün",
+        photo = { filename = "a.png", type = "image/png", base64 = "/wANCg==" },
+        note = { filename = "b.txt", type = "text/plain", text = "text\n" },
+      }, json.decode(kept[1]))
+      local kind <const> = 'multipart/form-data; Boundary="X;y"'
+      local body <const> = "preamble\r\n--X;y\r\ncontent-disposition: form-data; name=a\r\n\r\n\r\n--X;y--"
+      brings(kind, body, '{"a":""}\n')
+      for cut = 1, #body - 1 do assert.equal(400, (send(body:sub(1, cut), { ["Content-Type"] = kind }))) end
+    end)
+
+    it("deflate with and without a zlib header, and rejects a body that is cut off at any byte", function()
+      assert(listen {})
+      local deflate <const> = { ["Content-Encoding"] = "deflate" }
+      for _, settings in ipairs { "6, 8, 15", "6, 8, -15", "0, 8, -15" } do
+        local body <const> = helper.run_program({ "python3", "-c", ([[import sys, zlib
+z = zlib.compressobj(%s)
+sys.stdout.buffer.write(z.compress(b'{"a":') + z.flush(zlib.Z_FULL_FLUSH) + z.compress(b'1}') + z.flush())]])
+          :format(settings) }).out
+        brings("application/json", body, '{"a":1}\n', deflate)
+        for cut = 1, #body - 1 do assert.equal(400, (send(body:sub(1, cut), deflate))) end
+      end
+    end)
+
+    it("an event that has the challenge field, and still answers handshakes", function()
+      assert(listen { challenge = "challenge", token = { "it" } })
+      local function answer(body, token, path)
+        local status, echo = send(body, { Authorization = token }, path)
+        return { status, echo, #kept }
+      end
+      assert.same({ 200, "a", 0 }, answer('{"challenge":"a"}', "it"))
+      assert.same({ 200, "b", 0 }, answer('{"token":"t","challenge":"b","type":"url_verification"}', "it"))
+      assert.same({ 200, "c", 0 }, answer("", "it", "/?challenge=c"))
+      assert.same({ 200, "d", 0 }, answer('{"challenge":"d","webhookId":1}', "wrong"))
+      assert.same({ 200, "e", 1 }, answer('{"challenge":"e","winner":"Ada"}', "it"))
+      assert.equal('{"challenge":"e","winner":"Ada"}\n', kept[1])
+    end)
+
     it("packed bodies, as large as they may be", function()
       assert(listen { body = 1000 })
       local folder = helper.new_folder()

@@ -1,15 +1,16 @@
 -- What a request brings, as JSON lines: JSON, tables, forms and lines, by what its headers say and its bytes show.
 
 local core <const> = require "mycorrizal.core"
-local http <const> = require "mycorrizal.http"
-local json <const> = require "mycorrizal.json"
+local forms <const> = require "connectors.http.forms"
 local record <const> = require "mycorrizal.record"
 
 local M <const> = {}
 
 local FAILURES_MAX <const> = 10 -- that an answer names
 local FORM <const> = "application/x-www-form-urlencoded"
-local PACKED <const> = { gzip = "gzip", ["x-gzip"] = "gzip", zstd = "zstd" }
+local MULTIPART <const> = "multipart/form-data"
+local UNTYPED <const> = { [""] = true, ["text/plain"] = true, [FORM] = true } -- Senders use these for any format.
+local PACKED <const> = { gzip = "gzip", ["x-gzip"] = "gzip", zstd = "zstd", deflate = "zlib" }
 local CHARSETS <const> = { ["iso-8859-1"] = "windows-1252", ["us-ascii"] = "utf-8" }
 
 ---@class connectors.http.reader
@@ -33,11 +34,18 @@ end
 
 -- ── Bytes ──
 
+-- RFC 9110 requires a zlib header for "deflate", but some senders leave it out.
+local function compression_of(encoding, body)
+  if encoding ~= "deflate" or #body < 2 then return PACKED[encoding] end
+  local header <const> = string.unpack(">I2", body)
+  return header & 0x8F00 == 0x0800 and header % 31 == 0 and "zlib" or "deflate"
+end
+
 local function unpack_body(self, request)
   local encoding = (request.headers["content-encoding"] or "identity"):lower()
   if encoding == "identity" then return request.body end
-  if not PACKED[encoding] then return nil, "unsupported Content-Encoding: use gzip or zstd", 415 end
-  local unpack, parts, size, from = assert(core.unpack_open(PACKED[encoding])), {}, 0, 1
+  if not PACKED[encoding] then return nil, "unsupported Content-Encoding: use gzip, deflate or zstd", 415 end
+  local unpack, parts, size, from = assert(core.unpack_open(compression_of(encoding, request.body))), {}, 0, 1
   local is_whole
   repeat
     local bytes, at, ends = core.unpack_next(unpack, request.body, from, 1 << 16)
@@ -56,11 +64,10 @@ end
 
 local function begins_as_json(body) return body:find("^[%s\xef\xbb\xbf]*[{%[]") ~= nil end
 
--- A form is one record. A single field with JSON in it is that, as GitHub's `payload`.
-local function write_form(fields)
-  local name, value = next(fields)
-  if not name then return "" end
-  return next(fields, name) == nil and begins_as_json(value) and value or json.encode(fields)
+-- Whether a text begins with a bracket, but not with an array of objects. Log lines such as "[INFO] started" do.
+local function may_be_text(body)
+  local after <const> = body:match "^[%s\xef\xbb\xbf]*%[%s*()"
+  return after ~= nil and body:sub(after, after) ~= "{"
 end
 
 -- "json" and so on; false: its bytes show it; nil: nobody reads it.
@@ -68,7 +75,7 @@ local function format_of(kind, body)
   if kind:find("[/+]json$") or kind:find("jsonl") or kind:find("ndjson") then return "json" end
   if kind == "text/csv" or kind == "application/csv" then return "csv" end
   if kind == "text/tab-separated-values" then return "tsv" end
-  if kind == "" or kind == "text/plain" or kind == FORM then return begins_as_json(body) and "json" end
+  if UNTYPED[kind] then return begins_as_json(body) and "json" end
   return nil
 end
 
@@ -118,6 +125,23 @@ local function parse(self, format, charset, body)
   return self.batch:json(), records
 end
 
+-- A form is one record. If its only field contains JSON, as GitHub's `payload` does, the JSON is read instead.
+local function parse_form(self, fields, charset)
+  if not fields[1] then return "", 0 end
+  local only <const> = not fields[2] and fields[1].value
+  if type(only) == "string" and begins_as_json(only) then
+    local lines, count, status, reasons = parse(self, "json", charset, only)
+    if lines or not may_be_text(only) then return lines, count, status, reasons end
+  end
+  return parse(self, "json", charset, forms.to_json(fields))
+end
+
+-- Reads a body that begins with a bracket but is not JSON.
+local function parse_bracketed(self, kind, charset, body)
+  if kind == FORM and body:find "^[^%s=]+=" then return parse_form(self, forms.urlencoded(body), charset) end
+  return parse(self, "lines", charset, body)
+end
+
 --- The records of a request.
 ---@param request myco.http.request
 ---@return string? lines JSON; may be empty
@@ -125,19 +149,26 @@ end
 ---@return integer? status to refuse it with
 ---@return string[]? reasons of each record that can't be read
 function Reader:read(request)
-  if request.method == "GET" then return parse(self, "json", nil, write_form(request.query)) end
+  if request.method == "GET" then return parse_form(self, forms.urlencoded(request.query_string or "")) end
   local body, message, status = unpack_body(self, request)
   if not body then return nil, message, status end
-  local kind, rest = (request.headers["content-type"] or ""):lower():match("^%s*([^;%s]*)(.*)$")
-  local format = format_of(kind, body)
-  if kind == FORM and not format and not self.said.format then
-    format, body = "json", write_form(http.parse_query(body))
-  end
   if not body:find "%S" then return "", 0 end
-  if format == nil and not self.said.format then
+  local content_type <const> = request.headers["content-type"] or ""
+  local kind, rest = content_type:lower():match("^%s*([^;%s]*)(.*)$")
+  local format, charset = format_of(kind, body), rest:match 'charset="?([%w_-]+)'
+  if self.said.format then return parse(self, format, charset, body) end
+  if kind == FORM and not format then return parse_form(self, forms.urlencoded(body), charset) end
+  if kind == MULTIPART then
+    local fields, reason = forms.multipart(body, content_type)
+    if not fields then return nil, "cannot read the multipart form: " .. reason, 400 end
+    return parse_form(self, fields)
+  end
+  if format == nil then
     return nil, ("the content type %s is not supported: send JSON, CSV, form data or lines of text"):format(kind), 415
   end
-  return parse(self, format, rest:match 'charset="?([%w_-]+)', body)
+  local lines, count, refusal, reasons = parse(self, format, charset, body)
+  if not lines and UNTYPED[kind] and may_be_text(body) then return parse_bracketed(self, kind, charset, body) end
+  return lines, count, refusal, reasons
 end
 
 return M

@@ -59,7 +59,7 @@ local OPTIONS <const> = {
   challenge = {
     type = "string",
     doc = "name of the challenge field that a webhook sender uses to verify this endpoint. The connector echoes the "
-      .. "field's value, and does not store that request",
+      .. "field's value. It stores the request only if the request is authenticated and has other data",
   },
   body = {
     type = "size", default = "10MiB", min = 1, doc = "maximum size of a request body, before and after decompression",
@@ -80,17 +80,24 @@ local function problem(status, detail, reasons, headers)
   } .. "\n" }
 end
 
--- What such a field holds, wherever it stands.
+-- Whether a JSON body has nothing but the challenge, or is Slack's verification request.
+local function is_only_challenge(fields, name)
+  return fields.type == "url_verification" or next(fields, (next(fields))) == nil and fields[name] ~= nil
+end
+
+-- Returns the response that echoes the request's challenge, if it has one. The second result is true if the request
+-- is certainly a handshake. Otherwise it may be an event that has a field of the same name.
 local function challenged(self, request)
   local name = self.options.challenge
   if not name then return nil end
-  local value = request.query[name]
+  local value, is_handshake = request.query[name], request.method == "GET" or not request.body:find "%S"
   if not value and request.body:find(name, 1, true) then
-    local asked = json.decode(request.body)
-    value = type(asked) == "table" and asked[name]
+    local fields = json.decode(request.body)
+    if type(fields) == "table" then value, is_handshake = fields[name], is_only_challenge(fields, name) end
   end
   if type(value) ~= "string" then return nil end
-  return { headers = { ["Content-Type"] = "text/plain", ["X-Content-Type-Options"] = "nosniff" }, body = value }
+  local headers <const> = { ["Content-Type"] = "text/plain", ["X-Content-Type-Options"] = "nosniff" }
+  return { headers = headers, body = value }, is_handshake
 end
 
 -- What is wrong with who sends; nil: he may.
@@ -138,14 +145,16 @@ local function keep(self, lines)
 end
 
 local function receive(self, request)
-  local answer = challenged(self, request) or refusal(self, request)
-  if answer then return answer end
+  local echo, is_handshake = challenged(self, request)
+  if echo and is_handshake then return echo end
+  local rejection = refusal(self, request)
+  if rejection then return echo or rejection end -- Many senders do not sign their handshakes.
   local lines, count, status, reasons = self.reader:read(request)
   if not lines then return problem(status, count, reasons) end
   local done, message, code = keep(self, add_fields(self, lines, request))
   core.fault "http.kept"
   if done then
-    return { headers = { ["Content-Type"] = "application/json" }, body = ('{"records":%d}\n'):format(count) }
+    return echo or { headers = { ["Content-Type"] = "application/json" }, body = ('{"records":%d}\n'):format(count) }
   end
   if code == "ETOOBIG" then return problem(413, "a record is too large: " .. message) end
   return problem(503, message, nil, { ["Retry-After"] = RETRY_AFTER })

@@ -6,7 +6,7 @@
 
 #define PACK "myco.pack"
 
-/* unpack_open(kind): "gzip" or "zstd" */
+/* unpack_open(kind): "gzip", "zstd", "zlib" or "deflate" */
 static int unpack_open(lua_State *L)
 {
     const char *kind = myco__check_text(L, 1);

@@ -1,0 +1,96 @@
+-- Reads HTML forms, both URL-encoded and multipart (RFC 7578). A form is a list of fields, because names can repeat.
+
+local base64 <const> = require "mycorrizal.base64"
+local json <const> = require "mycorrizal.json"
+
+local M <const> = {}
+
+local HEAD_MAX <const> = 8192 -- Bytes in the headers of one part.
+
+---@class connectors.http.form_field
+---@field name string
+---@field value string|table The text of the field, or a table that describes an uploaded file.
+
+local function from_hex(digits) return string.char(tonumber(digits, 16)) end
+
+local function decode(text) return (text:gsub("+", " "):gsub("%%(%x%x)", from_hex)) end
+
+--- Parses a query string or a URL-encoded body.
+---@param text string
+---@return connectors.http.form_field[]
+function M.urlencoded(text)
+  local fields <const> = {}
+  for name, value in text:gmatch "([^&=]+)=?([^&]*)" do
+    fields[#fields + 1] = { name = decode(name), value = decode(value) }
+  end
+  return fields
+end
+
+-- Returns the parameters of a header value such as `form-data; name="a"`, by lowercase name.
+local function parameters_of(header)
+  local parameters <const> = {}
+  local name, at = header:match ";%s*([^%s;=]+)%s*=%s*()"
+  while name do
+    -- Some senders escape a quote with a backslash. Others write "%22", and leave backslashes as they are.
+    local value, after = header:match('^"(.-)"%s*()%f[;\0]', at)
+    if not value then value, after = header:match("^([^;%s]*)%s*()", at) end
+    parameters[name:lower()] = value:gsub('\\"', '"'):gsub("%%22", '"')
+    name, at = header:match("^;%s*([^%s;=]+)%s*=%s*()", after)
+  end
+  return parameters
+end
+
+-- A part begins with the line break that ends its boundary.
+local function read_part(part)
+  local head_end <const> = part:find("\r\n\r\n", 1, true)
+  if not head_end or head_end > HEAD_MAX then return nil, "the headers of a part are incomplete or too long" end
+  local headers <const> = {}
+  for name, value in part:sub(1, head_end):gmatch "\n([^:\r\n]+):[ \t]*([^\r\n]*)" do headers[name:lower()] = value end
+  local disposition <const> = parameters_of(headers["content-disposition"] or "")
+  if not disposition.name then return nil, "a part has no field name in its Content-Disposition header" end
+  local content <const> = part:sub(head_end + 4)
+  if not disposition.filename then return { name = disposition.name, value = content } end
+  local file <const> = { filename = disposition.filename, type = headers["content-type"] }
+  if utf8.len(content) then file.text = content else file.base64 = base64.encode(content) end
+  return { name = disposition.name, value = file }
+end
+
+--- Parses a multipart/form-data body.
+---@param body string
+---@param content_type string The Content-Type header, which contains the boundary.
+---@return connectors.http.form_field[]?
+---@return string? reason
+function M.multipart(body, content_type)
+  local boundary <const> = parameters_of(content_type).boundary
+  if not boundary or boundary == "" then return nil, "the Content-Type header has no boundary" end
+  local text <const>, delimiter <const>, fields <const> = "\r\n" .. body, "\r\n--" .. boundary, {}
+  local at = text:find(delimiter, 1, true)
+  while at do
+    local from <const> = at + #delimiter
+    if text:sub(from, from + 1) == "--" then return fields end
+    at = text:find(delimiter, from, true)
+    if at then
+      local field <const>, reason <const> = read_part(text:sub(from, at - 1))
+      if not field then return nil, reason end
+      fields[#fields + 1] = field
+    end
+  end
+  return nil, "the closing boundary is missing"
+end
+
+--- Encodes a form as one JSON object. The values of a repeated name become a list.
+---@param fields connectors.http.form_field[]
+---@return string
+function M.to_json(fields)
+  local values <const> = {}
+  for _, field in ipairs(fields) do
+    values[field.name] = values[field.name] or {}
+    table.insert(values[field.name], field.value)
+  end
+  for name, list in pairs(values) do
+    if #list == 1 then values[name] = list[1] end
+  end
+  return json.encode(values)
+end
+
+return M

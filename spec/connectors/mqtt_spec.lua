@@ -49,12 +49,13 @@ describe("the source mqtt", function()
     broker:publish("house/attic/light", '{"on":false,"watt":1.50}')
     broker:publish("house/attic/door", "open")
     broker:publish("house/cellar/a/b", "21.5", "-V", "5", "-D", "publish", "user-property", "site", "berlin",
-      "-D", "publish", "content-type", "text/plain")
+      "-D", "publish", "user-property", "site", "paris", "-D", "publish", "content-type", "text/plain")
     assert.same({
       { _topic = "house/attic/light", _retained = true, payload = "on" },
       { _topic = "house/attic/light", on = false, watt = 1.5 },
       {
-        _topic = "house/cellar/a/b", _properties = { site = "berlin", ["content-type"] = "text/plain" }, payload = 21.5,
+        _topic = "house/cellar/a/b", payload = 21.5,
+        _properties = { site = { "berlin", "paris" }, ["content-type"] = "text/plain" },
       },
     }, source:wait(3))
   end)

@@ -29,6 +29,7 @@ local HEAD <const> = 128 * 1024 -- has the topic and the properties of any messa
 ---@field private number integer of the last one
 ---@field private waiting boolean? for the broker
 ---@field private heard_ms number
+---@field private keep_alive integer Seconds within which the broker must receive a packet.
 ---@field private pinging myco.task?
 local Client <const> = {}
 Client.__index = Client
@@ -68,9 +69,10 @@ local function read_welcome(self)
   if packet.kind ~= packets.CONNACK then
     return nil, "the broker sent another packet before acknowledging the connection", "EPROTO"
   end
-  local is_known, refusal, reason = packets.read_connack(self.rest, packet.from, packet.to)
+  local is_known, refusal, reason, keep_alive = packets.read_connack(self.rest, packet.from, packet.to)
   self.rest = self.rest:sub(next_at)
   self.is_known = is_known
+  if keep_alive and keep_alive > 0 then self.keep_alive = math.min(keep_alive, ALIVE) end
   if refusal == 0 then return true end
   local message, code = packets.explain(refusal, packet.to - packet.from == 2)
   return nil, ("the broker rejected the connection: %s%s"):format(message, reason and (" (%s)"):format(reason) or ""),
@@ -93,6 +95,7 @@ local function open(session, options)
   if not connection then return nil, message, code end
   local self, is_open = setmetatable({
     connection = connection, session = session, rest = "", skip = 0, number = 0, asked = {}, heard_ms = loop.now_ms(),
+    keep_alive = ALIVE,
   }, Client), false
   local _ <close> = setmetatable({}, { __close = function() -- also when it takes too long
     if not is_open then connection:close() end
@@ -105,7 +108,7 @@ end
 -- Says that we are there, and notices when the broker is not.
 local function ping(self)
   while true do
-    task.sleep(ALIVE / 2)
+    task.sleep(self.keep_alive / 2)
     if self.waiting and loop.now_ms() - self.heard_ms > 1500 * ALIVE then
       self.silent = "the broker stopped responding"
       return self.connection:close()

@@ -13,7 +13,7 @@ M.PING, M.DISCONNECT = "\xC0\x00", "\xE0\x00"
 ---@field qos integer
 ---@field id integer? where the broker wants to hear that it came
 ---@field retained boolean
----@field properties table<string, string|integer>?
+---@field properties table<string, string|integer|string[]>?
 
 -- ── Numbers ──
 
@@ -52,6 +52,16 @@ local FORMS <const> = { -- of all that a broker may send
 }
 local USER <const>, SUBSCRIPTION <const> = 0x26, 0x0B
 
+-- A name may be repeated. Its values then form a list.
+local function add_user_property(properties, name, value)
+  local earlier <const> = properties[name]
+  if type(earlier) == "table" then
+    earlier[#earlier + 1] = value
+  else
+    properties[name] = earlier and { earlier, value } or value
+  end
+end
+
 -- Those that have a name here, and those that a sender gave names to; nil: none. And what follows them.
 local function read_properties(bytes, at)
   local size <const>, from = read_size(bytes, at)
@@ -71,7 +81,7 @@ local function read_properties(bytes, at)
     end
     if name then
       properties = properties or {}
-      properties[name] = value
+      add_user_property(properties, name, value)
     end
   end
   for name, value in pairs(named) do
@@ -156,10 +166,12 @@ end
 ---@return boolean is_present
 ---@return integer code
 ---@return string? reason in the broker's words
+---@return integer? keep_alive The Server Keep Alive in seconds, which replaces the client's value.
 function M.read_connack(bytes, from, to)
   local flags <const>, code <const> = bytes:byte(from, from + 1)
   local properties = to - from > 2 and read_properties(bytes, from + 2) or {}
-  return flags & 1 == 1, code, properties.reason --[[@as string?]]
+  local reason <const>, keep_alive <const> = properties.reason, properties["keep-alive"]
+  return flags & 1 == 1, code, reason --[[@as string?]], math.type(keep_alive) and keep_alive --[[@as integer]] or nil
 end
 
 --- A message, perhaps with only the begin of its payload.

@@ -1,0 +1,54 @@
+-- The MQTT client on a scripted connection, which controls where reads end. mqtt_spec.lua uses a real broker.
+
+package.path = package.path:find("./modules/?.lua", 1, true) and package.path
+  or "./modules/?.lua;./modules/?/init.lua;" .. package.path
+
+local client <const> = require "connectors.mqtt.client"
+local helper <const> = require "spec.support.helper"
+local host <const> = require "mycorrizal.io.connect"
+local packets <const> = require "connectors.mqtt.packets"
+
+describe("the MQTT client", function()
+  local CONNACK <const> = "\x20\6\0\0\3\x13\0\1" -- The Server Keep Alive is 1 second.
+  local real_connect <const> = host.connect
+  after_each(function() host.connect = real_connect end)
+
+  local function connect(reads)
+    local written <const> = {}
+    host.connect = function()
+      return {
+        read = function() return table.remove(reads, 1), "closed", "ECLOSED" end,
+        write = function(_, bytes)
+          written[#written + 1] = bytes
+          return true
+        end,
+        close = function() end,
+      }
+    end
+    local options <const> = { host = "127.0.0.1", port = 0, session = 0 }
+    return assert(client.connect({ client = "a", version = 5, received = {} }, options)), written
+  end
+
+  it("reads the same messages when the input is split at any byte", function()
+    local long <const> = ("x"):rep(200)
+    local bytes <const> = CONNACK .. "\x32\x16\0\1a\0\7\x0e\x26\0\1k\0\1v\x26\0\1k\0\1won" .. "\xD0\0"
+      .. "\x30\xCC\1\0\1b\0" .. long
+    for cut = 0, #bytes do
+      local connection <close>, found <const> = connect { bytes:sub(1, cut), bytes:sub(cut + 1) }, {}
+      for messages in connection.receive, connection do table.move(messages, 1, #messages, #found + 1, found) end
+      assert.same({
+        {
+          topic = "a", id = 7, qos = 1, payload = "on", properties = { k = { "v", "w" } }, retained = false,
+          is_whole = true,
+        },
+        { topic = "b", qos = 0, payload = long, retained = false, is_whole = true },
+      }, found)
+    end
+  end)
+
+  it("pings as often as the broker's Server Keep Alive requires", function()
+    local _ <close>, written <const> = connect { CONNACK }
+    helper.wait_until("two pings", 25, function() return written[3] end) -- The default interval is 15 seconds.
+    assert.same({ packets.PING, packets.PING }, { written[2], written[3] })
+  end)
+end)

@@ -4,6 +4,7 @@
  *     <34>Oct 11 22:14:15 host su[77]: text                                in files mostly left out
  *     <34>text                                                             small devices know no time
  *     2026-12-24T18:30:00.123456+01:00 host su[77]: text */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/mem.h"
@@ -111,20 +112,30 @@ static void write_text(struct myco_buf *json, struct myco_slice text)
     myco_buf_u8(json, '"');
 }
 
-/* The value between quotes: \" \\ \] stand for the letter alone. */
-static bool write_value(struct myco_buf *json, struct rec_rest *rest)
+/* Takes the value up to its closing quote. Escapes stay as they are. */
+static bool take_value(struct rec_rest *rest, struct myco_slice *value)
 {
-    struct myco_buf plain = {0};
-    bool ends = false;
-    while (rest->at < rest->end && !(ends = rec_rest_take(rest, '"'))) {
-        uint8_t byte = rest->batch->data[rest->at++], next = rec_rest_byte(rest);
-        if (byte == '\\' && next && strchr("\"\\]", next)) byte = next, rest->at++;
-        myco_buf_u8(&plain, byte);
+    const uint8_t *data = rest->batch->data;
+    uint32_t from = rest->at;
+    while (rest->at < rest->end && data[rest->at] != '"')
+        rest->at += data[rest->at] == '\\' && rest->at + 1 < rest->end ? 2 : 1;
+    *value = (struct myco_slice){data + from, rest->at - from};
+    return rec_rest_take(rest, '"');
+}
+
+/* Writes a value as a JSON string. The escapes \" \\ and \] stand for their second character. */
+static void write_value(struct myco_buf *json, struct myco_slice value)
+{
+    const uint8_t *text = value.data;
+    size_t from = 0;
+    myco_buf_u8(json, '"');
+    for (size_t i = 0; i + 1 < value.size; i++) {
+        if (text[i] != '\\' || !text[i + 1] || !strchr("\"\\]", text[i + 1])) continue;
+        rec_escape(json, (struct myco_slice){text + from, i - from});
+        from = ++i;
     }
-    write_text(json, myco_buf_as_slice(&plain));
-    json->failed |= plain.failed;
-    myco_buf_free(&plain);
-    return ends;
+    rec_escape(json, (struct myco_slice){text + from, value.size - from});
+    myco_buf_u8(json, '"');
 }
 
 static struct myco_slice take_name(struct rec_rest *rest)
@@ -134,28 +145,114 @@ static struct myco_slice take_name(struct rec_rest *rest)
     return (struct myco_slice){rest->batch->data + from, rest->at - from};
 }
 
+/* A parameter of the structured data. The start of each element is also an entry, without a name. */
+struct parameter {
+    struct myco_slice id, name, value;
+    size_t index;
+    size_t id_index, name_index; /* where the ID, and the name within that ID, first occurred */
+};
+
+static bool take_parameters(struct rec_rest *rest, struct myco_buf *list)
+{
+    struct parameter next = {0};
+    while (rec_rest_take(rest, '[')) {
+        next.id = take_name(rest);
+        next.name = (struct myco_slice){0};
+        myco_buf_bytes(list, &next, sizeof next);
+        for (next.index++; rec_rest_take(rest, ' '); next.index++) {
+            next.name = take_name(rest);
+            if (!next.name.size || !rec_rest_take(rest, '=') || !rec_rest_take(rest, '"') ||
+                !take_value(rest, &next.value))
+                return false;
+            myco_buf_bytes(list, &next, sizeof next);
+        }
+        if (!rec_rest_take(rest, ']')) return false;
+    }
+    return !list->failed && list->size;
+}
+
+static int compare_numbers(size_t a, size_t b)
+{
+    return (a > b) - (a < b);
+}
+
+static int compare_names(struct myco_slice a, struct myco_slice b)
+{
+    if (a.size != b.size || !a.size) return compare_numbers(a.size, b.size);
+    return memcmp(a.data, b.data, a.size);
+}
+
+static int by_name(const void *left, const void *right)
+{
+    const struct parameter *a = left, *b = right;
+    int order = compare_names(a->id, b->id);
+    if (!order) order = compare_names(a->name, b->name);
+    return order ? order : compare_numbers(a->index, b->index);
+}
+
+static int by_first_occurrence(const void *left, const void *right)
+{
+    const struct parameter *a = left, *b = right;
+    int order = compare_numbers(a->id_index, b->id_index);
+    if (!order) order = compare_numbers(a->name_index, b->name_index);
+    return order ? order : compare_numbers(a->index, b->index);
+}
+
+/* Moves each repeated ID and name next to its first occurrence. Sorting bounds the time for a message
+ * with thousands of parameters. */
+static void group_parameters(struct parameter *all, size_t count)
+{
+    qsort(all, count, sizeof *all, by_name);
+    for (size_t i = 0; i < count; i++) {
+        bool same_id = i && !compare_names(all[i].id, all[i - 1].id);
+        bool same_name = same_id && !compare_names(all[i].name, all[i - 1].name);
+        all[i].id_index = same_id ? all[i - 1].id_index : all[i].index;
+        all[i].name_index = same_name ? all[i - 1].name_index : all[i].index;
+    }
+    qsort(all, count, sizeof *all, by_first_occurrence);
+}
+
+/* Writes a name with its value, or with a list of values if the name is repeated. */
+static void write_parameter(struct myco_buf *json, const struct parameter *same, size_t count)
+{
+    write_text(json, same->name);
+    myco_buf_bytes(json, ":[", count > 1 ? 2 : 1);
+    for (size_t i = 0; i < count; i++) {
+        if (i) myco_buf_u8(json, ',');
+        write_value(json, same[i].value);
+    }
+    if (count > 1) myco_buf_u8(json, ']');
+}
+
+static void write_parameters(struct myco_buf *json, const struct parameter *all, size_t count)
+{
+    myco_buf_u8(json, '{');
+    for (size_t i = 0, end; i < count; i = end) {
+        for (end = i + 1; end < count && all[end].name_index == all[i].name_index;) end++;
+        if (all[i].name.size) {
+            if (all[i - 1].name.size) myco_buf_u8(json, ',');
+            write_parameter(json, all + i, end - i);
+        } else {
+            if (i) myco_buf_bytes(json, "},", 2);
+            write_text(json, all[i].id);
+            myco_buf_bytes(json, ":{", 2);
+        }
+    }
+    myco_buf_bytes(json, "}}", 2);
+}
+
 /* [id name="value" …][id …] becomes {"id":{"name":"value",…},…}. False: it is written otherwise. */
 static bool write_data(struct myco_buf *json, struct rec_rest *rest)
 {
-    myco_buf_u8(json, '{');
-    for (int i = 0; rec_rest_take(rest, '['); i++) {
-        struct myco_slice name = take_name(rest);
-        if (i) myco_buf_u8(json, ',');
-        write_text(json, name);
-        myco_buf_bytes(json, ":{", 2);
-        for (int k = 0; rec_rest_take(rest, ' '); k++) {
-            name = take_name(rest);
-            if (!name.size || !rec_rest_take(rest, '=') || !rec_rest_take(rest, '"')) return false;
-            if (k) myco_buf_u8(json, ',');
-            write_text(json, name);
-            myco_buf_u8(json, ':');
-            if (!write_value(json, rest)) return false;
-        }
-        if (!rec_rest_take(rest, ']')) return false;
-        myco_buf_u8(json, '}');
+    struct myco_buf list = {0};
+    bool is_valid = take_parameters(rest, &list);
+    if (is_valid) {
+        struct parameter *all = (void *)list.data;
+        group_parameters(all, list.size / sizeof *all);
+        write_parameters(json, all, list.size / sizeof *all);
     }
-    myco_buf_u8(json, '}');
-    return !json->failed;
+    myco_buf_free(&list);
+    return is_valid && !json->failed;
 }
 
 static void set_data(struct line *line)

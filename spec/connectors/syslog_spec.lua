@@ -11,17 +11,19 @@ local messages = require "connectors.syslog.messages"
 local record = require "mycorrizal.record"
 local uv = require "luv"
 
+local NOW <const> = { year = 2026, month = 1, zone = "+01:00" }
+
 describe("a connection's bytes", function()
-  local TEXT <const> = "5 <1>ab<1>line\n<1>" .. ("x"):rep(40) .. "\n30 <1>" .. ("y"):rep(27)
-    .. "<2>next\r\n12 monkeys\n7 <1>a\nbc<3>"
+  local TEXT <const> = "5 <1>ab<1>line\n<1>nul\0<1>" .. ("x"):rep(40) .. "\n30 <1>" .. ("y"):rep(27)
+    .. "<2>next\r\n12 monkeys\n<1>" .. ("z"):rep(40) .. "\0007 <1>a\nbc6 <1>a\0b<3>"
 
   it("are the same messages, wherever reads end", function()
     local wanted = {
-      "<1>ab", "<1>line", "<1>" .. ("x"):rep(17), "<1>" .. ("y"):rep(17), "<2>next\r", "12 monkeys", "<1>a\nbc",
+      "<1>ab", "<1>line", "<1>nul", "<1>" .. ("x"):rep(17), "<1>" .. ("y"):rep(17), "<2>next\r", "12 monkeys",
+      "<1>" .. ("z"):rep(17), "<1>a\nbc", "<1>a\0b",
     }
     for cut = 0, #TEXT do
       local reader = frames.new(20)
-      assert.is_nil(reader:lines(TEXT:sub(1, cut))) -- it has counts, and is too long
       local found = reader:take(TEXT:sub(1, cut))
       for _, message in ipairs(reader:take(TEXT:sub(cut + 1))) do found[#found + 1] = message end
       assert.same(wanted, found)
@@ -29,21 +31,36 @@ describe("a connection's bytes", function()
     end
   end)
 
-  it("may be nothing but lines", function()
+  it("take the fast path in every framing, up to the first unusual message", function()
     local reader = frames.new(100)
-    assert.same({ "<1>a\n<1>b\n", "<1>cd\n" }, { reader:lines "<1>a\n<1>b\n<1>c", reader:lines "d\n<1>e" })
-    assert.is_nil(reader:lines "f\n5 <1>gh") -- the last one is whole, too
-    assert.same({ "<1>ef", "<1>gh" }, reader:take "f\n5 <1>gh")
+    assert.equal("<1>a\n<1>b\n<1>c\n", reader:lines("<1>a\r\n<1>b\0005 <1>c\n<1>d", NOW))
+    assert.equal("<1>de\n<1>2025-12-01T23:59:59+01:00 x\n", reader:lines("e\n<1>Dec  1 23:59:59 x\n\xE9\n<1>f\n", NOW))
+    assert.same({ "\xE9", "<1>f" }, reader:take "")
   end)
 
-  it("may come many at once, of which none is too long", function()
-    local line, reader = ("x"):rep(20) .. "\n", frames.new(20)
-    assert.equal(line:rep(9), reader:lines(line:rep(9) .. "x"))
-    assert.is_nil(reader:lines(line)) -- with what was left
-    assert.same({ ("x"):rep(20) }, reader:take(line))
-    reader = frames.new(20)
-    assert.is_nil(reader:lines(line .. ("x"):rep(21)))
-    assert.is_nil(reader:lines(line:rep(9) .. "x" .. line))
+  it("give the same records on the fast path as one by one, when split at any byte", function()
+    local pieces <const> = {
+      "<34>Oct 11 22:14:15 host su[77]: a", "<34>Feb  1 22:14:15 b", "<13>1 - h a - - [a b=\"c\"] d", "<13>", "12 ",
+      "\n", "\n", "\0", "\r\n", " ", "grün", "\xE9", "5 <1>ab", "7 <1>a\nbc", "5 <1>a\n", ("x"):rep(30),
+    }
+    local reader <const>, seed = messages.reader(record.engine()), 1
+    for _ = 1, tonumber(os.getenv "SYSLOG_ROUNDS") or 30 do
+      local text = ""
+      for _ = 1, 14 do
+        seed = seed * 48271 % 2147483647
+        text = text .. pieces[seed % #pieces + 1]
+      end
+      local whole <const> = frames.new(50)
+      local wanted <const> = reader:each(whole:take(text)) .. reader:each { whole:last() }
+      for cut = 0, #text do
+        local cutter, found = frames.new(50), ""
+        for _, bytes in ipairs { text:sub(1, cut), text:sub(cut + 1) } do
+          found = found .. reader:lines(cutter:lines(bytes, messages.now()), "")
+          found = found .. reader:each(cutter:take "")
+        end
+        assert.equal(wanted, found .. reader:each { cutter:last() }, ("%q at %d"):format(text, cut))
+      end
+    end
   end)
 
   it("may have a count that nobody can hold", function()
@@ -73,9 +90,15 @@ describe("a message", function()
       "<34>Oct 11 22:14:15 host su[77]: a", "<34>1 2003-10-11T22:14:15Z host su 7 - - b", "no form", "<13>x",
     }
     local lines = table.concat(texts, "\n") .. "\n"
-    assert.equal(reader:each(texts), reader:lines(lines, "127.0.0.1"))
-    assert.is_nil(reader:lines("caf\xE9\n", "127.0.0.1"))
+    assert.equal(reader:each(texts), reader:lines(frames.new(100):lines(lines, messages.now()), "127.0.0.1"))
     assert.equal('{"line":"café"}\n', reader:each { "caf\xE9" })
+  end)
+
+  it("keeps every value of a repeated structured-data parameter", function()
+    local line <const> = messages.reader(record.engine()):each {
+      [=[<13>1 - - - - - [origin ip="a" x="\]\\\n" ip="b"][e][origin ip="c"][f ip="d"] text]=],
+    }
+    assert.matches([["data":{"origin":{"ip":["a","b","c"],"x":"]\\\\n"},"e":{},"f":{"ip":"d"}},]], line, 1, true)
   end)
 
   it("that is not in UTF-8 can be read", function()
@@ -97,6 +120,18 @@ describe("the source syslog", function()
     local ran = helper.run_program { "logger", "--server", "127.0.0.1", "--port", source.port, ... }
     assert.equal("", ran.err)
   end
+
+  it("receives NUL-terminated messages from Python's SysLogHandler", function()
+    source = listening.start '{ "syslog", listen = "127.0.0.1:PORT", protocol = "tcp" }'
+    local ran <const> = helper.run_program { "python3", "-c", [[
+import logging, logging.handlers, socket, sys
+logger = logging.getLogger("shop")
+logger.addHandler(logging.handlers.SysLogHandler(("127.0.0.1", int(sys.argv[1])), socktype=socket.SOCK_STREAM))
+for text in "one", "two", "three": logger.warning(text)]], tostring(source.port) }
+    assert.equal("", ran.err)
+    local found <const> = source:wait(3)
+    assert.same({ "one", "two", "three" }, { found[1].message, found[2].message, found[3].message })
+  end)
 
   it("hears what logger sends, over UDP and TCP, in the old and the new form", function()
     source = listening.start '{ "syslog", listen = "127.0.0.1:PORT", sender = "from" }'

@@ -2,9 +2,9 @@
 -- connection as with rsyslog:
 --
 --     83 <34>1 2003-10-11T22:14:15.003Z …    so many bytes follow the blank
---     <34>Oct 11 22:14:15 host su: text⏎     up to the end of the line
+--     <34>Oct 11 22:14:15 host su: text⏎     up to the end of the line, or up to a NUL byte
 
-local texts <const> = require "mycorrizal.text"
+local core <const> = require "mycorrizal.core"
 
 local M <const> = {}
 
@@ -12,19 +12,30 @@ local M <const> = {}
 ---@field private most integer
 ---@field private rest string
 ---@field private skip integer|"line"|nil what is left of a message that was too long
+---@field private line_feed integer Position of the next line feed, during take().
+---@field private nul integer Position of the next NUL, during take().
 local Frames <const> = {}
 Frames.__index = Frames
 
 ---@param most integer bytes of a message that are kept; the rest of it is cut off
 ---@return connectors.syslog.frames
 function M.new(most)
-  return setmetatable({ most = most, rest = "" }, Frames)
+  return setmetatable({ most = most, rest = "", line_feed = 0, nul = 0 }, Frames)
+end
+
+-- Returns the position of the next line feed or NUL. Plain searches are much faster than a pattern. Both positions
+-- are reused until they are passed, so that the total time is linear.
+local function find_trailer(self, bytes, at)
+  if self.line_feed < at then self.line_feed = bytes:find("\n", at, true) or math.maxinteger end
+  if self.nul < at then self.nul = bytes:find("\0", at, true) or math.maxinteger end
+  local stop <const> = math.min(self.line_feed, self.nul)
+  return stop <= #bytes and stop or nil
 end
 
 -- Where a message that was cut ends; nil: it goes on.
 local function skip(self, bytes, at)
   if self.skip == "line" then
-    local stop = bytes:find("\n", at, true)
+    local stop = find_trailer(self, bytes, at)
     if stop then self.skip = nil end
     return stop and stop + 1
   end
@@ -47,34 +58,23 @@ local function next_message(self, bytes, at)
     if size > kept then self.skip = size - kept end
     return bytes:sub(from, from + kept - 1), from + kept
   end
-  local stop = bytes:find("\n", at, true)
+  local stop = find_trailer(self, bytes, at)
   if stop and stop - at <= self.most then return bytes:sub(at, stop - 1), stop + 1 end
   if #bytes - at < self.most then return nil end
   self.skip = "line"
   return bytes:sub(at, at + self.most - 1), at + self.most
 end
 
--- Whether no line is longer than a message may be.
-local function are_short(text, most)
-  local at = 1
-  while #text - at >= most do -- else none can be
-    local stop = texts.last_break(text, at, at + most)
-    if not stop then return false end
-    at = stop + 1
-  end
-  return true
-end
-
---- What is whole now, as lines: most senders write nothing else. Nil: it is for take().
----@param bytes string what came
----@return string?
-function Frames:lines(bytes)
-  local stop <const> = not self.skip and texts.last_break(bytes, 1, #bytes)
-  if not stop or #bytes - stop > self.most then return nil end
-  local text <const> = self.rest .. bytes:sub(1, stop)
-  if not are_short(text, self.most) then return nil end
-  if text:find "^%d" or text:find "\n%d" or bytes:find("^%d", stop + 1) then return nil end
-  self.rest = bytes:sub(stop + 1)
+--- Returns the ordinary messages at the start of the input as lines, with complete timestamps. This is the fast path.
+--- Call take("") afterwards, for the messages that follow them.
+---@param bytes string The bytes that have arrived.
+---@param now connectors.syslog.now
+---@return string
+function Frames:lines(bytes, now)
+  self.rest = self.rest .. bytes
+  if self.skip then return "" end
+  local text <const>, used <const> = core.syslog_lines(self.rest, self.most, now.year, now.month, now.zone)
+  if used > 0 then self.rest = self.rest:sub(used + 1) end
   return text
 end
 
@@ -83,7 +83,7 @@ end
 ---@return string[]
 function Frames:take(bytes)
   local messages, at = {}, 1
-  bytes = self.rest .. bytes
+  bytes, self.line_feed, self.nul = self.rest .. bytes, 0, 0
   while at and at <= #bytes do
     if self.skip then
       at = skip(self, bytes, at)
@@ -94,15 +94,6 @@ function Frames:take(bytes)
     end
   end
   self.rest = at and bytes:sub(at) or ""
-  return messages
-end
-
---- The messages in what lines() gave.
----@param text string
----@return string[]
-function Frames.split(_, text)
-  local messages <const> = {}
-  for line in text:gmatch "[^\n]+" do messages[#messages + 1] = line end
   return messages
 end
 

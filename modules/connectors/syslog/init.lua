@@ -64,10 +64,9 @@ end
 
 -- What has come, as JSON lines.
 local function read(self, cut, bytes, from)
-  local text <const> = cut:lines(bytes)
-  local lines <const> = text and self.reader:lines(text, from)
-  if lines then return lines end
-  return self.reader:each(text and cut:split(text) or cut:take(bytes), function() return from end)
+  local lines <const> = self.reader:lines(cut:lines(bytes, messages.now()), from)
+  local others <const> = cut:take ""
+  return others[1] and lines .. self.reader:each(others, function() return from end) or lines
 end
 
 local function attend(self, caller)

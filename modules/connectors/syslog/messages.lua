@@ -101,7 +101,7 @@ function Reader:each(texts, from)
   for i, text in ipairs(texts) do
     if text:byte(-1) and text:byte(-1) < 32 then text = text:match "^.*[^\r\n%z]" or "" end
     if not utf8.len(text) then text = M.as_utf8(text) end
-    if text ~= "" then
+    if text:find "[^ \t]" then
       local row = { line = M.with_year(text, now) }
       if self.sender then row[self.sender] = from(i) end
       rows[#rows + 1] = row
@@ -122,19 +122,16 @@ local function setter(self, address)
   return self.setters[address]
 end
 
---- The same of a text in which each line is a message, at twice the speed; nil: they have to be looked at one by one.
+--- Converts the result of frames:lines() to JSON lines.
 ---@param text string
 ---@param from string the address that sent it
----@return string?
+---@return string
 function Reader:lines(text, from)
-  if not utf8.len(text) or text:find("\0", 1, true) then return nil end
-  if text:find "<%d+>%u%l%l [ %d]%d " then
-    local now = M.now()
-    text = text:gsub("[^\n]+", function(line) return M.with_year(line, now) end)
-  end
+  if text == "" then return "" end
   local batch = self.batch
   batch:turn()
-  if not batch:fill(text) or not self.parser:parse(batch, true) then return nil end
+  assert(batch:fill(text))
+  assert(self.parser:parse(batch, true))
   if self.sender then setter(self, from):run(batch) end
   return batch:json()
 end

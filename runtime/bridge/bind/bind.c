@@ -1,5 +1,6 @@
 /* What the binding files share, and the module they make up. */
 #include "bridge/bind/bind.h"
+#include "bridge/bind/record_syslog.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -328,6 +329,7 @@ int myco__open_core(lua_State *L)
     luaL_setfuncs(L, myco__bind_library, 0);
     luaL_setfuncs(L, myco__bind_nats, 0);
     luaL_setfuncs(L, myco__bind_unpack, 0);
+    luaL_setfuncs(L, myco__bind_syslog, 0);
     luaL_setfuncs(L, myco__bind_redis, 0);
     return 1;
 }

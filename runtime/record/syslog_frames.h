@@ -1,0 +1,20 @@
+/* The fast path for syslog over TCP (RFC 6587). It converts whole chunks of messages to lines for the
+ * syslog parser. modules/connectors/syslog handles the unusual messages, by the same rules. */
+#ifndef MYCO_RECORD_SYSLOG_FRAMES_H
+#define MYCO_RECORD_SYSLOG_FRAMES_H
+
+#include "base/buf.h"
+
+struct rec_syslog_framing {
+    size_t size_max;        /* of a message */
+    int year, month;        /* the current date; January is 1 */
+    struct myco_slice zone; /* such as "+01:00" */
+};
+
+/* Appends one line to `out` for each message at the start of `input`, and completes RFC 3164 timestamps.
+ * Stops at the first message that is incomplete, too long, not valid UTF-8, or cannot be written as one
+ * line. Returns the number of bytes that it converted. */
+size_t rec_syslog_lines(
+    struct myco_buf *out, struct myco_slice input, const struct rec_syslog_framing *framing);
+
+#endif

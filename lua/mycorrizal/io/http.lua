@@ -1,25 +1,20 @@
 -- Asking servers over HTTP/1.1, in the clear or over TLS, also by way of a proxy. What comes back is bounded.
+-- This client needs no native module. Connectors use mycorrizal.io.http_client instead.
 
 local base64 <const> = require "mycorrizal.base64"
 local hosts <const> = require "mycorrizal.io.connect"
 local loop <const> = require "mycorrizal.io.loop"
+local proxies <const> = require "mycorrizal.io.proxy"
 local redact <const> = require "mycorrizal.redact"
+local responses <const> = require "mycorrizal.io.http_response"
 local secured <const> = require "mycorrizal.io.tls"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
-local HEAD_MAX <const> = 16 << 10
-local BODY_MAX <const> = 1 << 20
 local TIMEOUT <const> = "5s"
 local WAIT_MAX <const> = 3600 -- seconds that a server may ask for
-
----@class myco.http.response
----@field status integer
----@field fields table<string, string> by their names in lower case
----@field body string
----@field private is_old boolean HTTP/1.0
 
 -- A URL that cannot be parsed cannot be redacted reliably either, so all that may be a login or a query is left out.
 local function invalid_url(url)
@@ -46,115 +41,14 @@ function M.parse_url(url)
   host = (host or authority):gsub("^%[(.*)%]$", "%1")
   port = math.tointeger(tonumber(port or secure == "s" and 443 or 80))
   if target:sub(1, 1) ~= "/" then target = "/" .. target end
-  if host == "" or port < 1 or port > 65535 or url:find("[%c%s]") or not authority:find "^%[" and host:find ":" then
+  local has_port <const> = port and port >= 1 and port <= 65535
+  if host == "" or not has_port or url:find("[%c%s]") or not authority:find "^%[" and host:find ":" then
     return nil, invalid_url(url)
   end
   return {
     host = host, port = port, target = target, host_field = authority, tls = secure == "s",
     authorization = login and basic_authorization(login),
   }
-end
-
--- ── Reading ── a reader is {stream, bytes}, and `most` where an answer's body may be larger
-
-local function most_of(reader) return reader.most or BODY_MAX end
-
-local function more(reader)
-  local bytes, message, code = reader.stream:read()
-  if not bytes then return nil, message, code end
-  reader.bytes = reader.bytes .. bytes
-  return true
-end
-
--- Up to and with `mark`, which must come within `limit` bytes.
-local function read_until(reader, mark, limit)
-  while true do
-    local _, stop = reader.bytes:find(mark, 1, true)
-    if stop and stop <= limit then
-      local found = reader.bytes:sub(1, stop)
-      reader.bytes = reader.bytes:sub(stop + 1)
-      return found
-    end
-    if #reader.bytes >= limit then return nil, "the HTTP response is too large", "ETOOBIG" end
-    local ok, message, code = more(reader)
-    if not ok then return nil, message, code end
-  end
-end
-
-local function read_size(reader, size)
-  if size > most_of(reader) then return nil, "the HTTP response is too large", "ETOOBIG" end
-  while #reader.bytes < size do
-    local ok, message, code = more(reader)
-    if not ok then return nil, message, code end
-  end
-  local found = reader.bytes:sub(1, size)
-  reader.bytes = reader.bytes:sub(size + 1)
-  return found
-end
-
--- Consumes the end of a chunked body, so that the next response on the connection begins with its status line.
-local function skip_trailer(reader)
-  local left = HEAD_MAX
-  repeat
-    local line, message, code = read_until(reader, "\r\n", left)
-    if not line then return nil, message, code end
-    left = left - #line
-  until line == "\r\n"
-  return true
-end
-
-local function read_chunks(reader)
-  local parts, total = {}, 0
-  while true do
-    local line, message, code = read_until(reader, "\r\n", 256)
-    local size = line and tonumber(line:match("^%s*(%x+)"), 16)
-    if not size then return nil, message or "invalid HTTP response: a chunk has no size", code or "EPROTO" end
-    if size == 0 then
-      local ok
-      ok, message, code = skip_trailer(reader)
-      return ok and table.concat(parts), message, code
-    end
-    total = total + size
-    if total > most_of(reader) then return nil, "the HTTP response is too large", "ETOOBIG" end
-    local chunk
-    chunk, message, code = read_size(reader, size + 2)
-    if not chunk then return nil, message, code end
-    parts[#parts + 1] = chunk:sub(1, size)
-  end
-end
-
-local function read_rest(reader)
-  while #reader.bytes <= most_of(reader) do
-    if not more(reader) then return reader.bytes end
-  end
-  return nil, "the HTTP response is too large", "ETOOBIG"
-end
-
-local function read_response(reader)
-  local head, message, code = read_until(reader, "\r\n\r\n", HEAD_MAX)
-  if not head then return nil, message, code end
-  local status = math.tointeger(tonumber(head:match("^HTTP/1%.%d (%d%d%d)")))
-  if not status then return nil, "the server's response is not valid HTTP", "EPROTO" end
-  local response = { status = status, fields = {}, is_old = head:find("^HTTP/1%.0") ~= nil }
-  for name, value in head:gmatch("\n([^:\r\n]+):[ \t]*([^\r\n]-)[ \t]*\r") do response.fields[name:lower()] = value end
-  local size = tonumber(response.fields["content-length"])
-  if (response.fields["transfer-encoding"] or ""):lower() == "chunked" then
-    response.body, message, code = read_chunks(reader)
-  elseif size then
-    response.body, message, code = read_size(reader, math.tointeger(size) or most_of(reader) + 1)
-  elseif status == 101 or status == 204 or status == 304 then
-    response.body = ""
-  else
-    response.body, message, code = read_rest(reader)
-  end
-  if not response.body then return nil, message, code end
-  return response
-end
-
--- Whether the other side closes the connection behind this answer: HTTP/1.0 does, unless it says otherwise.
-local function is_last(response)
-  local said = (response.fields.connection or ""):lower()
-  return said:find("close", 1, true) ~= nil or response.is_old and not said:find("keep-alive", 1, true)
 end
 
 -- "Wed, 21 Oct 2026 07:28:00 GMT" as ms since 1970; nil: it is no date.
@@ -194,22 +88,6 @@ end
 
 -- ── Proxies ──
 
-local function host_matches(host, list)
-  for name in list:gmatch("[^,%s]+") do
-    name = name:gsub("^%*?%.", "")
-    if name == "*" or host == name or host:sub(-#name - 1) == "." .. name then return true end
-  end
-  return false
-end
-
--- As other programs find it: HTTPS_PROXY, HTTP_PROXY, NO_PROXY, in either case.
-local function proxy_for(address)
-  local function variable(name) return os.getenv(name:lower()) or os.getenv(name) end
-  local url = variable(address.tls and "HTTPS_PROXY" or "HTTP_PROXY")
-  if not url or url == "" or host_matches(address.host, variable("NO_PROXY") or "") then return nil end
-  return url:find("://", 1, true) and url or "http://" .. url
-end
-
 local function proxy_login(url)
   local login = url:match("^http://([^/@]+)@")
   return login and basic_authorization(login)
@@ -218,15 +96,15 @@ end
 -- Has the proxy connect to the address: what follows goes there.
 local function open_tunnel(connection, address, url)
   local login = proxy_login(url)
-  local target = ("%s:%d"):format(address.host, address.port)
+  local target = (address.host:find(":", 1, true) and "[%s]:%d" or "%s:%d"):format(address.host, address.port)
   local ok, message, code = connection:write(("CONNECT %s HTTP/1.1\r\nHost: %s\r\n%s\r\n"):format(
     target, target, login and ("Proxy-Authorization: %s\r\n"):format(login) or ""))
   if not ok then return nil, message, code end
   local head
-  head, message, code = read_until({ stream = connection, bytes = "" }, "\r\n\r\n", HEAD_MAX)
+  head, message, code = responses.new(connection):head()
   if not head then return nil, "cannot use the proxy: " .. message, code end
-  if head:match("^HTTP/1%.%d 2%d%d") then return true end
-  return nil, "the proxy rejected the connection: " .. head:match("^[^\r]*"), "EDENIED"
+  if head.status >= 200 and head.status < 300 then return true end
+  return nil, "the proxy rejected the connection: " .. head.line, "EDENIED"
 end
 
 -- ── Asking ──
@@ -236,7 +114,8 @@ end
 ---@field private address table
 ---@field private again fun(): myco.http.session?, string?, string? another connection to the same
 ---@field private is_over boolean? the other side closes this one
----@field private reader table
+---@field private is_used boolean? A response has arrived on this connection.
+---@field private reader myco.http.reader
 ---@field private plain myco.io.stream
 ---@field private prefix string? of targets, for a proxy without a tunnel
 ---@field private fields string of the proxy
@@ -267,7 +146,7 @@ local function dial(address, url, ca, proxy, has_tunnel)
     plain:close()
     return nil, message, code
   end
-  self.reader = { stream = connection, bytes = "" }
+  self.reader = responses.new(connection)
   self.again = function() return dial(address, url, ca, proxy, has_tunnel) end
   return self
 end
@@ -276,12 +155,12 @@ local function renew(self)
   self.plain:close()
   local fresh, message, code = self.again()
   if not fresh then return nil, message, code end
-  fresh.reader.most = self.reader.most
+  fresh.reader.body_max = self.reader.body_max
   self.plain, self.reader, self.is_over = fresh.plain, fresh.reader, nil
   return true
 end
 
---- Sends a request and waits for the response.
+--- Sends a request and waits for the response. A request is never sent twice.
 ---@param method string
 ---@param target string from "/" on
 ---@param body string?
@@ -305,13 +184,15 @@ function Session:request(method, target, body, fields)
   lines[#lines + 1] = authorization and "Authorization: " .. authorization
   local head = table.concat(lines, "\r\n") .. "\r\n" .. self.fields .. "\r\n"
   local ok, message, code = true, nil, nil
-  if self.is_over then ok, message, code = renew(self) end
+  if self.is_over or self.is_used and self.reader:has_input() then ok, message, code = renew(self) end
+  self.is_over = true -- If this request fails or is cancelled, its response must not be taken for the next one.
   if ok then ok, message, code = self.reader.stream:write(head .. (body or "")) end
   if not ok then return nil, message, code end
   local response
-  response, message, code = read_response(self.reader)
-  self.is_over = response and (self.prefix ~= nil or is_last(response))
-  return response, message, code
+  response, message, code = self.reader:response(method)
+  if not response then return nil, message, code end
+  self.is_used, self.is_over = true, self.prefix ~= nil or response.is_last
+  return response
 end
 
 --- Makes the next request open a new connection.
@@ -319,14 +200,14 @@ function Session:expire() self.is_over = true end
 
 --- Has it take larger bodies.
 ---@param size integer bytes
-function Session:allow(size) self.reader.most = size end
+function Session:allow(size) self.reader.body_max = size end
 
 --- So many bytes of what comes behind an answer that changed the protocol; waits for them.
 ---@param size integer
 ---@return string?
 ---@return string? message
 ---@return string? code
-function Session:read(size) return read_size(self.reader, size) end
+function Session:read(size) return self.reader:exactly(size) end
 
 --- Writes there.
 ---@param bytes string
@@ -349,7 +230,7 @@ Session.__close = Session.close
 function M.dial(url, ca, has_tunnel)
   local address, message, code = M.parse_url(url)
   if not address then return nil, message, code end
-  return dial(address, url, ca, proxy_for(address), has_tunnel)
+  return dial(address, url, ca, proxies.from_environment(address), has_tunnel)
 end
 
 local function exchange(method, address, url, body, fields, ca)

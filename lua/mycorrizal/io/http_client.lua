@@ -32,7 +32,7 @@ local REDIRECTS <const> = { [301] = true, [302] = true, [303] = true, [307] = tr
 ---@field timeout number|string|nil Overrides the client's option.
 ---@field response_max integer? Overrides the client's option.
 ---@field partial boolean? Returns the response even if its body is too large or breaks off.
----@field follow boolean? Follows the redirects of a GET request.
+---@field follow boolean? Follows redirects.
 
 ---@class myco.io.http_client.response
 ---@field status integer
@@ -177,9 +177,25 @@ local function exchange(self, request, is_anonymous)
     is_partial = result.code ~= nil }
 end
 
--- After a redirect to another origin, the requests have no headers of the caller and no client certificate.
+--- Returns a copy of the headers in which `name` has this value, unless the headers already have that name.
+---@param headers table<string, string>?
+---@param name string
+---@param value string?
+---@return table<string, string>
+function M.with_default(headers, name, value)
+  local copy <const> = {}
+  for other, other_value in pairs(headers or {}) do
+    copy[other] = other_value
+    if tostring(other):lower() == name:lower() then value = nil end
+  end
+  if value then copy[name] = value end
+  return copy
+end
+
+-- After a redirect to another origin, the requests have no headers of the caller and no client certificate. A request
+-- other than GET is only repeated unchanged and within its origin.
 local function follow_redirects(self, request)
-  local _, home <const> = self:resolve(request.url)
+  local is_get <const> = not request.body and (request.method or "GET") == "GET"
   local current, is_anonymous = request, false
   for _ = 0, REDIRECTS_MAX do
     local response <const>, message, code = exchange(self, current, is_anonymous)
@@ -187,13 +203,19 @@ local function follow_redirects(self, request)
       return response, message, code
     end
     local url <const>, origin <const> = self:resolve(current.url, response.fields.location)
-    if not url or current.url:find "^https:" and not url:find "^https:" then
-      return nil, redact.text(("%s redirects to %s, which is not followed because it is %s"):format(current.url,
-        text.printable(response.fields.location), url and "not encrypted" or "not a valid HTTP URL")), "EDENIED"
+    is_anonymous = is_anonymous or origin ~= select(2, self:resolve(request.url))
+    if not is_get and (is_anonymous or response.status < 307) then return response end
+    if not url or not http.parse_url(url) or current.url:find "^https:" and not url:find "^https:" then
+      local reason <const> = url and http.parse_url(url) and "not encrypted" or "not a valid HTTP URL"
+      return nil, redact.text(("%s redirects to %s, which is not followed because it is %s")
+        :format(current.url, text.printable(response.fields.location), reason)), "EDENIED"
     end
-    is_anonymous = is_anonymous or origin ~= home
-    current = { url = url, headers = not is_anonymous and request.headers or nil, timeout = request.timeout,
-      response_max = request.response_max, partial = request.partial }
+    local login <const> = assert(http.parse_url(request.url)).authorization
+    current = {
+      url = url, headers = not is_anonymous and M.with_default(request.headers, "Authorization", login) or nil,
+      method = request.method, body = request.body, timeout = request.timeout, response_max = request.response_max,
+      partial = request.partial,
+    }
   end
   return nil, ("%s redirects more than %d times"):format(redact.text(request.url), REDIRECTS_MAX), "EDENIED"
 end
@@ -204,8 +226,7 @@ end
 ---@return string? message
 ---@return string? code
 function Client:request(request)
-  local is_get <const> = not request.body and (request.method or "GET") == "GET"
-  if request.follow and is_get then return follow_redirects(self, request) end
+  if request.follow then return follow_redirects(self, request) end
   return exchange(self, request, false)
 end
 

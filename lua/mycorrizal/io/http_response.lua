@@ -1,0 +1,201 @@
+-- Reads HTTP/1.1 responses from a stream (RFC 9112), for the client in mycorrizal.io.http.
+
+local M <const> = {}
+
+local HEAD_MAX <const> = 16 << 10
+local BODY_MAX <const> = 1 << 20
+local CHUNK_LINE_MAX <const> = 1024
+local INTERIM_MAX <const> = 100
+local TOO_LARGE <const> = "the HTTP response is too large"
+local CLEAN_END <const> = "the peer closed the connection" -- Streams report a reset or a TLS error in other words.
+
+---@class myco.http.response
+---@field status integer
+---@field line string The status line.
+---@field fields table<string, string> Headers by lowercase name. Repeated headers are joined with ", ".
+---@field body string
+---@field is_last boolean The connection cannot be used for another request.
+
+---@class myco.http.reader
+---@field stream myco.io.stream|myco.io.secured
+---@field body_max integer
+---@field private bytes string
+---@field private at integer The index of the first unread byte.
+local Reader <const> = {}
+Reader.__index = Reader
+
+---@param stream myco.io.stream|myco.io.secured
+---@return myco.http.reader
+function M.new(stream) return setmetatable({ stream = stream, body_max = BODY_MAX, bytes = "", at = 1 }, Reader) end
+
+local function invalid(reason) return nil, "invalid HTTP response: " .. reason, "EPROTO" end
+
+local function receive(self)
+  local bytes <const>, message, code = self.stream:read()
+  if not bytes then return nil, message, code end
+  self.bytes, self.at = self.bytes:sub(self.at) .. bytes, 1
+  return true
+end
+
+local function take(self, size)
+  local bytes <const> = self.bytes:sub(self.at, self.at + size - 1)
+  self.at = self.at + #bytes
+  return bytes
+end
+
+-- Returns a line without its ending, which must arrive within `limit` bytes.
+local function read_line(self, limit)
+  while true do
+    local stop <const> = self.bytes:find("\n", self.at, true)
+    if (stop or #self.bytes + 1) - self.at >= limit then return nil, TOO_LARGE, "ETOOBIG" end
+    if stop then return (take(self, stop - self.at + 1):gsub("\r?\n$", "")) end
+    local ok <const>, message, code = receive(self)
+    if not ok then return nil, message, code end
+  end
+end
+
+local function read_bytes(self, size)
+  local parts <const> = {}
+  while true do
+    parts[#parts + 1] = take(self, size)
+    size = size - #parts[#parts]
+    if size == 0 then return table.concat(parts) end
+    local ok <const>, message, code = receive(self)
+    if not ok then return nil, message, code end
+  end
+end
+
+--- Waits for exactly `size` bytes, which must not exceed `body_max`.
+---@param size integer
+---@return string?
+---@return string? message
+---@return string? code
+function Reader:exactly(size)
+  if size < 0 or size > self.body_max then return nil, TOO_LARGE, "ETOOBIG" end
+  return read_bytes(self, size)
+end
+
+--- Returns whether unread bytes, or the end of the stream, have arrived.
+---@return boolean
+function Reader:has_input() return self.at <= #self.bytes or self.stream:is_ready() end
+
+local function trim(value) return value:match "^[ \t]*(.*[^ \t])" or "" end
+
+-- Reads headers or trailers, and the empty line after them.
+local function read_fields(self)
+  local fields <const> = {}
+  local left, last = HEAD_MAX, nil
+  while true do
+    local line <const>, message, code = read_line(self, left)
+    if not line then return nil, message, code end
+    if line == "" then return fields end
+    left = left - #line - 2
+    local name <const>, value <const> = line:match "^([^:%s]+)[ \t]*:(.*)$"
+    if name then
+      last = name:lower()
+      fields[last] = (fields[last] and fields[last] .. ", " or "") .. trim(value)
+    elseif last and line:find "^[ \t]" then -- The previous header continues.
+      fields[last] = trim(fields[last] .. " " .. trim(line))
+    else
+      return invalid "a header has no name"
+    end
+  end
+end
+
+local function has_token(list, token)
+  return ("," .. (list or ""):lower():gsub("[ \t]", "") .. ","):find("," .. token .. ",", 1, true) ~= nil
+end
+
+--- Reads the status line and the headers of the next final response. Interim responses other than 101 are skipped.
+---@return myco.http.response?
+---@return string? message
+---@return string? code
+function Reader:head()
+  for _ = 0, INTERIM_MAX do
+    local line, message, code = read_line(self, HEAD_MAX)
+    if not line then return nil, message, code end
+    local minor <const>, digits <const> = line:match "^HTTP/1%.(%d) ([1-9]%d%d)%f[%D]"
+    if not minor then return nil, "the server's response is not valid HTTP", "EPROTO" end
+    local fields
+    fields, message, code = read_fields(self)
+    if not fields then return nil, message, code end
+    local status <const> = tonumber(digits) --[[@as integer]]
+    if status >= 200 or status == 101 then
+      local is_last <const> = has_token(fields.connection, "close")
+        or minor == "0" and not has_token(fields.connection, "keep-alive")
+      return { status = status, line = line, fields = fields, body = "", is_last = is_last }
+    end
+  end
+  return invalid "too many interim responses"
+end
+
+local function read_chunks(self)
+  local parts <const> = {}
+  local left = self.body_max
+  while true do
+    local line, message, code = read_line(self, CHUNK_LINE_MAX)
+    if not line then return nil, message, code end
+    local digits <const> = (line .. ";"):match "^0*(%x+)[ \t]*;"
+    if not digits then return invalid "a chunk has no size" end
+    local size <const> = tonumber(digits, 16)
+    if #digits > 15 or size > left then return nil, TOO_LARGE, "ETOOBIG" end
+    if size == 0 then
+      local trailers
+      trailers, message, code = read_fields(self)
+      return trailers and table.concat(parts), message, code
+    end
+    local chunk
+    chunk, message, code = read_bytes(self, size + 2)
+    if not chunk then return nil, message, code end
+    if chunk:sub(-2) ~= "\r\n" then return invalid "a chunk does not have its declared size" end
+    parts[#parts + 1], left = chunk:sub(1, size), left - size
+  end
+end
+
+local function read_to_end(self)
+  local parts <const> = {}
+  local size = 0
+  while true do
+    parts[#parts + 1] = take(self, #self.bytes)
+    size = size + #parts[#parts]
+    if size > self.body_max then return nil, TOO_LARGE, "ETOOBIG" end
+    local ok <const>, message, code = receive(self)
+    if not ok and message == CLEAN_END then return table.concat(parts) end
+    if not ok then return nil, ("the connection broke during the response: %s"):format(message), code end
+  end
+end
+
+local function read_body(self, response)
+  local coding <const>, lengths <const> = response.fields["transfer-encoding"], response.fields["content-length"]
+  if coding then
+    if coding:lower() ~= "chunked" then return invalid "the only supported Transfer-Encoding is chunked" end
+    return read_chunks(self)
+  elseif not lengths then
+    response.is_last = true
+    return read_to_end(self)
+  end
+  local length <const> = lengths:match "^%d+"
+  for other in (lengths .. ","):gmatch "([^,]*)," do
+    if trim(other) ~= length then return invalid "Content-Length is not a single number" end
+  end
+  return self:exactly(math.tointeger(tonumber(length)) or math.maxinteger)
+end
+
+--- Reads the response to a request.
+---@param method string
+---@return myco.http.response?
+---@return string? message
+---@return string? code
+function Reader:response(method)
+  local response, message, code = self:head()
+  if not response then return nil, message, code end
+  local status <const> = response.status
+  if method == "HEAD" or status == 101 or status == 204 or status == 304 then return response end
+  local body
+  body, message, code = read_body(self, response)
+  if not body then return nil, message, code end
+  response.body = body
+  return response
+end
+
+return M

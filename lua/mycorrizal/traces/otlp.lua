@@ -2,6 +2,7 @@
 -- its number times 8 plus its kind (0 a varint, 1 eight bytes, 2 a length and so many bytes, 5 four bytes), and that.
 
 local json <const> = require "mycorrizal.json"
+local protobuf <const> = require "mycorrizal.protobuf"
 
 local M <const> = {}
 
@@ -15,14 +16,8 @@ M.KINDS = { internal = 1, server = 2, client = 3, producer = 4, consumer = 5 }
 
 -- ── Writing ──
 
-local function varint(number)
-  if number >> 7 == 0 then return string.char(number) end
-  return string.char(number & 0x7f | 0x80) .. varint(number >> 7)
-end
-
-local function number_field(field, number) return number ~= 0 and varint(field << 3) .. varint(number) or "" end
-local function bytes_field(field, bytes) return string.char(field << 3 | 2) .. varint(#bytes) .. bytes end
-local function time_field(field, ns) return string.pack("<Bi8", field << 3 | 1, ns) end
+local varint <const>, number_field <const> = protobuf.varint, protobuf.number_field
+local bytes_field <const>, time_field <const> = protobuf.bytes_field, protobuf.fixed64_field
 
 -- A collector may refuse a whole batch for one text that is no UTF-8.
 local function text_field(field, value)
@@ -120,33 +115,7 @@ end
 
 -- ── Reading ──
 
-local function read_varint(bytes, at)
-  local number = 0
-  for shift = 0, 63, 7 do
-    local byte <const> = bytes:byte(at)
-    if not byte then return nil end
-    number, at = number | (byte & 0x7f) << shift, at + 1
-    if byte < 0x80 then return number, at end
-  end
-end
-
-local FIXED <const> = { [1] = 8, [5] = 4 }
-
--- The last of each field by its number, as far as it is a message.
-local function fields_of(bytes)
-  local found, at = {}, 1
-  while true do
-    local tag, value
-    tag, at = read_varint(bytes, at)
-    if not tag then return found end
-    local size = FIXED[tag & 7]
-    if not size then value, at = read_varint(bytes, at) end
-    if tag & 7 == 2 then size = value end
-    if not at or size and (size < 0 or size > #bytes - at + 1) then return found end
-    if size then value, at = bytes:sub(at, at + size - 1), at + size end
-    found[tag >> 3] = value
-  end
-end
+local fields_of <const> = protobuf.decode
 
 local function text_of(value) return type(value) == "string" and value or "" end
 

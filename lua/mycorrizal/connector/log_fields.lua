@@ -1,0 +1,161 @@
+-- Reads the fields that log stores treat specially: the time of a record, and the labels that identify its origin.
+
+local loop <const> = require "mycorrizal.io.loop"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local SECONDS_MAX <const> = math.maxinteger // 1000000000 - 1 -- The year 2262.
+local TIME_FIELDS <const> = { "time", "timestamp", "@timestamp" }
+local EPOCH_DIGITS <const> = { [10] = true, [13] = true, [16] = true, [19] = true } -- s, ms, µs and ns
+
+--- The option `time_field`.
+M.TIME_OPTION = {
+  type = "string",
+  doc = 'field that holds the time of the event, or "" to use the time of sending '
+    .. "(default: time, timestamp or @timestamp)",
+}
+
+local function nanoseconds(seconds, fraction)
+  if seconds <= 0 or seconds > SECONDS_MAX then return nil end
+  return seconds * 1000000000 + tonumber((fraction .. "000000000"):sub(1, 9))
+end
+
+-- Consecutive records usually share their second, so the last result is cached.
+local cached_text, cached_seconds
+local function seconds_of(clock, zone)
+  if clock .. zone == cached_text then return cached_seconds end
+  local utc_ms <const> = text.read_time(clock)
+  local is_real <const> = utc_ms and os.date("!%Y-%m-%dT%H:%M:%S", utc_ms // 1000) == clock:gsub(" ", "T")
+  local ms <const> = is_real and (zone:find "^Z?$" or zone:find "^[+-][01]%d:?[0-5]%d$" or zone:find "^[+-][01]%d$")
+    and text.read_time(clock .. zone)
+  cached_text, cached_seconds = clock .. zone, ms and ms // 1000 or nil
+  return cached_seconds
+end
+
+--- Converts an ISO 8601 time, or a Unix time in s, ms, µs or ns, to nanoseconds since 1970. A time without a zone is in
+--- UTC. Returns nil for anything else.
+---@param value string
+---@return integer?
+function M.parse_time(value)
+  local clock <const>, rest <const> = value:match "^(%d%d%d%d%-%d%d%-%d%d[T ]%d%d:%d%d:%d%d)(.*)$"
+  if clock then
+    local fraction <const>, zone <const> = rest:match "^[.,](%d+)(.*)$"
+    local seconds <const> = seconds_of(clock, zone or rest)
+    return seconds and nanoseconds(seconds, fraction or "")
+  end
+  local whole <const>, fraction <const> = value:match "^([1-9]%d*)%.?(%d*)$"
+  if not whole or not EPOCH_DIGITS[#whole] then return nil end
+  return nanoseconds(tonumber(whole:sub(1, 10)), whole:sub(11) .. fraction)
+end
+
+local last_ns = 0
+
+--- Reserves `count` nanoseconds at the current time, and returns the first. No two calls return overlapping ranges.
+---@param count integer
+---@return integer
+function M.reserve_now(count)
+  local first <const> = math.max(math.floor(loop.wall_ms() * 1000) * 1000, last_ns + 1)
+  last_ns = first + count
+  return first
+end
+
+--- Returns a function that gives the time of a row in nanoseconds, or nil if the row has no time. If the step names the
+--- field and its value is not a time, the function returns nil and the reason.
+---@param batch myco.record.batch
+---@param field string? The option `time_field`.
+---@return fun(row: integer): integer?, string?
+function M.times(batch, field)
+  local columns <const> = {}
+  if field ~= "" then
+    for i, name in ipairs(field and { field } or TIME_FIELDS) do columns[i] = batch:column(name) end
+  end
+  return function(row)
+    for _, column in ipairs(columns) do
+      local time <const> = column[row] and M.parse_time(column[row])
+      if time then return time end
+      if column[row] and field then
+        return nil, ("the field %s is not an ISO 8601 time or a Unix time between 1970 and 2262: convert it with the "
+          .. "transform cast"):format(field)
+      end
+    end
+  end
+end
+
+---@class myco.log_fields.label
+---@field name string
+---@field value string? The constant value. It applies if the record lacks `field`.
+---@field field string? The field that holds the value.
+
+--- Combines an option with constant labels and an option that takes labels from fields. The second option is a list of
+--- fields, a table that maps labels to fields, or both.
+---@param options table
+---@param constants_option string
+---@param fields_option string
+---@return myco.log_fields.label[]? labels Sorted by name.
+---@return string? option The option that is wrong.
+---@return string? message
+function M.labels(options, constants_option, fields_option)
+  local by_name <const>, labels <const> = {}, {}
+  for name, value in pairs(options[constants_option] or {}) do
+    if type(name) ~= "string" or type(value) == "table" or type(value) == "function" or not utf8.len(name)
+      or not utf8.len(tostring(value)) then
+      return nil, constants_option, ('%s must map names to strings, as in { site = "berlin" }. To take values from '
+        .. "the records, use %s"):format(constants_option, fields_option)
+    end
+    by_name[name] = { name = name, value = tostring(value) }
+  end
+  for key, field in pairs(options[fields_option] or {}) do
+    if type(field) ~= "string" or field == "" then
+      return nil, fields_option, ('%s must name fields, as in { "host", app = "kubernetes.app" }'):format(fields_option)
+    end
+    local name <const> = type(key) == "string" and key or field
+    by_name[name] = by_name[name] or { name = name }
+    if by_name[name].field then return nil, fields_option, ("%s lists %s twice"):format(fields_option, name) end
+    by_name[name].field = field
+  end
+  for _, label in pairs(by_name) do labels[#labels + 1] = label end
+  table.sort(labels, function(a, b) return a.name < b.name end)
+  return labels
+end
+
+--- Gives the label `name` a constant value, unless it has one.
+---@param labels myco.log_fields.label[]
+---@param name string
+---@param value string
+function M.set_default(labels, name, value)
+  for _, label in ipairs(labels) do
+    if label.name == name then
+      label.value = label.value or value
+      return
+    end
+  end
+  labels[#labels + 1] = { name = name, value = value }
+end
+
+--- Returns a function that gives the encoded labels of a row. Labels without a value are omitted. The function returns
+--- nil and the reason if a value is not UTF-8.
+---@param batch myco.record.batch
+---@param labels myco.log_fields.label[]
+---@param encode fun(name: string, value: string): string Encodes one label.
+---@param separator string
+---@return fun(row: integer): string?, string?
+function M.label_encoder(batch, labels, encode, separator)
+  local columns <const>, encoded <const> = {}, {}
+  for i, label in ipairs(labels) do columns[i], encoded[i] = label.field and batch:column(label.field) or {}, {} end
+  return function(row)
+    local pieces <const> = {}
+    for i, label in ipairs(labels) do
+      local value = columns[i][row]
+      if not value or value == "" then value = label.value end
+      if value and not encoded[i][value] then
+        if not utf8.len(value) then return nil, ("the field %s is not valid UTF-8"):format(label.field) end
+        encoded[i][value] = encode(label.name, value)
+      end
+      if value then pieces[#pieces + 1] = encoded[i][value] end
+    end
+    return table.concat(pieces, separator)
+  end
+end
+
+return M

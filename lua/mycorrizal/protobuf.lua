@@ -1,0 +1,66 @@
+-- The wire format of Protocol Buffers, as far as OTLP needs it. A field starts with its number times 8 plus its wire
+-- type: 0 for a varint, 1 for eight bytes, 2 for a length and that many bytes, and 5 for four bytes.
+
+local M <const> = {}
+
+local FIXED_SIZES <const> = { [1] = 8, [5] = 4 }
+
+--- Encodes an integer as a varint.
+---@param number integer
+---@return string
+function M.varint(number)
+  if number >> 7 == 0 then return string.char(number) end
+  return string.char(number & 0x7f | 0x80) .. M.varint(number >> 7)
+end
+
+--- Encodes an integer field. The default value 0 is omitted.
+---@param field integer
+---@param number integer
+---@return string
+function M.number_field(field, number) return number ~= 0 and M.varint(field << 3) .. M.varint(number) or "" end
+
+--- Encodes a string or a nested message.
+---@param field integer At most 15.
+---@param bytes string
+---@return string
+function M.bytes_field(field, bytes) return string.char(field << 3 | 2) .. M.varint(#bytes) .. bytes end
+
+--- Encodes a fixed64 field.
+---@param field integer At most 15.
+---@param number integer
+---@return string
+function M.fixed64_field(field, number) return string.pack("<Bi8", field << 3 | 1, number) end
+
+local function read_varint(bytes, at)
+  local number = 0
+  for shift = 0, 63, 7 do
+    local byte <const> = bytes:byte(at)
+    if not byte then return nil end
+    number, at = number | (byte & 0x7f) << shift, at + 1
+    if byte < 0x80 then return number, at end
+  end
+end
+
+--- Decodes one level of a message.
+---@param bytes string
+---@return table<integer, integer|string> fields The last value of each field before the first error, by field number.
+---@return boolean is_valid False if the message is truncated or malformed.
+function M.decode(bytes)
+  local found, at = {}, 1
+  while at <= #bytes do
+    local tag, value
+    tag, at = read_varint(bytes, at)
+    if not tag or tag >> 3 == 0 then return found, false end
+    local wire_type <const> = tag & 7
+    local size = FIXED_SIZES[wire_type]
+    if not size and wire_type ~= 0 and wire_type ~= 2 then return found, false end
+    if not size then value, at = read_varint(bytes, at) end
+    if wire_type == 2 then size = value end
+    if not at or size and (size < 0 or size > #bytes - at + 1) then return found, false end
+    if size then value, at = bytes:sub(at, at + size - 1), at + size end
+    found[tag >> 3] = value
+  end
+  return found, true
+end
+
+return M

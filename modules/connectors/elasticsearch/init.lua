@@ -1,0 +1,109 @@
+-- Sends records to the bulk API of Elasticsearch or OpenSearch, and reads the result of each record.
+
+local bulk_sender <const> = require "mycorrizal.connector.bulk_sender"
+local field_template <const> = require "mycorrizal.connector.field_template"
+local json <const> = require "mycorrizal.json"
+
+local OPTIONS <const> = {
+  index = {
+    type = "string", required = true,
+    doc = 'index, alias or data stream to write to; it can contain fields, as in "logs-{app}-{time:%Y.%m.%d}"',
+  },
+  id_field = { type = "string", doc = "field that holds the document ID (default: the server generates IDs)" },
+  action = {
+    type = "string", choices = { "index", "create" },
+    doc = "bulk action: index replaces a document that has the same ID, and create rejects the record "
+      .. "(default: index with id_field, otherwise create)",
+  },
+  api_key = {
+    type = "string", secret = true, address = true, doc = "encoded Elasticsearch API key, for the Authorization header",
+  },
+}
+
+-- Limits the response to what read_item() needs.
+local QUERY <const> = "filter_path=errors,items.*.status,items.*.error.type,items.*.error.reason,"
+  .. "items.*.error.caused_by.reason"
+
+-- These errors have a 4xx status, but they describe the state of the index and not the record.
+local INDEX_ERRORS <const> = { index_closed_exception = true, cluster_block_exception = true }
+
+local function open(options, context)
+  local index <const>, message = field_template.compile(options.index, "text", context.engine)
+  if not index then return nil, "index: " .. message end
+  return {
+    index = index, id_field = options.id_field, action = options.action or options.id_field and "index" or "create",
+  }
+end
+
+local function encoder(state, batch)
+  local indexes <const>, failures <const> = state.index:render(batch)
+  local reasons <const>, heads <const> = {}, {}
+  for _, failure in ipairs(failures) do reasons[failure.row] = "index: " .. failure.reason end
+  local ids <const> = state.id_field and batch:column(state.id_field)
+  return function(row, line)
+    local index <const> = indexes[row]
+    if not index then return nil, reasons[row] end
+    if not heads[index] then
+      -- The server evaluates a name in angle brackets as date math, which would let a value choose any index.
+      if not utf8.len(index) or index == "" or index:find "^<" and not state.index.prefix:find "^<" then
+        return nil, "index: the fields of the record do not form a valid index name"
+      end
+      heads[index] = ('{"%s":{"_index":%s'):format(state.action, json.encode(index))
+    end
+    if not ids then return heads[index] .. "}}\n" .. line .. "\n" end
+    local id <const> = ids[row]
+    if not id or id == "" or not utf8.len(id) then
+      return nil, ("the field %s, which holds the document ID, is missing, empty or not UTF-8"):format(state.id_field)
+    end
+    local head <const> = heads[index] .. ',"_id":' .. json.encode(id) .. "}}\n"
+    return head .. line .. "\n", state.action == "index" and head or nil
+  end
+end
+
+local function body(entries)
+  local pieces <const> = {}
+  for i, entry in ipairs(entries) do pieces[i] = entry.data end
+  return table.concat(pieces)
+end
+
+local function describe(failure)
+  if type(failure) ~= "table" then return failure and tostring(failure) or nil end
+  local cause <const> = type(failure.caused_by) == "table" and failure.caused_by.reason
+  return ("%s: %s%s"):format(failure.type or "error", failure.reason or "no reason", cause and ": " .. cause or "")
+end
+
+---@return myco.bulk_sender.result|false|nil result False if the record is stored, and nil if the item is malformed.
+local function read_item(item)
+  local result <const> = type(item) == "table" and select(2, next(item))
+  if type(result) ~= "table" or math.type(result.status) ~= "integer" then return nil end
+  if result.status >= 200 and result.status < 300 and not result.error then return false end
+  local code = bulk_sender.retry_code(result.status)
+  if not code and type(result.error) == "table" and INDEX_ERRORS[result.error.type] then code = "EDENIED" end
+  return { reason = ("%d: %s"):format(result.status, describe(result.error) or "no reason"), code = code }
+end
+
+local function read(response, count)
+  local answer <const> = json.decode(response.body)
+  if type(answer) ~= "table" or type(answer.items) ~= "table" or #answer.items ~= count then return nil end
+  local results <const> = {}
+  for i, item in ipairs(answer.items) do
+    local result <const> = read_item(item)
+    if result == nil then return nil end
+    results[i] = result or nil
+  end
+  if answer.errors == true and not next(results) then return nil end
+  return results
+end
+
+local function explain(response)
+  local answer <const> = json.decode(response.body)
+  return type(answer) == "table" and describe(answer.error) or nil
+end
+
+return bulk_sender.destination {
+  name = "elasticsearch", title = "Elasticsearch and OpenSearch",
+  doc = "Writes records as documents to Elasticsearch or OpenSearch.",
+  options = OPTIONS, api = "the bulk API", path = "/_bulk", query = QUERY, content_type = "application/x-ndjson",
+  authorization = function(options) return options.api_key and "ApiKey " .. options.api_key end,
+  open = open, encoder = encoder, body = body, read = read, explain = explain,
+}

@@ -1,0 +1,131 @@
+-- Sends records as OpenTelemetry logs, with OTLP over HTTP. The field numbers are those of
+-- opentelemetry/proto/logs/v1/logs.proto and opentelemetry/proto/collector/logs/v1/logs_service.proto.
+
+local bulk_sender <const> = require "mycorrizal.connector.bulk_sender"
+local log_fields <const> = require "mycorrizal.connector.log_fields"
+local protobuf <const> = require "mycorrizal.protobuf"
+local values <const> = require "connectors.otlp.values"
+
+local bytes_field <const> = protobuf.bytes_field
+
+local OPTIONS <const> = {
+  resource = {
+    type = "table", essential = true,
+    doc = 'resource attributes of every record, such as { ["service.name"] = "shop" }; service.name defaults to the '
+      .. "name of the workflow",
+  },
+  resource_fields = {
+    type = "table", doc = 'fields that become resource attributes, such as { ["k8s.pod.name"] = "pod" }',
+  },
+  body_field = { type = "string", doc = "top-level field that holds the body (default: message, msg or line)" },
+  severity_field = { type = "string", doc = "field that holds the severity (default: severity or level)" },
+  time_field = log_fields.TIME_OPTION,
+}
+
+local PROTOBUF <const> = "application/x-protobuf"
+local SCOPE <const> = bytes_field(1, bytes_field(1, "mycorrizal"))
+local BODY_FIELDS <const> = { message = 1, msg = 2, line = 3 } -- The lowest rank wins.
+local SEVERITY_NUMBERS <const> = {
+  trace = 1, debug = 5, info = 9, information = 9, informational = 9, notice = 10, warn = 13, warning = 13, err = 17,
+  error = 17, crit = 18, critical = 18, alert = 19, emerg = 21, emergency = 21, fatal = 21, panic = 21,
+}
+
+local function open(options, context)
+  local resource <const>, _, message = log_fields.labels(options, "resource", "resource_fields")
+  if not resource then return nil, message end
+  log_fields.set_default(resource, "service.name", context.name)
+  return {
+    resource = resource, options = options,
+    body_ranks = options.body_field and { [options.body_field] = 1 } or BODY_FIELDS,
+  }
+end
+
+local function encode_resource_attribute(name, value) return values.attribute(1, name, values.string(value)) end
+
+-- Returns the body and the attributes of a LogRecord.
+local function encode_content(line, body_ranks)
+  local pieces <const> = {}
+  local body, body_rank, body_index
+  local done <const>, reason <const> = values.each_field(line, function(name, value)
+    pieces[#pieces + 1] = values.attribute(6, name, value)
+    local rank <const> = value ~= "" and body_ranks[name]
+    if rank and rank < (body_rank or math.huge) then body, body_rank, body_index = value, rank, #pieces end
+  end)
+  if not done then return nil, reason end
+  if body then pieces[body_index] = bytes_field(5, body) end
+  return table.concat(pieces)
+end
+
+local function encode_severity(severity)
+  if not severity or not utf8.len(severity) then return "" end
+  return protobuf.number_field(2, SEVERITY_NUMBERS[severity:lower()] or 0) .. bytes_field(3, severity)
+end
+
+local function encoder(state, batch)
+  local options <const> = state.options
+  local resource_of <const> = log_fields.label_encoder(batch, state.resource, encode_resource_attribute, "")
+  local time_of <const> = log_fields.times(batch, options.time_field)
+  local severities <const> = batch:column(options.severity_field or "severity")
+  local levels <const> = options.severity_field and {} or batch:column "level"
+  local now <const> = log_fields.reserve_now(select(2, batch:sample(1, 0)))
+  return function(row, line)
+    local resource <const>, resource_problem <const> = resource_of(row)
+    local time <const>, time_problem <const> = time_of(row)
+    local content <const>, content_problem <const> = encode_content(line, state.body_ranks)
+    if not resource or time_problem or not content then
+      return nil, resource_problem or time_problem or content_problem
+    end
+    local times <const> = (time and protobuf.fixed64_field(1, time) or "") .. protobuf.fixed64_field(11, now + row)
+    return bytes_field(2, times .. encode_severity(severities[row] or levels[row]) .. content), nil, resource
+  end
+end
+
+local function body(entries)
+  local resources <const> = {}
+  for i, group in ipairs(bulk_sender.groups(entries)) do
+    resources[i] = bytes_field(1, bytes_field(1, group.name) .. bytes_field(2, SCOPE .. table.concat(group)))
+  end
+  return table.concat(resources)
+end
+
+local function is_protobuf(response) return (response.fields["content-type"] or ""):lower():find "protobuf" ~= nil end
+
+-- Returns the number of rejected records and the receiver's message, or nil if the response is malformed.
+local function read_partial_success(response)
+  if response.body == "" then return 0, "" end
+  local answer <const>, is_valid <const> = protobuf.decode(response.body)
+  local nested <const> = answer[1] or ""
+  if not is_protobuf(response) or not is_valid or type(nested) ~= "string" then return nil end
+  local partial <const>, is_partial_valid <const> = protobuf.decode(nested)
+  local rejected <const>, message <const> = partial[1] or 0, partial[2] or ""
+  if not is_partial_valid or type(rejected) ~= "number" or rejected < 0 or type(message) ~= "string" then return nil end
+  return rejected, message
+end
+
+-- A partial success does not identify the rejected records, and the protocol forbids sending the request again. Every
+-- record of the request therefore becomes a failed record.
+local function read(response, count)
+  local rejected <const>, message <const> = read_partial_success(response)
+  if not rejected then return nil end
+  if rejected == 0 then return {}, message ~= "" and message or nil end
+  local summary <const> = rejected >= count and "the receiver rejected the record"
+    or ("the receiver rejected %d of the %d records in the request without identifying them, so this record may have "
+      .. "been stored"):format(rejected, count)
+  local result <const>, results <const> = { reason = summary .. ": " .. (message ~= "" and message or "no reason") }, {}
+  for i = 1, count do results[i] = result end
+  return results
+end
+
+-- The body of an error is a google.rpc.Status.
+local function explain(response)
+  local message <const> = is_protobuf(response) and protobuf.decode(response.body)[2]
+  return type(message) == "string" and message or nil
+end
+
+return bulk_sender.destination {
+  name = "otlp", title = "OpenTelemetry logs (OTLP)",
+  doc = "Sends records as logs to an OpenTelemetry collector or another OTLP/HTTP receiver.",
+  options = OPTIONS, api = "OTLP over HTTP", path = "/v1/logs", content_type = PROTOBUF,
+  check = function(options) return select(2, log_fields.labels(options, "resource", "resource_fields")) end,
+  open = open, encoder = encoder, body = body, read = read, explain = explain,
+}

@@ -1,0 +1,3 @@
+-- Records that the otlp destination sends to VictoriaLogs.
+
+return require("spec.support.victorialogs").crash_scenario("otlp", 'many = 100')

@@ -80,6 +80,33 @@ install_schemathesis() {
   cp "$requirements" "$folder/.installed"
 }
 
+# Prints the path of Go 1.21 or newer, which downloads a newer toolchain if a module needs one. Debian 12 has an older
+# version, so the fallback is the one from conda-forge, in build/go.
+find_go() {
+  if [[ $(go env GOVERSION 2>/dev/null) =~ ^go1\.([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 21 ]; then
+    command -v go
+    return
+  fi
+  if [ ! -x "$top/build/go/bin/go" ]; then
+    have micromamba || return 1
+    micromamba create -q -y -p "$top/build/go" --override-channels -c conda-forge go-nocgo=1.26 >&2 || return 1
+  fi
+  say "$top/build/go/bin/go"
+}
+
+# Builds VictoriaLogs in build/victorialogs. It is the receiver in the tests of the log destinations.
+victorialogs_version=v1.52.2
+has_victorialogs() { grep -qsxF "$victorialogs_version" "$top/build/victorialogs/.installed"; }
+install_victorialogs() {
+  local go
+  has_victorialogs && return
+  go=$(find_go) || return 1
+  say "building VictoriaLogs, which takes about a minute" >&2
+  CGO_ENABLED=0 GOTOOLCHAIN=auto GOBIN=$top/build/victorialogs "$go" install -ldflags='-s -w' -gcflags=all=-dwarf=false \
+    "github.com/VictoriaMetrics/VictoriaLogs/app/victoria-logs@$victorialogs_version" >&2 || return 1
+  say "$victorialogs_version" >"$top/build/victorialogs/.installed"
+}
+
 is_node_new() { have npm && [ "$(node -p 'process.versions.node.split(".")[0] >= 20' 2>/dev/null)" = true ]; }
 
 # Debian 12 has an older one: then by conda-forge, in build/.

@@ -10,7 +10,8 @@ describe("with the OpenTelemetry collector's receiver, otlp", function()
 
   before_each(function()
     local address <const> = "127.0.0.1:" .. clusters.free_ports(1)[1]
-    process, step = helper.spawn { "build/collector/collector", address }, ('{ "otlp", url = "http://%s" }'):format(address)
+    process = helper.spawn { "build/collector/collector", address }
+    step = ('{ "otlp", url = "http://%s" }'):format(address)
     helper.wait_until("the receiver to listen", 60, function() return process.err:find "listening", process.err end)
   end)
   after_each(function()

@@ -31,7 +31,8 @@ end
 function M.run(lines, step, command)
   local folder <const> = helper.new_folder()
   helper.write(folder .. "/in.jsonl", lines)
-  local path <const> = helper.write(folder .. "/ship.lua", ('return { { "file", path = "in.jsonl" }, %s }'):format(step))
+  local path <const> = helper.write(folder .. "/ship.lua",
+    ('return { { "file", path = "in.jsonl" }, %s }'):format(step))
   local result <const> = helper.run(command and { "workflow", command, path } or { "workflow", "run", path, "--once" })
   helper.remove(folder)
   return result

@@ -92,7 +92,8 @@ function M.crash_scenario(connector, more_options)
     kills = 5,
     run = function(times)
       local server <close> = M.start()
-      local workflow <close> = scenario.into(("%q, url = %q, %s"):format(connector, server:url(connector), more_options))
+      local workflow <close> = scenario.into(
+        ("%q, url = %q, %s"):format(connector, server:url(connector), more_options))
       workflow.records = 500
       local wanted <const>, found <const> = scenario.torment(workflow, {}, times, function()
         return scenario.sums(function(count)

@@ -134,7 +134,8 @@ describe("the log destination", function()
   it("stalls a workflow on 401, and resumes when the credentials are accepted", function()
     respond = function() return { status = 401 } end
     local folder <const> = helper.new_folder()
-    local config <const> = helper.write(folder .. "/node.lua", ([[return { workflows = { stalled_after = "100ms" },
+    local config <const> = helper.write(folder .. "/node.lua", ([[return {
+      workflows = { published = "connections", stalled_after = "100ms" },
       connections = { logs = { "loki", url = %q, tenant = "shop" } } }]]):format(url))
     local node <const> = helper.start_node(folder, "--config", config)
     finally(function()

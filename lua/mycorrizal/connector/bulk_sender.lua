@@ -281,7 +281,10 @@ function Sender:split(job, response)
   local entries <const> = table.remove(job.requests)
   local middle <const> = #entries // 2
   if middle == 0 then
-    job.failures[#job.failures + 1] = { row = entries[1].row, reason = self:describe(response) }
+    local reason = self:describe(response)
+    if reason == tostring(response.status) then reason = "the endpoint rejects the record with status " .. reason end
+    if response.status == 413 then reason = reason .. " (the record is larger than the server's limit)" end
+    job.failures[#job.failures + 1] = { row = entries[1].row, reason = reason }
   else
     job.requests[#job.requests + 1] = table.move(entries, middle + 1, #entries, 1, {})
     job.requests[#job.requests + 1] = table.move(entries, 1, middle, 1, {})

@@ -120,8 +120,7 @@ static uint32_t settle(struct rec_batch *batch, uint32_t size)
     size_t plain = rec_ascii_size(raw, size);
     int encoding = plain == size ? REC_ASCII : rec_encoding_settle(raw + plain, size - plain);
     batch->encoding = (uint8_t)encoding;
-    if (encoding != REC_WINDOWS_1252) return size;
-    return text_room(batch, size) ? decode(batch, size) : 0;
+    return size;
 }
 
 void rec_batch_filled(struct rec_batch *batch, uint32_t size)

@@ -9,16 +9,20 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "record/cast.h"
 #include "record/csv.h"
 #include "record/json_string.h"
 #include "record/locale_values.h"
+#include "record/mixed_text.h"
 #include "record/option.h"
 #include "record/parser.h"
 #include "record/simd_mask.h"
+#include "record/value.h"
 
 struct column {
     uint16_t id;
     uint8_t reading; /* enum rec_reading */
+    uint8_t type;    /* 1 + the result of rec_cast_find(), or 0 if no type was specified */
 };
 
 struct csv {
@@ -27,7 +31,8 @@ struct csv {
     struct rec_csv_style style;
     struct column *columns; /* NULL: the next row is the header */
     uint32_t width, shape;
-    bool reads;             /* a column has a reading */
+    bool reads;             /* a column has a reading or a type */
+    bool cr_ends;           /* Rows end with CR. */
     struct rec_csv_row row; /* for those that are read with care */
 };
 
@@ -96,22 +101,67 @@ static inline void put_field(struct csv *csv, struct rec_batch *batch, uint32_t 
     if (size == 2 && !quoted && memcmp(batch->data + at, "\\N", 2) == 0) cell->type = REC_NULL;
 }
 
+static void refuse_reading(
+    const struct csv *csv, struct rec_batch *batch, struct rec_row *row, uint32_t column)
+{
+    static const char *const whats[] = {[REC_DAY_FIRST] = "date with the day first",
+        [REC_MONTH_FIRST] = "date with the month first",
+        [REC_DECIMAL_COMMA] = "number with a decimal comma",
+        [REC_DECIMAL_POINT] = "number with a decimal point"};
+    struct myco_slice name = rec_name_plain(csv->keys, csv->columns[column].id);
+    struct myco_slice text = rec_cell_text(batch, batch->cells[row->first + column]);
+    if (rec_hint_of(text.data, text.size) == REC_HINT_NO_CENTURY)
+        rec_fail(batch, row,
+            "column %.*s: the century of %.*s is unclear; write the year with four digits, or set "
+            "the column to \"text\" in `types`",
+            (int)name.size, (const char *)name.data, rec_cut(text, 40), (const char *)text.data);
+    else
+        rec_fail(batch, row, "column %.*s: %.*s is not a %s, which is this column's format",
+            (int)name.size, (const char *)name.data, rec_cut(text, 40), (const char *)text.data,
+            whats[csv->columns[column].reading]);
+}
+
+/* Returns false if the row has failed. */
+static bool cast_cell(
+    const struct csv *csv, struct rec_batch *batch, struct rec_row *row, uint32_t column)
+{
+    struct rec_cell value = batch->cells[row->first + column];
+    int type = csv->columns[column].type - 1;
+    if (rec_cast_value(batch, &value, type)) {
+        value.id = csv->columns[column].id;
+        batch->cells[row->first + column] = value;
+        return true;
+    }
+    char shown[48];
+    struct myco_slice name = rec_name_plain(csv->keys, csv->columns[column].id);
+    rec_fail(batch, row,
+        "column %.*s: %s is not a valid %s, which is this column's type in `types`", (int)name.size,
+        (const char *)name.data, rec_show(batch, value, shown), rec_cast_name(type));
+    return false;
+}
+
 static void read_cells(struct csv *csv, struct rec_batch *batch, struct rec_row *row)
 {
     for (uint32_t i = 0; i < csv->width; i++) {
         uint8_t reading = csv->columns[i].reading;
-        if (!reading || rec_read_cell(batch, &batch->cells[row->first + i], reading)) continue;
-        const struct rec_cell *cell = &batch->cells[row->first + i];
-        struct myco_slice name = rec_name_plain(csv->keys, csv->columns[i].id);
-        static const char *const whats[] = {[REC_DAY_FIRST] = "date with the day first",
-            [REC_MONTH_FIRST] = "date with the month first",
-            [REC_DECIMAL_COMMA] = "number with a decimal comma",
-            [REC_DECIMAL_POINT] = "number with a decimal point"};
-        rec_fail(batch, row, "column %.*s: %.*s is not a %s, which is this column's format",
-            (int)name.size, (const char *)name.data, (int)(cell->size > 40 ? 40 : cell->size),
-            (const char *)batch->data + cell->at, whats[reading]);
-        return;
+        if (reading && !rec_read_cell(batch, &batch->cells[row->first + i], reading)) {
+            refuse_reading(csv, batch, row, i);
+            return;
+        }
+        if (csv->columns[i].type && !cast_cell(csv, batch, row, i)) return;
     }
+}
+
+/* Converts the cells of a row that is not UTF-8. Returns false if the encoding does not allow that. */
+static __attribute__((noinline)) bool convert_cells(const struct csv *csv, struct rec_batch *batch)
+{
+    if (!rec_is_mixed(batch)) return false;
+    for (uint32_t i = 0; i < csv->width; i++) {
+        struct rec_cell *cell = &batch->cells[batch->cell_count + i];
+        if (rec_is_utf8(batch->data + cell->at, cell->size)) continue;
+        if (!rec_mixed_convert(batch, &cell->at, &cell->size)) return false;
+    }
+    return true;
 }
 
 static struct rec_row *add_row(struct rec_batch *batch, uint32_t from, uint32_t end)
@@ -128,7 +178,7 @@ static void take_cells(
 {
     struct rec_row *row = add_row(batch, from, end);
     if (!row) return;
-    if (!is_ascii && !rec_is_utf8(batch->data + from, end - from)) {
+    if (!is_ascii && !rec_is_utf8(batch->data + from, end - from) && !convert_cells(csv, batch)) {
         rec_fail(batch, row,
             "this row is not valid UTF-8; set the file's encoding, such as encoding = "
             "\"windows-1252\"");
@@ -303,6 +353,7 @@ static int parse(
     struct csv *csv = (struct csv *)parser;
     uint32_t at = batch->used;
     int result = 1;
+    if (csv->cr_ends) rec_csv_convert_cr(&csv->style, batch->data, at, batch->input, is_end);
     while (result > 0 && at < batch->input && !batch->failed) {
         bool is_regular = csv->columns && !csv->style.trims && !csv->style.escape &&
                           regular_rows(csv, batch, &at);
@@ -343,9 +394,25 @@ static int set_reading(struct csv *csv, const struct rec_option *option, struct 
     return 0;
 }
 
+static int set_type(struct csv *csv, const struct rec_option *option, struct myco_err *err)
+{
+    int type = rec_cast_find(option->value);
+    for (uint32_t i = 0; i < csv->width && type >= 0; i++) {
+        struct myco_slice name = rec_name_plain(csv->keys, csv->columns[i].id);
+        if (name.size != option->key.size || !name.size ||
+            memcmp(name.data, option->key.data, name.size) != 0)
+            continue;
+        csv->columns[i].type = (uint8_t)(type + 1);
+        csv->reads = true;
+        return 0;
+    }
+    return myco_err(err, MYCO_EINVAL,
+        "invalid entry in the option `types`: map a column name to one of " REC_CAST_NAMES);
+}
+
 struct options {
     char *separator, *quote, *escape;
-    bool trim, quotes_all;
+    bool trim, quotes_all, cr_ends;
 };
 
 static int check_letter(const char *value, struct myco_err *err)
@@ -365,8 +432,10 @@ static const struct myco_option single[] = {
         .doc = "whether each separator is followed by a space"},
     {"quotes_all", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, quotes_all),
         .doc = "whether all CSV fields are quoted; if so, an empty quoted field is read as null"},
+    {"cr_ends", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, cr_ends),
+        .doc = "whether a carriage return without a line feed ends a row"},
     {0}};
-static const char *const several[] = {"columns", "read", NULL};
+static const char *const several[] = {"columns", "read", "types", NULL};
 
 static int add_columns(struct csv *csv, struct rec_options given, struct myco_err *err)
 {
@@ -380,6 +449,9 @@ static int add_columns(struct csv *csv, struct rec_options given, struct myco_er
     cursor = 0;
     while (result == 0 && (option = rec_options_next(given, "read", &cursor)))
         result = set_reading(csv, option, err);
+    cursor = 0;
+    while (result == 0 && (option = rec_options_next(given, "types", &cursor)))
+        result = set_type(csv, option, err);
     return result;
 }
 
@@ -393,6 +465,7 @@ static int configure(struct csv *csv, struct rec_options given, struct myco_err 
         .escape = options.escape ? (uint8_t)*options.escape : 0,
         .trims = options.trim,
         .quotes_all = options.quotes_all};
+    csv->cr_ends = options.cr_ends;
     myco_options_release(single, &options);
     return add_columns(csv, given, err);
 }

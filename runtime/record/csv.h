@@ -38,6 +38,10 @@ enum { REC_ROW_WHOLE, REC_ROW_CUT, REC_ROW_BROKEN, REC_ROW_ENOMEM };
  * partner costs one row. */
 int rec_csv_read(struct rec_csv_row *row, const struct rec_csv_style *style, struct myco_slice text,
     uint32_t from, bool is_end, uint32_t width);
+/* Replaces each CR that ends a row with LF, from the row at `from` on. A CR in a quoted field stays.
+ * It stops at a quoted field whose end has not arrived yet. */
+void rec_csv_convert_cr(
+    const struct rec_csv_style *style, uint8_t *text, uint32_t from, uint32_t size, bool is_end);
 void rec_csv_release(struct rec_csv_row *row);
 
 /* Only spaces, and no quotes but where all fields have them. */

@@ -189,6 +189,43 @@ int rec_csv_read(struct rec_csv_row *row, const struct rec_csv_style *style, str
     return REC_ROW_WHOLE;
 }
 
+/* Passes the quoted field that starts at walk->at. Of a malformed field, it passes only the first quote,
+ * so that the field does not swallow the following rows. Returns false if more input is needed. */
+static bool pass_quoted(struct walk *walk)
+{
+    struct rec_csv_field field = {.size = UINT32_MAX}; /* The size is set at the closing quote. */
+    uint32_t from = walk->at;
+    walk->open_max = (uint64_t)from + REC_ROW_SIZE_MAX;
+    int result = read_quoted(walk, &field);
+    if (field.size != UINT32_MAX) {
+        walk->at = field.at + field.size + 1;
+        skip_spaces(walk);
+        if (walk->at < walk->size && walk->text[walk->at] == '\r') return true;
+    }
+    if (result == REC_ROW_BROKEN) walk->at = from + 1;
+    return result != REC_ROW_CUT;
+}
+
+void rec_csv_convert_cr(
+    const struct rec_csv_style *style, uint8_t *text, uint32_t from, uint32_t size, bool is_end)
+{
+    struct walk walk = {.style = style, .text = text, .at = from, .size = size, .is_end = is_end};
+    bool is_field_start = true;
+    while (walk.at < size) {
+        uint8_t byte = text[walk.at];
+        if (is_field_start && byte && byte == style->quote) {
+            if (!pass_quoted(&walk)) return;
+            is_field_start = false;
+            continue;
+        }
+        if (byte == '\r' && (walk.at + 1 == size || text[walk.at + 1] != '\n'))
+            byte = text[walk.at] = '\n';
+        walk.at++;
+        is_field_start = byte == style->separator || byte == '\n' ||
+                         (is_field_start && style->trims && byte == ' ');
+    }
+}
+
 void rec_csv_release(struct rec_csv_row *row)
 {
     myco_free(row->fields);
@@ -232,14 +269,33 @@ static bool is_space(uint8_t byte)
     return byte == ' ' || byte == '\t' || byte == '\r' || byte == '\n';
 }
 
-static bool is_taken(const struct myco_buf *names, const uint8_t *name, size_t size)
+/* Returns 1 if `other` is the name itself, N if it is the name with the suffix _N, and otherwise 0. */
+static unsigned suffix_of(struct myco_slice other, const uint8_t *name, size_t size)
 {
-    struct myco_reader reader = myco_reader(names->data, names->size);
-    while (myco_read_left(&reader)) {
-        struct myco_slice other = myco_read_slice(&reader);
-        if (other.size == size && memcmp(other.data, name, size) == 0) return true;
+    const uint8_t *text = other.data;
+    unsigned number = 0;
+    if (other.size < size || other.size > size + 5 || memcmp(text, name, size) != 0) return 0;
+    if (other.size == size) return 1;
+    if (text[size] != '_') return 0;
+    for (size_t i = size + 1; i < other.size; i++) {
+        if (text[i] < (number ? '0' : '1') || text[i] > '9') return 0;
+        number = number * 10 + (text[i] - '0');
     }
-    return false;
+    return number > 1 ? number : 0;
+}
+
+/* Returns the lowest number that suffix_of() gives for none of the names. */
+static unsigned free_suffix(const struct myco_buf *names, const uint8_t *name, size_t size)
+{
+    bool is_taken[REC_COLUMNS_MAX + 1] = {false};
+    struct myco_reader reader = myco_reader(names->data, names->size);
+    unsigned number;
+    while (myco_read_left(&reader)) {
+        number = suffix_of(myco_read_slice(&reader), name, size);
+        if (number <= REC_COLUMNS_MAX) is_taken[number] = true;
+    }
+    for (number = 1; number < REC_COLUMNS_MAX && is_taken[number];) number++;
+    return number;
 }
 
 /* "name", or "name_2" when another column has it already. */
@@ -247,10 +303,8 @@ static void add_name(struct myco_buf *names, const uint8_t *text, size_t size)
 {
     struct myco_buf name = {0};
     myco_buf_bytes(&name, text, size);
-    for (unsigned n = 2; !name.failed && is_taken(names, name.data, name.size); n++) {
-        name.size = size;
-        myco_buf_printf(&name, "_%u", n);
-    }
+    unsigned suffix = free_suffix(names, text, size);
+    if (suffix > 1) myco_buf_printf(&name, "_%u", suffix);
     names->failed |= name.failed;
     myco_buf_slice(names, myco_buf_as_slice(&name));
     myco_buf_free(&name);

@@ -3,9 +3,11 @@
 #include "record/detect.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/mem.h"
+#include "record/cast.h"
 #include "record/detect_columns.h"
 #include "record/detect_format.h"
 #include "record/detect_table.h"
@@ -24,6 +26,10 @@ struct rec_sniff {
     struct myco_err err;
     struct myco_buf head;
     int encoding;
+    bool is_guessed;        /* The encoding is neither specified nor marked. */
+    bool is_unknown;        /* The head is in none of the encodings that can be detected. */
+    bool was_ascii;         /* The head is ASCII, although REC_CR_ENDS made its encoding UTF-8. */
+    size_t non_ascii_lines; /* in the head */
     uint64_t rows;
     struct rec_keys keys;
     struct rec_batch batch;
@@ -95,9 +101,42 @@ static int read_style(struct rec_sniff *sniff, struct myco_err *err)
     return 0;
 }
 
+static int read_header(struct rec_sniff *sniff, struct myco_err *err)
+{
+    char text[64];
+    size_t cursor = 0;
+    const struct rec_option *option = rec_options_next(sniff->input.given, "header", &cursor);
+    if (!given(sniff, "header", text) || !option) return 0;
+    bool is_none = strcmp(text, "false") == 0;
+    sniff->table.header = is_none ? REC_HEADER_NONE : REC_HEADER_IS_THERE;
+    char *end;
+    double line = strtod(text, &end);
+    bool is_line = !*end && line >= 1 && line <= HEAD_SIZE_MAX && line == (uint32_t)line;
+    if (is_line) sniff->table.given_line = (uint32_t)line;
+    bool is_single = !option->key.size && rec_options_count(sniff->input.given, "header") == 1;
+    if (is_single && (is_line || is_none || strcmp(text, "true") == 0)) return 0;
+    return myco_err(err, MYCO_EINVAL,
+        "header must be a row number from 1, true or false; to name the columns, set `columns`");
+}
+
+static int check_types(const struct rec_sniff *sniff, struct myco_err *err)
+{
+    const struct rec_option *option;
+    for (size_t cursor = 0; (option = rec_options_next(sniff->input.given, "types", &cursor));) {
+        if (!option->key.size)
+            return myco_err(err, MYCO_EINVAL,
+                "types must map column names to types, such as { zip = \"text\" }");
+        if (rec_cast_find(option->value) < 0)
+            return myco_err(err, MYCO_EINVAL,
+                "types: column %.*s has the unknown type '%.*s'; valid types: " REC_CAST_NAMES,
+                (int)option->key.size, (const char *)option->key.data, (int)option->value.size,
+                (const char *)option->value.data);
+    }
+    return 0;
+}
+
 static int read_given(struct rec_sniff *sniff, struct myco_err *err)
 {
-    static const char *const headers[] = {"true", "false", NULL};
     static const char *const orders[] = {"dmy", "mdy", "text", NULL};
     static const char *const signs[] = {".", ",", NULL};
     char text[64];
@@ -107,10 +146,7 @@ static int read_given(struct rec_sniff *sniff, struct myco_err *err)
     if (encoding && sniff->encoding < 0)
         return myco_err(err, MYCO_EINVAL, "unknown encoding '%s'; supported encodings: %s",
             encoding, rec_encoding_names());
-    if ((result = choose(sniff, "header", headers, &choice, err))) return result;
-    sniff->table.header = choice < 0    ? REC_HEADER_FIND
-                          : choice == 0 ? REC_HEADER_IS_THERE
-                                        : REC_HEADER_NONE;
+    if ((result = read_header(sniff, err)) || (result = check_types(sniff, err))) return result;
     if ((result = choose(sniff, "dates", orders, &choice, err))) return result;
     sniff->study.keeps_dates = choice == 2;
     sniff->study.dates = choice < 0 || choice == 2 ? REC_AS_WRITTEN : dates_of(orders[choice]);
@@ -155,14 +191,20 @@ void rec_sniff_free(struct rec_sniff *sniff)
 
 /* ── What is found, as options ── */
 
-static void add_option(
-    struct rec_sniff *sniff, const char *name, const char *key, struct myco_slice value)
+static void add_entry(
+    struct rec_sniff *sniff, const char *name, struct myco_slice key, struct myco_slice value)
 {
     sniff->options =
         myco_realloc(sniff->options, (sniff->option_count + 1) * sizeof *sniff->options);
     sniff->options[sniff->option_count++] = (struct rec_option){.name = name,
-        .key = {myco_memdup(key, strlen(key) + 1), strlen(key)},
+        .key = {myco_memdup(key.data, key.size), key.size},
         .value = {myco_memdup(value.data, value.size), value.size}};
+}
+
+static void add_option(
+    struct rec_sniff *sniff, const char *name, const char *key, struct myco_slice value)
+{
+    add_entry(sniff, name, (struct myco_slice){key, strlen(key)}, value);
 }
 
 static void add_text(struct rec_sniff *sniff, const char *name, const char *key, const char *value)
@@ -185,21 +227,25 @@ static void add_style(struct rec_sniff *sniff)
 
 /* ── The head ── */
 
-/* Old Macs end lines with CR alone. A text in quotes may have others. */
-static bool has_cr_ends(struct myco_slice text)
+struct line_ends {
+    size_t cr, lf; /* A CR LF pair counts as LF. */
+};
+
+/* Counts the line ends outside quoted fields. */
+static struct line_ends count_line_ends(struct myco_slice text)
 {
-    const uint8_t *at = text.data, *end = at + text.size;
-    bool within = false, found = false;
-    for (; at < end; at++) {
-        within ^= *at == '"';
+    const uint8_t *data = text.data;
+    struct line_ends ends = {0};
+    bool within = false;
+    for (size_t i = 0; i < text.size; i++) {
+        if (data[i] == '"' &&
+            (within || !i || (data[i - 1] && strchr(",;|\t\r\n \"", data[i - 1]))))
+            within = !within;
         if (within) continue;
-        if (*at == '\n') return false;
-        if (*at != '\r') continue;
-        if (at + 1 == end) break; /* perhaps LF follows */
-        if (at[1] == '\n') return false;
-        found = true;
+        ends.lf += data[i] == '\n';
+        ends.cr += data[i] == '\r' && i + 1 < text.size && !strchr("\r\n", data[i + 1]);
     }
-    return found;
+    return ends;
 }
 
 static bool fill(struct rec_sniff *sniff, const uint8_t *bytes, size_t size)
@@ -211,29 +257,72 @@ static bool fill(struct rec_sniff *sniff, const uint8_t *bytes, size_t size)
     return true;
 }
 
+static int refuse_encoding(struct rec_sniff *sniff)
+{
+    return myco_err(&sniff->err, MYCO_EINVAL,
+        "the encoding is neither UTF-8 nor Windows-1252; set `encoding` to one of %s",
+        rec_encoding_names());
+}
+
+static int refuse_binary(struct rec_sniff *sniff, const char *format)
+{
+    if (format)
+        return myco_err(&sniff->err, MYCO_ECORRUPT,
+            "the data is binary (%s), not text; unpack it or convert it to CSV or JSON first",
+            format);
+    return myco_err(&sniff->err, MYCO_ECORRUPT,
+        "the data is binary, not text; convert it to CSV or JSON first, or set `encoding` if it is "
+        "text");
+}
+
+/* Decodes the head into the batch, starting after the byte-order mark. */
+static int load_head(struct rec_sniff *sniff, size_t mark)
+{
+    sniff->batch.encoding = (uint8_t)sniff->encoding;
+    rec_batch_seek(&sniff->batch, mark, 0);
+    if (fill(sniff, sniff->head.data + mark, sniff->head.size - mark)) return 0;
+    return myco_err(&sniff->err, MYCO_ENOMEM, "out of memory while reading the first rows");
+}
+
 static int decode_head(struct rec_sniff *sniff, bool is_end)
 {
     const struct myco_buf *head = &sniff->head;
+    const char *binary = rec_binary_format(myco_buf_as_slice(head));
+    if (binary) return refuse_binary(sniff, binary);
     unsigned mark = 0;
     int guess = rec_encoding_guess(head->data, head->size, is_end, &mark);
-    if (sniff->encoding < 0 || mark) {
-        if (guess < 0)
-            return myco_err(&sniff->err, MYCO_EINVAL,
-                "the encoding is neither UTF-8 nor Windows-1252; set `encoding` to one of %s",
-                rec_encoding_names());
-        bool is_ascii = !mark && rec_ascii_size(head->data, head->size) == head->size;
-        sniff->encoding = is_ascii ? REC_ASCII : guess;
+    bool is_given = rec_options_count(sniff->input.given, "encoding") > 0;
+    bool is_wide = guess == REC_UTF16_LE || guess == REC_UTF16_BE;
+    sniff->is_guessed = !is_given && !mark;
+    if (!is_given && !is_wide && rec_looks_binary(myco_buf_as_slice(head)))
+        return refuse_binary(sniff, NULL);
+    if (!is_given || mark) {
+        sniff->non_ascii_lines = rec_non_ascii_lines(head->data, head->size);
+        sniff->is_unknown = guess < 0;
+        bool is_ascii = !mark && !is_wide && !sniff->non_ascii_lines;
+        sniff->encoding = is_ascii ? REC_ASCII : guess < 0 ? REC_UTF8 : guess;
     }
-    for (int pass = 0; pass < 2; pass++) {
-        sniff->batch.encoding = (uint8_t)sniff->encoding;
-        rec_batch_seek(&sniff->batch, mark, 0);
-        if (!fill(sniff, head->data + mark, head->size - mark))
-            return myco_err(&sniff->err, MYCO_ENOMEM, "out of memory while reading the first rows");
-        if (!has_cr_ends((struct myco_slice){sniff->batch.data, sniff->batch.input})) break;
-        if (sniff->encoding == REC_ASCII) sniff->encoding = REC_UTF8;
-        sniff->encoding |= REC_CR_ENDS;
-    }
-    return 0;
+    int result = load_head(sniff, mark);
+    struct myco_slice text = {sniff->batch.data, sniff->batch.input};
+    if (result == 0 && !is_given && is_wide && rec_looks_binary(text))
+        return refuse_binary(sniff, NULL);
+    return result;
+}
+
+static bool has_table_options(const struct rec_sniff *sniff)
+{
+    static const char *const names[] = {"header", "types", "separator", "columns"};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+        if (rec_options_count(sniff->input.given, names[i])) return true;
+    return false;
+}
+
+/* A CSV row can start with a bracket too, but not with a bracket and a quoted key. */
+static bool starts_with_key(struct myco_slice text)
+{
+    const uint8_t *at = text.data, *end = at + text.size;
+    while (at < end && (*at == '[' || *at == '{' || *at <= ' ')) at++;
+    return at < end && *at == '"';
 }
 
 /* "csv", or that of another parser. */
@@ -247,6 +336,10 @@ static const char *find_format(struct rec_sniff *sniff, struct myco_slice text, 
         return known ? known->name : NULL;
     }
     if (!format && sniff->input.name) kind = rec_kind_of_name(sniff->input.name);
+    if (!format && (found = rec_kind_of_json(text)) && starts_with_key(text)) {
+        bool is_cut_line = kind && strcmp(kind, "jsonl") == 0 && *(const char *)text.data != '[';
+        return is_cut_line ? kind : found;
+    }
     if (format || (kind && strcmp(kind, "tsv") == 0)) {
         if (!sniff->table.style.separator && (format || memchr(text.data, '\t', text.size)))
             sniff->table.style.separator = '\t';
@@ -255,8 +348,40 @@ static const char *find_format(struct rec_sniff *sniff, struct myco_slice text, 
     if (kind && (strcmp(kind, "csv") == 0 || strcmp(kind, "jsonl") == 0)) return kind;
     if ((found = rec_kind_of_json(text))) return found;
     if (kind && strcmp(kind, "json") == 0) return kind;
+    if (has_table_options(sniff)) return "csv";
     if ((found = rec_kind_of_log(text, is_end))) return found;
     return kind ? "lines" : NULL;
+}
+
+/* Whether the text in the batch would be read as a table. The sniff is left unchanged. */
+static bool is_table_text(struct rec_sniff *sniff, bool is_end)
+{
+    struct myco_slice text = {sniff->batch.data, sniff->batch.input};
+    struct rec_table trial = {.style = sniff->table.style};
+    const char *format = find_format(sniff, text, is_end);
+    sniff->table.style = trial.style;
+    if (format) return strcmp(format, "csv") == 0;
+    struct myco_err ignored = {0};
+    bool is_table = rec_table_find(&trial, text, is_end, &ignored) > 0 && trial.is_sure;
+    myco_buf_free(&trial.names);
+    return is_table;
+}
+
+/* Old Macs end lines with CR, and an editor may have added an LF. Progress bars in logs also have more
+ * CRs than LFs, so a text with both kinds of line end must be a table. */
+static int find_cr_ends(struct rec_sniff *sniff, bool is_end)
+{
+    struct line_ends ends =
+        count_line_ends((struct myco_slice){sniff->batch.data, sniff->batch.input});
+    if (!ends.cr || ends.cr < ends.lf) return 0;
+    int encoding = sniff->encoding;
+    size_t mark = (size_t)sniff->batch.begin;
+    sniff->encoding = (encoding == REC_ASCII ? REC_UTF8 : encoding) | REC_CR_ENDS;
+    sniff->was_ascii = encoding == REC_ASCII;
+    int result = load_head(sniff, mark);
+    if (result < 0 || !ends.lf || is_table_text(sniff, is_end)) return result;
+    sniff->encoding = encoding;
+    return load_head(sniff, mark);
 }
 
 /* 1: a table; 0: no whole row yet. */
@@ -269,6 +394,36 @@ static int find_table(struct rec_sniff *sniff, struct myco_slice text, bool is_e
     return 1;
 }
 
+static enum rec_column_kind kind_of_type(struct myco_slice type)
+{
+    const char *name = rec_cast_name(rec_cast_find(type));
+    if (strcmp(name, "date") == 0 || strcmp(name, "timestamp") == 0) return REC_COLUMN_DATES;
+    if (strcmp(name, "integer") == 0 || strcmp(name, "number") == 0) return REC_COLUMN_NUMBERS;
+    return REC_COLUMN_OTHER;
+}
+
+/* Applies an entry of the option `types` to the study, and passes it on to the parser. */
+static int add_type(struct rec_sniff *sniff, const struct rec_option *option)
+{
+    struct myco_reader reader = myco_reader(sniff->table.names.data, sniff->table.names.size);
+    char names[160] = "";
+    for (uint32_t i = 0; myco_read_left(&reader); i++) {
+        struct myco_slice name = myco_read_slice(&reader);
+        if (name.size == option->key.size && memcmp(name.data, option->key.data, name.size) == 0) {
+            sniff->study.columns[i].kind = kind_of_type(option->value);
+            add_entry(sniff, "types", option->key, option->value);
+            return 0;
+        }
+        size_t size = strlen(names);
+        if (size + name.size + 8 <= sizeof names)
+            snprintf(names + size, sizeof names - size, "%s%.*s", size ? ", " : "", (int)name.size,
+                (const char *)name.data);
+    }
+    return myco_err(&sniff->err, MYCO_EINVAL,
+        "types: the table has no column '%.*s'; its columns include %s", (int)option->key.size,
+        (const char *)option->key.data, names);
+}
+
 static int begin_rows(struct rec_sniff *sniff)
 {
     add_style(sniff);
@@ -278,6 +433,9 @@ static int begin_rows(struct rec_sniff *sniff)
     sniff->study.separator = sniff->table.style.separator;
     if (rec_study_init(&sniff->study, sniff->table.width) < 0)
         return myco_err(&sniff->err, MYCO_ENOMEM, "out of memory while analysing the columns");
+    const struct rec_option *type;
+    for (size_t cursor = 0; (type = rec_options_next(sniff->input.given, "types", &cursor));)
+        if ((result = add_type(sniff, type)) < 0) return result;
     sniff->batch.used = sniff->table.begin;
     rec_batch_turn(&sniff->batch);
     sniff->stage = ROWS;
@@ -289,6 +447,7 @@ static int look_at_head(struct rec_sniff *sniff, bool is_end)
 {
     if (!sniff->head.size) return 0;
     int result = decode_head(sniff, is_end);
+    if (result == 0) result = find_cr_ends(sniff, is_end);
     if (result < 0) return result;
     struct myco_slice text = {sniff->batch.data, sniff->batch.input};
     char asked[64];
@@ -305,6 +464,9 @@ static int look_at_head(struct rec_sniff *sniff, bool is_end)
     }
     sniff->format = is_table ? "csv" : format ? format : "lines";
     bool is_json = strncmp(sniff->format, "json", 4) == 0;
+    /* In a log, a single line with stray bytes fails alone. */
+    bool is_log = !is_table && strcmp(sniff->format, "json") != 0;
+    if (sniff->is_unknown && (!is_log || sniff->non_ascii_lines > 1)) return refuse_encoding(sniff);
     if (is_json && sniff->encoding == REC_ASCII) sniff->encoding = REC_UTF8; /* it must be */
     if (is_table) return begin_rows(sniff);
     sniff->begin = sniff->batch.begin;
@@ -373,6 +535,7 @@ static void say(struct rec_found *found, const char *format, ...)
 static void say_encoding(struct rec_found *found, int encoding)
 {
     char name[REC_NAME_OF_ENCODING_MAX];
+    if (encoding == REC_MIXED) encoding = REC_WINDOWS_1252;
     rec_encoding_name(encoding & ~REC_CR_ENDS, name);
     bool is_page = (encoding & ~REC_CR_ENDS) >= REC_WINDOWS_1252;
     for (char *at = name; *at && !is_page; at++)
@@ -425,6 +588,8 @@ static int add_readings(struct rec_sniff *sniff, struct rec_found *found, struct
     if (result == 0 && rec_study_keeps_commas(&sniff->study, readings))
         say(found,
             ", numbers with commas kept as strings (set decimal = \".\" or \",\" to parse them)");
+    if (result == 0 && rec_study_keeps_short_dates(&sniff->study, readings))
+        say(found, ", dates with two-digit years kept as strings");
     myco_free(readings);
     return result;
 }
@@ -434,11 +599,30 @@ static void pass_options(struct rec_sniff *sniff)
 {
     for (size_t i = 0; i < sniff->input.given.count; i++) {
         const struct rec_option *option = &sniff->input.given.at[i];
-        char key[64];
         if (strcmp(option->name, "format") == 0 || strcmp(option->name, "encoding") == 0) continue;
-        snprintf(key, sizeof key, "%.*s", (int)option->key.size, (const char *)option->key.data);
-        add_option(sniff, option->name, key, option->value);
+        add_entry(sniff, option->name, option->key, option->value);
     }
+}
+
+/* Many programs write to a log, so a few Windows-1252 bytes say nothing about its other lines. Only a
+ * document, or a table with many such lines, is taken to be Windows-1252 throughout. */
+static bool may_be_mixed(const struct rec_sniff *sniff)
+{
+    if (!sniff->is_guessed || (sniff->encoding & ~REC_CR_ENDS) != REC_WINDOWS_1252) return false;
+    if (sniff->parser) return sniff->non_ascii_lines <= 2;
+    return strcmp(sniff->format, "json") != 0;
+}
+
+/* Returns the encoding in which the records are read. */
+static int final_encoding(struct rec_sniff *sniff)
+{
+    int encoding = sniff->encoding & ~REC_CR_ENDS, ends = sniff->encoding & REC_CR_ENDS;
+    if (may_be_mixed(sniff)) encoding = REC_MIXED;
+    if (sniff->parser && ends) { /* The CSV parser knows which CRs are inside quotes. */
+        add_text(sniff, "cr_ends", "", "true");
+        return sniff->was_ascii ? REC_ASCII : encoding;
+    }
+    return encoding | ends;
 }
 
 static int tell(struct rec_sniff *sniff, struct myco_err *err)
@@ -450,7 +634,7 @@ static int tell(struct rec_sniff *sniff, struct myco_err *err)
     found->format = sniff->format;
     found->begin = sniff->begin;
     found->lines = sniff->lines;
-    rec_encoding_name(sniff->encoding, found->encoding);
+    rec_encoding_name(final_encoding(sniff), found->encoding);
     say_encoding(found, sniff->encoding);
     int result = 0;
     if (sniff->parser) {

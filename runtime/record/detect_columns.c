@@ -33,15 +33,31 @@ static void keep_example(
     example->line = rec_line_number(batch, cell->at);
 }
 
+static void note_short_date(struct rec_short_dates *dates, const uint8_t *text, size_t size)
+{
+    struct rec_short_date date;
+    if (!rec_short_date_read(&date, text, size)) return;
+    dates->count++;
+    dates->familiar += date.is_familiar;
+    dates->year_first += date.may_start_with_year;
+    dates->firsts |= 1ull << date.first;
+    dates->seconds |= 1ull << date.second;
+    dates->years |= 1ull << date.year % 64;
+}
+
 void rec_study_rows(struct rec_study *study, const struct rec_batch *batch)
 {
     for (uint32_t i = 0; i < batch->row_count; i++) {
         const struct rec_row *row = &batch->rows[i];
         for (uint32_t k = 0; k < row->count && k < study->width; k++) {
             const struct rec_cell *cell = &batch->cells[row->first + k];
-            if (cell->type != REC_STRING) continue;
-            enum rec_hint hint = rec_hint_of(batch->data + cell->at, cell->size);
             struct rec_column_study *column = &study->columns[k];
+            if (cell->type != REC_STRING || column->kind == REC_COLUMN_OTHER) continue;
+            enum rec_hint hint = rec_hint_of(batch->data + cell->at, cell->size);
+            if (hint >= REC_HINT_DAY_FIRST && hint <= REC_HINT_DATE_POINTS)
+                note_short_date(&column->short_dates, batch->data + cell->at, cell->size);
+            if (hint == REC_HINT_MANY_POINTS || hint == REC_HINT_MANY_COMMAS)
+                column->grouped_sizes |= 1u << cell->size % 32;
             if (!column->counts[hint]++) keep_example(&column->first[hint], batch, cell);
         }
     }
@@ -77,6 +93,39 @@ static bool has(const struct rec_column_study *column, enum rec_hint hint)
     return column->counts[hint] > 0;
 }
 
+/* Codes and versions can look like dates with two-digit years, and such a date can start with its year.
+ * Real dates show many different days in few different years. */
+static bool are_real_dates(const struct rec_short_dates *dates)
+{
+    int days = __builtin_popcountll(dates->firsts), years = __builtin_popcountll(dates->years);
+    if (dates->familiar == dates->count) return dates->year_first < dates->count || years <= days;
+    int seconds = __builtin_popcountll(dates->seconds);
+    if (seconds > days && !(dates->firsts >> 13) && dates->year_first < dates->count)
+        days = seconds;
+    return days >= 10 && years * 2 <= days;
+}
+
+static bool is_date_column(const struct rec_column_study *column)
+{
+    if (column->kind) return column->kind == REC_COLUMN_DATES;
+    if (!is_mostly(column, count_dates(column)) || has(column, REC_HINT_NO_CENTURY)) return false;
+    return column->short_dates.count < count_dates(column) || are_real_dates(&column->short_dates);
+}
+
+static bool is_number_column(const struct rec_column_study *column)
+{
+    if (column->kind) return column->kind == REC_COLUMN_NUMBERS;
+    return is_mostly(column, count_numbers(column));
+}
+
+/* Whether values such as 1.234.567 are numbers, because the column has smaller numbers too. */
+static bool has_millions(
+    const struct rec_column_study *column, enum rec_hint many, enum rec_hint either)
+{
+    return has(column, many) && (has(column, either) || has(column, REC_HINT_INTEGER) ||
+                                    column->kind == REC_COLUMN_NUMBERS);
+}
+
 /* REC_AS_WRITTEN: its rows do not say it, or contradict each other. */
 static enum rec_reading order_of(const struct rec_column_study *column)
 {
@@ -90,6 +139,8 @@ static enum rec_reading decimal_of(const struct rec_column_study *column)
 {
     bool comma = has(column, REC_HINT_COMMA) || has(column, REC_HINT_GROUPS_COMMA);
     bool point = has(column, REC_HINT_POINT) || has(column, REC_HINT_GROUPS_POINT);
+    comma |= has_millions(column, REC_HINT_MANY_POINTS, REC_HINT_EITHER_POINT);
+    point |= has_millions(column, REC_HINT_MANY_COMMAS, REC_HINT_EITHER_COMMA);
     if (comma != point) return comma ? REC_DECIMAL_COMMA : REC_DECIMAL_POINT;
     if (comma || !has(column, REC_HINT_LONG)) return REC_AS_WRITTEN;
     /* 5678 beside 1.234: nobody leaves the sign out in some thousands only. */
@@ -106,7 +157,7 @@ static enum rec_reading agreed(const struct rec_study *study, bool for_dates)
     enum rec_reading all = REC_AS_WRITTEN;
     for (uint32_t i = 0; i < study->width; i++) {
         const struct rec_column_study *column = &study->columns[i];
-        if (!is_mostly(column, for_dates ? count_dates(column) : count_numbers(column))) continue;
+        if (for_dates ? !is_date_column(column) : !is_number_column(column)) continue;
         enum rec_reading one = for_dates ? order_of(column) : decimal_of(column);
         if (one == REC_AS_WRITTEN) continue;
         if (all != REC_AS_WRITTEN && all != one) return REC_AS_WRITTEN;
@@ -138,24 +189,29 @@ static enum rec_reading by_a_program(const struct rec_study *study)
     return REC_AS_WRITTEN;
 }
 
-enum verdict { CLEAR, OPEN, CONTRADICTORY };
+/* UNPROVEN: no value is ambiguous so far, but none shows the order of day and month either. */
+enum verdict { CLEAR, OPEN, UNPROVEN, CONTRADICTORY };
 
 static enum verdict read_dates(
     const struct rec_study *study, const struct rec_column_study *column, enum rec_reading *reading)
 {
-    if (study->keeps_dates) return CLEAR;
+    if (study->keeps_dates && !column->kind) return CLEAR;
     if ((*reading = study->dates)) return CLEAR;
     if ((*reading = order_of(column))) return CLEAR;
     if (has(column, REC_HINT_DAY_FIRST)) return CONTRADICTORY;
     if ((*reading = agreed(study, true)) || (*reading = study->dates_before)) return CLEAR;
-    return OPEN;
+    if (has(column, REC_HINT_DATE)) return OPEN;
+    return count_dates(column) ? UNPROVEN : CLEAR;
 }
 
 /* Between commas a comma may be that of a pair, "12,5", unless a number like 1.234,5 is there. */
 static bool may_be_pairs(const struct rec_study *study)
 {
-    for (uint32_t i = 0; i < study->width; i++)
-        if (has(&study->columns[i], REC_HINT_GROUPS_COMMA)) return false;
+    for (uint32_t i = 0; i < study->width; i++) {
+        const struct rec_column_study *column = &study->columns[i];
+        if (has(column, REC_HINT_GROUPS_COMMA)) return false;
+        if (has_millions(column, REC_HINT_MANY_POINTS, REC_HINT_EITHER_POINT)) return false;
+    }
     return study->separator == ',' && !study->decimal;
 }
 
@@ -171,7 +227,9 @@ static enum rec_reading decimal_elsewhere(const struct rec_study *study)
 static enum verdict read_numbers(
     const struct rec_study *study, const struct rec_column_study *column, enum rec_reading *reading)
 {
-    bool mostly = is_mostly(column, count_numbers(column)), pairs = may_be_pairs(study);
+    bool mostly = is_number_column(column), pairs = !column->kind && may_be_pairs(study);
+    bool many_points = has(column, REC_HINT_MANY_POINTS);
+    bool many_commas = has(column, REC_HINT_MANY_COMMAS);
     bool either_point = has(column, REC_HINT_EITHER_POINT);
     bool either_comma = has(column, REC_HINT_EITHER_COMMA);
     bool has_comma = has(column, REC_HINT_COMMA) || has(column, REC_HINT_GROUPS_COMMA);
@@ -179,14 +237,30 @@ static enum verdict read_numbers(
     if (!decimal && !has_comma && (either_point || either_comma)) {
         decimal = decimal_elsewhere(study);
         if (decimal == REC_DECIMAL_COMMA && pairs) decimal = REC_AS_WRITTEN;
-        if (!decimal && (either_point || (mostly && study->separator != ','))) return OPEN;
+        if (!decimal && (either_point || column->kind || (mostly && study->separator != ',')))
+            return OPEN;
     }
+    bool sizes_vary = __builtin_popcount(column->grouped_sizes) > 1; /* Codes have one length. */
+    if (!decimal && sizes_vary) decimal = agreed(study, false);
     if (!mostly) return CLEAR;
-    if (decimal == REC_DECIMAL_POINT && (either_comma || has(column, REC_HINT_GROUPS_POINT)))
+    if (decimal == REC_DECIMAL_POINT &&
+        (either_comma || many_commas || has(column, REC_HINT_GROUPS_POINT)))
         *reading = decimal;
-    if (decimal == REC_DECIMAL_COMMA && !pairs && (has_comma || either_comma || either_point))
+    if (decimal == REC_DECIMAL_COMMA && !pairs &&
+        (has_comma || either_comma || either_point || many_points))
         *reading = decimal;
     return CLEAR;
+}
+
+/* The option `dates` also applies to doubtful dates, unless the table has other dates that it can mean. */
+static bool is_meant_by_option(const struct rec_study *study, const struct rec_column_study *column)
+{
+    if (!study->dates || !is_mostly(column, count_dates(column)) ||
+        has(column, REC_HINT_NO_CENTURY))
+        return false;
+    for (uint32_t i = 0; i < study->width; i++)
+        if (is_date_column(&study->columns[i])) return false;
+    return true;
 }
 
 static enum verdict read_column(
@@ -194,7 +268,9 @@ static enum verdict read_column(
 {
     *reading = REC_AS_WRITTEN;
     uint64_t numbers = count_numbers(column);
-    if (is_mostly(column, count_dates(column))) return read_dates(study, column, reading);
+    if (column->kind == REC_COLUMN_NUMBERS) return read_numbers(study, column, reading);
+    if (is_date_column(column) || is_meant_by_option(study, column))
+        return read_dates(study, column, reading);
     if (numbers && numbers >= column->counts[REC_HINT_OTHER])
         return read_numbers(study, column, reading);
     return CLEAR;
@@ -203,8 +279,10 @@ static enum verdict read_column(
 bool rec_study_is_open(const struct rec_study *study)
 {
     enum rec_reading reading;
-    for (uint32_t i = 0; i < study->width; i++)
-        if (read_column(study, &study->columns[i], &reading) == OPEN) return true;
+    for (uint32_t i = 0; i < study->width; i++) {
+        enum verdict verdict = read_column(study, &study->columns[i], &reading);
+        if (verdict == OPEN || verdict == UNPROVEN) return true;
+    }
     return false;
 }
 
@@ -221,6 +299,15 @@ static int ask_order(const struct rec_example *date, const char *column, struct 
         "or \"mdy\" (month first)",
         column, (unsigned long long)date->line, date->text, first, months[(second - 1) % 12],
         second, months[(first - 1) % 12]);
+}
+
+static int ask_any_order(struct myco_slice column, struct myco_err *err)
+{
+    return myco_err(err, MYCO_EINVAL,
+        "column %.*s: no row shows whether the day or the month comes first; set dates = \"dmy\" "
+        "or "
+        "\"mdy\"",
+        (int)column.size, (const char *)column.data);
 }
 
 static int ask_decimal(const struct rec_example *number, const char *column, struct myco_err *err)
@@ -249,7 +336,8 @@ static int explain(const struct rec_column_study *study, enum verdict verdict,
     char column[48];
     snprintf(column, sizeof column, "%.*s", (int)name.size, (const char *)name.data);
     if (verdict == CONTRADICTORY) return contradict(study, column, err);
-    if (has(study, REC_HINT_DATE)) return ask_order(&study->first[REC_HINT_DATE], column, err);
+    if (has(study, REC_HINT_DATE) && is_date_column(study))
+        return ask_order(&study->first[REC_HINT_DATE], column, err);
     bool point = has(study, REC_HINT_EITHER_POINT);
     return ask_decimal(
         &study->first[point ? REC_HINT_EITHER_POINT : REC_HINT_EITHER_COMMA], column, err);
@@ -263,7 +351,8 @@ int rec_study_decide(const struct rec_study *study, enum rec_reading *readings,
         const struct rec_column_study *column = &study->columns[i];
         struct myco_slice name = myco_read_slice(&reader);
         enum verdict verdict = read_column(study, column, &readings[i]);
-        if (verdict != CLEAR) return explain(column, verdict, name, err);
+        if (verdict == OPEN || verdict == CONTRADICTORY) return explain(column, verdict, name, err);
+        if (verdict == UNPROVEN && column->kind) return ask_any_order(name, err);
     }
     return 0;
 }
@@ -274,6 +363,16 @@ bool rec_study_keeps_commas(const struct rec_study *study, const enum rec_readin
         const struct rec_column_study *column = &study->columns[i];
         bool has_commas = has(column, REC_HINT_COMMA) || has(column, REC_HINT_EITHER_COMMA);
         if (!readings[i] && has_commas && is_mostly(column, count_numbers(column))) return true;
+    }
+    return false;
+}
+
+bool rec_study_keeps_short_dates(const struct rec_study *study, const enum rec_reading *readings)
+{
+    for (uint32_t i = 0; i < study->width && !study->keeps_dates; i++) {
+        const struct rec_column_study *column = &study->columns[i];
+        if (!readings[i] && column->short_dates.count && is_mostly(column, count_dates(column)))
+            return true;
     }
     return false;
 }

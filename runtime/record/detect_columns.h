@@ -11,7 +11,19 @@ struct rec_example {
     char text[32];
 };
 
+/* What the option `types` specifies for a column. */
+enum rec_column_kind { REC_COLUMN_UNKNOWN, REC_COLUMN_DATES, REC_COLUMN_NUMBERS, REC_COLUMN_OTHER };
+
+/* The values of a column that look like dates with two-digit years. */
+struct rec_short_dates {
+    uint64_t count, familiar, year_first; /* See struct rec_short_date. */
+    uint64_t firsts, seconds, years;      /* A bit for each number that occurs in that part. */
+};
+
 struct rec_column_study {
+    enum rec_column_kind kind;
+    struct rec_short_dates short_dates;
+    uint32_t grouped_sizes; /* A bit for each length of a MANY_POINTS or MANY_COMMAS value. */
     uint64_t counts[REC_HINTS];
     struct rec_example first[REC_HINTS];
 };
@@ -37,5 +49,7 @@ int rec_study_decide(const struct rec_study *study, enum rec_reading *readings,
     const struct myco_buf *names, struct myco_err *err);
 /* Whether a column of numbers with commas stays text, since nothing says what the commas mean. */
 bool rec_study_keeps_commas(const struct rec_study *study, const enum rec_reading *readings);
+/* Whether a column of dates stays text because its years have two digits. */
+bool rec_study_keeps_short_dates(const struct rec_study *study, const enum rec_reading *readings);
 
 #endif

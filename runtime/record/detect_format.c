@@ -10,7 +10,9 @@
 
 static bool is_passed(const char *end) /* what rotation and compression add */
 {
-    if (strcasecmp(end, "gz") == 0 || strcasecmp(end, "zst") == 0) return true;
+    static const char *const compressed[] = {"gz", "zst", "xz", "bz2"};
+    for (size_t i = 0; i < sizeof compressed / sizeof *compressed; i++)
+        if (strcasecmp(end, compressed[i]) == 0) return true;
     return *end && strspn(end, "0123456789-_") == strlen(end);
 }
 
@@ -25,14 +27,66 @@ const char *rec_kind_of_name(const char *name)
     strncpy(text, file ? file + 1 : name, sizeof text - 1);
     text[sizeof text - 1] = '\0';
     for (char *end; (end = strrchr(text, '.')); *end = '\0') {
-        for (size_t i = 0; i < sizeof ends / sizeof *ends; i++)
-            if (strcasecmp(ends[i].end, end + 1) == 0) return ends[i].kind;
+        for (size_t i = 0; i < sizeof ends / sizeof *ends; i++) {
+            size_t size = strlen(ends[i].end);
+            if (strncasecmp(ends[i].end, end + 1, size) != 0) continue;
+            const char *rest = end + 1 + size; /* logrotate appends a date: error.log-20261224 */
+            if (!*rest || (strchr("-_", *rest) && is_passed(rest))) return ends[i].kind;
+        }
         if (!is_passed(end + 1)) return NULL;
     }
     return NULL;
 }
 
 /* ── By content ── */
+
+#define SIGNATURE(at, text, what)                                                                  \
+    {                                                                                              \
+        at, sizeof(text) - 1, text, what                                                           \
+    }
+
+const char *rec_binary_format(struct myco_slice bytes)
+{
+    static const struct {
+        size_t at, size;
+        const char *text, *what;
+    } formats[] = {SIGNATURE(0, "PK\3\4", "a zip archive or a workbook"),
+        SIGNATURE(0, "PK\5\6", "an empty zip archive"), SIGNATURE(0, "\x1f\x8b\x08", "gzip data"),
+        SIGNATURE(0, "\x28\xb5\x2f\xfd", "zstd data"), SIGNATURE(0, "\3757zXZ\0", "xz data"),
+        SIGNATURE(4, "1AY&SY", "bzip2 data"), SIGNATURE(0, "\x04\x22\x4d\x18", "LZ4 data"),
+        SIGNATURE(0, "7z\xbc\xaf\x27\x1c", "a 7z archive"),
+        SIGNATURE(257, "ustar\0", "a tar archive"), SIGNATURE(257, "ustar  \0", "a tar archive"),
+        SIGNATURE(0, "\xd0\xcf\x11\xe0", "an .xls file or an encrypted workbook"),
+        SIGNATURE(0, "PAR1\x15", "a Parquet file"), SIGNATURE(0, "Obj\1", "an Avro file"),
+        SIGNATURE(0, "SQLite format 3\0", "an SQLite database"),
+        SIGNATURE(0, "LPKSHHRH", "a systemd journal"), SIGNATURE(0, "%PDF-", "a PDF document"),
+        SIGNATURE(0, "\x89PNG", "a PNG image"), SIGNATURE(0, "\xff\xd8\xff", "a JPEG image"),
+        SIGNATURE(0, "\177ELF", "a program")};
+    const uint8_t *data = bytes.data;
+    for (size_t i = 0; i < sizeof formats / sizeof *formats; i++)
+        if (bytes.size >= formats[i].at + formats[i].size &&
+            memcmp(data + formats[i].at, formats[i].text, formats[i].size) == 0)
+            return formats[i].what;
+    return NULL;
+}
+
+/* Text can have many control characters of a few kinds, as separators. A run of zeros counts once,
+ * because crashes and truncation leave such runs in logs. */
+bool rec_looks_binary(struct myco_slice bytes)
+{
+    const uint8_t *data = bytes.data;
+    size_t controls = 0, size = 0;
+    uint32_t kinds = 0;
+    for (size_t i = 0; i < bytes.size; i++) {
+        uint8_t byte = data[i];
+        if (!byte && i && !data[i - 1]) continue;
+        size++;
+        if (byte >= ' ' || (byte >= '\a' && byte <= '\r') || byte == 0x1b) continue;
+        controls++;
+        kinds |= 1u << byte;
+    }
+    return controls * 32 > size && __builtin_popcount(kinds) >= (kinds & 1 ? 3 : 5);
+}
 
 static const uint8_t *skip_space(const uint8_t *at, const uint8_t *end)
 {

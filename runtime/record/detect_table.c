@@ -348,12 +348,20 @@ static uint32_t widest(const struct looks *looks, uint32_t most)
     return width;
 }
 
+/* Rows above the table are skipped only if the user has not said where the table starts. */
+static uint32_t find_start(struct rows *rows)
+{
+    if (rows->table->given_line) return 0;
+    if (rows->table->header == REC_HEADER_NONE && !begins_with_mark(rows, 0)) return 0;
+    return find_first(rows);
+}
+
 /* Gives the row that is the header, or the first one that is data. */
 static uint32_t find_columns(struct rows *rows)
 {
     struct rec_table *table = rows->table;
     const struct looks *looks = rows->looks;
-    uint32_t first = find_first(rows);
+    uint32_t first = find_start(rows);
     const struct look *look = &looks->row[first];
     bool has_header =
         table->header == REC_HEADER_IS_THERE ||
@@ -368,9 +376,102 @@ static uint32_t find_columns(struct rows *rows)
     }
     table->width = widest(looks, has_header ? look->count : looks->width);
     if (has_header && look->last > table->width) table->width = look->last;
+    if (table->width > REC_COLUMNS_MAX) return first;
     rec_csv_names(
         &table->names, has_header ? header : NULL, table->width, rows->text.data, &table->style);
     return first;
+}
+
+/* ── Logs that resemble tables ── */
+
+static bool is_digit(uint8_t byte)
+{
+    return byte >= '0' && byte <= '9';
+}
+
+/* Returns the offset after the first time of day, such as 08:00:01, or 0 if there is none. */
+static uint32_t find_clock(const uint8_t *text, uint32_t size)
+{
+    for (uint32_t i = 0; i + 7 <= size; i++) {
+        const uint8_t *at = text + i;
+        if (at[1] == ':' && at[4] == ':' && is_digit(at[0]) && is_digit(at[2]) && is_digit(at[3]) &&
+            is_digit(at[5]) && is_digit(at[6]))
+            return i + 7;
+    }
+    return 0;
+}
+
+static uint32_t count_words(const uint8_t *text, uint32_t size)
+{
+    uint32_t words = 0;
+    for (uint32_t i = 0; i < size; i++) words += text[i] != ' ' && (!i || text[i - 1] == ' ');
+    return words;
+}
+
+/* Whether two fields differ only in their digits. */
+static bool are_alike(const uint8_t *text, struct rec_csv_field a, struct rec_csv_field b)
+{
+    const uint8_t *one = text + a.at, *one_end = one + a.size;
+    const uint8_t *other = text + b.at, *other_end = other + b.size;
+    for (;; one++, other++) {
+        while (one < one_end && is_digit(*one)) one++;
+        while (other < other_end && is_digit(*other)) other++;
+        if (one == one_end || other == other_end) return one == one_end && other == other_end;
+        if (*one != *other) return false;
+    }
+}
+
+/* Whether most of the next rows repeat a field of this row. They do not repeat a column's name. */
+static bool is_repeated(struct rows *rows, uint32_t index, uint32_t column)
+{
+    struct rec_csv_field field = read_row(rows, index)->fields[column];
+    uint32_t seen = 0, alike = 0;
+    for (uint32_t i = index + 1; i < rows->looks->count && seen < 10; i++, seen++) {
+        const struct rec_csv_row *row = read_row(rows, i);
+        alike += column < row->count && are_alike(rows->text.data, field, row->fields[column]);
+    }
+    return alike * 2 > seen;
+}
+
+/* Whether the comma after this field belongs to a time: 08:00:01,123 INFO started. */
+static bool splits_time(const uint8_t *text, struct rec_csv_field field, struct rec_csv_field next)
+{
+    const uint8_t *at = text + next.at;
+    return field.size && find_clock(text + field.at, field.size) == field.size && next.size > 3 &&
+           at[-1] == ',' && is_digit(at[0]) && is_digit(at[1]) && is_digit(at[2]) &&
+           (at[3] == ' ' || at[3] == ']' || at[3] == ':');
+}
+
+/* Whether the first row of a supposed table is more likely a message that contains the separator. */
+static bool is_message(struct rows *rows, uint32_t index)
+{
+    const uint8_t *text = rows->text.data;
+    const struct rec_table *table = rows->table;
+    bool has_header = table->header_line != 0;
+    bool is_proven = has_header && is_above_values(rows, index);
+    for (uint32_t i = 0; i < rows->looks->row[index].count; i++) {
+        const struct rec_csv_row *row = read_row(rows, index);
+        struct rec_csv_field field = row->fields[i];
+        const uint8_t *at = text + field.at;
+        if (i + 1 < row->count && splits_time(text, field, row->fields[i + 1])) return true;
+        if (!field.size || field.quoted || is_value(at, field.size)) continue;
+        if ((has_header || table->style.trims) && find_clock(at, field.size)) return true;
+        if (!has_header || is_proven) continue;
+        if (table->style.trims && count_words(at, field.size) > 3) return true;
+        if (is_repeated(rows, index, i)) return true;
+    }
+    return false;
+}
+
+/* ── The table ── */
+
+/* Returns the offset of a line, or the size of the text if it has fewer lines. */
+static uint32_t find_line(struct myco_slice text, uint32_t line)
+{
+    const uint8_t *data = text.data;
+    uint32_t at = 0;
+    for (; at < text.size && line > 1; at++) line -= data[at] == '\n';
+    return at;
 }
 
 int rec_table_find(
@@ -379,6 +480,7 @@ int rec_table_find(
     struct looks looks;
     struct rec_csv_style given = table->style;
     uint32_t from = read_sep_line(table, text);
+    if (table->given_line) from = find_line(text, table->given_line);
     int result = find_separator(table, &looks, text, from, is_end);
     if (result == 0) result = find_quotes(table, &looks, text, from, is_end);
     if (result < 0) return myco_err(err, result, "out of memory while reading a CSV row");
@@ -386,6 +488,11 @@ int rec_table_find(
         table->style = given;
         return 0;
     }
+    if (table->given_line && (looks.row[0].line != table->given_line || looks.row[0].broken))
+        return myco_err(err, MYCO_EINVAL,
+            "header = %u, but that row is %s; set `header` to the number of the line that contains "
+            "the column names",
+            table->given_line, looks.row[0].line == table->given_line ? "malformed" : "empty");
     table->is_sure = looks.width > 1 && looks.even == looks.count && looks.count > 1;
     table->style.trims = looks.spaced && !looks.tight && table->style.separator != '\t';
     table->style.quotes_all = looks.quoted && !looks.bare && !looks.gaps;
@@ -393,6 +500,8 @@ int rec_table_find(
     uint32_t first = find_columns(&rows);
     if (looks.width == 2 && table->style.separator == ',')
         table->is_sure &= table->header_line && is_above_values(&rows, first);
+    if (table->is_sure && table->width <= REC_COLUMNS_MAX)
+        table->is_sure = !is_message(&rows, first);
     rec_csv_release(&rows.row);
     if (table->width <= REC_COLUMNS_MAX) return 1;
     return myco_err(err, MYCO_EINVAL, "the table has %u columns, but the limit is %u", table->width,

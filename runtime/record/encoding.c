@@ -9,7 +9,8 @@
 #define PAGES                                                                                      \
     "windows-1252", "windows-1250", "windows-1251", "windows-1253", "windows-1254",                \
         "windows-1257", "koi8-r", "cp437", "cp850", "cp866", "macintosh"
-static const char *const names[REC_ENCODINGS] = {"utf-8", "utf-16le", "utf-16be", "ascii", PAGES};
+static const char *const names[REC_ENCODINGS] = {
+    "utf-8", "utf-16le", "utf-16be", "ascii", "utf-8/windows-1252", PAGES};
 
 /* ── Names ── */
 
@@ -105,6 +106,13 @@ static bool is_western(const uint8_t *bytes, size_t size, size_t i)
            !is_one_of(byte, "\x86\x87\x89\x95\x9b\xa3\xa5\xaf\xb1\xb3\xb9\xbc\xbe\xbf");
 }
 
+/* Returns the size of the multi-byte UTF-8 character at the start of `bytes`, or 0 if there is none. */
+static size_t letter_size(const uint8_t *bytes, size_t size)
+{
+    size_t need = *bytes >= 0xf0 ? 4 : *bytes >= 0xe0 ? 3 : 2;
+    return *bytes >= 0xc2 && need <= size && rec_is_utf8(bytes, need) ? need : 0;
+}
+
 /* UTF-8 with a broken letter is still UTF-8 when more letters are whole than not. */
 static int guess_letters(const uint8_t *bytes, size_t size, bool is_end)
 {
@@ -114,9 +122,8 @@ static int guess_letters(const uint8_t *bytes, size_t size, bool is_end)
             i++;
             continue;
         }
-        size_t letter = 2;
-        while (letter <= 4 && i + letter <= size && !rec_is_utf8(bytes + i, letter)) letter++;
-        if (letter <= 4 && i + letter <= size) {
+        size_t letter = letter_size(bytes + i, size - i);
+        if (letter) {
             whole++;
             i += letter;
         } else if (!is_end && is_cut(bytes + i, size - i)) {
@@ -144,8 +151,22 @@ int rec_encoding_guess(const uint8_t *bytes, size_t size, bool is_end, unsigned 
 int rec_encoding_settle(const uint8_t *bytes, size_t size)
 {
     if (is_cut(bytes, size)) return REC_ASCII;
-    int guess = guess_letters(bytes, size, false);
-    return guess < 0 ? REC_UTF8 : guess;
+    const uint8_t *newline = memchr(bytes, '\n', size); /* Later lines may not have arrived yet. */
+    int guess = guess_letters(bytes, newline ? (size_t)(newline - bytes) + 1 : size, false);
+    return guess == REC_WINDOWS_1252 ? REC_MIXED : REC_UTF8;
+}
+
+size_t rec_non_ascii_lines(const uint8_t *bytes, size_t size)
+{
+    size_t lines = 0;
+    bool is_counted = false;
+    for (size_t i = 0; i < size; i++) {
+        if (bytes[i] == '\n' || bytes[i] == '\r') is_counted = false;
+        if (bytes[i] < 0x80 || is_counted) continue;
+        is_counted = true;
+        lines++;
+    }
+    return lines;
 }
 
 /* ── There ── */
@@ -198,6 +219,38 @@ static uint8_t *decode_page(int page, uint8_t *out, const uint8_t *bytes, size_t
     return out;
 }
 
+/* Windows-1252 text can contain valid UTF-8 by chance, such as a sharp s before a closing quote. That
+ * is not plausible for the sequences that encode accented Latin letters and punctuation. */
+static bool has_real_utf8(const uint8_t *bytes, size_t size)
+{
+    size_t whole = 0, broken = 0;
+    for (size_t i = 0; i < size; i++) {
+        size_t letter = letter_size(bytes + i, size - i);
+        if (letter && is_one_of(bytes[i], "\xc2\xc3\xe2\xf0")) return true;
+        whole += letter != 0;
+        broken += !letter && bytes[i] >= 0x80;
+        if (letter) i += letter - 1;
+    }
+    return whole > broken;
+}
+
+size_t rec_decode_mixed(uint8_t *out, const uint8_t *bytes, size_t size)
+{
+    bool keeps_utf8 = has_real_utf8(bytes, size);
+    uint8_t *end = out;
+    for (size_t i = 0; i < size;) {
+        size_t letter = keeps_utf8 ? letter_size(bytes + i, size - i) : 0;
+        if (letter) {
+            memcpy(end, bytes + i, letter);
+            end += letter;
+            i += letter;
+        } else {
+            end = decode_page(0, end, bytes + i++, 1);
+        }
+    }
+    return (size_t)(end - out);
+}
+
 /* CR becomes LF; but CR LF in a text in quotes stays. So a CR waits when nothing follows yet. */
 static uint8_t *turn_ends(int encoding, uint8_t *out, uint8_t *end, size_t size, size_t *used)
 {
@@ -219,6 +272,7 @@ size_t rec_decode(int encoding, uint8_t *out, const uint8_t *bytes, size_t size,
     case REC_UTF16_BE: end = decode_utf16(out, bytes, size, 0, used); break;
     case REC_UTF8:
     case REC_ASCII:
+    case REC_MIXED:
         memcpy(out, bytes, size);
         end = out + size;
         break;
@@ -234,7 +288,7 @@ uint64_t rec_encoded_size(int encoding, const uint8_t *text, size_t size)
 {
     uint64_t letters = 0, long_ones = 0;
     encoding &= ~REC_CR_ENDS;
-    if (encoding == REC_UTF8 || encoding == REC_ASCII) return size;
+    if (encoding == REC_UTF8 || encoding == REC_ASCII || encoding == REC_MIXED) return size;
     for (size_t i = 0; i < size; i++) {
         letters += (text[i] & 0xc0) != 0x80;
         long_ones += text[i] >= 0xf0;

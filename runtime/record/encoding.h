@@ -15,6 +15,7 @@ enum rec_encoding {
     REC_UTF16_LE,
     REC_UTF16_BE,
     REC_ASCII,        /* so far: the first other letter tells which of the others it is */
+    REC_MIXED,        /* UTF-8, but parsers read a record that is not UTF-8 as Windows-1252 */
     REC_WINDOWS_1252, /* Latin-1, too: where they differ that has control characters */
     /* … and the others of one byte for each letter, as code_pages.h has them */
     REC_ENCODINGS = REC_WINDOWS_1252 + REC_PAGES,
@@ -32,8 +33,15 @@ void rec_encoding_name(int encoding, char text[REC_NAME_OF_ENCODING_MAX]);
 int rec_encoding_guess(const uint8_t *bytes, size_t size, bool is_end, unsigned *mark);
 
 /* Of an input that was ASCII up to here, where its first other letter begins: REC_UTF8 or
- * REC_WINDOWS_1252; REC_ASCII: the letter is cut. */
+ * REC_MIXED; REC_ASCII: the letter is cut. */
 int rec_encoding_settle(const uint8_t *bytes, size_t size);
+
+/* Returns the number of lines that have a byte outside ASCII. */
+size_t rec_non_ascii_lines(const uint8_t *bytes, size_t size);
+
+/* Converts text of a REC_MIXED input to UTF-8, and returns its new size. `out` must have room for
+ * three times the size. */
+size_t rec_decode_mixed(uint8_t *out, const uint8_t *bytes, size_t size);
 
 /* Writes UTF-8 to `out`, which has room for three times the size. Returns its size; `used`: of the input,
  * without a letter that is cut at the end. What stands for no letter becomes U+FFFD. */

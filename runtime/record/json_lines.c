@@ -2,6 +2,8 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "record/json.h"
+#include "record/json_string.h"
+#include "record/mixed_text.h"
 #include "record/parser.h"
 
 /* Behind the last whole line; at the end of all the last one needs no newline: it gets one in the
@@ -31,6 +33,20 @@ static uint32_t line_end(const struct rec_batch *batch, uint32_t at)
     return (uint32_t)(newline - batch->data);
 }
 
+/* Reads a line of a REC_MIXED input again after converting it to UTF-8. Returns whether that worked. */
+static __attribute__((noinline)) bool read_converted(
+    struct rec_batch *batch, struct rec_row *row, uint32_t at, uint32_t end)
+{
+    struct rec_json json = {.batch = batch, .in_line = true};
+    uint32_t size = end - at;
+    if (!rec_is_mixed(batch) || rec_is_utf8(batch->data + at, size)) return false;
+    if (!rec_mixed_convert(batch, &at, &size)) return false;
+    end = rec_json_object(&json, at);
+    if (!end || rec_json_space(&json, end) != at + size) return false;
+    rec_json_take(&json, row);
+    return true;
+}
+
 /* The line at batch->used. false: there is no memory. */
 static bool read_line(struct rec_batch *batch, struct rec_json *json)
 {
@@ -54,7 +70,7 @@ static bool read_line(struct rec_batch *batch, struct rec_json *json)
         end = line_end(batch, at);
     batch->used = end + 1;
     row->line_size = end - from - (end > from && batch->data[end - 1] == '\r');
-    if (json->expected) refuse(batch, row, json);
+    if (json->expected && !read_converted(batch, row, at, end)) refuse(batch, row, json);
     json->expected = NULL;
     return !batch->failed;
 }

@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "record/json_string.h"
+#include "record/mixed_text.h"
 #include "record/parser.h"
 
 /* ── Readers ── */
@@ -104,7 +105,8 @@ static void read_line(struct lines *lines, struct rec_batch *batch, uint32_t at,
 {
     struct rec_row *row = rec_row_add(batch, at, size);
     if (!row) return;
-    if (!rec_is_utf8(batch->data + at, size)) {
+    if (!rec_is_utf8(batch->data + at, size) &&
+        !(rec_is_mixed(batch) && rec_mixed_convert(batch, &at, &size))) {
         rec_fail(batch, row,
             "this line is not valid UTF-8; set the file's encoding, such as encoding = "
             "\"windows-1252\"");

@@ -60,7 +60,8 @@ static struct cursor trimmed(const uint8_t *text, size_t size)
 struct date {
     unsigned first, second, year;
     uint8_t separator;
-    bool has_time;
+    bool has_time, has_short_year;
+    bool is_padded; /* The day and the month have two digits each. */
     unsigned hour, minute, seconds;
     struct cursor fraction, zone; /* as they are written */
 };
@@ -133,7 +134,9 @@ static bool read_date(struct date *date, const uint8_t *text, size_t size)
     digits += take_digits(&in, 2, &date->second);
     if (!take(&in, date->separator)) return false;
     unsigned year_digits = take_digits(&in, 4, &date->year);
-    if (year_digits == 2 && (digits == 4 || date->separator == '/'))
+    date->is_padded = digits == 4;
+    date->has_short_year = year_digits == 2;
+    if (date->has_short_year && (date->is_padded || date->separator == '/'))
         date->year += date->year > 68 ? 1900 : 2000;
     else if (year_digits != 4)
         return false;
@@ -145,6 +148,24 @@ static bool read_date(struct date *date, const uint8_t *text, size_t size)
     return (take_spaces(&in) || apart) && take_time(&in, date);
 }
 
+static bool lacks_century(const struct date *date)
+{
+    return date->has_short_year && date->year >= 2030;
+}
+
+bool rec_short_date_read(struct rec_short_date *out, const uint8_t *text, size_t size)
+{
+    struct date date;
+    if (!read_date(&date, text, size) || !date.has_short_year) return false;
+    unsigned year = date.year % 100;
+    *out = (struct rec_short_date){.first = (uint8_t)date.first,
+        .second = (uint8_t)date.second,
+        .year = (uint8_t)year,
+        .is_familiar = date.separator == '/' || (date.separator == '.' && date.has_time),
+        .may_start_with_year = date.is_padded && date.second <= 12 && year >= 1 && year <= 31};
+    return true;
+}
+
 static bool put_date(struct rec_batch *batch, struct rec_cell *cell, const struct date *date,
     enum rec_reading reading)
 {
@@ -152,6 +173,7 @@ static bool put_date(struct rec_batch *batch, struct rec_cell *cell, const struc
     unsigned month = reading == REC_DAY_FIRST ? date->second : date->first;
     struct rec_moment moment; /* says whether there is such a day */
     char text[64];
+    if (lacks_century(date)) return false;
     int size = snprintf(text, sizeof text, "%04u-%02u-%02u", date->year, month, day);
     if (date->has_time) {
         size_t fraction = (size_t)(date->fraction.end - date->fraction.at);
@@ -169,9 +191,11 @@ static bool put_date(struct rec_batch *batch, struct rec_cell *cell, const struc
 
 static enum rec_hint date_hint(const struct date *date)
 {
+    if (lacks_century(date)) return REC_HINT_NO_CENTURY;
     if (date->first > 12) return REC_HINT_DAY_FIRST;
     if (date->second > 12) return REC_HINT_MONTH_FIRST;
-    return date->separator == '.' ? REC_HINT_DATE_POINTS : REC_HINT_DATE;
+    if (date->separator == '.') return REC_HINT_DATE_POINTS;
+    return date->first == date->second ? REC_HINT_SAME_DATE : REC_HINT_DATE;
 }
 
 /* ── Numbers ── */
@@ -260,7 +284,21 @@ static enum rec_hint number_hint(const struct number *number)
     if (number->apart != number->sign) /* 1.234,5 */
         return number->sign == ',' ? REC_HINT_GROUPS_COMMA : REC_HINT_GROUPS_POINT;
     if (!threes) return REC_HINT_OTHER;
-    return number->sign == '.' ? REC_HINT_GROUPS_COMMA : REC_HINT_GROUPS_POINT; /* 1.234.567 */
+    if (number->sign == '.') return REC_HINT_MANY_POINTS;
+    return number->first == 3 ? REC_HINT_MANY_COMMAS : REC_HINT_GROUPS_POINT;
+}
+
+static bool is_ipv4_address(const uint8_t *text, size_t size)
+{
+    struct cursor in = trimmed(text, size);
+    for (int i = 0; i < 4; i++) {
+        unsigned part;
+        if (i && !take(&in, '.')) return false;
+        const uint8_t *from = in.at;
+        unsigned digits = take_digits(&in, 3, &part);
+        if (!digits || part > 255 || (digits > 1 && *from == '0')) return false;
+    }
+    return in.at == in.end;
 }
 
 /* Only digits stay, the decimal sign as a point, and an exponent. */
@@ -327,8 +365,9 @@ enum rec_hint rec_hint_of(const uint8_t *text, size_t size)
     if (is_iso(text, size)) return REC_HINT_ISO;
     if (is_gap(text, size)) return REC_HINT_GAP;
     if (read_date(&date, text, size)) return date_hint(&date);
-    if (read_number(&number, text, size)) return number_hint(&number);
-    return REC_HINT_OTHER;
+    if (!read_number(&number, text, size)) return REC_HINT_OTHER;
+    return number.groups == 4 && is_ipv4_address(text, size) ? REC_HINT_OTHER
+                                                             : number_hint(&number);
 }
 
 bool rec_read_cell(struct rec_batch *batch, struct rec_cell *cell, enum rec_reading reading)
@@ -343,8 +382,10 @@ bool rec_read_cell(struct rec_batch *batch, struct rec_cell *cell, enum rec_read
     if (!read_number(&number, text, cell->size)) return true;
     enum rec_hint hint = number_hint(&number);
     if (hint == REC_HINT_OTHER || (number.sign && !number.last)) return true;
-    bool has_point = hint == REC_HINT_POINT || hint == REC_HINT_GROUPS_POINT;
-    bool has_comma = hint == REC_HINT_COMMA || hint == REC_HINT_GROUPS_COMMA;
+    bool has_point =
+        hint == REC_HINT_POINT || hint == REC_HINT_GROUPS_POINT || hint == REC_HINT_MANY_COMMAS;
+    bool has_comma =
+        hint == REC_HINT_COMMA || hint == REC_HINT_GROUPS_COMMA || hint == REC_HINT_MANY_POINTS;
     if (reading == REC_DECIMAL_COMMA ? has_point : has_comma) return false;
     return put_number(batch, cell, &number, reading);
 }

@@ -24,18 +24,31 @@ enum rec_hint {
     REC_HINT_DAY_FIRST, /* a date: surely in this order … */
     REC_HINT_MONTH_FIRST,
     REC_HINT_DATE,         /* … or in either */
+    REC_HINT_SAME_DATE,    /* 05/05/2023: both orders give the same date */
+    REC_HINT_NO_CENTURY,   /* 6/17/58: Excel reads the years 30 to 68 as 19xx, and POSIX as 20xx */
     REC_HINT_DATE_POINTS,  /* 05.02.2023: nobody writes the month first like this */
     REC_HINT_INTEGER,      /* up to three digits */
     REC_HINT_LONG,         /* 1234: without signs between thousands */
     REC_HINT_COMMA,        /* 12,5 */
-    REC_HINT_GROUPS_COMMA, /* 1.234,5 or 1.234.567: a decimal comma, and points to be left out */
+    REC_HINT_GROUPS_COMMA, /* 1.234,5: a decimal comma, and points to be left out */
     REC_HINT_POINT,        /* 12.5 */
     REC_HINT_GROUPS_POINT, /* 1,234.5 or 1,234,567: a decimal point, and commas to be left out */
+    REC_HINT_MANY_POINTS,  /* 1.234.567: a number, a version or a phone number */
+    REC_HINT_MANY_COMMAS,  /* 100,200,300: a number or a list */
     REC_HINT_EITHER_COMMA, /* 1,234 */
     REC_HINT_EITHER_POINT, /* 1.234 */
     REC_HINTS
 };
 enum rec_hint rec_hint_of(const uint8_t *text, size_t size);
+
+/* The parts of a value that looks like a date with a two-digit year, such as 20-10-12. */
+struct rec_short_date {
+    uint8_t first, second, year;
+    bool is_familiar; /* It has slashes, or points and a time of day, as codes rarely do. */
+    bool may_start_with_year;
+};
+/* Returns false if the text is not such a value. */
+bool rec_short_date_read(struct rec_short_date *date, const uint8_t *text, size_t size);
 
 /* Turns the cell into what it says: a date, a timestamp, a number. Text that is none stays. False: it is
  * a date or a number, but not in this reading. */

@@ -3,6 +3,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "record/cast.h"
 #include "record/datetime.h"
 #include "record/number.h"
 #include "record/steps.h"
@@ -159,10 +160,20 @@ static size_t find_type(struct myco_slice name)
     return i;
 }
 
-static void cast(struct rec_changer *changer, struct rec_batch *batch, struct rec_row *row,
-    size_t index, struct rec_cell *value)
+int rec_cast_find(struct myco_slice name)
 {
-    size_t type = changer->values.codes[index];
+    size_t type = find_type(name);
+    return type < TYPE_COUNT ? (int)type : -1;
+}
+
+const char *rec_cast_name(int type)
+{
+    return types[type].name;
+}
+
+static inline __attribute__((always_inline)) bool convert(
+    struct rec_batch *batch, struct rec_cell *value, size_t type)
+{
     struct rec_cell plain = rec_cell_plain(batch, *value);
     if (types[type].cast != to_text && plain.type == REC_STRING) {
         struct myco_slice text = rec_cell_text(batch, plain), kept = rec_letters_trim(text);
@@ -170,10 +181,22 @@ static void cast(struct rec_changer *changer, struct rec_batch *batch, struct re
         plain.size = (uint32_t)kept.size;
         if (kept.size == 0) plain.type = REC_NULL;
     }
+    if (plain.type != REC_NULL && !types[type].cast(batch, &plain)) return false;
+    *value = plain;
+    return true;
+}
+
+bool rec_cast_value(struct rec_batch *batch, struct rec_cell *value, int type)
+{
+    return convert(batch, value, (size_t)type);
+}
+
+static void cast(struct rec_changer *changer, struct rec_batch *batch, struct rec_row *row,
+    size_t index, struct rec_cell *value)
+{
+    size_t type = changer->values.codes[index];
     char shown[48];
-    if (plain.type == REC_NULL || types[type].cast(batch, &plain))
-        *value = plain;
-    else
+    if (!convert(batch, value, type))
         rec_unfit(((struct cast *)changer)->otherwise, batch, row, value,
             "%s is %s, which is not a valid %s", changer->values.refs[index].name,
             rec_show(batch, *value, shown), types[type].name);
@@ -187,8 +210,7 @@ static int ready(struct rec_changer *changer, struct rec_options given, struct m
         changer->values.codes[i] = (uint8_t)find_type(word);
         if (changer->values.codes[i] == TYPE_COUNT)
             return myco_err(err, MYCO_EINVAL,
-                "%s: unknown type '%.*s'; valid types: integer, number, boolean, text, date, time, "
-                "timestamp, uuid",
+                "%s: unknown type '%.*s'; valid types: " REC_CAST_NAMES,
                 changer->values.refs[i].name, (int)word.size, (const char *)word.data);
     }
     return 0;

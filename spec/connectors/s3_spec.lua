@@ -12,6 +12,7 @@ local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
 local record = require "mycorrizal.record"
 local s3_module = require "spec.support.s3"
+local source_driver = require "spec.support.source_driver"
 local task = require "mycorrizal.task"
 
 local REST <const> = (',"large":7300000000000000123,"price":1.10,"text":"%s"}\n'):format(("x"):rep(60))
@@ -72,6 +73,33 @@ describe("objects of S3", function()
       feed_wrong = function() feed '{"id":,}\n' end,
     }
   end
+
+  it("are recognised by content, under keys that XML cannot carry", function()
+    if why_not then return pending(why_not) end
+    local function output_of(command)
+      local pipe <close> = assert(io.popen(command))
+      return pipe:read "a"
+    end
+    put("kinds/a +%41\1", output_of [[printf 'id,name\n1,Ada\n' | xz]])
+    put("kinds/b", output_of [[printf 'id,name\n2,Bo\n' | bzip2]])
+    put("kinds/c.csv", "\x89PNG\r\n\x1a\n\0\0")
+    put("kinds/d.gz", "id,name\n3,Cy\n")
+    local writer = assert(io.popen("ls spec/connectors/workbooks/*.xlsx"))
+    local book <close> = assert(io.open(writer:read "l", "rb"))
+    writer:close()
+    put("book/report", book:read "a")
+    local function read(prefix)
+      local options = { url = direct:format(prefix), every = 0.05, late = 86400 }
+      return source_driver.new(require("connectors.s3").source, options, "."):open { once = true }:to_end():close()
+    end
+    local reader = read "kinds/"
+    assert.same({ { id = "1", name = "Ada" }, { id = "2", name = "Bo" }, { id = "3", name = "Cy" } }, reader.rows)
+    assert.equal(1, #reader.failures)
+    assert.matches("kinds/c.csv: the data is binary (a PNG image)", reader.failures[1].reason, 1, true)
+    reader = read "book/"
+    assert.same({}, reader.failures)
+    assert.is_true(#reader.rows > 0 and reader.rows[1].line == nil)
+  end)
 
   it("hold to the contract of a source", function()
     if why_not then return pending(why_not) end

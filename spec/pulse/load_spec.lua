@@ -62,6 +62,29 @@ describe("pulse load", function()
     assert.matches("line 1: Is a directory %(EIO%)", pulse("load", "loaded1", folder).err)
   end)
 
+  it("names the line and the cause of an invalid record in the middle of a request", function()
+    for cause, wrong in pairs {
+      ["the key is empty"] = '{"key":"","value":1}',
+      ["key"] = ('{"key":"%s","value":1}'):format(("k"):rep(70000)),
+      ["the value is missing or null"] = '{"key":"a","value":null}',
+      ["nonsense"] = '{"key":"a","value":[1],"type":"nonsense"}',
+      ["looks like CSV"] = "key,value",
+    } do
+      local lines = {}
+      for i = 1, 702 do lines[i] = ('{"key":"k%d","value":"x"}'):format(i) end
+      lines[701] = wrong
+      local ran, septum = load(table.concat(lines, "\n"))
+      assert.matches("after 700 records: line 701: .*" .. cause, ran.err)
+      assert.equal("700\n", pulse("count", septum).out)
+    end
+  end)
+
+  it("does not blame a line for a missing septum", function()
+    local ran = helper.pulse(node, { "load", "absent", "-" }, '\n{"key":"a","value":1}\n')
+    assert.matches("absent", ran.err)
+    assert.not_matches("line", ran.err)
+  end)
+
   it("says from which line to go on", function()
     local lines = {}
     for i = 1, 2000 do lines[i] = ('{"key":"k%d","value":"x"}'):format(i) end

@@ -7,11 +7,13 @@ local CHUNK_RECORDS <const> = 500
 local CHUNK_SIZE <const> = 1 << 20
 local CHUNKS_MAX <const> = 4
 local TELL_EVERY <const> = 10000
+local RECORD_ERRORS <const> = { EINVAL = true, ETOOBIG = true } -- One record can cause these for a whole request.
 
 -- ── Lines ──
 
 -- What people have in place of a record a line, and how it becomes one.
 local function name_it(line)
+  if line:find("^\x1f\x8b") then return "the file is compressed; load it with: zcat FILE | pulse load SEPTUM -" end
   if line:find("\0", 1, true) or line:find("^\xff\xfe") or line:find("^\xfe\xff") then
     return "the file is UTF-16 or binary; convert it with: iconv -f UTF-16 -t UTF-8 FILE"
   end
@@ -19,6 +21,13 @@ local function name_it(line)
     return "expected one record per line, but found a JSON array; convert it with: jq -c '.[]' FILE"
   end
   if line:find("^%s*[/#]") then return "JSON does not allow comments; remove this line" end
+  if line:find("}%s*\r%s*{") then return "the lines end with CR; convert the file with: tr '\\r' '\\n' < FILE" end
+  if line:find("^%s*{%s*$") then
+    return "expected one record per line, but found indented JSON; convert it with: jq -c . FILE"
+  end
+  if line:find("^[^{]*[,;\t][^{]*$") then
+    return "expected JSON, but the line looks like CSV; to load a CSV file, use a workflow with the `file` source"
+  end
 end
 
 -- {key, value, expires_ms, type} of a line, as `pulse scan --json` writes it, too.
@@ -30,8 +39,12 @@ local function parse(line)
   end
   local key = type(record) == "table" and json.restore(record.key)
   if type(key) ~= "string" or record.value == nil then
-    return nil, name_it(line) or 'expected a record of the form {"key": "…", "value": …}'
+    local form <const> = 'expected a record of the form {"key": "…", "value": …}'
+    if type(record) ~= "table" or record[1] ~= nil then return nil, name_it(line) or form end
+    if type(key) == "string" then return nil, form .. ", but the value is missing or null" end
+    return nil, form .. (key == nil and ", but the key is missing or null" or ", but the key is not a string")
   end
+  if key == "" then return nil, "the key is empty; a key must have at least one byte" end
   local expires_ms = record.expires_ms
   if expires_ms ~= nil and (math.type(expires_ms) ~= "integer" or expires_ms < 1) then
     return nil, "expires_ms must be a positive integer number of milliseconds"
@@ -76,9 +89,9 @@ local function tell(context, state, last)
 end
 
 -- The first line that failed counts: what stands before it is stored.
-local function fail(state, line, message, code)
+local function fail(state, line, message, code, is_general)
   if state.failure and state.failure.line < line then return end
-  state.failure = { line = line, message = message, code = code }
+  state.failure = { line = line, message = message, code = code, is_general = is_general }
 end
 
 local function part(chunk, first, last)
@@ -86,19 +99,28 @@ local function part(chunk, first, last)
   return { records = records, lines = lines }
 end
 
--- One record that is too large has all of a request refused: halves of it lead to that one.
+-- Returns how many records at the start of a chunk all have a type, or all have none.
+local function count_alike(records)
+  local count = 1
+  while records[count + 1] and (not records[count + 1][4]) == (not records[1][4]) do count = count + 1 end
+  return count
+end
+
+-- One invalid record can make the node reject a whole request. Sending each half separately finds that record.
 local function store(context, chunk, septum, state)
   local count = #chunk.records
+  if state.failure and state.failure.line < chunk.lines[1] then return end
   local reply, message, code = context.client:request({
     op = "load", septum = septum, records = chunk.records, each = true, limit = 600,
   })
-  if code == "ETOOBIG" and count > 1 then
+  if RECORD_ERRORS[code] and count > 1 then
     store(context, part(chunk, 1, count // 2), septum, state)
     return store(context, part(chunk, count // 2 + 1, count), septum, state)
   end
-  if not reply then return fail(state, chunk.lines[1], message, code) end
-  state.stored = state.stored + reply.stored
+  if not reply then return fail(state, chunk.lines[1], message, code, not RECORD_ERRORS[code]) end
   local failed = reply.failed
+  -- The node stores records with a type in order, and reports no count if one of them fails.
+  state.stored = state.stored + (failed and chunk.records[1][4] and failed.index - 1 or reply.stored)
   if failed then fail(state, chunk.lines[failed.index], failed.message, failed.code) end
   tell(context, state, false)
 end
@@ -109,7 +131,12 @@ local function work(context, file, septum, state)
     local chunk = next_chunk(file, state)
     if chunk.failure then fail(state, chunk.failure.line, chunk.failure.message, chunk.failure.code) end
     if not chunk.records[1] then break end
-    store(context, chunk, septum, state)
+    -- The node stores records with a type first. Separate requests keep a failure from skipping earlier lines.
+    while chunk.records[1] do
+      local alike <const> = count_alike(chunk.records)
+      store(context, part(chunk, 1, alike), septum, state)
+      chunk = part(chunk, alike + 1, #chunk.records)
+    end
   end
 end
 
@@ -124,6 +151,10 @@ local function load(context, args)
   tell(context, state, true)
   local failure = state.failure
   if not failure then return { value = { stored = state.stored }, text = "" } end
+  if failure.is_general then -- The cause is the septum, a permission or the connection, and not the line.
+    local resume <const> = state.stored > 0 and ("; continue from line %d"):format(failure.line) or ""
+    return nil, ("load failed after %d records: %s%s"):format(state.stored, failure.message, resume), failure.code
+  end
   local said = ("load failed after %d records: line %d: %s"):format(state.stored, failure.line, failure.message)
   if failure.line > 1 then said = said .. "; the earlier lines were stored, so fix this line and continue from it" end
   return nil, said, failure.code

@@ -94,6 +94,22 @@ local function whole_lines(bytes)
   return bytes:match("^.*\n") or ""
 end
 
+-- Reports a header row that lies beyond the end of a finished input, which would otherwise yield no records.
+local function check_header_row(name, read, header)
+  local lines, offset = 1, 0
+  while lines < header do
+    local bytes = read(PIECE, offset)
+    if not bytes then return nil end
+    if bytes == "" then
+      if offset == 0 then return nil end
+      return nil, ("header = %d, but %s has fewer rows"):format(header, name), "EINVAL"
+    end
+    local _, line_feeds = bytes:gsub("\n", "")
+    local _, returns = bytes:gsub("\r", "")
+    offset, lines = offset + #bytes, lines + math.max(line_feeds, returns)
+  end
+end
+
 --- Looks at a file's begin, and as far behind it as is necessary.
 ---@param name string
 ---@param read fun(size: integer, offset: integer): string?
@@ -107,13 +123,17 @@ end
 function M.find_out(name, read, said, before, is_last, is_patient)
   local sniff, message, code = record.sniff { name = name, options = said, before = before }
   if not sniff then return nil, message, code end
-  local offset, more = 0, true
+  local offset, more, needs_table = 0, true, false
   while more do
     local bytes, why, which = read(PIECE, offset)
     if not bytes then return nil, why or name .. " cannot be read", which or "EIO" end
     local is_end = #bytes < PIECE
     if is_end and not is_last then
       local whole = whole_lines(bytes)
+      if offset + #whole == 0 and not is_patient then
+        -- The rows of a table can end with CR. In a log, a CR without an LF is part of an unfinished line.
+        whole, needs_table = bytes:match("^.*\r") or "", true
+      end
       if offset + #whole == 0 or is_patient and #whole < #bytes then return nil end
       bytes = whole
     end
@@ -123,6 +143,10 @@ function M.find_out(name, read, said, before, is_last, is_patient)
   local found
   found, message, code = sniff:found()
   if not found then return nil, ("cannot detect the format of %s: %s"):format(name, message), code end
+  if needs_table and found.format ~= "csv" then return nil end
+  if not found.format and is_last and type(said.header) == "number" then
+    return check_header_row(name, read, said.header)
+  end
   return found.format and found
 end
 

@@ -202,6 +202,11 @@ local FIELDS <const> = {
   StorageClass = function(object, text) object.class = text end,
 }
 
+-- XML cannot carry every character of a key, so listings are URL-encoded. Amazon S3 encodes a space as a plus sign.
+local function decode_key(key)
+  return (key:gsub("%+", " "):gsub("%%(%x%x)", function(hex) return string.char(tonumber(hex, 16)) end))
+end
+
 --- One page of the objects whose keys begin so, sorted by key.
 ---@param prefix string
 ---@param token string? of the page before
@@ -209,13 +214,14 @@ local FIELDS <const> = {
 ---@return string? token_or_message nil: that was all
 ---@return string? code
 function Client:list(prefix, token)
-  local query = { "list-type", "2", "prefix", prefix }
+  local query = { "encoding-type", "url", "list-type", "2", "prefix", prefix }
   if token then query = { "continuation-token", token, table.unpack(query) } end
   local answer, message, code = self:ask { method = "GET", query = query, size = LISTING_MAX }
   if not answer then return nil, message, code end
   local found
   found, message, code = self:elements(
-    answer, "Key", "LastModified", "ETag", "Size", "StorageClass", "IsTruncated", "NextContinuationToken")
+    answer, "Key", "LastModified", "ETag", "Size", "StorageClass", "IsTruncated", "NextContinuationToken",
+    "EncodingType")
   if not found then return nil, message, code end
   local objects, rest = {}, {}
   for i = 1, #found, 2 do
@@ -227,6 +233,9 @@ function Client:list(prefix, token)
     else
       rest[name] = text
     end
+  end
+  if rest.EncodingType == "url" then -- Some stores ignore the request for encoded keys.
+    for _, object in ipairs(objects) do object.key = decode_key(object.key) end
   end
   return objects, rest.IsTruncated == "true" and rest.NextContinuationToken or nil
 end

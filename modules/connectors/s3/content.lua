@@ -1,18 +1,22 @@
 -- What is in an object, from the front on: its bytes, or what they unpack to. Offsets count what is given. Names say
 -- little: what is compressed shows by its first bytes.
 
+local file <const> = require "mycorrizal.io.file"
+local form <const> = require "mycorrizal.connector.format_detection"
 local packed <const> = require "mycorrizal.io.decompress"
 
 local M <const> = {}
 
 local PIECE <const> = 1 << 16
-local BEGINNINGS <const> = { ["\x1f\x8b\x08"] = "gzip", ["\x28\xb5\x2f"] = "zstd" }
+local DOWNLOAD_PIECE <const> = 1 << 20
 
 ---@class connectors.s3.content
 ---@field at integer offset of what read() gives next
 ---@field private object connectors.s3.object
 ---@field private ahead connectors.s3.ahead
----@field private kind "gzip"|"zstd"|false|nil false: it is not compressed; nil: nobody has looked yet
+---@field private kind myco.io.packed.kind|false|nil false: it is not compressed; nil: nobody has looked yet
+---@field private settings table The source's options, which the workbook reader uses.
+---@field private copy integer? The descriptor of the temporary copy of a workbook.
 ---@field private stream myco.io.packed?
 ---@field private is_end boolean? all of it was asked for
 local Content <const> = {}
@@ -20,17 +24,74 @@ Content.__index = Content
 
 ---@param object connectors.s3.object
 ---@param ahead connectors.s3.ahead
+---@param settings table
 ---@return connectors.s3.content
-function M.new(object, ahead)
-  return setmetatable({ object = object, ahead = ahead, at = 0 }, Content)
+function M.new(object, ahead, settings)
+  return setmetatable({ object = object, ahead = ahead, settings = settings, at = 0 }, Content)
 end
 
 local function look(self)
   if self.kind ~= nil then return true end
-  local bytes, message, code = self.ahead:bytes(self.object, 3, 0)
+  local bytes, message, code = self.ahead:bytes(self.object, form.PACKING_BYTES, 0)
   if not bytes then return nil, message, code end
-  self.kind = BEGINNINGS[bytes] or false
+  self.kind = form.packing(bytes) or false
   return true
+end
+
+-- A zip archive needs random access, so a workbook is copied to a file. The file is unlinked immediately.
+local function download(self)
+  if self.copy then file.close(self.copy) end
+  self.copy = nil
+  local is_made, path = pcall(os.tmpname)
+  if not is_made then return nil, "cannot create a temporary file in /tmp for " .. self.object.key, "EIO" end
+  local message, code
+  self.copy, message, code = file.open(path, "w+")
+  if not self.copy then return nil, message, code end
+  local offset = 0
+  local done
+  done, message, code = file.remove(path)
+  while done and offset < self.object.size do
+    local bytes, why, which = self.ahead:bytes(self.object, DOWNLOAD_PIECE, offset)
+    if not bytes then return nil, why, which end
+    offset = offset + #bytes
+    done, message, code = file.append(self.copy, bytes)
+  end
+  self.is_end = done
+  return done, message, code
+end
+
+local function open_stream(self)
+  local function source(most, offset)
+    self.is_end = offset >= self.object.size
+    return self.ahead:bytes(self.object, most, offset)
+  end
+  if self.kind ~= "xlsx" then return packed.new(source, self.kind) end
+  if not self.is_end then
+    local done, message, code = download(self)
+    if not done then return nil, message, code end
+  end
+  local options <const> = self.settings
+  local settings <const> = { header = options.header, types = options.types, columns = options.columns }
+  local stream, message, code = packed.new(self.copy, "xlsx", next(settings) and settings --[[@as any]])
+  return stream, message, code == "EUNAVAILABLE" and "ECORRUPT" or code
+end
+
+local function close_stream(self)
+  if self.stream then self.stream:close() end
+  self.at, self.stream = 0, nil
+end
+
+--- Whether the object is a workbook, whose rows are read as JSON lines. This is known after a seek or a read.
+---@return boolean
+function Content:is_workbook()
+  return self.kind == "xlsx"
+end
+
+--- Releases the decompressor and the copy of a workbook.
+function Content:close()
+  close_stream(self)
+  if self.copy then file.close(self.copy) end
+  self.copy, self.is_end = nil, nil
 end
 
 --- The next bytes; an empty string at the end. EUNAVAILABLE, ECORRUPT: it is cut off, or damaged.
@@ -43,11 +104,7 @@ function Content:read(size)
   if not known then return nil, message, code end
   local bytes
   if self.kind then
-    local function source(most, offset)
-      self.is_end = offset >= self.object.size
-      return self.ahead:bytes(self.object, most, offset)
-    end
-    if not self.stream then self.stream, message, code = packed.new(source, self.kind) end
+    if not self.stream then self.stream, message, code = open_stream(self) end
     if not self.stream then return nil, message, code end
     bytes, message, code = self.stream:read(size)
     if not bytes and self.is_end then code = "ECORRUPT" end -- nothing is going to follow
@@ -68,7 +125,7 @@ function Content:seek(offset)
   local known, why, which = look(self)
   if not known then return nil, why, which end
   if not self.kind then self.at = offset end
-  if self.at > offset then self.at, self.stream = 0, nil end
+  if self.at > offset then close_stream(self) end
   while self.at < offset do
     local bytes, message, code = self:read(math.min(PIECE, offset - self.at))
     if not bytes then return nil, message, code end

@@ -57,8 +57,8 @@ static int copy_event(lua_State *L)
 /* ── Requests ── */
 
 static const char *const methods[] = {"GET", "PUT", "POST", "DELETE", "HEAD", NULL};
-static const char *const queries[] = {"continuation-token", "key-marker", "list-type", "partNumber",
-    "prefix", "upload-id-marker", "uploadId", "uploads", NULL};
+static const char *const queries[] = {"continuation-token", "encoding-type", "key-marker",
+    "list-type", "partNumber", "prefix", "upload-id-marker", "uploadId", "uploads", NULL};
 static const char *const headers[] = {"content-type", "if-match", "range",
     "x-amz-checksum-algorithm", "x-amz-meta-myco-upload", NULL};
 

@@ -17,6 +17,7 @@ local M <const> = {}
 
 local PART <const> = "objects"
 local PIECE <const> = 1 << 16
+local WORKBOOK <const> = { format = "jsonl", encoding = "utf-8" } -- The workbook reader yields JSON lines.
 
 ---@class connectors.s3.source
 ---@field private options table
@@ -49,7 +50,7 @@ local function furthest(stops)
 end
 
 local function begin(self, object, position)
-  self.object, self.content = object, contents.new(object, self.ahead)
+  self.object, self.content = object, contents.new(object, self.ahead, self.options)
   self.turn = position and position.turn or object.turn or self.turn + 1
   self.offset, self.lines = position and position.offset or 0, position and position.lines or 0
   self.found, self.parser, self.pending = position and position.found, nil, nil
@@ -82,6 +83,7 @@ end
 
 local function finish(self)
   self.finder:done(self.object)
+  self.content:close()
   self.object, self.content, self.pending = nil, nil, nil
 end
 
@@ -110,7 +112,9 @@ local function find_out(self)
     end
     return table.concat(parts)
   end
-  local found, message, code = form.find_out(self.object.key, read, self.said, self.before, true, true)
+  if not note(self.content:seek(0)) then return nil, trouble, why end
+  local said <const> = self.content:is_workbook() and WORKBOOK or self.said
+  local found, message, code = form.find_out(self.object.key, read, said, self.before, true, true)
   if trouble then return nil, trouble, why end
   if not found then return nil, message, code end
   if not self.before or self.before.says ~= found.says then
@@ -199,7 +203,8 @@ end
 local function lose(self, message, code)
   if code ~= "ECONFLICT" and code ~= "ECORRUPT" then return nil, message, code end
   local is_begun = self.offset > 0 or code == "ECORRUPT"
-  local batch = is_begun and failed(self, code == "ECORRUPT" and ("%s: %s"):format(self.object.key, message)
+  local named <const> = message:find(self.object.key, 1, true) and message or self.object.key .. ": " .. message
+  local batch = is_begun and failed(self, code == "ECORRUPT" and named
     or ("%s while it was being read: the data after byte %d is lost"):format(message, self.offset))
   finish(self)
   return batch
@@ -291,6 +296,9 @@ end
 --- Bytes that were listed, and not begun yet.
 function M.lag(self) return self.finder.bytes end
 
-function M.close(self) self.client:close() end
+function M.close(self)
+  if self.content then self.content:close() end
+  self.client:close()
+end
 
 return M

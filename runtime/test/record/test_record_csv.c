@@ -106,7 +106,7 @@ static const struct {
         {OPTION("columns", "", "n"), OPTION("read", "1", "comma"), OPTION("separator", "", ";")}},
     {"an option that is none", "",
         "unknown option 'color'; valid options: separator, quote, escape, trim, quotes_all, "
-        "columns, read",
+        "cr_ends, columns, read, types",
         {OPTION("color", "", "red")}},
     {"a separator of two letters", "",
         "option separator: the value must be one character, such as ';'",

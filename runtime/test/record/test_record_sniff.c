@@ -99,7 +99,8 @@ static const struct sample samples[] = {
         "windows-1251, separator ,, header in row 1; columns=a columns=b @4",
         {"encoding", {"", 0}, TEXT("windows-1251")}},
     {"old Macs", "a.csv", "a,b\r1,2\r",
-        "UTF-8, lines end with CR, separator ,, header in row 1; columns=a columns=b @4"},
+        "UTF-8, lines end with CR, separator ,, header in row 1; columns=a columns=b "
+        "cr_ends=true @4"},
     {"a later row shows the order", "a.csv", "due\n05/02/2023\n28/02/2023\n",
         "ASCII, separator ,, header in row 1, dates day first; columns=due read1=dmy @4"},
     {"… or another column", "a.csv", "due,paid\n05/02/2023,02/28/2023\n",

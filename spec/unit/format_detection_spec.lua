@@ -1,0 +1,165 @@
+-- Tests that format detection changes no value and drops no line without strong evidence.
+
+local form = require "mycorrizal.connector.format_detection"
+local json = require "mycorrizal.json"
+local record = require "mycorrizal.record"
+
+local function detect(name, text, options, is_growing)
+  local function read(size, offset) return text:sub(offset + 1, offset + size) end
+  return form.find_out(name, read, options or {}, nil, not is_growing, not is_growing)
+end
+
+-- Parses the text in two pieces, and returns the records and the reasons of the failed ones.
+local function parse(found, text, cut)
+  local engine, rows, reasons = record.engine(), {}, {}
+  local batch, parser = engine:batch(), assert(engine:parser(found.format, found.options))
+  batch:encoding(found.encoding)
+  batch:seek(found.begin, found.lines)
+  for i, piece in ipairs { text:sub(found.begin + 1, cut), text:sub(cut + 1) } do
+    batch:turn()
+    assert(batch:fill(piece))
+    assert(parser:parse(batch, i == 2))
+    for row in batch:rows() do rows[#rows + 1] = row end
+    for _, failure in ipairs(batch:failures()) do reasons[#reasons + 1] = failure.reason end
+  end
+  return rows, reasons
+end
+
+-- Reads a file to which `later` is appended after detection. The result must not depend on where the input is split.
+local function read(name, text, options, later)
+  local found = assert(detect(name, text, options))
+  text = text .. (later or "")
+  local rows, reasons = parse(found, text, #text)
+  for cut = found.begin, #text - 1 do assert.same(rows, (parse(found, text, cut))) end
+  return rows, reasons
+end
+
+local function column(values, options)
+  local out = {}
+  for i, row in ipairs((read("a.csv", "id;v\nx;" .. table.concat(values, "\nx;") .. "\n", options))) do
+    out[i] = row.v
+  end
+  return out
+end
+
+local function refusal(...) return (select(2, detect(...))) end
+
+describe("format detection", function()
+  it("leaves values that only resemble numbers or dates", function()
+    for _, values in ipairs {
+      { "192.168.100.200", "192.168.100.201" }, { "612.345.678", "699.111.222" }, { "1.100.200", "2.101.300" },
+      { "100,200,300", "101,201,301" }, { "20-10-12", "30-11-02" }, { "10.11.12", "10.12.01" },
+      { "6/17/58", "12/24/65", "1/2/03" }, { "23/02/28", "23/03/01" }, { "01/01/2013", "02/02/2013" },
+    } do
+      assert.same(values, column(values))
+    end
+    assert.same({ "192.168.100.200" }, column({ "192.168.100.200" }, { decimal = "," }))
+    assert.same({ "6/17/58" }, column({ "6/17/58" }, { dates = "mdy" }))
+    assert.same({ { due = "2023-02-05", code = "20-10-12" } },
+      (read("a.csv", "due,code\n05/02/2023,20-10-12\n", { dates = "dmy" })))
+  end)
+
+  it("converts values when there is evidence", function()
+    assert.same({ 3644826, 891234 }, column { "3.644.826", "891.234" })
+    assert.same({ 1234567 }, column { "1,234,567" })
+    assert.same({ "2023-12-24" }, column { "12/24/23" })
+    assert.same({ "2012-10-20" }, column({ "20-10-12" }, { dates = "dmy" }))
+    local days = {}
+    for day = 1, 14 do days[day] = ("%02d.02.23"):format(day) end
+    assert.equal("2023-02-01", column(days)[1])
+  end)
+
+  it("fails a later row whose century is unclear", function()
+    local _, reasons = read("a.csv", "born\n12/24/99\n", nil, "6/17/58\n")
+    assert.matches("the century of 6/17/58 is unclear", reasons[1])
+  end)
+
+  it("reports an unclear date with an ambiguous example", function()
+    assert.matches("row 3: the date 02/01/13 could be 2 January or 1 February",
+      refusal("a.csv", "due\n01/01/13\n02/01/13\n"))
+  end)
+
+  it("does not take a log for a table", function()
+    for _, line in ipairs {
+      "2026/12/24 08:00:0N [error] 7#7: open() failed, client: 192.0.2.N, server: shop",
+      "2026-12-24 08:00:0N,123 INFO started, pid N", "worker N failed;retrying;giving up",
+    } do
+      local text = ("123"):gsub(".", function(digit) return line:gsub("%f[%u]N", digit) .. "\n" end)
+      for _, name in ipairs { "error_log", "server.out", "error.log-20261224" } do
+        assert.equal("lines", detect(name, text).format, line)
+      end
+    end
+    assert.equal("csv", detect("people", "name,city,land\nAda,Bonn,DE\nBo,Ulm,DE\n").format)
+  end)
+
+  it("confines a stray byte to its record", function()
+    local expected = { { line = "start" }, { line = "café" }, { line = "Zoë" }, { line = "Zoë café" } }
+    assert.same(expected, (read("a.log", "start\n", nil, "caf\xe9\nZoë\nZoë caf\xe9\n")))
+    assert.same(expected, (read("a.log", "start\ncaf\xe9\n", nil, "Zoë\nZoë caf\xe9\n")))
+    expected = { { v = "café" }, { v = "Zoë" } }
+    assert.same(expected, (read("a.csv", "v\ncaf\xe9\n", nil, "Zoë\n")))
+    assert.same(expected, (read("a.jsonl", '{"v":"caf\xe9"}\n', nil, '{"v":"Zoë"}\n')))
+    local rows, reasons = read("a.log", "start\nbad \x81\n", nil, "Zoë\n")
+    assert.same({ { line = "start" }, { line = "Zoë" } }, rows)
+    assert.matches("not valid UTF%-8", reasons[1])
+  end)
+
+  it("reads tables with CR line ends", function()
+    local expected = { { id = "1", v = "a\rb" }, { id = "2", v = '5" x' }, { id = "3", v = "c" } }
+    for _, last in ipairs { "", "\r", "\n", "\r\n" } do
+      assert.same(expected, (read("a.csv", 'id,v\r1,"a\rb"\r2,5" x\r3,"c"' .. last)))
+    end
+    local rows, reasons = read("a.csv", 'id,v\r1,a\r2,"open\r3,c\r')
+    assert.same({ 2, 1 }, { #rows, #reasons })
+    assert.equal("csv", detect("a.csv", "id,v\r1,a\r", nil, true).format)
+    assert.is_nil(detect("a.log", "10%\r20%\r", nil, true))
+    assert.same({ { line = "10%\r20%\r30%" } }, (read("progress", "10%\r20%\r30%\n")))
+  end)
+
+  it("names thousands of columns that have the same name", function()
+    local found = detect("a.csv", "a_3," .. ("a,"):rep(2998) .. "a\n" .. ("1,"):rep(2999) .. "1\n")
+    assert.same({ "a_3", "a", "a_2", "a_4" }, { table.unpack(found.options.columns, 1, 4) })
+    assert.matches("the limit is 4000", refusal("a.csv", ("a,"):rep(20000) .. "a\n"))
+  end)
+
+  it("takes the header from the specified row", function()
+    assert.same({ { ["1"] = "x", ["2"] = "y" } }, (read("a", "a,b,c\n\n1;2\nx;y\n", { header = 3 })))
+    assert.equal(3, #read("a.csv", "Title,,\na,b,c\n1,2,3\n", { header = false }))
+    assert.matches("header = 2, but that row is empty", refusal("a.csv", "a\n\nb\n1\n", { header = 2 }))
+    assert.matches("header = 9, but a.csv has fewer rows", refusal("a.csv", "a\n1\n", { header = 9 }))
+    for _, header in ipairs { 0, 1.5, "first", { "a" } } do
+      assert.matches("header must be a row number", refusal("a.csv", "a\n1\n", { header = header }))
+    end
+  end)
+
+  it("applies the specified column types", function()
+    local types = { n = "integer", sum = "number", ok = "boolean", code = "text", day = "date" }
+    local rows, reasons = read("a.csv", 'n,sum,ok,code,day\n007,"1,5",yes,1.234,20-10-12\nx,2,no,1,21-10-12\n',
+      { types = types })
+    assert.same({ json.decode '{"n":7,"sum":1.5,"ok":true,"code":"1.234","day":"2012-10-20"}' }, rows)
+    assert.matches("column n: 'x' is not a valid integer", reasons[1])
+    assert.matches("no column 'b'; its columns include a", refusal("a.csv", "a\n1\n", { types = { b = "text" } }))
+    assert.matches("unknown type 'int'", refusal("a.csv", "a\n1\n", { types = { a = "int" } }))
+  end)
+
+  it("rejects binary data, but not text with control characters", function()
+    local noise = {}
+    for i = 1, 500 do noise[i] = string.char(i * 37 % 256) end
+    for _, bytes in ipairs { "PK\3\4abc\n", "%PDF-1.7\n", "PAR1\x15\n", table.concat(noise) } do
+      assert.matches("the data is binary", refusal("a.log", bytes))
+      assert.matches("the data is binary", refusal("a", bytes, { format = "lines" }))
+    end
+    for _, text in ipairs { "\27[31mred\27[0m\n", "a\1b\1c\2d\n", "before\n" .. ("\0"):rep(99) .. "after\n" } do
+      assert.equal("lines", detect("a.log", text).format)
+    end
+  end)
+
+  it("trusts the content more than the name", function()
+    assert.equal("jsonl", detect("a.csv", '{"a":1,"b":2}\n{"a":3,"b":4}\n').format)
+    assert.equal("json", detect("a.jsonl", '[{"a":1},\n{"a":3}]\n').format)
+    assert.equal("xlsx", form.packing("PK\3\4\20\0\0\0\8\0", "a.csv"))
+    assert.equal("zstd", form.packing("\x28\xb5\x2f\xfd\0\0\0\0\0\0"))
+    assert.equal("gzip", form.packing("", "A.GZ"))
+    assert.is_nil(form.packing("id,name\n1,", "a.gz"))
+  end)
+end)

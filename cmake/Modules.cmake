@@ -73,3 +73,4 @@ myco_module_option(s3 NEEDS MYCO_CURL_FOUND libcurl4-openssl-dev MYCO_EXPAT_FOUN
 myco_module_option(s3-libs3 NEEDS LIBS3_LIBRARY libs3-dev)
 myco_module_option(sqlite NEEDS MYCO_SQLITE_FOUND libsqlite3-dev)
 myco_module_option(unpack NEEDS MYCO_LZMA_FOUND liblzma-dev BZIP2_FOUND libbz2-dev)
+myco_module_option(xml NEEDS MYCO_EXPAT_FOUND libexpat1-dev)

@@ -1,304 +1,332 @@
--- A sheet of a workbook (.xlsx, ECMA-376 part 1, 18) as lines of JSON, with the values that its cells have; dates are
--- written as 2026-12-24. Where the header is, and what are titles above it, is found out as in any other table.
+-- Reads a sheet of a workbook (.xlsx, ECMA-376 part 1, section 18) as JSON Lines. Values keep the types of their cells.
+-- Dates are written as 2026-12-24, durations as 38:30:00, and errors as their text, such as #N/A.
 
+local headers <const> = require "mycorrizal.io.xlsx_header"
 local json <const> = require "mycorrizal.json"
-local record <const> = require "mycorrizal.record"
-local zips <const> = require "mycorrizal.io.zip_reader"
+local packages <const> = require "mycorrizal.io.xlsx_package"
 
 local M <const> = {}
 
-local PART_MAX <const> = 64 << 20 -- of what has to lie in memory: texts that cells share, styles
 local ROW_MAX <const> = 16 << 20
 local COLUMNS_MAX <const> = 16384
-local HEAD_ROWS <const> = 200 -- that are looked at for the header
+local HEAD_ROWS <const> = 200 -- The header is looked for in this many rows.
+local EMPTY_COLUMNS_MAX <const> = 256 -- More formatted but empty columns than this are not part of the table.
 local DAY_SECONDS <const> = 86400
-local SINCE_1900 <const>, SINCE_1904 <const> = -25569, -24107 -- days from 1970 to day 0, of the two ways to count
+local SERIAL_MAX <const> = 2958466 -- The day after 9999-12-31.
+local SINCE_1900 <const>, SINCE_1904 <const> = -25569, -24107 -- Days from 1970 to day 0 of the two date systems.
 
----@class myco.io.workbook as one of decompress.lua
----@field at integer bytes that were given
----@field private read_sheet fun(): string?, string?, string?
----@field private texts string[] that cells share
----@field private dates table<integer, boolean|"ms"> styles that show a date or a time
----@field private epoch integer days from 1970 to its day 0
----@field private rest string XML that was read, and is no whole row yet
----@field private head { [1]: string[], [2]: string[] }[]? the first rows, until the header is known: JSON, and text
----@field private names string[] of the columns, as JSON
----@field private ready string lines to be given
+---@class myco.io.workbook.settings
+---@field sheet string? (default: the first visible sheet)
+---@field header integer|boolean|nil The number of the header row, or whether there is one.
+---@field columns string[]? Names that replace those of the header.
+---@field types table<string, string>? Each of these columns must exist.
+---@field log fun(level: string, message: string)?
+
+---@class myco.io.workbook A stream like those of decompress.lua.
+---@field at integer The number of bytes that were returned.
+---@field private package myco.io.xlsx_package
+---@field private settings myco.io.workbook.settings
+---@field private rows myco.io.xlsx_row[] Parsed rows. Those from `next_row` on have not been returned.
+---@field private next_row integer
+---@field private row myco.io.xlsx_row? The row that is being parsed.
+---@field private row_number integer
+---@field private column integer
+---@field private cell table<string, string>? The attributes of the cell that is being parsed.
+---@field private value string?
+---@field private pieces string[]? The pieces of an inline string.
+---@field private has_formula boolean?
+---@field private is_phonetic boolean?
+---@field private is_in_data boolean?
+---@field private has_warned boolean?
+---@field private names string[]?
+---@field private keys string[] The names as JSON, each with its colon.
+---@field private ready string
+---@field private ready_at integer
 ---@field private is_over boolean?
+---@field private failure { message: string, code: string? }?
 local Workbook <const> = {}
 Workbook.__index = Workbook
 
--- ── XML ──
-
-local ENTITIES <const> = { amp = "&", lt = "<", gt = ">", quot = '"', apos = "'" }
-
-local function plain(text)
-  text = text:gsub("&(#?x?)(%w+);", function(kind, name)
-    if kind == "" then return ENTITIES[name] end
-    local code <const> = tonumber(name, kind == "#x" and 16 or 10)
-    return code and code <= 0x10FFFF and utf8.char(code) or nil
-  end)
-  return (text:gsub("_x(%x%x%x%x)_", function(code) return utf8.char(tonumber(code, 16)) end))
-end
-
--- Names of elements without the prefix that some programs give all of them.
-local function without_prefix(xml)
-  return xml:find("^[^<]*<%?[^>]*>%s*<%w+:") and xml:gsub("<(/?)%w+:", "<%1") or xml
-end
-
--- All texts within an element, but for how they are pronounced.
-local function texts_in(xml)
-  local parts = {}
-  for text in xml:gsub("<rPh.-</rPh>", ""):gmatch "<t[^>]*>([^<]*)</t>" do parts[#parts + 1] = plain(text) end
-  return table.concat(parts)
-end
-
--- ── What all sheets share ──
-
-local function read_texts(zip)
-  if not zip:size "xl/sharedStrings.xml" then return {} end
-  local xml, message, code = zip:content("xl/sharedStrings.xml", PART_MAX)
-  if not xml then return nil, message, code end
-  local texts = {}
-  for item in without_prefix(xml):gsub("<si/>", "<si></si>"):gmatch "<si[^>]*>(.-)</si>" do
-    texts[#texts + 1] = texts_in(item)
-  end
-  return texts
-end
-
--- Whether a format shows a date or a time, and "ms" when to the millisecond.
-local function date_format(code)
-  local shown <const> = code:gsub('"[^"]*"', ""):gsub("\\.", ""):gsub("%[[^%]hms][^%]]*%]", ""):lower()
-  if shown == "general" or not shown:find "[dmyhs]" then return false end
-  return shown:find("s.000", 1, true) and "ms" or true
-end
-
-local BUILT_IN <const> = { { 14, 22 }, { 27, 36 }, { 45, 47 }, { 50, 58 } } -- 18.8.30
-
-local function read_dates(zip)
-  local dates = {}
-  if not zip:size "xl/styles.xml" then return dates end
-  local xml, message, code = zip:content("xl/styles.xml", PART_MAX)
-  if not xml then return nil, message, code end
-  xml = without_prefix(xml)
-  local formats = {}
-  for _, range in ipairs(BUILT_IN) do
-    for id = range[1], range[2] do formats[id] = true end
-  end
-  for tag in xml:gmatch "<numFmt [^>]*>" do
-    local id <const>, format = tonumber(tag:match 'numFmtId="(%d+)"'), tag:match 'formatCode="([^"]*)"'
-    if id and format then formats[id] = date_format(plain(format)) end
-  end
-  local number = 0
-  for tag in (xml:match "<cellXfs.->(.-)</cellXfs>" or ""):gmatch "<xf[^>]*>" do
-    dates[number] = formats[tonumber(tag:match 'numFmtId="(%d+)"') or 0] or false
-    number = number + 1
-  end
-  return dates
-end
-
--- The file of a sheet: that of this name, or the first that is shown.
-local function find_sheet(zip, wanted)
-  local xml, message, code = zip:content("xl/workbook.xml", PART_MAX)
-  if not xml then return nil, message, code end
-  xml = without_prefix(xml)
-  local names, id = {}, nil
-  for tag in xml:gmatch "<sheet [^>]*>" do
-    local name <const> = plain(tag:match 'name="([^"]*)"' or "")
-    names[#names + 1] = name
-    if not id and (name == wanted or not wanted and not tag:find 'state="[^"]*[hH]idden"') then
-      id = tag:match '%w+:id="([^"]*)"'
-    end
-  end
-  if not id then
-    return nil, wanted and ("the workbook has no sheet '%s'; available sheets: %s")
-      :format(wanted, table.concat(names, ", "))
-      or "the workbook has no visible sheet", "ECORRUPT"
-  end
-  local relations
-  relations, message, code = zip:content("xl/_rels/workbook.xml.rels", PART_MAX)
-  if not relations then return nil, message, code end
-  for tag in relations:gmatch "<%w*:?Relationship [^>]*>" do
-    if tag:match 'Id="([^"]*)"' == id then
-      local target <const> = tag:match 'Target="([^"]*)"'
-      return target:sub(1, 1) == "/" and target:sub(2) or "xl/" .. target, xml:find 'date1904="[1t]' ~= nil
-    end
-  end
-  return nil, "the workbook is corrupt: it refers to a sheet that is missing", "ECORRUPT"
+local function log(self, level, message, ...)
+  if self.settings.log then self.settings.log(level, message:format(...)) end
 end
 
 -- ── Cells ──
 
--- The day of the 29th of February 1900, which there never was, is counted, too.
-local function date_of(self, serial, unit)
-  local days = math.floor(serial)
-  local units = math.floor((serial - days) * DAY_SECONDS * unit + 0.5)
-  if units == DAY_SECONDS * unit then days, units = days + 1, 0 end
-  local seconds <const>, rest <const> = units // unit, units % unit
-  local clock = ("%02d:%02d:%02d"):format(seconds // 3600, seconds // 60 % 60, seconds % 60)
-  if rest > 0 then clock = (("%s.%03d"):format(clock, rest):gsub("0+$", "")) end
-  if days == 0 then return clock end
-  if days < 60 and self.epoch == SINCE_1900 then days = days + 1 end
-  local day <const> = os.date("!%Y-%m-%d", (days + self.epoch) * DAY_SECONDS)
-  return units == 0 and day or ("%sT%s"):format(day, clock)
+local function clock_of(units, per_second)
+  local seconds <const>, rest <const> = units // per_second, units % per_second
+  local clock <const> = ("%02d:%02d:%02d"):format(seconds // 3600, seconds // 60 % 60, seconds % 60)
+  return rest > 0 and (("%s.%03d"):format(clock, rest):gsub("0+$", "")) or clock
 end
 
--- As people saw it: of a binary fraction fifteen digits.
-local function number_of(text)
-  if #text:gsub("[^%d]", "") <= 15 and not text:find "[eE]" then return text end
-  local number <const> = tonumber(text)
-  return number and ("%.15g"):format(number) or text
+-- Returns nil for a number that is not a valid date.
+local function date_of(serial, format, is_1904)
+  if math.abs(serial) >= SERIAL_MAX then return nil end
+  local per_day <const> = DAY_SECONDS * format.per_second
+  local total <const> = math.floor(math.abs(serial) * per_day + 0.5)
+  -- A time of day in the first year of the calendar is a sum of hours, not a date.
+  if format.kind == "duration" or format.kind == "time" and serial < 366 then
+    return (serial < 0 and total > 0 and "-" or "") .. clock_of(total, format.per_second)
+  end
+  if serial < 0 then return nil end
+  local days, units = total // per_day, total % per_day
+  if days == 0 then return clock_of(units, format.per_second) end
+  if days < 60 and not is_1904 then days = days + 1 end -- Excel counts 29 February 1900, which did not exist.
+  local day <const> = os.date("!%Y-%m-%d", (days + (is_1904 and SINCE_1904 or SINCE_1900)) * DAY_SECONDS)
+  return units == 0 and day or ("%sT%s"):format(day, clock_of(units, format.per_second))
 end
 
--- What a cell holds: a text; or a number, true or false, as JSON has it. nil: nothing, or an error.
-local function value_of(self, tag, inner)
-  local kind <const> = tag:match ' t="(%a+)"' or "n"
-  if kind == "inlineStr" then return texts_in(inner) end
-  local value <const> = inner:match "<v[^>]*>([^<]*)</v>"
-  if not value or value == "" or kind == "e" then return nil end
-  if kind == "s" then return self.texts[(tonumber(value) or -1) + 1] end
-  if kind == "b" then return nil, value == "1" and "true" or "false" end
-  if kind ~= "n" then return plain(value) end
-  local style <const> = tonumber(tag:match ' s="(%d+)"')
-  local serial <const> = style and self.dates[style] and tonumber(value)
-  if serial and serial >= 0 then return date_of(self, serial, self.dates[style] == "ms" and 1000 or 1) end
-  return nil, number_of(value)
+-- Integers keep all their digits. Fractions get the 15 digits that a spreadsheet shows.
+local function number_of(text, number)
+  if text:find "^%-?[1-9]%d*$" or text == "0" then return text end
+  local whole <const>, fraction = text:match "^%-?(%d+)%.(%d+)$"
+  if whole and #whole + #fraction <= 15 and not whole:find "^0%d" then return text end
+  return ("%.15g"):format(number)
 end
+
+local BOOLEANS <const> = { ["1"] = "true", ["true"] = "true", ["0"] = "false", ["false"] = "false" }
+
+-- Returns the value of the current cell and its kind, nil for an empty cell, or false for a missing shared string.
+local function value_of(self)
+  local kind <const>, value <const> = self.cell.t or "n", self.value
+  if self.pieces and (kind == "inlineStr" or not value) then return table.concat(self.pieces), "text" end
+  if not value or value == "" then return nil end
+  if kind == "s" then return self.package.strings[(tonumber(value) or -1) + 1] or false, "text" end
+  if kind == "b" and BOOLEANS[value] then return BOOLEANS[value], "literal" end
+  if kind == "d" then return value, "date" end
+  local number <const> = kind == "n" and not value:find "[xX]" and tonumber(value)
+  if not number or math.abs(number) == math.huge then return packages.unescape(value), "text" end
+  local format <const> = self.package.formats[tonumber(self.cell.s or "0")]
+  local date <const> = format and date_of(number + 0.0, format, self.package.is_1904)
+  if date then return date, "date" end
+  return number_of(value, number), "literal"
+end
+
+local COLUMNS <const> = {}
 
 -- "AB12" is in column 28.
 local function column_of(reference)
+  local letters <const> = reference:match "^%$?(%a%a?%a?)%$?%d*$"
+  if not letters or COLUMNS[letters] then return COLUMNS[letters] end
   local column = 0
-  for letter in reference:gmatch "%u" do column = column * 26 + letter:byte() - 64 end
+  for letter in letters:upper():gmatch "." do column = column * 26 + letter:byte() - 64 end
+  COLUMNS[letters] = column
   return column
 end
 
--- Its cells by their columns, as JSON and as text; nil: nothing is in the row.
-local function read_row(self, row)
-  local cells, texts, last = {}, {}, 0
-  for tag, slash, at in row:gmatch "<c([^>]-)(/?)>()" do
-    local reference <const> = tag:match ' r="(%u+)%d+"'
-    last = reference and column_of(reference) or last + 1
-    if last > COLUMNS_MAX then break end
-    if slash == "" then
-      local text, other = value_of(self, tag, row:sub(at, (row:find("</c>", at, true) or #row) - 1))
-      cells[last], texts[last] = other or text and json.encode(text), other or text
-    end
+-- Returns a message if the cell cannot be read.
+local function end_cell(self, row)
+  local column <const> = not self.cell.r and self.column + 1 or column_of(self.cell.r)
+  if not column or column > COLUMNS_MAX then
+    return ("the workbook is corrupt: row %d has a cell outside the columns A to XFD"):format(row.number)
   end
-  if next(cells) == nil then return nil end
-  return { cells, texts, last = last }
+  local value <const>, kind = value_of(self)
+  if value == false then
+    return ("the workbook is corrupt: a cell in row %d refers to a text that is missing"):format(row.number)
+  end
+  if not value and self.has_formula and self.cell.t ~= "str" and not self.has_warned then
+    self.has_warned = true
+    log(self, "warn", "a formula in row %d has no stored result, so it is read as null. To calculate the formulas, "
+      .. "open the workbook in a spreadsheet program and save it", row.number)
+  end
+  self.column, self.cell, row.last = column, nil, math.max(row.last, column)
+  if not value then return nil end
+  row.values[column], row.kinds[column], row.size = value, kind, row.size + #value
+  if value:find "%S" then row.filled = row.filled + 1 end
 end
 
 -- ── Rows ──
 
-local function line_of(self, row)
-  local parts = {}
-  for column = 1, math.max(#self.names, row.last) do
-    local name <const> = self.names[column] or ('"column_%d"'):format(column)
-    if self.names[column] or row[1][column] then parts[#parts + 1] = name .. ":" .. (row[1][column] or "null") end
+local function on_start(self, name, attributes)
+  if name == "c" then
+    self.cell, self.value, self.pieces, self.has_formula = self.row and attributes, nil, nil, false
+  elseif name == "row" and self.is_in_data then
+    self.row_number, self.column = math.tointeger(tonumber(attributes.r or "")) or self.row_number + 1, 0
+    self.row = { number = self.row_number, values = {}, kinds = {}, filled = 0, last = 0, size = 0 }
+  elseif name == "is" then
+    self.pieces = {}
+  elseif name == "f" then
+    self.has_formula = true
+  elseif name == "rPh" then
+    self.is_phonetic = true
+  elseif name == "sheetData" then
+    self.is_in_data = true
   end
-  return ("{%s}\n"):format(table.concat(parts, ","))
 end
 
--- The names of the columns, and the first row behind the header.
-local function find_header(head)
-  local lines, begins, size, widest = {}, {}, 0, 0
-  for _, row in ipairs(head) do widest = math.max(widest, row.last) end
-  for i, row in ipairs(head) do
-    local cells = {}
-    for column = 1, i > 1 and widest or row.last do
-      cells[column] = '"' .. (row[2][column] or ""):gsub('"', '""') .. '"'
+-- Returns a message if the sheet cannot be read.
+local function on_end(self, name, text)
+  local row <const> = self.row
+  if not row then
+    if name == "sheetData" then self.is_in_data = false end
+    return nil
+  elseif name == "v" then
+    self.value = text
+  elseif name == "c" and self.cell then
+    local problem <const> = end_cell(self, row)
+    if problem then return problem end
+  elseif name == "t" and self.pieces and not self.is_phonetic then
+    self.pieces[#self.pieces + 1] = packages.unescape(text)
+    if #self.pieces > 1 then row.size = row.size + #text end
+  elseif name == "rPh" then
+    self.is_phonetic = false
+  elseif name == "row" then
+    if next(row.values) then self.rows[#self.rows + 1] = row end
+    self.row, self.cell = nil, nil
+  end
+  if row.size > ROW_MAX then return ("row %d of the workbook exceeds the limit of 16 MiB"):format(row.number) end
+end
+
+local function fail(self, message, code)
+  self.is_over, self.failure = true, { message = message, code = code or "ECORRUPT" }
+end
+
+local function parse_more(self)
+  local events <const>, message, code = self.package.read_events()
+  if events == nil then return fail(self, message, code) end
+  self.is_over = not events
+  for i = 1, events and #events or 0, 2 do
+    local name <const>, detail <const> = events[i], events[i + 1]
+    if type(detail) == "table" then
+      on_start(self, name, detail)
+    else
+      local problem <const> = on_end(self, name, detail)
+      if problem then return fail(self, problem) end
     end
-    lines[i], begins[i] = table.concat(cells, ",") .. "\n", size
-    size = size + #lines[i]
   end
-  local said <const> = { format = "csv", separator = ",", dates = "text", decimal = "." }
-  local sniff <const> = assert(record.sniff { options = said, once = true })
-  sniff:feed(table.concat(lines), true)
-  local found <const>, names, first = sniff:found(), {}, 1
-  if not found then return names, first end
-  for column, name in ipairs(found.options.columns or {}) do names[column] = json.encode(name) end
-  while begins[first] and begins[first] < found.begin do first = first + 1 end
-  return names, first
 end
 
--- Lines of what was held back until the header was known.
-local function settle(self, lines)
-  local head <const> = self.head or {}
-  self.head = nil
-  if not head[1] then return end
-  local first
-  self.names, first = find_header(head)
-  for i = first, #head do lines[#lines + 1] = line_of(self, head[i]) end
+-- ── The header ──
+
+-- Parses the rows in which the header is looked for. Returns the number of rows that were dropped above a given header.
+local function read_head(self)
+  local wanted <const>, dropped = math.type(self.settings.header) and self.settings.header or 1, 0
+  local head, size = {}, 0
+  while not self.is_over and #head < HEAD_ROWS and size < ROW_MAX do
+    parse_more(self)
+    for _, row in ipairs(self.rows) do
+      if row.number < wanted and not head[1] and wanted > 1 then
+        dropped = dropped + 1
+      else
+        head[#head + 1], size = row, size + row.size
+      end
+    end
+    self.rows = {}
+  end
+  self.rows = head
+  return dropped
+end
+
+local function width_of(rows, first)
+  local used, formatted = 0, 0
+  for i = first, #rows do
+    formatted = math.max(formatted, rows[i].last)
+    for column in pairs(rows[i].values) do used = math.max(used, column) end
+  end
+  return formatted - used > EMPTY_COLUMNS_MAX and used or formatted
+end
+
+local function find_names(self)
+  local dropped <const> = read_head(self)
+  local settings <const>, head <const> = self.settings, table.move(self.rows, 1, HEAD_ROWS, 1, {})
+  local index
+  self.names = {}
+  if math.type(settings.header) and (head[1] or dropped > 0) then
+    index = head[1] and head[1].number == settings.header and 1 or nil
+    if not index then
+      self.rows = {}
+      return self.failure or fail(self, ("row %d of the sheet is empty: set `header` to the row that contains the "
+        .. "column names"):format(settings.header))
+    end
+  elseif settings.header ~= false and head[1] then
+    index = headers.find(head, settings.header == true)
+    if index and index > 1 then
+      log(self, "info", "the header is in row %d, and the rows above it are skipped. To choose another row, set "
+        .. "`header`", head[index].number)
+    end
+  end
+  local given <const> = settings.columns or index and head[index].values or {}
+  self.names = headers.names(given, math.max(width_of(head, index or 1), #(settings.columns or {})))
+  self.next_row = (index or 0) + 1
+  local known <const> = {}
+  for column, name in ipairs(self.names) do self.keys[column], known[name] = json.encode(name) .. ":", true end
+  for name in pairs(head[1] and settings.types or {}) do
+    if not known[name] then
+      self.rows = {}
+      return fail(self, ("`types` names the column '%s', but the sheet has only these columns: %s")
+        :format(name, table.concat(self.names, ", ")))
+    end
+  end
 end
 
 -- ── Reading ──
 
--- Some programs give all elements a prefix.
-local function take(self, bytes)
-  if self.prefix == nil and (self.rest .. bytes):find "<%w*:?worksheet" then
-    self.rest, bytes = "", self.rest .. bytes
-    self.prefix = bytes:match "<(%w+):worksheet" or false
-  end
-  self.rest = self.rest .. (self.prefix and bytes:gsub("<(/?)" .. self.prefix .. ":", "<%1") or bytes)
+-- The key of a cell to the right of all named columns.
+local function extra_key(self, column)
+  if self.keys[column] then return self.keys[column] end
+  local names <const> = headers.names(self.names, column)
+  for i = #self.keys + 1, column do self.keys[i] = json.encode(names[i]) .. ":" end
+  return self.keys[column]
 end
 
--- Lines of the next rows.
-local function more(self)
-  local bytes, message, code = self.read_sheet()
-  if not bytes then return nil, message, code end
-  take(self, bytes)
-  self.is_over = bytes == "" or self.rest:find("</sheetData>", 1, true) ~= nil -- what follows are no rows
-  local lines, from = {}, 1
-  for text, stop in self.rest:gmatch "<row[ >](.-)</row>()" do
-    local row <const> = read_row(self, text)
-    if row and self.head then self.head[#self.head + 1] = row
-    elseif row then lines[#lines + 1] = line_of(self, row) end
-    from = stop
+local function line_of(self, row)
+  local parts <const>, named <const> = {}, #self.names
+  for column = 1, math.max(named, row.last) do
+    local value = row.values[column]
+    if value and row.kinds[column] ~= "literal" then value = json.encode(value) end
+    if column <= named then
+      parts[column] = self.keys[column] .. (value or "null")
+    elseif value then
+      parts[#parts + 1] = extra_key(self, column) .. value
+    end
   end
-  if self.head and (self.is_over or #self.head >= HEAD_ROWS) then settle(self, lines) end
-  self.rest = self.rest:sub(from)
-  if #self.rest > ROW_MAX then return nil, "a row of the workbook is too long", "ECORRUPT" end
-  self.ready = self.ready .. table.concat(lines)
-  return true
+  return "{" .. table.concat(parts, ",") .. "}\n"
 end
 
---- The next bytes, at least one; an empty string at the end.
----@param size integer at most
+-- Converts rows until there are `size` bytes, so that memory does not depend on how much the rows expand.
+local function next_lines(self, size)
+  if not self.names then find_names(self) end
+  while not self.rows[self.next_row] and not self.is_over do
+    self.rows, self.next_row = {}, 1
+    parse_more(self)
+  end
+  local lines <const> = {}
+  while size > 0 and self.rows[self.next_row] do
+    lines[#lines + 1], self.next_row = line_of(self, self.rows[self.next_row]), self.next_row + 1
+    size = size - #lines[#lines]
+  end
+  return table.concat(lines)
+end
+
+--- Returns the next bytes, or an empty string at the end.
+---@param size integer The maximum number of bytes.
 ---@return string? bytes
 ---@return string? message
 ---@return string? code
 function Workbook:read(size)
-  while self.ready == "" and not self.is_over do
-    local done, message, code = more(self)
-    if not done then return nil, message, code end
-  end
-  local bytes <const> = self.ready:sub(1, size)
-  self.ready, self.at = self.ready:sub(size + 1), self.at + #bytes
+  if self.ready_at > #self.ready then self.ready, self.ready_at = next_lines(self, math.max(size, 1)), 1 end
+  if self.ready == "" and self.failure then return nil, self.failure.message, self.failure.code end
+  local bytes <const> = self.ready:sub(self.ready_at, self.ready_at + size - 1)
+  self.ready_at, self.at = self.ready_at + #bytes, self.at + #bytes
   return bytes
 end
 
 function Workbook.close() end
 
---- A sheet of the workbook in an open file, which it borrows.
+--- Opens a sheet of the workbook in an open file. The caller closes the file.
 ---@param descriptor integer
----@param sheet string? its name; the first that is shown
+---@param settings myco.io.workbook.settings|string|nil A string is the name of the sheet.
 ---@return myco.io.workbook?
 ---@return string? message
 ---@return string? code
-function M.new(descriptor, sheet)
-  local zip <const>, _, wrong = zips.open(descriptor)
-  if not zip then
-    return nil, "the file is not an .xlsx workbook: it may be password-protected, or in the old .xls format", wrong
-  end
-  local name, is_1904, code = find_sheet(zip, sheet)
-  if not name then return nil, is_1904, code end
-  local message
-  local self = { at = 0, rest = "", ready = "", head = {}, names = {}, epoch = is_1904 and SINCE_1904 or SINCE_1900 }
-  self.texts, message, code = read_texts(zip)
-  if self.texts then self.dates, message, code = read_dates(zip) end
-  if self.dates then self.read_sheet, message, code = zip:read(name) end
-  if not self.read_sheet then return nil, message, code end
-  return (setmetatable(self, Workbook))
+function M.new(descriptor, settings)
+  local given <const> = type(settings) == "table" and settings or { sheet = settings }
+  local package <const>, message, code = packages.open(descriptor, given.sheet --[[@as string?]])
+  if not package then return nil, message, code end
+  return (setmetatable({
+    package = package, settings = given, at = 0, rows = {}, next_row = 1, row_number = 0, column = 0, keys = {},
+    ready = "", ready_at = 1,
+  }, Workbook))
 end
 
 return M

@@ -22,6 +22,7 @@ static const struct {
     {"s3-libs3", "S3_LIBS3", "libs3-dev", true},
     {"sqlite", "SQLITE", "libsqlite3-dev", false},
     {"unpack", "UNPACK", "liblzma-dev libbz2-dev", false},
+    {"xml", "XML", "libexpat1-dev", false},
 };
 
 int myco_missing_module(const char *name, struct myco_err *err)

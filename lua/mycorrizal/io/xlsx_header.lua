@@ -1,0 +1,96 @@
+-- Finds the header among the first rows of a sheet. Rows are skipped only if they are clearly remarks above a header.
+
+local M <const> = {}
+
+local REMARKS_MAX <const>, WIDE_REMARKS_MAX <const> = 30, 5
+
+---@class myco.io.xlsx_row
+---@field number integer The row's number in the sheet.
+---@field values table<integer, string> By column.
+---@field kinds table<integer, "text"|"date"|"literal"> A literal is a number or a boolean, written as JSON.
+---@field filled integer The number of cells that are not blank.
+---@field last integer The last column that has a cell, even an empty one.
+---@field size integer Bytes of all values.
+
+-- Headers consist of text, and sometimes of ascending years or of dates above other values.
+local function is_header(row, below)
+  local years, previous = 0, 0
+  for column = 1, row.last do
+    local kind <const> = row.kinds[column]
+    if kind == "literal" then
+      local year <const> = row.values[column]:find "^[12][09]%d%d$" and tonumber(row.values[column])
+      if not year or year <= previous or not below then return false end
+      if (below.values[column] or ""):find "^[12][09]%d%d$" then return false end
+      years, previous = years + 1, year
+    elseif kind == "date" and (not below or below.kinds[column] ~= "literal") then
+      return false
+    end
+  end
+  return years ~= 1
+end
+
+-- The median number of filled cells, from one row on.
+local function usual_width(rows, first)
+  local counts <const> = {}
+  for i = first, #rows do counts[#counts + 1] = rows[i].filled end
+  table.sort(counts)
+  return counts[(#counts + 1) // 2] or 0
+end
+
+-- A remark is much narrower than the table, or it is narrower and a blank row separates it from the table.
+local function are_remarks_above(rows, index)
+  local width <const> = math.min(rows[index].filled, usual_width(rows, index))
+  local has_gap <const> = rows[index].number > rows[index - 1].number + 1 or rows[index - 1].filled == 0
+  local wide_count = 0
+  for i = 1, index - 1 do
+    local filled <const> = rows[i].filled
+    if filled > 1 then wide_count = wide_count + 1 end
+    if filled * 2 > width and not (has_gap and filled < width) then return false end
+  end
+  -- Many rows with several cells are a table themselves. So is one such row directly above the only row of data.
+  if wide_count > WIDE_REMARKS_MAX or wide_count > 0 and not has_gap and not rows[index + 1] then return false end
+  return true
+end
+
+--- Returns the index of the header in a list of rows, or nil if the table has none.
+---@param rows myco.io.xlsx_row[]
+---@param is_certain boolean? The user has specified that there is a header.
+---@return integer?
+function M.find(rows, is_certain)
+  local found
+  for index = 2, math.min(#rows, REMARKS_MAX + 1) do
+    local row <const>, above <const> = rows[index], rows[index - 1]
+    if row.filled > 0 and are_remarks_above(rows, index) then
+      if is_header(row, rows[index + 1]) then
+        found = index
+      elseif above.filled > 1 and above.number + 1 == row.number and is_header(above, row) then
+        found = index - 1 -- The row is data, below a header that lacks some names.
+      elseif is_certain and not found then
+        found = index
+      end
+    end
+  end
+  return found or (is_certain or is_header(rows[1], rows[2])) and 1 or nil
+end
+
+--- Returns distinct column names. A column without a name is called column_N.
+---@param given table<integer, string>
+---@param width integer
+---@return string[]
+function M.names(given, width)
+  local names <const>, repeats <const> = {}, {}
+  for column = 1, width do
+    local text <const> = given[column] or ""
+    local first <const> = text:find "%S"
+    local base <const> = first and text:match(".*%S", first) or ("column_%d"):format(column)
+    local name = base
+    while repeats[name] do
+      repeats[base] = repeats[base] + 1
+      name = ("%s_%d"):format(base, repeats[base])
+    end
+    names[column], repeats[name] = name, 1
+  end
+  return names
+end
+
+return M

@@ -1,0 +1,52 @@
+-- Applies the options `sheet`, `header`, `columns` and `types` to the workbooks that the file source reads.
+--
+-- The source passes its option `sheet` to the workbook reader unchanged, so all the reader's settings travel in it.
+-- The reader produces JSON Lines, and the `cast` transform then converts the columns that `types` names.
+
+local M <const> = {}
+
+local function settings_of(options, context)
+  local last_messages <const> = {} -- A workbook is opened several times, and would repeat its messages.
+  return {
+    sheet = options.sheet, header = options.header, columns = options.columns, types = options.types,
+    log = function(level, message)
+      if last_messages[level] ~= message then context.log(level, message) end
+      last_messages[level] = message
+    end,
+  }
+end
+
+--- Returns a source that behaves like the given one, and that also applies the options to workbooks.
+---@param source table
+---@return table
+function M.wrap(source)
+  local wrapped <const>, casts <const> = {}, setmetatable({}, { __mode = "k" })
+  for name, value in pairs(source) do wrapped[name] = value end
+
+  function wrapped.open(options, context)
+    local cast, message, code
+    if options.types and next(options.types) then
+      cast, message, code = context.engine:steps { { "cast", fields = options.types } }
+      if not cast then return nil, "types: " .. message, code end
+    end
+    local own <const> = {}
+    for name, value in pairs(options) do own[name] = value end
+    own.sheet = settings_of(options, context)
+    local handle <const>, reason, kind = source.open(own, context)
+    if handle then casts[handle] = cast end
+    return handle, reason, kind
+  end
+
+  for _, name in ipairs { "read", "at_hand" } do
+    wrapped[name] = source[name] and function(handle)
+      local batch <const>, part, position = source[name](handle)
+      if batch and casts[handle] and position.found and position.found.format == "jsonl" then
+        casts[handle]:run(batch)
+      end
+      return batch, part, position
+    end
+  end
+  return wrapped
+end
+
+return M

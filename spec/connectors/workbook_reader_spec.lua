@@ -1,0 +1,104 @@
+-- Catches rows and cells that differ from what openpyxl reads, a wrong header, and Lua errors on unusual or corrupt
+-- workbooks. WORKBOOK_SEED and WORKBOOK_COUNT select other or more random workbooks.
+
+local file <const> = require "mycorrizal.io.file"
+local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
+local workbooks <const> = require "mycorrizal.io.xlsx_reader"
+
+local SEED <const>, COUNT <const> = os.getenv "WORKBOOK_SEED" or "1", os.getenv "WORKBOOK_COUNT" or "2"
+
+describe("the workbook reader", function()
+  local folder
+  setup(function()
+    folder = helper.new_folder()
+    local made <const> =
+      helper.run_program { "/usr/bin/python3", "spec/support/workbook_samples.py", folder, SEED, COUNT }
+    assert(made.status == 0, made.err)
+  end)
+  teardown(function() helper.remove(folder) end)
+
+  -- Returns the lines that could be read, and the error that ended them.
+  local function read(name, settings)
+    local descriptor <const>, pieces = assert(file.open(("%s/%s.xlsx"):format(folder, name), "r")), {}
+    local book, message = workbooks.new(descriptor, settings)
+    while book and not message and pieces[#pieces] ~= "" do
+      local piece
+      piece, message = book:read(1000)
+      pieces[#pieces + 1] = piece
+    end
+    file.close(descriptor)
+    return table.concat(pieces), message
+  end
+
+  it("reads the same values as openpyxl", function()
+    for number = 0, tonumber(COUNT) - 1 do
+      local lines <const> = read("random-" .. number):gmatch "[^\n]+"
+      for expected in io.lines(("%s/random-%d.jsonl"):format(folder, number)) do
+        assert.same(json.decode(expected), json.decode(lines()))
+      end
+      assert.is_nil(lines())
+    end
+  end)
+
+  it("follows relationships, and accepts any spelling of XML and ZIP", function()
+    for _, name in ipairs { "odd", "utf-16", "zip64" } do
+      assert.same({ '{"ab":"<1>😀","n":0.5}\n{"ab":"","n":1234567890123456789}\n{"ab":"NaN","n":100}\n' }, { read(name) })
+    end
+  end)
+
+  it("skips remarks above the header, and no other rows", function()
+    assert.equal('{"name":"Bo","city":"Lyon","zip":69001}\n{"name":"Cy","city":"Rom","zip":"?"}\n', (read "title"))
+    assert.equal('{"land":"FR","2024":5,"2025":6}\n', (read "years"))
+    assert.equal('{"column_1":"Ada","column_2":1}\n{"column_1":"Bo","column_2":2}\n', (read "headless"))
+    assert.matches('^{"name":"Ada".*"column_5":"again".*"name":"Cy"', (read "margin"))
+  end)
+
+  it("obeys `header` and `columns`", function()
+    assert.equal('{"Bo":"Cy","Lyon":"Rom","69001":"?"}\n', (read("title", { header = 5 })))
+    assert.matches('^{"a":"Report","column_2":null', (read("title", { header = false, columns = { "a" } })))
+    assert.matches("row 3 of the sheet is empty", (select(2, read("title", { header = 3 }))))
+    assert.matches("row 9 of the sheet is empty", (select(2, read("title", { header = 9 }))))
+  end)
+
+  it("converts the columns that `types` names, and fails only a row that does not convert", function()
+    local path <const> = helper.write(folder .. "/typed.lua", [[return { { "file", path = "title.xlsx",
+      types = { zip = "integer" } }, { "stdout" } }]])
+    local ran <const> = helper.run_program { helper.build .. "/bin/mycorrizal", "workflow", "run", path, "--once" }
+    assert.equal('{"name":"Bo","city":"Lyon","zip":69001}\n', ran.out)
+    assert.matches("zip.*integer", ran.err)
+    assert.matches("only these columns: name, city", (select(2, read("title", { types = { zap = "text" } }))))
+  end)
+
+  it("names the cause if it cannot read a workbook", function()
+    for name, cause in pairs {
+      doctype = "document type declaration", malformed = "not valid XML", ["missing-text"] = "text that is missing",
+      expanding = "limit of 200 times",
+    } do
+      assert.matches(cause, (select(2, read(name))))
+    end
+  end)
+
+  it("raises no Lua error, and changes no value, if a byte is corrupt", function()
+    local content <close> = assert(io.open(folder .. "/zip64.xlsx", "rb"))
+    local bytes <const>, expected <const> = content:read "a", read "zip64"
+    for at = 1, #bytes, os.getenv "WORKBOOK_COUNT" and 1 or 7 do
+      local flipped <const> = string.char(bytes:byte(at) ~ 0xFF)
+      helper.write(folder .. "/bad.xlsx", bytes:sub(1, at - 1) .. flipped .. bytes:sub(at + 1))
+      local lines <const>, message = read "bad"
+      assert(message or lines == expected, ("byte %d: %s"):format(at, lines))
+    end
+  end)
+
+  it("parses XML that is split at any byte", function()
+    local xml <const> = assert(require("mycorrizal.native_module").load "xml")
+    local text <const> = "<p:a xmlns:p='u' p:b='&lt;é'>x&amp;<![CDATA[é]]></p:a>"
+    for at = 1, #text - 1 do
+      local parser <const>, events <const> = xml.parser(), {}
+      for _, piece in ipairs { text:sub(1, at), text:sub(at + 1), "" } do
+        for _, event in ipairs(assert(parser:feed(piece))) do events[#events + 1] = event end
+      end
+      assert.same({ "a", { b = "<é" }, "a", "x&é" }, events)
+    end
+  end)
+end)

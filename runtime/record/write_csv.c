@@ -1,10 +1,12 @@
 /* Records as a table with commas: a header, then a line for each record. A text is in quotes where it has
  * to be, and where it is empty: what is null has nothing between its commas. */
+#include <ctype.h>
 #include <string.h>
 
 #include "base/mem.h"
 #include "record/columns.h"
 #include "record/json_string.h"
+#include "record/number.h"
 #include "record/value.h"
 #include "record/writer.h"
 
@@ -12,7 +14,7 @@ struct csv {
     struct rec_writer writer;
     struct settings {
         char *separator;
-        bool header, strict;
+        bool header, strict, guard_formulas;
     } settings;
     struct rec_columns columns;
     bool needs_quotes[256]; /* a text with this byte in it */
@@ -20,10 +22,27 @@ struct csv {
     bool is_begun;
 };
 
-static void put_quoted(struct myco_buf *out, struct myco_slice text)
+/* Whether a spreadsheet would run this text as a formula. A number with a sign is not a formula. */
+static bool is_formula(struct myco_slice text)
+{
+    const char *at = text.data;
+    size_t start = 0;
+    if (text.size && (at[0] == '\t' || at[0] == '\r')) return true;
+    while (start < text.size && (at[start] == ' ' || at[start] == '\n')) start++;
+    if (start == text.size) return false;
+    if (at[start] == '=' || at[start] == '@') return true;
+    if (at[start] != '+' && at[start] != '-') return false;
+    if (rec_is_number(text)) return false;
+    for (size_t i = start + 1; i < text.size; i++)
+        if (!isdigit((unsigned char)at[i]) && at[i] != '.' && at[i] != ',') return true;
+    return false;
+}
+
+static void put_quoted(struct myco_buf *out, struct myco_slice text, bool is_guarded)
 {
     const char *at = text.size ? text.data : "", *end = at + text.size;
     myco_buf_u8(out, '"');
+    if (is_guarded) myco_buf_u8(out, '\'');
     for (const char *quote; (quote = memchr(at, '"', (size_t)(end - at))); at = quote + 1) {
         myco_buf_bytes(out, at, (size_t)(quote + 1 - at));
         myco_buf_u8(out, '"');
@@ -35,10 +54,11 @@ static void put_quoted(struct myco_buf *out, struct myco_slice text)
 static void put_text(const struct csv *csv, struct myco_buf *out, struct myco_slice text)
 {
     const uint8_t *bytes = text.data;
-    bool quoted = text.size == 0 || bytes[0] == ' ' || bytes[text.size - 1] == ' ';
+    bool is_guarded = csv->settings.guard_formulas && is_formula(text);
+    bool quoted = is_guarded || text.size == 0 || bytes[0] == ' ' || bytes[text.size - 1] == ' ';
     for (size_t i = 0; i < text.size && !quoted; i++) quoted = csv->needs_quotes[bytes[i]];
     if (quoted)
-        put_quoted(out, text);
+        put_quoted(out, text, is_guarded);
     else
         myco_buf_bytes(out, bytes, text.size);
 }
@@ -115,6 +135,8 @@ static const struct myco_option table[] = {
         .doc = "write the column names in the first line"},
     {"strict", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct settings, strict),
         .doc = "treat a record as failed if it has a field that is not one of the columns"},
+    {"guard_formulas", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct settings, guard_formulas),
+        .doc = "put an apostrophe before text that a spreadsheet would run as a formula"},
     {0}};
 
 static void free_csv(struct rec_writer *writer)
@@ -142,6 +164,9 @@ static int make(struct rec_writer **writer, struct rec_keys *keys, const struct 
     csv->separator = (uint8_t)*csv->settings.separator;
     csv->needs_quotes[csv->separator] = csv->needs_quotes['"'] = true;
     csv->needs_quotes['\n'] = csv->needs_quotes['\r'] = true;
+    /* A spreadsheet may split at another separator, which would start a new cell inside a value. */
+    if (csv->settings.guard_formulas)
+        csv->needs_quotes[','] = csv->needs_quotes[';'] = csv->needs_quotes['\t'] = true;
     *writer = &csv->writer;
     return 0;
 }

@@ -16,6 +16,7 @@ M.OPTION = {
 local NAME_MAX <const> = 220 -- File systems allow 255 bytes. The rest is for the suffixes of rotated and hidden files.
 local KEY_MAX <const> = 900 -- S3 allows 1024 bytes. The rest is for the placeholders that the connector fills in.
 local HEADER_MAX <const> = 8192
+local SELECTION_MAX <const> = 1 << 30 -- A selection is never much larger than the batch that it comes from.
 local TIME_FIELD <const> = "formatted time" -- Exists only in a private copy of the batch.
 
 ---@alias myco.field_template.kind "path"|"key"|"url"|"header"|"text"
@@ -33,6 +34,9 @@ local TIME_FIELD <const> = "formatted time" -- Exists only in a private copy of 
 ---@field private pieces string[]
 ---@field private fields myco.field_template.field[]
 ---@field private scratch myco.record.batch?
+---@field private engine myco.record.engine
+---@field private selection myco.record.batch?
+---@field private parser myco.record.parser?
 local Template <const> = {}
 Template.__index = Template
 
@@ -153,6 +157,21 @@ function Template:group(batch)
   return groups, failures
 end
 
+--- Returns a batch with only these rows, numbered from 1. The result is valid until the next call.
+---@param batch myco.record.batch
+---@param rows integer[]
+---@return myco.record.batch
+function Template:select(batch, rows)
+  local selection <const> = self.selection or self.engine:batch(SELECTION_MAX)
+  local parser <const> = self.parser or assert(self.engine:parser "jsonl")
+  self.selection, self.parser = selection, parser
+  selection:turn()
+  assert(selection:fill(("{}\n"):rep(#rows)))
+  assert(parser:parse(selection, true))
+  selection:take(batch, rows, true)
+  return selection
+end
+
 -- Parses what stands between two braces. `before` is the literal text so far.
 local function parse_field(inside, before, kind, engine)
   local name <const>, pattern <const> = inside:match "^%.?([^:]*):?(.*)$"
@@ -210,7 +229,7 @@ function M.compile(text, kind, engine, reserved)
     pieces[#pieces], at = pieces[#pieces] .. (literal or ""), after
   end
   return (setmetatable({
-    kind = kind, pieces = pieces, fields = fields, is_constant = #fields == 0, prefix = pieces[1],
+    kind = kind, pieces = pieces, fields = fields, is_constant = #fields == 0, prefix = pieces[1], engine = engine,
   }, Template))
 end
 

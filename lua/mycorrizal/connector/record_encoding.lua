@@ -10,6 +10,12 @@ M.OPTION = {
     .. "null becomes nil, and a number that Lua cannot represent exactly becomes a string",
 }
 
+--- The option `guard_formulas` of destinations that write CSV.
+M.GUARD_OPTION = {
+  type = "boolean",
+  doc = "in CSV output, put an apostrophe before text that a spreadsheet would run as a formula (default: false)",
+}
+
 --- Each record: its fields, its number in the batch, and what is stored or sent of it.
 ---@param batch myco.record.batch
 ---@param as "table"|"json"

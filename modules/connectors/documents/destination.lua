@@ -2,8 +2,9 @@
 -- and one that comes twice is the same file.
 
 local confinement <const> = require "mycorrizal.connector.confinement"
+local core <const> = require "mycorrizal.core"
 local file <const> = require "mycorrizal.io.file"
-local files <const> = require "mycorrizal.io.directory"
+local names <const> = require "mycorrizal.connector.output_names"
 local writable <const> = require "mycorrizal.connector.writable_path"
 
 local M <const> = {}
@@ -25,31 +26,18 @@ M.options = {
 function M.open(options, context)
   local folder <const> = options.path:sub(1, 1) == "/" and options.path or context.base .. "/" .. options.path
   return {
-    options = options, folder = folder, made = {}, changed = {},
+    options = options, folder = folder, changed = {},
     confinement = confinement.new({ folder }, options.follow_links == true, context, true),
   }
-end
-
--- The folders above a file, once each.
-local function make_folders(self, path)
-  local folder <const> = path:match "^(.*)/"
-  if self.made[folder] then return true end
-  local at = folder:sub(1, 1) == "/" and "" or "."
-  for name in folder:gmatch "[^/]+" do
-    if not files.exists(at .. "/" .. name) then self.changed[at .. "/"] = true end
-    at = at .. "/" .. name
-    files.make_folder(at, true)
-  end
-  self.made[folder] = true
-  return true
 end
 
 -- nil, message, code: it is not there.
 local function write_file(self, name, content)
   local path <const> = ("%s/%s"):format(self.folder, name)
-  local done, message, code = make_folders(self, path)
+  local done, message, code = names.make_directory(path:match "^(.*)/", self.changed)
   if not done then return nil, message, code end
-  local passing <const> = ("%s/.%s.part"):format(path:match "^(.*)/([^/]*)$")
+  local folder <const>, base <const> = path:match "^(.*)/([^/]*)$"
+  local passing <const> = ("%s/.%s.part"):format(folder, #base > 100 and core.hash(base) or base)
   os.remove(passing)
   local descriptor
   descriptor, message, code = file.open(passing, "a")
@@ -60,16 +48,6 @@ local function write_file(self, name, content)
   if done then done, message, code = file.rename(passing, path) end
   self.changed[path:match "^.*/"] = true
   return done and true or nil, message, code
-end
-
--- Names are on the disk before a position says that their records are.
-local function sync_folders(self)
-  for folder in pairs(self.changed) do
-    local done, message, code = file.sync_folder(folder)
-    if not done then return nil, message, code end
-    self.changed[folder] = nil
-  end
-  return true
 end
 
 -- What is wrong with a name: it would lie elsewhere.
@@ -87,6 +65,8 @@ local function file_of(self, fields)
     local sentence <const> = "%s: '%s' is not a valid file name inside the destination directory"
     return nil, sentence:format(options.name, tostring(name))
   end
+  local problem <const> = names.problem(self.folder, name)
+  if problem then return nil, ("%s: %s"):format(options.name, problem) end
   -- The file is created in the directory, and then replaces whatever has its name, so only the directory matters.
   local is_inside <const>, escape = self.confinement:check(("%s/%s"):format(self.folder, name):match "^(.*)/")
   if not is_inside then return nil, escape end
@@ -104,9 +84,6 @@ function M.would(options, context, batch)
       local path <const> = ("%s/%s"):format(self.folder, name)
       local is_writable <const>, message = writable.check_directory(path:match "^(.*)/", true)
       if not is_writable then return nil, message end
-      if not file.is_link(path) and (file.stat(path) or {}).type == "directory" then
-        return nil, ("cannot write the file %s, because a directory has that name"):format(path)
-      end
     else
       refused[#refused + 1] = { row = row, reason = reason }
     end
@@ -125,7 +102,8 @@ function M.write(self, batch)
       failures[#failures + 1] = { row = row, reason = content_or_reason }
     end
   end
-  local done, message, code = sync_folders(self)
+  -- Names are on the disk before a position says that their records are.
+  local done, message, code = names.sync_directories(self.changed)
   if not done then return nil, message, code end
   return true, failures
 end

@@ -6,19 +6,18 @@
 -- under a hidden name until the place that says it is finished is stored: who looks for files never sees a part of one.
 
 local books <const> = require "connectors.file.xlsx_output"
+local compressors <const> = require "connectors.file.compressed_output"
 local confinement <const> = require "mycorrizal.connector.confinement"
 local file <const> = require "mycorrizal.io.file"
+local formats <const> = require "connectors.file.output_format"
 local glob <const> = require "mycorrizal.glob"
 local journal <const> = require "connectors.file.output_journal"
 local loop <const> = require "mycorrizal.io.loop"
-local names <const> = require "connectors.file.rotated_names"
 local output <const> = require "connectors.file.output"
-local record <const> = require "mycorrizal.record"
+local paths <const> = require "connectors.file.output_paths"
 local writable <const> = require "mycorrizal.connector.writable_path"
 
 local M <const> = {}
-
-local HEADER_MAX <const> = 1 << 16 -- bytes in which the names of columns stand
 
 ---@class connectors.file.destination
 ---@field private options table
@@ -27,7 +26,8 @@ local HEADER_MAX <const> = 1 << 16 -- bytes in which the names of columns stand
 ---@field private folder string
 ---@field private confinement myco.confinement
 ---@field private journal connectors.file.journal
----@field private format "jsonl"|"csv"|"xlsx"
+---@field private layout connectors.file.layout
+---@field private compressor connectors.file.compressor?
 ---@field private output connectors.file.output?
 ---@field private book connectors.file.book? that is in it
 ---@field private mark connectors.file.mark? of the last file that the disk has
@@ -35,71 +35,50 @@ local HEADER_MAX <const> = 1 << 16 -- bytes in which the names of columns stand
 
 -- ── Names ──
 
--- The first of NAME, NAME-2, … that is free.
-local function free(name, extension)
-  local path, number = name .. extension, 2
-  while file.stat(path) do
-    path, number = ("%s-%d%s"):format(name, number, extension), number + 1
-  end
-  return path
-end
-
--- orders.jsonl → orders-20261224T183000.jsonl
-local function dated(path, began)
-  local stem, extension = path:match("^(.*[^/])(%.%w+)$")
-  return free((stem or path) .. os.date("!-%Y%m%dT%H%M%S", began), extension or "")
-end
-
--- One that no other file had: a stored place may still say that a file of its name is finished.
-local function hidden(path)
-  local folder, name = path:match("^(.*/)([^/]*)$")
-  return ("%s.%s.%x-%x.part"):format(folder, name, math.floor(loop.wall_ms()), math.random(1 << 32))
-end
-
 -- Gives a finished file the name that it was made for.
 local function show(self, path, began)
   if not file.stat(path) then return true end -- before a crash
   local is_one = self.options.size == 0 and self.options.every == 0 and not file.stat(self.path)
-  local ok, message, code = file.rename(path, is_one and self.path or dated(self.path, began))
+  local ok, message, code = file.rename(path, is_one and self.path or paths.dated(self.path, began))
   if ok then return file.sync_folder(self.folder) end
   return nil, message, code
 end
 
 -- ── Tables ──
 
--- The columns that a table has already.
-local function columns_of(path)
-  local content <close> = io.open(path, "rb")
-  local sniff = assert(record.sniff { name = path, options = { format = "csv", header = true } })
-  sniff:feed(content and content:read(HEADER_MAX) or "", true)
-  local found, message, code = sniff:found()
-  if not found then return nil, ("%s: %s"):format(path, message), code end
-  return found.options.columns
+-- Each file has a header of its own; nil: lines of JSON, which have none.
+local function new_writer(self, columns)
+  local options <const>, format <const> = self.options, self.layout.format
+  if format == "jsonl" then return nil end
+  local settings = { columns = columns or options.columns }
+  if columns then settings.header, settings.strict = false, not options.columns end
+  if format == "csv" then
+    settings.separator, settings.guard_formulas = options.separator or self.layout.separator, options.guard_formulas
+  end
+  return self.context.engine:writer(format == "csv" and "csv" or "sheet", settings)
 end
 
--- Each file has a header of its own; nil: lines of JSON, which have none.
-local function new_writer(self, opened)
-  if self.format == "jsonl" then return nil end
-  local settings = { columns = self.options.columns }
-  if self.format == "csv" then settings.separator = self.options.separator end
-  if opened.size > 0 then
-    local columns, message, code
-    if self.book then columns = self.book.columns else columns, message, code = columns_of(opened.path) end
-    if not columns then return nil, message, code end
-    settings.columns, settings.header, settings.strict = columns, false, not self.options.columns
-  end
-  return self.context.engine:writer(self.format == "csv" and "csv" or "sheet", settings)
+-- Returns the writer for a file. A file that has content decides the layout, also for the files that follow it.
+local function writer_for(self, path, size)
+  if size == 0 then return new_writer(self) end
+  if self.book then return new_writer(self, self.book.columns) end
+  local layout <const>, columns, code = formats.of_content(path, self.options)
+  if not layout then return nil, columns, code end
+  self.layout = layout
+  return new_writer(self, columns)
 end
 
 -- Records are written to this file from now on; `mark`: it goes on there.
 local function use(self, opened, mark)
-  self.book = self.format == "xlsx" and books.new(mark and mark.book) or nil
-  local writer, message, code = new_writer(self, opened)
+  self.book = self.layout.format == "xlsx" and books.new(mark and mark.book) or nil
+  local writer, message, code = writer_for(self, opened.path, opened.size)
+  if not message and not self.book and not self.layout.packing then message, code = select(2, opened:end_line()) end
   if message then
     opened:close()
     return nil, message, code
   end
   self.output, self.writer = opened, writer
+  self.compressor = self.layout.packing and compressors.new(opened, self.layout.packing)
   return true
 end
 
@@ -107,7 +86,7 @@ end
 
 local function begin(self)
   local began = math.floor(loop.wall_ms() / 1000)
-  local path = self.is_whole and hidden(self.path) or self.path
+  local path = self.is_whole and paths.hidden(self.path) or self.path
   local is_inside <const>, escape, refusal = self.confinement:check(path)
   if not is_inside then return nil, escape, refusal end
   local existed <const> = file.stat(path) ~= nil
@@ -115,7 +94,7 @@ local function begin(self)
   if not opened then return nil, message, code end
   local ok
   ok, message, code = file.sync_folder(self.folder)
-  if ok then ok, message, code = self.journal:add(opened, existed) end
+  if ok then ok, message, code = self.journal:add(opened, existed, self.path) end
   if not ok then
     opened:close()
     return nil, message, code
@@ -133,6 +112,10 @@ end
 
 -- What has to be stored to find it again, once the disk has all of it.
 local function sync(self)
+  if self.compressor then
+    local ok <const>, message, code = self.compressor:drain()
+    if not ok then return nil, message, code end
+  end
   local mark, message, code = self.output:sync()
   if mark and self.book then mark.book = self.book:mark() end
   return mark, message, code
@@ -151,7 +134,7 @@ local function finish(self)
   if self.is_whole then
     self.finished[#self.finished + 1] = { path = mark.path, began = mark.began }
   elseif self.output:is_there() then
-    ok, message, code = file.rename(self.path, dated(self.path, mark.began))
+    ok, message, code = file.rename(self.path, paths.dated(self.path, mark.began))
   end
   if not ok then return nil, message, code end
   self.output:close()
@@ -161,21 +144,9 @@ end
 
 -- ── After a crash ──
 
--- Rotation may have renamed it.
-local function find(self, device, inode, path)
-  local paths = { path }
-  for name in file.entries(self.folder) do
-    if names.is_rotated(name, names.base(self.path)) then paths[#paths + 1] = self.folder .. "/" .. name end
-  end
-  for _, each in ipairs(paths) do
-    local stat = file.stat(each)
-    if stat and stat.ino == inode and stat.dev == device then return each end
-  end
-end
-
 -- No stored place speaks of it: its records come again.
-local function take_back(self, begun)
-  local path = find(self, begun.device, begun.inode, begun.path)
+local function take_back(target, begun)
+  local path = paths.find(target, begun.device, begun.inode, begun.path)
   if not path then return true end
   -- A file or link that the user prepared is only emptied, so that it keeps its owner and mode.
   local is_prepared <const> = begun.existed and path == begun.path or file.is_link(path)
@@ -200,7 +171,7 @@ local function resume(self, place)
   end
   self.mark = place.file
   if is_finished(place) then return true end
-  local path = find(self, place.file.device, place.file.inode, place.file.path)
+  local path = paths.find(self.path, place.file.device, place.file.inode, place.file.path)
   local opened, message, code
   if path then
     opened, message, code = output.open(path, place.file.began)
@@ -223,15 +194,15 @@ end
 -- Files that somebody here writes to. Who cuts one back after a crash would cut off what others wrote.
 local writers <const> = {}
 
-local function check_place(path, folder)
+local function check_place(path, folder, is_literal)
   local writer, stat = writers[path], file.stat(folder)
   if writer then
     return nil, ("%s is already being written by workflow %s: give each destination its own file")
       :format(path, writer.name), "EINVAL"
   end
-  if glob.is_pattern(path) and not file.stat(path) then
+  if not is_literal and glob.is_pattern(path) and not file.stat(path) then
     return nil, path .. " is a glob pattern, but a destination needs a single file name. To use this step as a second "
-      .. "source, set `after = {}`", "EINVAL"
+      .. "source, set `after = {}`. To put fields into the path, set `template = true`", "EINVAL"
   end
   local existing <const> = file.stat(path)
   if existing and existing.type ~= "file" and existing.type ~= "directory" then
@@ -245,7 +216,7 @@ end
 -- What a crash left is as the stored place says.
 local function recover(self, place)
   for _, begun in ipairs(self.journal:after(place and place.file)) do
-    local ok, message, code = take_back(self, begun)
+    local ok, message, code = take_back(self.path, begun)
     if not ok then return nil, message, code end
   end
   if not place then return true end
@@ -257,41 +228,76 @@ local function place_of(options, context)
   return path, path:match("^(.*)/[^/]*$")
 end
 
---- For a dry run: checks the path, and whether the records fit the columns of a CSV file. Creates nothing.
-function M.would(options, context, batch)
-  local path <const>, folder <const> = place_of(options, context)
-  local is_sheet <const> = options.format == "xlsx" or not options.format and path:find "%.xlsx$"
-  local is_whole <const> = options.whole or is_sheet
-  local ok, message = check_place(path, folder)
-  if ok then ok, message = confinement.new({ folder .. "/" }, options.follow_links, context, true):check(path) end
-  if ok then ok, message = writable.check_file(path, is_whole or options.size > 0 or options.every > 0) end
-  if ok and is_sheet then context.log("info", "the dry run does not check whether the records fit an Excel sheet") end
-  if not ok or options.format ~= "csv" then return ok and {}, message end
-  local stat <const> = not is_whole and file.stat(path)
-  local writer <const>, reason = new_writer(
-    { format = "csv", options = options, context = context }, { path = path, size = stat and stat.size or 0 })
-  if not writer then return nil, reason end
+--- For a dry run: returns the records that do not fit the columns of a CSV file.
+function M.check_records(path, options, context, batch)
+  local layout <const>, problem = formats.choose(path, options)
+  if not layout then return nil, problem end
+  if layout.format == "xlsx" then
+    context.log("info", "the dry run does not check whether the records fit an Excel sheet")
+    return {}
+  end
+  local stat <const> = not options.whole and file.stat(path)
+  local writer <const>, reason =
+    writer_for({ layout = layout, options = options, context = context }, path, stat and stat.size or 0)
+  if not writer then return not reason and {} or nil, reason end
   local known <const> = #batch:failures()
   batch:write(writer)
   local failures <const> = batch:failures()
   return table.move(failures, known + 1, #failures, 1, {})
 end
 
-function M.open(options, context)
-  local path, folder = place_of(options, context)
-  local ok, message, code = check_place(path, folder)
+--- For a dry run: checks the path and the records. Creates nothing.
+function M.would(options, context, batch)
+  local path <const>, folder <const> = place_of(options, context)
+  local is_whole <const> = options.whole or formats.of_name(path, options).format == "xlsx"
+  local ok, message = check_place(path, folder)
+  if ok then ok, message = confinement.new({ folder .. "/" }, options.follow_links, context, true):check(path) end
+  if ok then ok, message = writable.check_file(path, is_whole or options.size > 0 or options.every > 0) end
+  if not ok then return nil, message end
+  return M.check_records(path, options, context, batch)
+end
+
+--- Opens the destination for an absolute path, with its own journal and stored place.
+function M.open_at(path, journal_path, place, options, context)
+  local folder <const> = path:match("^(.*)/[^/]*$")
+  local ok, message, code = check_place(path, folder, options.template)
   if not ok then return nil, message, code end
+  local layout <const>, problem = formats.choose(path, options, place)
+  if not layout then return nil, problem, "EINVAL" end
   local self = {
-    options = options, context = context, path = path, folder = folder, finished = {},
-    confinement = confinement.new({ folder .. "/" }, options.follow_links, context, true),
-    journal = journal.open(context.folder .. "/begun"),
-    format = options.format or path:find "%.xlsx$" and "xlsx" or "jsonl",
+    options = options, context = context, path = path, folder = folder, finished = {}, layout = layout,
+    -- The templated destination checks its paths itself, against the directory above all of them.
+    confinement = confinement.new({ folder .. "/" }, options.template or options.follow_links, context, true),
+    journal = journal.open(journal_path), is_whole = options.whole or layout.format == "xlsx",
   }
-  self.is_whole = options.whole or self.format == "xlsx"
-  ok, message, code = recover(self, context.place)
+  ok, message, code = recover(self, place)
   if not ok then return nil, message, code end
   writers[path] = context
   return self
+end
+
+function M.open(options, context)
+  local place <const> = context.place and context.place.file and context.place or nil -- Not that of a template.
+  return M.open_at(place_of(options, context), context.folder .. "/begun", place, options, context)
+end
+
+--- Discards everything that was written to the files of a journal.
+function M.discard(begun_files)
+  for _, begun in ipairs(begun_files:after(nil)) do
+    local ok <const>, message, code = take_back(begun.target, begun)
+    if not ok then return nil, message, code end
+  end
+  return true
+end
+
+--- Makes the finished files of a closed destination visible.
+function M.show_finished(path, finished, options)
+  for _, each in ipairs(finished) do
+    local ok <const>, message, code =
+      show({ path = path, folder = path:match "^.*/", options = options }, each.path, each.began)
+    if not ok then return nil, message, code end
+  end
+  return true
 end
 
 -- Records that this format can't hold. What had failed before is somebody else's, but for a batch that comes again,
@@ -313,9 +319,10 @@ function M.write(self, batch)
   local failures
   ok, failures, code = refused(self, batch, function()
     if self.book then return self.book:put(batch, self.writer, self.output) end
-    return self.output:write(batch, self.writer)
+    return (self.compressor or self.output):write(batch, self.writer)
   end)
-  if not ok and self.output.size == 0 then self.writer = new_writer(self, self.output) end -- its header was not written
+  -- The header was not written, so a new writer must repeat it.
+  if not ok and self.output.size == 0 and not self.compressor then self.writer = new_writer(self) end
   return ok, failures, code
 end
 
@@ -331,7 +338,8 @@ function M.flush(self, is_end)
       if not ok then return nil, message, code end
     end
   end
-  return self.mark and { file = self.mark, finished = table.move(self.finished, 1, #self.finished, 1, {}) }
+  local finished <const> = table.move(self.finished, 1, #self.finished, 1, {})
+  return self.mark and { file = self.mark, finished = finished, layout = self.layout, path = self.path }
 end
 
 -- Whether it is full by time.
@@ -341,10 +349,12 @@ end
 
 function M.stored(self, place)
   self.journal:trim(place.file)
-  for _ = 1, #place.finished do
-    local ok, message, code = show(self, self.finished[1].path, self.finished[1].began)
-    if not ok then return nil, message, code end
-    table.remove(self.finished, 1)
+  for _, each in ipairs(place.finished) do
+    if self.finished[1] and self.finished[1].path == each.path then -- Otherwise, an earlier call has shown it.
+      local ok, message, code = show(self, each.path, each.began)
+      if not ok then return nil, message, code end
+      table.remove(self.finished, 1)
+    end
   end
   return true
 end

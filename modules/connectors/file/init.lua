@@ -1,9 +1,13 @@
 -- Files: read as they grow, and written.
 
 local confinement <const> = require "mycorrizal.connector.confinement"
-local destination <const> = require "connectors.file.destination"
+local encoding <const> = require "mycorrizal.connector.record_encoding"
 local form <const> = require "mycorrizal.connector.format_detection"
+local single <const> = require "connectors.file.destination"
 local source <const> = require "connectors.file.source"
+local templated <const> = require "connectors.file.templated_destination"
+local templates <const> = require "mycorrizal.connector.field_template"
+local workbooks <const> = require "connectors.file.workbook_source"
 
 source.near = "machine"
 source.options = {
@@ -19,7 +23,17 @@ source.options = {
 }
 for name, option in pairs(form.options) do source.options[name] = option end
 
-destination.near = "machine"
+-- The option `template` selects one of two implementations.
+local destination <const> = { near = "machine", one_writer = true }
+local function implementation(options) return options.template and templated or single end
+for _, name in ipairs { "open", "would" } do
+  destination[name] = function(options, ...) return implementation(options)[name](options, ...) end
+end
+for _, name in ipairs { "write", "flush", "due", "stored", "close" } do
+  destination[name] = function(handle, ...) return implementation(handle.options)[name](handle, ...) end
+end
+function destination.urgent(handle) return handle.options.template and templated.urgent(handle) end
+
 destination.options = {
   follow_links = confinement.OPTION,
   path = {
@@ -27,12 +41,22 @@ destination.options = {
   },
   format = {
     type = "string", choices = { "jsonl", "csv", "xlsx" },
-    doc = "output format (default: xlsx if the path ends in .xlsx, otherwise jsonl)",
+    doc = "output format (default: the format of an existing file; for a new file, csv or xlsx if the name says so, "
+      .. "otherwise jsonl)",
   },
+  template = templates.OPTION,
+  max_open = {
+    type = "integer", default = 64, min = 1, max = 512,
+    doc = "with `template`, maximum number of open files; the least recently used file is closed first",
+  },
+  guard_formulas = encoding.GUARD_OPTION,
   columns = {
     type = "list", doc = "columns to write to a CSV or Excel file (default: the fields of the first record)",
   },
-  separator = { type = "string", default = ",", doc = "column separator for CSV output" },
+  separator = {
+    type = "string",
+    doc = "column separator for CSV output (default: that of an existing file, a tab for .tsv, otherwise a comma)",
+  },
   size = {
     type = "size", default = 0,
     doc = "size at which the file is rotated (renamed with a timestamp, and replaced by a new file); 0 disables "
@@ -50,6 +74,6 @@ destination.batch, destination.returns = "512KiB", true
 return {
   name = "file", title = "Files", kind = "both",
   doc = "Reads records from files, following growth and rotation, or writes records to files.",
-  source = source,
+  source = workbooks.wrap(source),
   destination = destination,
 }

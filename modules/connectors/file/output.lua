@@ -136,6 +136,18 @@ function Output:add(bytes)
   return true
 end
 
+--- Adds a line break if the file's last line has none, so that the next record starts on its own line.
+---@return true?
+---@return string? message
+---@return string? code
+function Output:end_line()
+  if self.size == 0 then return true end
+  local last <const>, message, code = file.read(self.descriptor, 1, self.size - 1)
+  if not last then return nil, message, code end
+  if last == "\n" then return true end
+  return self:add "\n"
+end
+
 --- Forgets what stands behind `size`.
 ---@param size integer
 ---@return true?

@@ -13,6 +13,7 @@ local M <const> = {}
 ---@field device integer
 ---@field inode integer
 ---@field size integer
+---@field target string? The destination's path, which differs from `path` for a hidden file.
 ---@field existed boolean? The file was there before the destination opened it.
 
 ---@class connectors.file.journal
@@ -52,12 +53,14 @@ end
 --- Returns once it is durable.
 ---@param output connectors.file.output
 ---@param existed boolean
+---@param target string
 ---@return true?
 ---@return string? message
 ---@return string? code
-function Journal:add(output, existed)
+function Journal:add(output, existed, target)
   self.begun[#self.begun + 1] = {
     path = output.path, device = output.device, inode = output.inode, size = output.size, existed = existed,
+    target = target,
   }
   local ok, message, code = write(self)
   if not ok then table.remove(self.begun) end

@@ -6,6 +6,9 @@
 -- Killed before the plan, all records come again. Killed after it, it is looked whether the object is there: then its
 -- records are, too. Else they come again, and the source ends a batch where the plan ends: so the same object is made
 -- again, and it does not matter when a request that was under way arrives after all.
+--
+-- With fields in the key, a plan covers a set of objects, and a kill can leave only some of them in the bucket. The
+-- place remembers such an interrupted plan. When its records are read again, those of existing objects are skipped.
 
 local address <const> = require "connectors.s3.address"
 local clients <const> = require "connectors.s3.client"
@@ -13,15 +16,28 @@ local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local names <const> = require "connectors.s3.key_template"
 local objects <const> = require "connectors.s3.upload"
+local sets <const> = require "connectors.s3.object_set"
+local templates <const> = require "mycorrizal.connector.field_template"
 
 local M <const> = {}
 
 -- What is stored with the positions. `series` tells this destination's objects from all others in the bucket.
----@alias connectors.s3.place { series: string, number: integer, plan: connectors.s3.plan? }
----@alias connectors.s3.plan { number: integer, began: integer, mark: string, to: table<string, table> }
+---@class connectors.s3.place
+---@field series string
+---@field number integer
+---@field plan connectors.s3.plan?
+---@field interrupted connectors.s3.plan[]?
+
+---@class connectors.s3.plan
+---@field number integer
+---@field began integer
+---@field mark string
+---@field to table<string, table>
+---@field is_empty boolean? The set has no objects.
+---@field last string? The key template of the last object of a set.
 
 ---@class connectors.s3.output an object that is being made
----@field made connectors.s3.made
+---@field made connectors.s3.made|connectors.s3.object_set
 ---@field writer any
 ---@field number integer
 ---@field began integer seconds since 1970: of its name
@@ -36,6 +52,9 @@ local M <const> = {}
 ---@field private context table
 ---@field private client connectors.s3.client
 ---@field private template string of whole keys
+---@field private fields myco.field_template? The template, if it contains record fields.
+---@field private interrupted connectors.s3.plan[]
+---@field private existing table<string, boolean> Whether an object of an interrupted plan exists, by mark and key.
 ---@field private place connectors.s3.place
 ---@field private reached table<string, table> where records end that are there, though no position says so
 ---@field private outputs connectors.s3.output[] in their order; only the first one is put there
@@ -45,18 +64,21 @@ local M <const> = {}
 local function new_writer(self)
   if self.format ~= "csv" then return nil end
   return assert(self.context.engine:writer("csv", {
-    separator = self.options.separator, columns = self.options.columns,
+    separator = self.options.separator, columns = self.options.columns, guard_formulas = self.options.guard_formulas,
   }))
 end
 
-local function key_of(self, number, began)
+local function key_of(self, number, began, template)
   local part = ("%06d-%s"):format(number, self.place.series)
-  return names.fill(self.template, { workflow = self.context.name, part = part, began = began })
+  return names.fill(template or self.template, { workflow = self.context.name, part = part, began = began })
 end
 
 local function begin(self, number, began, goal)
+  local function key_for(template) return key_of(self, number, began, template) end
   local output = {
-    made = objects.new(self.client, key_of(self, number, began), self.packing), writer = new_writer(self),
+    made = self.fields and sets.new(self.client, self.packing, key_for)
+      or objects.new(self.client, key_for(), self.packing),
+    writer = new_writer(self),
     number = number, began = began, opened_ms = loop.now_ms(), goal = goal, from = {}, to = {}, state = "open",
   }
   self.outputs[#self.outputs + 1] = output
@@ -94,8 +116,17 @@ local function has_all(self, output)
   return output.goal ~= nil
 end
 
+-- Whether more objects are unfinished than `max_open` allows.
+local function is_crowded(self)
+  local count = 0
+  for _, output in ipairs(self.fields and self.outputs or {}) do
+    if output.state == "open" then count = count + #output.made.members end
+  end
+  return self.fields ~= nil and count > self.options.max_open
+end
+
 local function is_full(self, output)
-  return has_all(self, output) or output.made.size >= self.options.size
+  return has_all(self, output) or is_crowded(self) or output.made.size >= self.options.size
     or loop.now_ms() - output.opened_ms >= self.options.every * 1000
 end
 
@@ -115,16 +146,38 @@ local function in_order(positions)
   return goal
 end
 
+-- Forgets the interrupted plans, as far as their records are now in the bucket.
+local function forget_interrupted(self, reached)
+  local remaining <const> = {}
+  for _, plan in ipairs(self.interrupted) do
+    local to <const> = {}
+    for part, goal in pairs(plan.to) do to[part] = not is_at(self, reached[part], goal) and goal or nil end
+    remaining[#remaining + 1] = next(to) and { number = plan.number, began = plan.began, mark = plan.mark, to = to }
+  end
+  self.interrupted, self.existing = remaining, {}
+end
+
 -- What was planned when this ended last.
 local function resume(self)
   local plan = self.place.plan
   if not plan then return true end
-  local is_there, message, code = objects.is_there(self.client, key_of(self, plan.number, plan.began), plan.mark)
+  local is_there, message, code = true, nil, nil -- A set is empty if all its records were skipped or rejected.
+  if plan.last or not self.fields then
+    is_there, message, code = objects.is_there(self.client, key_of(self, plan.number, plan.began, plan.last), plan.mark)
+  elseif not plan.is_empty then
+    is_there = false -- The plan was made for a key without fields.
+  end
   if is_there == nil then return nil, message, code end
   if is_there then
     self.reached = plan.to
-  else
-    begin(self, plan.number, plan.began, in_order(plan.to))
+    forget_interrupted(self, plan.to)
+    return true
+  end
+  begin(self, plan.number, plan.began, in_order(plan.to))
+  local latest <const> = self.interrupted[#self.interrupted]
+  if plan.last and not (latest and latest.mark == plan.mark) then
+    local to <const> = in_order(plan.to)
+    table.insert(self.interrupted, { number = plan.number, began = plan.began, mark = plan.mark, to = to })
   end
   return true
 end
@@ -132,9 +185,13 @@ end
 function M.open(options, context)
   local place, message, code = address.read(options, context.base)
   if not place then return nil, message, code end
-  local done
-  done, message, code = names.check(options.path)
+  local done, fields
+  done, message, code = names.check(options.path, options.template)
   if not done then return nil, message, code end
+  if options.template then
+    fields, message, code = templates.compile((options.path:gsub("^/+", "")), "key", context.engine, names.RESERVED)
+    if not fields then return nil, "path: " .. message, code end
+  end
   local client
   client, message, code = clients.open(place, options, context.log)
   if not client then return nil, message, code end
@@ -142,7 +199,8 @@ function M.open(options, context)
   local prefix = place.prefix ~= "" and place.prefix:gsub("/*$", "/") or ""
   local self = {
     options = options, context = context, client = client, template = prefix .. options.path:gsub("^/+", ""),
-    outputs = {}, reached = {},
+    outputs = {}, reached = {}, fields = fields, prefix = prefix, existing = {},
+    interrupted = { table.unpack(fields and context.place and context.place.interrupted or {}) },
     place = context.place or { series = ("%08x"):format(math.random(0) & 0xffffffff), number = 0 },
   }
   self.packing, self.format = names.kind(options.path)
@@ -158,21 +216,30 @@ M.unchecked = "the bucket's quota, or whether the store accepts a complete objec
 
 --- For a dry run: sends an empty part of an upload that does not exist. The store checks the credentials, the bucket
 --- and the permission to write, and stores nothing.
-function M.would(options, context)
+function M.would(options, context, batch)
   local self <const>, wrong = M.open(options, context)
   if not self then return nil, wrong end
   local client <close> = self.client
+  local groups, failures = {}, {}
+  if self.fields then groups, failures = self.fields:group(batch) end
+  local template <const> = self.fields and self.prefix .. (groups[1] and groups[1].text or self.fields.prefix .. "x")
   local _, message, code = client:ask {
-    method = "PUT", key = key_of(self, 1, loop.wall_ms() // 1000), body = "",
+    method = "PUT", key = key_of(self, 1, loop.wall_ms() // 1000, template), body = "",
     query = { "partNumber", "1", "uploadId", "mycorrizal-dry-run" },
   }
   -- Stores report the unknown upload as NoSuchUpload, as NoSuchKey (ECONFLICT) or as an invalid argument (EIO).
-  if not message or message:find "no longer exists$" or code == "ECONFLICT" or code == "EIO" then return {} end
+  if not message or message:find "no longer exists$" or code == "ECONFLICT" or code == "EIO" then return failures end
   return nil, message
 end
 
 function M.stops(self)
-  return self.outputs[1] and self.outputs[1].goal or {}
+  local goal <const> = self.outputs[1] and self.outputs[1].goal or {}
+  if not self.interrupted[1] then return goal end
+  local goals <const> = { goal }
+  for _, plan in ipairs(self.interrupted) do
+    if not (self.outputs[1] and plan.mark == self.place.plan.mark) then goals[#goals + 1] = plan.to end
+  end
+  return goals
 end
 
 function M.reached(self) return self.reached end
@@ -185,12 +252,53 @@ local function text_of(output, batch)
   return text, table.move(failures, known + 1, #failures, 1, {})
 end
 
+-- Whether an interrupted plan has already stored the records of this batch that belong to one key.
+local function is_stored(self, template, at)
+  for _, plan in ipairs(self.interrupted) do
+    if plan.to[at.part] and not is_at(self, at.from, plan.to[at.part]) then
+      local key <const> = key_of(self, plan.number, plan.began, template)
+      if self.existing[plan.mark .. key] == nil then
+        local is_there <const>, message, code = objects.is_there(self.client, key, plan.mark)
+        if is_there == nil then return nil, message, code end
+        self.existing[plan.mark .. key] = is_there
+      end
+      if self.existing[plan.mark .. key] then return true end
+    end
+  end
+  return false
+end
+
+-- Adds each record to the object of its key, and returns the rejected records. After an error, nothing was added.
+local function add_by_key(self, output, batch, at)
+  local groups <const>, refused <const> = self.fields:group(batch)
+  local wanted <const> = {}
+  for _, group in ipairs(groups) do
+    local is_there <const>, message, code = is_stored(self, self.prefix .. group.text, at)
+    if is_there == nil then return nil, message, code end
+    if not is_there then wanted[#wanted + 1] = group end
+  end
+  for _, group in ipairs(wanted) do
+    local selection <const> = self.fields:select(batch, group.rows)
+    output.made:add(self.prefix .. group.text, selection, function() return new_writer(self) end)
+    for _, each in ipairs(selection:failures()) do
+      refused[#refused + 1] = { row = group.rows[each.row], reason = each.reason }
+    end
+  end
+  return refused
+end
+
 function M.write(self, batch, at)
   local output = output_for(self, at)
   local done, message, code = output.made:make_room()
   if not done then return nil, message, code end
-  local text, refused = text_of(output, batch)
-  output.made:add(text)
+  local text, refused
+  if self.fields then
+    refused, message, code = add_by_key(self, output, batch, at)
+    if not refused then return nil, message, code end
+  else
+    text, refused = text_of(output, batch)
+    output.made:add(text)
+  end
   output.from[at.part] = output.from[at.part] or at.from or {}
   output.to[at.part] = at.to
   return true, refused
@@ -208,7 +316,7 @@ end
 function M.flush(self, is_end)
   local place, first = self.place, self.outputs[1]
   if first and first.state == "there" then
-    table.remove(self.outputs, 1)
+    forget_interrupted(self, table.remove(self.outputs, 1).to)
     first = self.outputs[1]
   end
   local plan = first and (first.state == "planned" or first.goal) and place.plan or nil
@@ -216,12 +324,19 @@ function M.flush(self, is_end)
     if next(first.to) then
       first.state = "planned"
       plan = { number = first.number, began = first.began, mark = first.made.mark, to = first.to }
+      if self.fields then
+        local last <const> = first.made.members[#first.made.members]
+        plan.last, plan.is_empty = last and last.template, not last or nil
+      end
     else -- of a plan whose records don't come again
       table.remove(self.outputs, 1)
       plan = nil
     end
   end
-  self.place = { series = place.series, number = plan and plan.number or place.number, plan = plan }
+  self.place = {
+    series = place.series, number = plan and plan.number or place.number, plan = plan,
+    interrupted = self.interrupted[1] and self.interrupted,
+  }
   return self.place, held_back(self)
 end
 
@@ -231,11 +346,13 @@ function M.due(self)
   return first ~= nil and (first.state == "there" or is_full(self, first))
 end
 
+M.urgent = is_crowded
+
 function M.stored(self)
   local first = self.outputs[1]
   if not first or first.state ~= "planned" then return true end
   core.fault "s3.planned"
-  local done, message, code = first.made:finish()
+  local done, message, code = first.made:finish(function() core.fault "s3.object" end)
   if not done then return nil, message, code end
   core.fault "s3.there"
   first.state = "there"

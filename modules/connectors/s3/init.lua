@@ -3,6 +3,7 @@
 
 local address <const> = require "connectors.s3.address"
 local destination <const> = require "connectors.s3.destination"
+local encoding <const> = require "mycorrizal.connector.record_encoding"
 local form <const> = require "mycorrizal.connector.format_detection"
 local names <const> = require "connectors.s3.key_template"
 local source <const> = require "connectors.s3.source"
@@ -39,6 +40,16 @@ destination.options = {
     type = "string", choices = { "jsonl", "csv" },
     doc = "output format (default: determined by the extension of `path`)",
   },
+  template = {
+    type = "boolean",
+    doc = "replace any other {name} in `path` with the record's field of that name, and {name:%Y-%m-%d} with a time "
+      .. "field in UTC (default: false)",
+  },
+  max_open = {
+    type = "integer", default = 256, min = 1, max = 10000,
+    doc = "with `template`, number of unfinished objects above which they are all completed",
+  },
+  guard_formulas = encoding.GUARD_OPTION,
   columns = { type = "list", doc = "columns of CSV output (default: the fields of each object's first record)" },
   separator = { type = "string", default = ",", doc = "column separator for CSV output" },
   size = {

@@ -9,19 +9,23 @@ local TIMES <const> = {
   date = "%Y-%m-%d", year = "%Y", month = "%m", day = "%d", hour = "%H", minute = "%M", time = "%Y%m%dT%H%M%S",
 }
 
+--- The placeholders that are not record fields.
+M.RESERVED = setmetatable({ part = true, workflow = true }, { __index = TIMES })
+
 --- Whether a template can be used; of what it is made, when not.
 ---@param template string
+---@param has_fields boolean?
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.check(template)
+function M.check(template, has_fields)
   for word in template:gmatch("{(.-)}") do
-    if not TIMES[word] and word ~= "part" and word ~= "workflow" then
+    if not has_fields and not M.RESERVED[word] then
       return nil, ("path: unknown placeholder {%s}; valid placeholders: {date} {year} {month} {day} {hour} {minute} "
-        .. "{time} {workflow} {part}"):format(word), "EINVAL"
+        .. "{time} {workflow} {part}. To use record fields, set `template = true`"):format(word), "EINVAL"
     end
   end
-  if template:find("{part}", 1, true) then return true end
+  if (has_fields and template:gsub("{{", "") or template):find("{part}", 1, true) then return true end
   return nil, ("path: '%s' must contain {part}; otherwise each object would overwrite the previous one"):format(
     template), "EINVAL"
 end

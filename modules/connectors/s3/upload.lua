@@ -167,7 +167,10 @@ end
 ---@return string? message
 ---@return string? code
 function Made:finish()
-  if self.pack and not self.is_packed then self:add("", true) end
+  if self.pack and not self.is_packed then
+    self:add("", true)
+    core.pack_close(self.pack)
+  end
   self.is_packed = true
   local done, message, code = self:make_room()
   if not done then return nil, message, code end

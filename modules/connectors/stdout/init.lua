@@ -1,21 +1,29 @@
 -- Records to standard output. A program that reads them can't say that it has them: after a crash the last ones come
 -- again.
 
+local encoding <const> = require "mycorrizal.connector.record_encoding"
 local task <const> = require "mycorrizal.task"
 
 local function open(options, context)
   local self = { descriptor = context.descriptor or 1 }
   if options.format == "jsonl" then return self end
   local message, code
-  self.writer, message, code = context.engine:writer(options.format)
+  self.writer, message, code = context.engine:writer(options.format, { guard_formulas = options.guard_formulas })
   if not self.writer then return nil, message, code end
   return self
 end
 
 local function write(self, batch)
+  local known <const> = self.retried == batch and self.known or #batch:failures()
   local size, message, code = task.await(batch.write_fd, batch, self.descriptor, self.writer)
+  self.retried, self.known = not size and batch or nil, known
+  -- A pipe whose reader has exited never opens again, so a retry cannot help.
+  if not size and (code == "ENOTCONN" or code == "ECLOSED") then
+    return nil, "standard output was closed by the program that reads it", "EINVAL"
+  end
   if not size then return nil, message, code end
-  return true
+  local failures <const> = batch:failures()
+  return true, table.move(failures, known + 1, #failures, 1, {})
 end
 
 return {
@@ -23,6 +31,7 @@ return {
   doc = "Writes records to standard output, one per line.",
   options = {
     format = { type = "string", default = "jsonl", choices = { "jsonl", "csv" }, doc = "output format" },
+    guard_formulas = encoding.GUARD_OPTION,
   },
   open = open,
   write = write,

@@ -92,4 +92,4 @@ static int pack_crc(lua_State *L)
 
 const luaL_Reg myco__bind_unpack[] = {{"unpack_open", unpack_open}, {"unpack_close", unpack_close},
     {"unpack_next", unpack_next}, {"pack_open", pack_open}, {"pack_next", pack_next},
-    {"pack_crc", pack_crc}, {NULL, NULL}};
+    {"pack_close", pack_gc}, {"pack_crc", pack_crc}, {NULL, NULL}};

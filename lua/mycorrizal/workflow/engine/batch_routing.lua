@@ -5,6 +5,7 @@ local companies <const> = require "mycorrizal.workflow.engine.external_step"
 local edges <const> = require "mycorrizal.workflow.engine.destination_writer"
 local gatherings <const> = require "mycorrizal.workflow.engine.aggregating_step"
 local plans <const> = require "mycorrizal.workflow.definition.plan"
+local sharing <const> = require "mycorrizal.workflow.engine.shared_destination"
 
 local M <const> = {}
 
@@ -54,6 +55,7 @@ end
 local function edge_to(run, step, path)
   local id = gatherings.count_ways(step) > 1 and ("%s<%s"):format(step.name, path) or step.name
   local edge = edges.new(run, id, step)
+  if step.side.one_writer and id ~= step.name then sharing.attach(edge) end
   run.edges[#run.edges + 1] = edge
   return edge
 end

@@ -266,7 +266,7 @@ function Edge:settle(now, is_end)
   end
   if not self.dirty and not is_due(self, is_end) and not (now and self.is_holding) then return true end
   if side.positions then self.safe = self.written end
-  local due = now or loop.now_ms() - self.stored_ms >= STORE_EVERY_MS
+  local due = now or loop.now_ms() - self.stored_ms >= STORE_EVERY_MS or side.urgent and side.urgent(self.handle)
   if not due and (side.positions or side.flush or not self.is_told) then return true end
   local is_holding, message, code = store(self, is_end)
   while is_holding and now do is_holding, message, code = store(self, true) end

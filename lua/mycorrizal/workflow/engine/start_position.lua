@@ -36,9 +36,11 @@ function M.find(edges, before)
     end
   end
   for _, edge in ipairs(edges) do
-    for part, position in pairs(edge.stops) do
-      stops[part] = stops[part] or {}
-      table.insert(stops[part], position)
+    for _, positions in ipairs(edge.stops[1] and edge.stops or { edge.stops }) do -- One plan, or a list of plans.
+      for part, position in pairs(positions) do
+        stops[part] = stops[part] or {}
+        table.insert(stops[part], position)
+      end
     end
   end
   return start, stops

@@ -15,7 +15,7 @@ local M <const> = {}
 local OPTIONS <const> = { kind = "durable", hyphae = 8 } -- of few keys; each hypha takes some memory of each node
 local RUNS_KEPT <const> = 20
 local KEPT <const> = {
-  "home", "epoch", "positions", "begin", "place", "time_ms", "records", "failed", "holds_back", "moved",
+  "home", "epoch", "positions", "begin", "place", "time_ms", "records", "failed", "holds_back", "moved", "commit",
 }
 local TAKES_MAX <const> = 100
 local RECORD_MAX <const> = 256 * 1024 -- of a failed record, what is kept of it; its place in the source is kept, too

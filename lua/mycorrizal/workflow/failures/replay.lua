@@ -164,8 +164,8 @@ function M.edges_behind(run, record)
   if from then follow(from) end
   local only = {}
   for _, edge in ipairs(run.edges) do
-    only[edge] = record.edge == edge.id
-      or not record.edge and (not from or reached[edge.step.origin or edge.step]) or nil
+    local step <const> = edge.step.origin or edge.step.shared and edge.step.shared.step or edge.step
+    only[edge] = record.edge == edge.id or not record.edge and (not from or reached[step]) or nil
   end
   return only
 end

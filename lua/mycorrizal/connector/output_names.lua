@@ -1,0 +1,65 @@
+-- Checks and prepares the paths of files whose names come from records. A bad name must fail only its own record.
+
+local file <const> = require "mycorrizal.io.file"
+local uv <const> = require "luv"
+
+local M <const> = {}
+
+local NAME_MAX <const>, PATH_MAX <const> = 255, 4000
+
+--- Returns why no file can have this path, or nil. Faults that concern all paths, such as a full disk, are not found.
+---@param root string The destination's directory.
+---@param name string The path below `root`.
+---@return string?
+function M.problem(root, name)
+  if #root + #name > PATH_MAX then return ("the path is longer than %d bytes"):format(PATH_MAX) end
+  local path = root
+  for part, after in name:gmatch "([^/]+)()" do
+    if #part > NAME_MAX then return ("a name in the path is longer than %d bytes"):format(NAME_MAX) end
+    path = path .. "/" .. part
+    local stat <const>, _, code = uv.fs_stat(path)
+    local is_last <const> = after > #name
+    if code == "ENAMETOOLONG" then return "a name in the path is too long for the file system" end
+    if stat and is_last and stat.type == "directory" and not file.is_link(path) then
+      return ("cannot write the file %s, because a directory has that name"):format(path)
+    elseif stat and not is_last and stat.type ~= "directory" then
+      return ("cannot create the directory %s, because a file has that name"):format(path)
+    end
+  end
+end
+
+--- Creates a directory and its missing parents.
+---@param path string
+---@param changed table<string, true> Receives the directories that got a new entry, which the caller must sync.
+---@return true?
+---@return string? message
+---@return string? code
+function M.make_directory(path, changed)
+  if path == "" or file.stat(path) then return true end
+  local parent <const> = path:match "^(.*)/" or "."
+  local ok <const>, reason, kind = M.make_directory(parent, changed)
+  if not ok then return nil, reason, kind end
+  local _, message, code = uv.fs_mkdir(path, tonumber("755", 8))
+  if code and code ~= "EEXIST" then
+    local is_denied <const> = code == "EACCES" or code == "EPERM" or code == "EROFS"
+    return nil, ("cannot create the directory %s: %s"):format(path, message), is_denied and "EDENIED" or "EIO"
+  end
+  changed[parent .. "/"] = true
+  return true
+end
+
+--- Syncs the directories that make_directory() or the caller has listed, and removes them from the list.
+---@param changed table<string, true>
+---@return true?
+---@return string? message
+---@return string? code
+function M.sync_directories(changed)
+  for directory in pairs(changed) do
+    local done <const>, message, code = file.sync_folder(directory)
+    if not done then return nil, message, code end
+    changed[directory] = nil
+  end
+  return true
+end
+
+return M

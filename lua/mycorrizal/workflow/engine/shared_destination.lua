@@ -1,0 +1,144 @@
+-- Lets several sources or branches write to a destination that can have only one writer (`one_writer`), such as a file.
+--
+-- Their edges share one handle and take turns. After a crash, the destination discards everything behind its stored
+-- place, whichever edge wrote it. Each place is therefore stored together with the positions of all edges, in the
+-- record of the edge that flushes. A sequence number identifies the latest of these records.
+
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+---@alias myco.workflow.edge_positions table<string, table<string, table>> Positions by edge and part.
+
+---@class myco.workflow.shared
+---@field step myco.workflow.step
+---@field run table
+---@field edges myco.workflow.edge[]
+---@field ended table<myco.workflow.edge, boolean> The edges whose input has ended.
+---@field handle any
+---@field sequence integer
+---@field positions myco.workflow.edge_positions The positions that belong to the latest place.
+---@field is_locked boolean
+---@field waiting fun()[]
+---@field failure { message: string, code: string? }? A batch was left unfinished, so no later place may be stored.
+
+local function copy(from)
+  local to <const> = {}
+  for key, value in pairs(from) do to[key] = value end
+  return to
+end
+
+-- Waits for this task's turn, and returns a value that ends the turn when it is closed.
+local function lock(shared)
+  while shared.is_locked do
+    task.await(function(callback)
+      shared.waiting[#shared.waiting + 1] = callback
+      return true
+    end)
+  end
+  shared.is_locked = true
+  return setmetatable({}, {
+    __close = function()
+      local waiting <const> = shared.waiting
+      shared.is_locked, shared.waiting = false, {}
+      for _, wake in ipairs(waiting) do wake() end
+    end,
+  })
+end
+
+local function insist(shared, fn, ...) return shared.run.trouble:insist(shared.step.name, fn, ...) end
+
+-- Returns the latest place. Edges that are no longer in the workflow count too, because their records must stay.
+local function load_latest(shared)
+  local latest, commit
+  for _, record in shared.run.store.positions:scan(("%s/%s<"):format(shared.run.name, shared.step.name)) do
+    local place <const> = (record.moved or record).place -- A record that moved here has another machine's place.
+    shared.sequence = math.max(shared.sequence, record.commit and record.commit.sequence or 0)
+    if place and place.sequence and (not latest or place.sequence > latest.sequence) then
+      latest, commit = place, record.commit
+    end
+  end
+  if not latest then return nil end
+  shared.sequence = math.max(shared.sequence, latest.sequence)
+  -- After a rewind or a move, the place has no matching commit, and each edge starts at its own positions.
+  if commit and commit.sequence == latest.sequence then shared.positions = commit.positions end
+  return latest.place
+end
+
+local function open(shared, options, context)
+  if shared.handle then return shared end
+  local own <const> = copy(context)
+  own.place, own.edge = load_latest(shared), shared.step.name
+  own.folder = shared.run:folder(shared.step.name .. "<")
+  local handle <const>, message, code = shared.step.side.open(options, own)
+  if not handle then return nil, message, code end
+  shared.handle = handle
+  return shared
+end
+
+-- Retries happen within the turn, so that no other edge stores a place in the middle of this batch.
+local function write(shared, edge, batch, at)
+  local _ <close> = lock(shared)
+  if shared.failure then return nil, shared.failure.message, shared.failure.code end
+  shared.failure = { message = "a write was interrupted", code = "EINVAL" }
+  local done, result, code = insist(shared, shared.step.side.write, shared.handle, batch, at)
+  if done and result and result[1] then done, result, code = at.keep(result) end
+  if not done then
+    shared.failure = { message = result, code = "EINVAL" }
+    return nil, result, code
+  end
+  shared.failure, edge.written[at.part] = nil, at.to
+  return true
+end
+
+local function flush(shared, edge, is_end)
+  local _ <close> = lock(shared)
+  if shared.failure then return nil, shared.failure.message, shared.failure.code end
+  local side <const>, store <const> = shared.step.side, shared.run.store
+  local positions <const>, have_all_ended = copy(shared.positions), true
+  shared.ended[edge] = is_end
+  for _, each in ipairs(shared.edges) do
+    positions[each.id], have_all_ended = copy(each.written), have_all_ended and shared.ended[each] == true
+  end
+  local place <const>, problem, kind = side.flush(shared.handle, have_all_ended)
+  if not place and problem then return nil, problem, kind end
+  shared.sequence, shared.positions = shared.sequence + 1, positions
+  edge.record.place = { sequence = shared.sequence, place = place }
+  edge.record.commit = { sequence = shared.sequence, positions = positions }
+  local done, message, code = store:put(edge.record)
+  if done and place and side.stored then done, message, code = side.stored(shared.handle, place) end
+  if not done then return nil, message, code end
+  return edge.record.place
+end
+
+local function close(shared)
+  if shared.handle then shared.step.side.close(shared.handle) end
+  shared.handle = nil
+end
+
+--- Makes an edge share its destination with the other edges of the same step.
+---@param edge myco.workflow.edge A new edge, which is not yet in its run's list of edges.
+function M.attach(edge)
+  local step <const> = edge.step
+  ---@type myco.workflow.shared
+  local shared = {
+    step = step, run = edge.run, edges = {}, ended = {}, sequence = 0, positions = {}, is_locked = false, waiting = {},
+  }
+  for _, other in ipairs(edge.run.edges) do
+    if other.step.shared and other.step.shared.step == step then shared = other.step.shared end
+  end
+  shared.edges[#shared.edges + 1] = edge
+  local side <const> = setmetatable({
+    open = function(options, context) return open(shared, options, context) end,
+    reached = function() return shared.positions[edge.id] or {} end,
+    write = function(_, batch, at) return write(shared, edge, batch, at) end,
+    flush = function(_, is_end) return flush(shared, edge, is_end) end,
+    due = function() return not shared.is_locked and step.side.due ~= nil and step.side.due(shared.handle) end,
+    urgent = function() return step.side.urgent ~= nil and step.side.urgent(shared.handle) end,
+    stored = false,
+    close = close,
+  }, { __index = step.side })
+  edge.step = setmetatable({ side = side, shared = shared }, { __index = step })
+end
+
+return M

@@ -1,0 +1,55 @@
+-- Compresses the text of an output file. The file is a series of complete gzip members or zstd frames, so it is valid
+-- at every stored place, and it can be truncated to that place and continued.
+
+local core <const> = require "mycorrizal.core"
+
+local M <const> = {}
+
+local MEMBER_SIZE <const> = 1 << 18 -- Small batches are collected up to this size, so that they compress well.
+
+---@class connectors.file.compressor
+---@field size integer Bytes of text that are not in the file yet.
+---@field private packing "gzip"|"zstd"
+---@field private output connectors.file.output
+---@field private texts string[]
+local Compressor <const> = {}
+Compressor.__index = Compressor
+
+---@param output connectors.file.output
+---@param packing "gzip"|"zstd"
+---@return connectors.file.compressor
+function M.new(output, packing)
+  return setmetatable({ output = output, packing = packing, texts = {}, size = 0 }, Compressor)
+end
+
+--- Writes the collected text to the file. After an error, it can be called again.
+---@return true?
+---@return string? message
+---@return string? code
+function Compressor:drain()
+  if self.size == 0 then return true end
+  local pack <const> = assert(core.pack_open(self.packing))
+  local member <const> = assert(core.pack_next(pack, table.concat(self.texts), true))
+  core.pack_close(pack)
+  local ok <const>, message, code = self.output:add(member)
+  if ok then self.texts, self.size = {}, 0 end
+  return ok, message, code
+end
+
+--- Adds the records of a batch. After an error, none of them were added.
+---@param batch myco.record.batch
+---@param writer myco.record.writer?
+---@return true?
+---@return string? message
+---@return string? code
+function Compressor:write(batch, writer)
+  if self.size >= MEMBER_SIZE then
+    local ok <const>, message, code = self:drain()
+    if not ok then return nil, message, code end
+  end
+  local text <const> = writer and batch:write(writer) or batch:json()
+  self.texts[#self.texts + 1], self.size = text, self.size + #text
+  return true
+end
+
+return M

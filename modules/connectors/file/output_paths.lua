@@ -1,0 +1,60 @@
+-- The names of rotated and hidden output files.
+
+local file <const> = require "mycorrizal.io.file"
+local loop <const> = require "mycorrizal.io.loop"
+
+local M <const> = {}
+
+-- The first of NAME, NAME-2, … that is free.
+local function free(name, extension)
+  local path, number = name .. extension, 2
+  while file.stat(path) do
+    path, number = ("%s-%d%s"):format(name, number, extension), number + 1
+  end
+  return path
+end
+
+-- orders.csv.gz → orders, .csv.gz
+local function split_name(path)
+  local stem <const>, extension = path:match("^(.*[^/])(%.%w+)$")
+  if not stem then return path, "" end
+  local inner_stem <const>, inner = stem:match("^(.*[^/])(%.%a+)$")
+  if inner and (extension == ".gz" or extension == ".zst") then return inner_stem, inner .. extension end
+  return stem, extension
+end
+
+-- orders.jsonl → orders-20261224T183000.jsonl
+function M.dated(path, began)
+  local stem, extension = split_name(path)
+  return free(stem .. os.date("!-%Y%m%dT%H%M%S", began), extension)
+end
+
+-- One that no other file had: a stored place may still say that a file of its name is finished.
+function M.hidden(path)
+  local folder, name = path:match("^(.*/)([^/]*)$")
+  return ("%s.%s.%x-%x.part"):format(folder, name, math.floor(loop.wall_ms()), math.random(1 << 32))
+end
+
+-- Whether this destination or a tool such as logrotate may have given the file at `path` this name.
+local function is_rotation(name, path)
+  local base <const> = path:match "[^/]*$"
+  local stem <const> = split_name(base)
+  if name == base or name:sub(1, #stem) ~= stem then return false end
+  return name:find("^[-._]?%d", #stem + 1) or name:sub(1, #base) == base and name:find("^[-._~]", #base + 1)
+end
+
+-- Rotation may have renamed it.
+function M.find(target, device, inode, path)
+  local paths, folder = { path }, target:match "^.*/"
+  local there <const> = file.stat(path)
+  if there and there.ino == inode and there.dev == device then return path end
+  for name in file.entries(folder) do
+    if is_rotation(name, target) then paths[#paths + 1] = folder .. name end
+  end
+  for _, each in ipairs(paths) do
+    local stat = file.stat(each)
+    if stat and stat.ino == inode and stat.dev == device then return each end
+  end
+end
+
+return M

@@ -1,0 +1,98 @@
+-- The objects of one part when the key contains record fields: one object per distinct key. They are completed
+-- together, one after the other, and carry the same mark. So the last object exists only if all of them exist.
+
+local objects <const> = require "connectors.s3.upload"
+
+local M <const> = {}
+
+local BUFFER_MAX <const> = 1 << 18 -- An object gets a compressor and an upload only when it has this much text.
+
+---@class connectors.s3.member
+---@field template string The key with its fields filled in, but not the other placeholders.
+---@field writer myco.record.writer?
+---@field texts string[]
+---@field buffered integer
+---@field made connectors.s3.made?
+
+---@class connectors.s3.object_set
+---@field size integer Bytes of all objects so far.
+---@field mark string
+---@field members connectors.s3.member[]
+---@field private by_template table<string, connectors.s3.member>
+---@field private finished integer
+---@field private client connectors.s3.client
+---@field private packing "gzip"|"zstd"|nil
+---@field private key_of fun(template: string): string
+local Set <const> = {}
+Set.__index = Set
+
+---@param client connectors.s3.client
+---@param packing "gzip"|"zstd"|nil
+---@param key_of fun(template: string): string
+---@return connectors.s3.object_set
+function M.new(client, packing, key_of)
+  return setmetatable({
+    client = client, packing = packing, key_of = key_of, size = 0, mark = ("%016x"):format(math.random(0)),
+    members = {}, by_template = {}, finished = 0,
+  }, Set)
+end
+
+---@param member connectors.s3.member
+---@return connectors.s3.made
+function Set:drain(member)
+  local made <const> = member.made or objects.new(self.client, self.key_of(member.template), self.packing)
+  member.made, made.mark = made, self.mark
+  if member.buffered == 0 then return made end
+  local before <const> = made.size
+  made:add(table.concat(member.texts))
+  self.size = self.size + made.size - before - member.buffered
+  member.texts, member.buffered = {}, 0
+  return made
+end
+
+--- Adds the records of a batch to one object.
+---@param template string
+---@param batch myco.record.batch
+---@param new_writer fun(): myco.record.writer?
+function Set:add(template, batch, new_writer)
+  local member = self.by_template[template]
+  if not member then
+    member = { template = template, writer = new_writer(), texts = {}, buffered = 0 }
+    self.members[#self.members + 1], self.by_template[template] = member, member
+  end
+  local text <const> = member.writer and batch:write(member.writer) or batch:json()
+  member.texts[#member.texts + 1], member.buffered, self.size = text, member.buffered + #text, self.size + #text
+  if member.buffered >= BUFFER_MAX then self:drain(member) end
+end
+
+--- Sends the parts that are ready.
+---@return true?
+---@return string? message
+---@return string? code
+function Set:make_room()
+  for _, member in ipairs(self.members) do
+    if member.made then
+      local done <const>, message, code = member.made:make_room()
+      if not done then return nil, message, code end
+    end
+  end
+  return true
+end
+
+--- Completes all objects. After an error, it can be called again.
+---@param after_each fun()
+---@return true?
+---@return string? message
+---@return string? code
+function Set:finish(after_each)
+  while self.finished < #self.members do
+    local member <const> = self.members[self.finished + 1]
+    local done <const>, message, code = self:drain(member):finish()
+    if not done then return nil, message, code end
+    self.finished, member.made = self.finished + 1, nil
+    after_each()
+  end
+  return true
+end
+
+return M

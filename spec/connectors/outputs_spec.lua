@@ -1,0 +1,125 @@
+-- Catches an output whose content contradicts its name, a record that escapes its directory or blocks later records,
+-- and a formula that reaches a spreadsheet.
+
+local connector <const> = require "spec.support.connector"
+local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
+
+describe("an output", function()
+  local folder
+  before_each(function()
+    folder = helper.new_folder()
+    assert(require("luv").fs_mkdir(folder .. "/own", 493))
+  end)
+  after_each(function() helper.remove(folder) end)
+
+  local function shell(command)
+    return helper.run_program({ "sh", "-c", 'cd "$1" && ' .. command, "sh", folder, helper.build }).out
+  end
+
+  local function open(options, place, start)
+    return connector.destination("file", options, {
+      folder = folder .. "/own", base = folder, place = place, start = start,
+    })
+  end
+
+  local function commit(output, is_end)
+    local place <const> = json.decode(json.encode(assert(output.side.flush(output.handle, is_end))))
+    assert(output.side.stored(output.handle, place))
+    return place
+  end
+
+  -- Returns the stored place and the rejected records.
+  local function write(options, records, place, start)
+    local output <const> = assert(open(options, place, start))
+    local _, failures = assert(output:write(records))
+    local stored <const> = commit(output, true)
+    output:close()
+    return stored, failures
+  end
+
+  local function forget() shell "rm own/*" end
+
+  it("gets the format of its name, and continues in it after a crash", function()
+    for name, command in pairs { ["a.csv"] = "cat", ["a.CSV.gz"] = "gzip -dc", ["a.tsv.zst"] = "zstd -dc" } do
+      local place <const> = write({ path = name }, '{"a":1,"b":2}\n')
+      write({ path = name }, '{"a":0,"b":0}\n', place)
+      write({ path = name }, '{"b":4,"a":3}\n', place)
+      assert.equal(("a,b\n1,2\n3,4\n"):gsub(",", name:find "tsv" and "\t" or ","), shell(command .. " " .. name))
+      forget()
+    end
+    assert.matches("cannot write the format", (select(2, open { path = "a.parquet" })))
+  end)
+
+  it("keeps the format that it has", function()
+    for name, case in pairs {
+      ["a.csv"] = { '{"a":1}\n', '{"a":3,"b":4}\n' }, ["a.gz"] = { '{"a":1}\n', '{"a":3,"b":4}\n' },
+      ["a.parquet"] = { '{"a":1}\n', '{"a":3,"b":4}\n' }, ["b.csv"] = { "b;a\n2;1", "\n4;3\n" },
+    } do
+      helper.write(folder .. "/" .. name, case[1])
+      write({ path = name }, '{"a":3,"b":4}\n')
+      assert.equal(case[1] .. case[2], shell("cat " .. name))
+      forget()
+    end
+  end)
+
+  it("keeps JSON Lines in the later files of an output whose place has no layout", function()
+    local place <const> = write({ path = "a.csv", format = "jsonl", whole = true }, '{"a":1}\n')
+    place.layout, place.path = nil, nil
+    write({ path = "a.csv", whole = true }, '{"a":2}\n', place)
+    assert.equal('{"a":2}\n', shell "cat a-*.csv")
+  end)
+
+  it("guards formulas on request, and leaves numbers alone", function()
+    local options <const> = { path = "a.csv", guard_formulas = true }
+    local place <const> = write(options, '{"=a":"=1+1"}\n{"=a":"-5"}\n{"=a":-6}\n{"=a":" @x"}\n{"=a":"x;=1"}\n')
+    write(options, '{"=a":"-1+\\"2"}\n', place)
+    assert.equal('"\'=a"\n"\'=1+1"\n-5\n-6\n"\' @x"\n"x;=1"\n"\'-1+""2"\n', shell "cat a.csv")
+  end)
+
+  describe("with fields in its path", function()
+    local OPTIONS <const> = { path = "{k}/x.csv", template = true, max_open = 2 }
+
+    it("stays in its directory, and fails only the records that have no possible path", function()
+      shell "mkdir out elsewhere && ln -s ../elsewhere out/link && touch out/taken"
+      local _, failures = write({ path = "out/{k}/x.jsonl", template = true, follow_links = false },
+        { { k = "link" }, { k = "../up" }, { other = 1 }, { k = "taken" }, { k = "a*" } })
+      assert.same({ 1, 3, 4 }, { failures[1].row, failures[2].row, failures[3].row })
+      assert.equal("./out/%2E.%2Fup/x.jsonl\n./out/a*/x.jsonl\n", shell "find . -name x.jsonl | LC_ALL=C sort")
+    end)
+
+    it("limits the open files, and discards uncommitted records from closed files too", function()
+      local output <const> = assert(open(OPTIONS))
+      assert(output:write { { k = "a" }, { k = "b" }, { k = "c" } })
+      local place <const> = commit(output)
+      assert.equal(2, #place.open)
+      assert(output:write { { k = "a" }, { k = "b" }, { k = "c" }, { k = "d" } })
+      assert(output:write { { k = "b" }, { k = "c" } })
+      output:close()
+      write(OPTIONS, { { k = "a" } }, place)
+      assert.equal("k\na\na\nk\nb\nk\nc\n", shell "cat */x.csv")
+    end)
+
+    it("truncates no file when the workflow is rewound", function()
+      write(OPTIONS, { { k = "a" } })
+      write(OPTIONS, { { k = "a" } }, nil, "start")
+      assert.equal("k\na\na\n", shell "cat a/x.csv")
+    end)
+  end)
+
+  it("of documents rejects a name that no file can have, and writes the others", function()
+    local output <const> = assert(connector.destination("documents", { path = "docs" }, { base = folder }))
+    local records <const> = {}
+    for i, name in ipairs { "a", "a/b", ("n"):rep(256), "d/e", "d", ("n"):rep(255) } do
+      records[i] = { name = name, content = "x" }
+    end
+    local _, failures = assert(output:write(records))
+    assert.same({ 3, 2, 3, 5 }, { #failures, failures[1].row, failures[2].row, failures[3].row })
+    assert.equal("xxx", shell "cat docs/a docs/d/e docs/nn*")
+  end)
+
+  it("ends the run when standard output is closed", function()
+    helper.write(folder .. "/w.lua", 'return { { "generate", count = 200000 }, { "stdout" } }')
+    assert.matches("standard output was closed", shell '"$2/bin/mycorrizal" workflow run w.lua 2>log | true; cat log')
+  end)
+end)

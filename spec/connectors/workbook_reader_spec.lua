@@ -42,9 +42,8 @@ describe("the workbook reader", function()
   end)
 
   it("follows relationships, and accepts any spelling of XML and ZIP", function()
-    for _, name in ipairs { "odd", "utf-16", "zip64" } do
-      assert.same({ '{"ab":"<1>😀","n":0.5}\n{"ab":"","n":1234567890123456789}\n{"ab":"NaN","n":100}\n' }, { read(name) })
-    end
+    local expected <const> = '{"ab":"<1>😀","n":0.5}\n{"ab":"","n":1234567890123456789}\n{"ab":"NaN","n":100}\n'
+    for _, name in ipairs { "odd", "utf-16", "zip64" } do assert.same({ expected }, { read(name) }) end
   end)
 
   it("skips remarks above the header, and no other rows", function()
@@ -62,7 +61,7 @@ describe("the workbook reader", function()
   end)
 
   it("converts the columns that `types` names, and fails only a row that does not convert", function()
-    local path <const> = helper.write(folder .. "/typed.lua", [[return { { "file", path = "title.xlsx",
+    local path <const> = helper.write(folder .. "/typed.lua", [[return { { "file", path = "title.xlsx", header = 4,
       types = { zip = "integer" } }, { "stdout" } }]])
     local ran <const> = helper.run_program { helper.build .. "/bin/mycorrizal", "workflow", "run", path, "--once" }
     assert.equal('{"name":"Bo","city":"Lyon","zip":69001}\n', ran.out)

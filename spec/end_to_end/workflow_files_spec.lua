@@ -162,7 +162,7 @@ describe("a workflow from files into files", function()
     assert(ok, raised)
   end)
 
-  it("joins two sources, and lets no two ways write one file", function()
+  it("joins two sources into one file, and lets no two steps write one file", function()
     local joined <const> = [[return {
       { "file", name = "a", path = "a.jsonl" }, { "file", name = "b", path = "b.jsonl" },
       { "filter", name = "both", after = { "a", "b" }, where = "n > 0" }, { %s },
@@ -178,8 +178,15 @@ describe("a workflow from files into files", function()
     local process <const> = helper.spawn {
       PROGRAM, "workflow", "run", path "move.lua", "--once", "--from", "start", "--yes",
     }
-    assert.equal(1, process:wait_end())
-    assert.matches("give each destination its own file", process.err)
+    assert.equal(0, process:wait_end())
+    local written <close> = assert(io.open(path "out.jsonl"))
+    local in_file <const> = numbers_in(written:read "a")
+    table.sort(in_file)
+    assert.same({ 1, 2 }, in_file)
+    define(joined:format '"file", name = "x", path = "same.jsonl" }, { "file", name = "y", path = "same.jsonl"')
+    local twice <const> = helper.spawn { PROGRAM, "workflow", "run", path "move.lua", "--once" }
+    assert.equal(1, twice:wait_end())
+    assert.matches("give each destination its own file", twice.err)
   end)
 
   it("says what it took a file for", function()

@@ -179,8 +179,8 @@ describe("a workflow from files into files", function()
       PROGRAM, "workflow", "run", path "move.lua", "--once", "--from", "start", "--yes",
     }
     assert.equal(0, process:wait_end())
-    local written <close> = assert(io.open(path "out.jsonl"))
-    local in_file <const> = numbers_in(written:read "a")
+    local output <close> = assert(io.open(path "out.jsonl"))
+    local in_file <const> = numbers_in(output:read "a")
     table.sort(in_file)
     assert.same({ 1, 2 }, in_file)
     define(joined:format '"file", name = "x", path = "same.jsonl" }, { "file", name = "y", path = "same.jsonl"')

@@ -119,9 +119,10 @@ describe("over HTTP", function()
     end
     assert.same({ 1, 2, 3, 4, 5 }, ids())
     assert.same({}, ids())
+    assert.same({}, ids())
     largest = 8
     assert.same({ 6, 7, 8 }, ids())
-    assert.same({ "0+0", "0+2", "0+4", "same", "5+0", "5+2" }, asked)
+    assert.same({ "0+0", "0+2", "0+4", "5+0", "same", "5+0", "5+2" }, asked)
   end)
 
   it("a page elsewhere is not asked for, and an answer for people is said", function()

@@ -9,18 +9,21 @@
 -- count as no pages of their own (`again`); then all go on where it is.
 
 local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
-local beside <const> = require "mycorrizal.connector.relative_path"
+local core <const> = require "mycorrizal.core"
+local endpoints <const> = require "mycorrizal.connector.http_endpoint"
+local etags <const> = require "connectors.http-poll.etags"
 local form <const> = require "mycorrizal.connector.format_detection"
-local http <const> = require "mycorrizal.io.http"
-local json <const> = require "mycorrizal.json"
+local http_client <const> = require "mycorrizal.io.http_client"
 local loop <const> = require "mycorrizal.io.loop"
+local paging <const> = require "connectors.http-poll.paging"
 local record <const> = require "mycorrizal.record"
 local redact <const> = require "mycorrizal.redact"
 local task <const> = require "mycorrizal.task"
-local text <const> = require "mycorrizal.text"
+local watermark <const> = require "connectors.http-poll.watermark"
 
 local PART <const> = "answers"
-local WORDS_MAX <const> = 200
+local VISITED_MAX <const> = 10000
+local EXPIRED <const> = { [400] = true, [404] = true, [410] = true, [422] = true } -- Statuses for an expired cursor.
 
 local OPTIONS <const> = {
   url = { type = "string", required = true, address = true, doc = "URL to poll, starting with http:// or https://" },
@@ -33,123 +36,78 @@ local OPTIONS <const> = {
     doc = "response field, such as meta.next, that holds the URL or the cursor of the next page (default: use the Link "
       .. "header)",
   },
-  page = { type = "string", doc = "name of the query parameter in which to send the next page's cursor (see `next`)" },
-  headers = {
-    type = "table", default = {}, address = true, doc = 'additional request headers, such as { ["X-Shop"] = "berlin" }',
+  page = {
+    type = "string",
+    doc = "name of the query parameter in which to send the next page's cursor (see `next`), or its number or offset "
+      .. "(see `paging`)",
   },
-  token = {
-    type = "string", secret = true, address = true,
-    doc = 'bearer token for the Authorization header; use secret "FILE" to read it from a file',
+  paging = {
+    type = "string", choices = { "number", "offset" },
+    doc = "count pages (number) or records (offset) in the query parameter `page`, until a page is empty",
   },
-  ca = {
-    type = "string", address = true, doc = "file of CA certificates to trust (default: the system's CA certificates)",
+  unique = {
+    type = "string",
+    doc = "field that tells apart records with the same value in `by` (default: the whole record, unless `by` is id)",
   },
-  timeout = { type = "duration", default = "30s", min = 0.001, doc = "maximum time to wait for a response" },
   page_max = { type = "size", default = "16MiB", max = 48 << 20, doc = "maximum size of one response page" },
 }
 for name, option in pairs(form.options) do OPTIONS[name] = option end
+for name, option in pairs(endpoints.options) do OPTIONS[name] = option end
 
----@alias connectors.http_poll.at { offset: integer, again: integer?, value: string?, high: string?, next: string?,
---- etag: string? }
+---@alias connectors.http_poll.single { url: string, etag: string, read_ms: integer }
+
+---@class connectors.http_poll.at
+---@field offset integer The number of pages read.
+---@field again integer?
+---@field next string? The URL of the next page, during a poll.
+---@field page integer? The number of that page within the poll.
+---@field value string? The highest value of `by` in the completed polls. See watermark.lua.
+---@field ties string?
+---@field high string? The highest value of `by` so far, during a poll.
+---@field high_ties string?
+---@field pages string? See etags.lua.
+---@field single connectors.http_poll.single?
+---@field etag string? The first page's ETag, as earlier versions stored it.
+---@field is_upgraded boolean? `pages` has been filled in for `etag`.
 
 ---@class connectors.http_poll
----@field private options table
----@field private context table
----@field private fields table<string, string>
----@field private at connectors.http_poll.at the position
----@field private stops connectors.http_poll.at[] where destinations are already
----@field private due_ms number when to ask again
----@field private batch myco.record.batch
+---@field options table
+---@field context table
+---@field endpoint myco.http_endpoint
+---@field at connectors.http_poll.at the position
+---@field stops connectors.http_poll.at[] where destinations are already
+---@field due_ms number when to ask again
+---@field batch myco.record.batch
+---@field known table<integer, { url: string, etag: string, following: string }> Pages that have a next page.
+---@field visited table<string, true> Hashes of this poll's pages, to detect a loop.
+---@field is_link_fresh boolean? The link to the next page has just arrived, so it has not expired.
+---@field restarted_at integer? The page at which this poll was restarted.
+---@field is_done boolean?
 
 local function is_before(a, b)
   return a.offset < b.offset or a.offset == b.offset and (a.again or 0) < (b.again or 0)
 end
 
+local function copy_of(position)
+  local copy <const> = { offset = 0 }
+  for name, value in pairs(position) do copy[name] = value end
+  return copy
+end
+
 local function open(options, context)
-  local address <const>, message, code = http.parse_url(options.url)
-  if not address then return nil, message, code end
-  local fields = { Accept = "application/json, */*;q=0.5" }
-  for name, value in pairs(options.headers) do fields[name] = tostring(value) end
-  if options.token then fields.Authorization = "Bearer " .. options.token end
-  local at = { offset = 0 }
-  for name, value in pairs(context.positions[PART] or {}) do at[name] = value end
-  return {
-    options = options, context = context, fields = fields, at = at, due_ms = 0, batch = context.engine:batch(),
-    stops = ahead.stops(context, PART, is_before),
+  if options.paging and (options.next or not options.page) then
+    return nil, "`paging` needs the name of a query parameter in `page`, and cannot be combined with `next`", "EINVAL"
+  end
+  local endpoint <const>, message, code = endpoints.new(options, context)
+  if not endpoint then return nil, message, code end
+  local self <const> = {
+    options = options, context = context, endpoint = endpoint, at = copy_of(context.positions[PART] or {}), due_ms = 0,
+    batch = context.engine:batch(), stops = ahead.stops(context, PART, is_before), known = {}, visited = {},
   }
-end
-
--- ── Addresses ──
-
-local function escape(value)
-  return (value:gsub("[^%w%-._~]", function(char) return ("%%%02X"):format(char:byte()) end))
-end
-
-local function with_parameter(url, name, value)
-  local before, after = url:match "^([^?]*)%??(.*)$"
-  local kept = {}
-  for part in after:gmatch "[^&]+" do
-    if part:match "^[^=]*" ~= name then kept[#kept + 1] = part end
+  if self.at.next and not paging.within_origin(self, self.at.next) then -- The option `url` has changed.
+    self.at.next, self.at.page = nil, nil
   end
-  kept[#kept + 1] = ("%s=%s"):format(name, escape(value))
-  return ("%s?%s"):format(before, table.concat(kept, "&"))
-end
-
--- An address as one that names another means it; nil: it leads to another host, and the token stays here.
-local function follow(url, named)
-  local origin <const> = url:match "^https?://[^/?#]+"
-  if named:find "^https?://" then return named:match "^https?://[^/?#]+" == origin and named or nil end
-  if named:sub(1, 1) == "/" then return origin .. named end
-  if named:sub(1, 1) == "?" then return url:match "^[^?]*" .. named end
-  return url:match "^[^?]*/" .. named
-end
-
-local function inside(value, path)
-  for name in path:gmatch "[^.]+" do value = type(value) == "table" and value[name] or nil end
-  return value
-end
-
--- The next page; nil: this was the last. A message: it can't be had.
-local function next_of(self, url, response)
-  local options <const> = self.options
-  local named = (response.fields.link or ""):match '<([^>]*)>%s*;[^,]*rel="?next"?'
-  if options.next then
-    local found = inside(json.decode(response.body), options.next)
-    named = found and found ~= "" and tostring(found) or nil
-    if named and options.page then return with_parameter(url, options.page, named) end
-  end
-  if not named then return nil end
-  local address <const> = follow(url, named)
-  return address, not address and ("the link to the next page points to a different server and is not followed: %s")
-    :format(redact.text(named)) or nil
-end
-
--- ── Asking ──
-
-local function ask(self, url)
-  local session <close>, message, code = http.dial(url, beside(self.options.ca, self.context))
-  if not session then return nil, message, code end
-  session:allow(self.options.page_max)
-  local fields <const> = { Connection = "close" }
-  for name, value in pairs(self.fields) do fields[name] = value end
-  if not self.at.next then fields["If-None-Match"] = self.at.etag end
-  return session:request("GET", assert(http.parse_url(url)).target, nil, fields)
-end
-
--- A page; false: nothing has changed.
-local function get(self, url)
-  local response <const>, message, code = task.deadline(self.options.timeout, ask, self, url)
-  if not response then return nil, ("%s: %s"):format(redact.text(url), message), code end
-  local status <const> = response.status
-  if status == 200 then return response end
-  if status == 304 or status == 204 then return false end
-  local body <const> = redact.text(response.body, http.secrets_of(url, self.fields))
-  local words <const> = text.printable((body:gsub("%s+", " "):sub(1, WORDS_MAX)))
-  local wait <const> = tonumber(response.fields["retry-after"])
-  if wait then self.due_ms = loop.now_ms() + math.min(wait, 3600) * 1000 end
-  local is_passing <const> = status == 408 or status == 429 or status >= 500
-  return nil, ("%s returned status %d: %s"):format(redact.text(url), status, words),
-    is_passing and "EBUSY" or "EDENIED"
+  return self
 end
 
 -- ── Records ──
@@ -163,8 +121,7 @@ local function parse(self, body)
   local found
   found, message, code = sniff:found()
   if not found then
-    return nil, ("cannot detect the format of the response from %s: %s"):format(redact.text(self.options.url), message),
-      code
+    return nil, "cannot detect the format of the response: " .. message, code
   end
   local batch <const> = self.batch
   batch:turn()
@@ -181,81 +138,142 @@ local function parse(self, body)
   return batch
 end
 
-local function is_newer(value, than)
-  if not than then return true end
-  local first, second = tonumber(value), tonumber(than)
-  if first and second then return first > second end
-  return value > than
+-- ── Pages ──
+
+---@class connectors.http_poll.page
+---@field batch myco.record.batch
+---@field following string? The URL of the next page.
+---@field response myco.io.http_client.response? Absent if the status was 204 or 304.
+
+local function empty_batch(self)
+  self.batch:turn()
+  return self.batch
 end
 
--- Drops what came before, and what lies beyond `most`; the largest value so far.
-local function keep_new(self, batch, most)
-  local by <const>, high = self.options.by, self.at.high or self.at.value
-  if not by then return nil end
-  for row, value in pairs(batch:column(by)) do
-    if value and is_newer(value, self.at.value) and not (most and is_newer(value, most)) then
-      high = is_newer(value, high) and value or high
-    elseif value then
-      batch:drop(row)
-    end
+-- A server that ignores the page parameter, or whose links form a cycle, would be read without end.
+local function is_repeated(self, url, batch)
+  local hash <const> = core.hash((self.options.paging and "" or url) .. batch:json())
+  if self.visited[hash] then return true end
+  if self.options.paging or (self.at.page or 1) % VISITED_MAX == 0 then self.visited = {} end
+  self.visited[hash] = true
+  return false
+end
+
+local function read_page(self, url, response)
+  local shown <const> = redact.text(url)
+  if self.at.next and self.options.records and not response.body:find "%S" then
+    return nil, shown .. " returned an empty body instead of a page", "EPROTO", true
   end
-  return high
+  local batch, message, code = parse(self, response.body)
+  if not batch then return nil, ("%s: %s"):format(shown, message), code, true end
+  local count <const> = batch:count() + #batch:failures()
+  local following
+  following, message = paging.next_url(self, url, response, count)
+  if message then return nil, ("%s: %s"):format(shown, message), "EINVAL" end
+  if following == url and count == 0 then following = nil end -- Some APIs repeat the last cursor at the end.
+  if following and is_repeated(self, url, batch) then
+    return nil, shown .. " repeats an earlier page: check the options `next`, `page` and `paging`", "EINVAL"
+  end
+  return { batch = batch, following = following, response = response }
 end
 
-local function url_now(self)
-  local options <const>, at = self.options, self.at
-  local following <const> = at.next and follow(options.url, at.next) -- `url` may be another one now
-  if following then return following end
-  return options.since and at.value and with_parameter(options.url, options.since, at.value) or options.url
+---@return connectors.http_poll.page?
+---@return string? message
+---@return string? code
+---@return boolean? may_be_expired The error is one that an expired cursor causes.
+local function fetch(self, url)
+  local etag <const>, following <const> = etags.condition(self, url)
+  local response <const>, message, code = self.endpoint:request(
+    { url = url, response_max = self.options.page_max, headers = { ["If-None-Match"] = etag } },
+    { Accept = "application/json, */*;q=0.5" })
+  if not response then return nil, code == "ETOOBIG" and message .. ": raise `page_max`" or message, code end
+  local status <const> = response.status
+  if status == 200 or status == 203 then return read_page(self, url, response) end
+  if status == 204 then return { batch = empty_batch(self) } end
+  if status == 304 and etag then return { batch = empty_batch(self), following = following } end
+  self.due_ms = loop.now_ms() + (http_client.retry_after(response) or 0) * 1000
+  return nil, ("%s returned status %s"):format(redact.text(url), message or status),
+    endpoints.is_transient(status) and "EBUSY" or "EDENIED", EXPIRED[status]
+end
+
+-- Restarts the poll after an error that an expired cursor causes. If the poll then fails again without getting further,
+-- the cursor was not the cause, and the error stands.
+local function restart(self, message)
+  local page <const> = self.at.page or 2
+  if not self.at.next or self.options.paging or self.is_link_fresh or page <= (self.restarted_at or 0) then
+    return false
+  end
+  self.context.log("warn", message .. "; the cursor may have expired, so the poll restarts at its first page")
+  self.at = copy_of(self.at)
+  self.at.next, self.at.page, self.restarted_at, self.known, self.visited = nil, nil, page, {}, {}
+  return true
+end
+
+-- Drops the page's records that were already delivered, and returns the position after the page.
+local function position_after(self, url, page, limit)
+  local at <const>, to <const> = self.at, copy_of(self.at)
+  if page.response then
+    local is_unchanged
+    is_unchanged, to.pages, to.etag = etags.compare(self, page.response)
+    if is_unchanged then empty_batch(self) end
+    if not limit then to.single = etags.remember(self, url, page.response, page.following) end
+  end
+  to.high, to.high_ties = watermark.keep_new(page.batch, self.options, at, limit)
+  if to.high_ties == watermark.ALL_TIES and (at.high_ties or at.ties) ~= watermark.ALL_TIES then
+    self.context.log("warn", ("more than %d records have the same value in the field %s, so later records with that "
+      .. "value are not delivered"):format(watermark.TIES_MAX, self.options.by))
+  end
+  to.next, to.page = page.following, page.following and (at.page or not at.next and 1) and (at.page or 1) + 1 or nil
+  return to
 end
 
 -- A page for those who are behind the nearest stop.
-local function catch_up(self, batch, following)
+local function catch_up(self, url, page)
   local at <const>, to <const> = self.at, self.stops[1]
-  local again <const> = {
-    offset = at.offset, again = (at.again or 0) + 1, next = following, value = at.value,
-    high = keep_new(self, batch, to.high or to.value),
-  }
+  local again <const> = position_after(self, url, page, to)
+  again.again = (at.again or 0) + 1
+  local following <const> = page.following
   local is_there <const> = not following or following == to.next and at.value == to.value or not is_before(again, to)
   self.at = is_there and table.remove(self.stops, 1) or again
-  return batch, PART, self.at
+  if is_there then self.visited = {} end
+  return page.batch, PART, self.at
+end
+
+-- Moves the position past a page. Returns false if the page has no new records and the position stays the same.
+local function advance(self, url, page)
+  local at <const>, to <const> = self.at, position_after(self, url, page)
+  to.offset, to.again = at.offset + 1, nil
+  if not page.following then
+    if self.options.by then to.value, to.ties = to.high, to.high_ties end
+    to.high, to.high_ties, to.is_upgraded = nil, nil, to.etag and to.pages and true
+    self.due_ms, self.is_done = loop.now_ms() + self.options.every * 1000, true
+    self.restarted_at, self.visited = nil, {}
+  end
+  local has_changed <const> = to.next or at.next or to.ties ~= at.ties or to.pages ~= at.pages or to.single ~= at.single
+  if has_changed or page.batch:count() > 0 or page.batch:failures()[1] then self.at = to end
+  return self.at == to
 end
 
 local function read(self)
-  local options <const> = self.options
-  while true do
-    if self.context.once and self.is_done then return nil end
+  while not (self.context.once and self.is_done) do
     if loop.now_ms() < self.due_ms then task.sleep((self.due_ms - loop.now_ms()) / 1000) end
-    local url <const> = url_now(self)
-    local response, message, code = get(self, url) ---@type any, any, any
-    if response == nil then return nil, message, code end
-    local following, batch
-    if response then
-      following, message = next_of(self, url, response)
-      if message then return nil, message, "EINVAL" end
-      batch, message, code = parse(self, response.body)
-      if not batch then return nil, message, code end
-    end
-    if self.stops[1] then return catch_up(self, batch or self.context.engine:batch(), following) end
-    if not following then self.due_ms, self.is_done = loop.now_ms() + options.every * 1000, true end
-    if batch then
-      local high <const>, offset <const> = keep_new(self, batch), self.at.offset + 1
-      local is_first <const>, etag = not self.at.next, self.at.etag
-      if is_first then etag = response.fields.etag end
-      self.at = following and { offset = offset, next = following, etag = etag, value = self.at.value, high = high }
-        or { offset = offset, etag = etag, value = high }
-      -- Of a last page it has to be known, too, that it was read: else the next run would ask for it alone.
-      if batch:count() > 0 or batch:failures()[1] or following or not is_first then return batch, PART, self.at end
-    end
+    local url <const> = self.at.next or paging.first_url(self.options, self.at.value)
+    local page <const>, message, code, may_be_expired = fetch(self, url)
+    local is_restarted <const> = may_be_expired and restart(self, message)
+    self.is_link_fresh = page ~= nil
+    if not page and not is_restarted then return nil, message, code end
+    if page and self.stops[1] then return catch_up(self, url, page) end
+    if page and advance(self, url, page) then return page.batch, PART, self.at end
   end
+  return nil
 end
 
 return {
-  name = "http-poll", title = "HTTP polling", kind = "source",
+  name = "http-poll", title = "HTTP polling", kind = "source", native = "curl",
   doc = "Polls an HTTP API for records at a fixed interval, and follows its pagination.",
   options = OPTIONS,
   before = is_before,
   open = open,
   read = read,
-  close = function() end,
+  close = function(self) self.endpoint:close() end,
 }

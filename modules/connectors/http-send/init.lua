@@ -3,7 +3,10 @@
 -- mean is in RFC 9110, 15, and how long to wait in 10.2.3.
 
 local core <const> = require "mycorrizal.core"
+local endpoints <const> = require "mycorrizal.connector.http_endpoint"
+local field_template <const> = require "mycorrizal.connector.field_template"
 local requests <const> = require "connectors.http-send.requests"
+local targets <const> = require "connectors.http-send.targets"
 
 local OPTIONS <const> = {
   url = {
@@ -21,90 +24,123 @@ local OPTIONS <const> = {
     type = "integer", default = 100, min = 1, max = 10000,
     doc = "maximum number of records per request, if the body is a JSON array or JSON lines",
   },
-  headers = {
-    type = "table", default = {}, address = true, doc = 'additional request headers, such as { ["X-Shop"] = "berlin" }',
-  },
-  token = {
-    type = "string", secret = true, address = true,
-    doc = 'bearer token for the Authorization header; use secret "FILE" to read it from a file',
-  },
-  ca = {
-    type = "string", address = true, doc = "file of CA certificates to trust (default: the system's CA certificates)",
-  },
-  timeout = { type = "duration", default = "30s", min = 0.001, doc = "maximum time to wait for a response" },
+  template = field_template.OPTION,
 }
-
-local KINDS <const> = { record = "application/json", list = "application/json", lines = "application/x-ndjson" }
+for name, option in pairs(endpoints.options) do OPTIONS[name] = option end
 
 local function open(options, context)
-  local asking <const>, message, code = requests.new(options, context)
-  if not asking then return nil, message, code end
-  return { options = options, requests = asking, name = ("%s/%s"):format(context.name, context.edge or context.step) }
+  local compiled, message, code = targets.new(options, context.engine)
+  if not compiled then return nil, message, code end
+  local sender
+  sender, message, code = requests.new(options, context)
+  if not sender then return nil, message, code end
+  return {
+    options = options, requests = sender, targets = compiled,
+    name = ("%s/%s"):format(context.name, context.edge or context.step),
+  }
 end
 
--- By where a record came from: a batch may begin elsewhere when it comes again.
+-- Steps such as `split` make adjacent rows from one input record. Returns how many of them precede this row.
+local function siblings_before(batch, row, offset)
+  if row == 1 or batch:origin(row - 1).offset ~= offset then return 0 end
+  local low, high = 1, row - 1
+  while low < high do
+    local middle <const> = (low + high) // 2
+    if batch:origin(middle).offset == offset then high = middle else low = middle + 1 end
+  end
+  return row - low
+end
+
+-- The key depends on where the record came from, because a batch may begin elsewhere when it is read again.
 local function key_of(handle, batch, at, row)
-  local origin <const> = batch:origin(row)
-  local place <const> = origin.offset and ("%d"):format(origin.offset)
-    or ("%s %d"):format(at.from and at.from.offset or at.to.offset, row)
+  local origin <const>, from <const> = batch:origin(row), at.from or {}
+  local place
+  if origin.offset then
+    local siblings <const> = siblings_before(batch, row, origin.offset)
+    place = ("%d"):format(origin.offset) .. (siblings > 0 and "#" .. siblings or "")
+    -- Sources of messages count offsets from the start of each batch, so equal messages can have equal offsets.
+    if batch:begin() == 0 and (from.offset or 0) ~= 0 and from.turn == at.to.turn then
+      place = ("%s+%s"):format(from.offset, place)
+    end
+  else
+    place = ("%s %d"):format(from.offset or at.to.offset, row)
+  end
   return core.hash(table.concat({ handle.name, at.part, at.to.turn or 0, place, origin.line }, "\n"))
 end
 
-local function body_of(as, lines, first, last)
-  if as == "record" then return lines[first] end
-  if as == "lines" then return table.concat(lines, "\n", first, last) .. "\n" end
-  return ("[%s]"):format(table.concat(lines, ",", first, last))
+local function body_of(as, lines, rows)
+  if as == "record" then return lines[rows[1]] end
+  local chosen <const> = {}
+  for i, row in ipairs(rows) do chosen[i] = lines[row] end
+  return as == "lines" and table.concat(chosen, "\n") .. "\n" or ("[%s]"):format(table.concat(chosen, ","))
 end
 
--- Sends these records; of many that are refused each half by itself, until those are found that are meant.
-local function send(handle, given, first, last)
-  local as <const> = handle.options.as
-  local key = key_of(handle, given.batch, given.at, given.rows[first])
-  if first < last then key = ("%s-%d"):format(key, last - first + 1) end
-  local done, message, code = handle.requests:send(body_of(as, given.lines, first, last), KINDS[as], key)
-  if done == nil then return nil, message, code end
-  if done then return true end
-  if first == last then
-    given.failures[#given.failures + 1] = { row = given.rows[first], reason = message }
-    return true
+-- Divides a batch into requests, each of which has one target. The first request is at the end of `pending`.
+local function plan(handle, batch, at)
+  local lines <const>, last <const> = batch:sample(1, batch:count())
+  local by_row <const>, failures <const> = handle.targets:of(batch)
+  local many <const> = handle.options.as == "record" and 1 or handle.options.many
+  local groups <const>, filling <const>, pending <const> = {}, {}, {}
+  for row = 1, last do
+    local target <const> = lines[row] and (handle.targets.fixed or by_row[row])
+    if target then
+      if not filling[target] or #filling[target].rows == many then
+        filling[target] = { target = target, rows = {} }
+        groups[#groups + 1] = filling[target]
+      end
+      table.insert(filling[target].rows, row)
+    end
   end
-  local middle <const> = (first + last) // 2
-  done, message, code = send(handle, given, first, middle)
-  if not done then return nil, message, code end
-  return send(handle, given, middle + 1, last)
+  for i = #groups, 1, -1 do pending[#pending + 1] = groups[i] end
+  return { at = at, lines = lines, pending = pending, failures = failures }
+end
+
+-- A rejected request is sent again in halves, to find the records that the endpoint rejects.
+local function send_next(handle, batch, work)
+  local pending <const> = work.pending
+  local target <const>, rows <const> = pending[#pending].target, pending[#pending].rows
+  local key <const> = key_of(handle, batch, work.at, rows[1]) .. (#rows > 1 and "-" .. #rows or "")
+  local done <const>, message, code = handle.requests:send(target, body_of(handle.options.as, work.lines, rows), key)
+  if done == nil then return nil, message, code end
+  pending[#pending] = nil
+  if not done and #rows == 1 then
+    work.failures[#work.failures + 1] = { row = rows[1], reason = message }
+  elseif not done then
+    local half <const> = (#rows + 1) // 2
+    pending[#pending + 1] = { target = target, rows = table.move(rows, half + 1, #rows, 1, {}) }
+    pending[#pending + 1] = { target = target, rows = table.move(rows, 1, half, 1, {}) }
+  end
+  return true
 end
 
 local function write(handle, batch, at)
-  local given <const> = { batch = batch, at = at, lines = {}, rows = {}, failures = {} }
-  local found <const>, last <const> = batch:sample(1, batch:count())
-  for row = 1, last do
-    if found[row] then given.lines[#given.lines + 1], given.rows[#given.rows + 1] = found[row], row end
-  end
-  local many <const> = handle.options.as == "record" and 1 or handle.options.many
-  -- What was sent already when something goes wrong is not sent again, as long as the workflow runs.
-  local sent = handle.sent
-  if not sent or sent.at ~= at then sent = { at = at, count = 0, failures = {} } end
-  handle.sent, given.failures = sent, sent.failures
-  while sent.count < #given.lines do
-    local upto <const> = math.min(#given.lines, sent.count + many)
-    local done, message, code = send(handle, given, sent.count + 1, upto)
+  -- A retry of the same batch continues with the request that failed.
+  if not handle.work or handle.work.at ~= at then handle.work = plan(handle, batch, at) end
+  local work <const> = handle.work
+  while work.pending[1] do
+    local done <const>, message, code = send_next(handle, batch, work)
     if not done then return nil, message, code end
-    sent.count = upto
     if at.progress then at.progress() end
   end
-  handle.sent = nil
-  return true, given.failures
+  handle.work = nil
+  table.sort(work.failures, function(a, b) return a.row < b.row end)
+  return true, work.failures
 end
 
-local function would(options, context)
-  local asking <const>, message = requests.new(options, context)
-  if not asking then return nil, message end
-  local is_usable <const>, reason = asking:probe()
-  return is_usable and {}, reason
+local function would(options, context, batch)
+  local handle <const>, message = open(options, context)
+  if not handle then return nil, message end
+  local sender <close> = handle.requests
+  local by_row, failures = {}, {}
+  if batch then by_row, failures = handle.targets:of(batch) end
+  local target <const> = handle.targets.fixed or select(2, next(by_row))
+  if not target then return failures end
+  local is_usable <const>, reason = sender:probe(target)
+  return is_usable and failures, reason
 end
 
 return {
-  name = "http-send", title = "HTTP requests (outgoing)", kind = "destination",
+  name = "http-send", title = "HTTP requests (outgoing)", kind = "destination", native = "curl",
   doc = "Sends records to an HTTP endpoint, one per request or in batches.",
   options = OPTIONS,
   open = open,

@@ -1,36 +1,26 @@
--- Requests to one address, over a connection that is kept, and what their answers mean:
+-- Sends the requests of http-send, and decides what each status means (RFC 9110, sections 15 and 10.2.3):
 --
---     2xx                        it is there
---     408 425 429 5xx            not now: the same comes again, and not before the time that Retry-After says
---     400 409 413 415 422 …      the records are refused
---     3xx 401 403 404 405 …      the address or who asks is wrong: that is for somebody to mend
---
--- By RFC 9110 (15, 10.2.3) and the draft of the header Idempotency-Key.
+--     2xx                        The records are delivered.
+--     408 425 429 5xx            The request is retried, but not before the time in Retry-After.
+--     400 409 413 415 422 …      The records are rejected.
+--     3xx 401 403 404 405 …      The URL or the credentials are wrong, and a person must fix them.
 
-local beside <const> = require "mycorrizal.connector.relative_path"
-local http <const> = require "mycorrizal.io.http"
+local endpoints <const> = require "mycorrizal.connector.http_endpoint"
+local http_client <const> = require "mycorrizal.io.http_client"
 local loop <const> = require "mycorrizal.io.loop"
 local redact <const> = require "mycorrizal.redact"
-local task <const> = require "mycorrizal.task"
-local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
-local WORDS_MAX <const> = 200 -- of an answer, in a reason
-
-local PASSING <const> = { [408] = true, [425] = true, [429] = true }
 local FOR_PEOPLE <const> = { [401] = true, [403] = true, [404] = true, [405] = true, [407] = true, [410] = true }
+local NOT_FOUND <const> = { [404] = true, [410] = true }
+local CONTENT_TYPES <const> = { record = "application/json", list = "application/json", lines = "application/x-ndjson" }
 
 ---@class connectors.http_send.requests
 ---@field private options table
----@field private ca string?
----@field private target string
----@field private shown string the URL without its secrets
----@field private secrets string[]
----@field private fields table<string, string>
----@field private session myco.http.session?
----@field private until_ms number not before
----@field private refusal string? why
+---@field private endpoint myco.http_endpoint
+---@field private until_ms number No request is sent before this time.
+---@field private refusal string? The response that set `until_ms`.
 local Requests <const> = {}
 Requests.__index = Requests
 
@@ -40,83 +30,53 @@ Requests.__index = Requests
 ---@return string? message
 ---@return string? code
 function M.new(options, context)
-  local address <const>, message, code = http.parse_url(options.url)
-  if not address then return nil, message, code end
-  local fields = {}
-  for name, value in pairs(options.headers) do fields[name] = tostring(value) end
-  if options.token then fields.Authorization = "Bearer " .. options.token end
-  local self = setmetatable({
-    options = options, ca = beside(options.ca, context), target = address.target, fields = fields, until_ms = 0,
-    shown = redact.text(options.url), secrets = http.secrets_of(options.url, fields),
-  }, Requests)
-  return self
+  local endpoint <const>, message, code = endpoints.new(options, context)
+  if not endpoint then return nil, message, code end
+  return (setmetatable({ options = options, endpoint = endpoint, until_ms = 0 }, Requests))
 end
 
--- What a server says in an answer, as a part of a sentence.
-local function words_of(self, response)
-  local words <const> = text.printable((redact.text(response.body, self.secrets):gsub("%s+", " "):sub(1, WORDS_MAX)))
-  return words ~= "" and ("%d: %s"):format(response.status, words) or tostring(response.status)
-end
-
-local function ask(self, body, fields)
-  if not self.session then
-    local session, message, code = http.dial(self.options.url, self.ca)
-    if not session then return nil, message, code end
-    self.session = session
-  end
-  return self.session:request(self.options.method, self.target, body, fields)
-end
-
---- Sends a body. true: it is there; false and a reason: what is in it is refused; nil, message, code: not now.
+--- Sends a body. Returns true if it was delivered, false and a reason if its records were rejected, or an error.
+---@param target connectors.http_send.target
 ---@param body string
----@param kind string
----@param key string by which the server knows it again
+---@param key string The idempotency key.
 ---@return boolean?
 ---@return string? message
 ---@return string? code
-function Requests:send(body, kind, key)
-  if loop.now_ms() < self.until_ms then return nil, self.refusal, "EBUSY" end -- it is tried again, until it may be sent
-  local fields <const> = {}
-  for name, value in pairs(self.fields) do fields[name] = value end
-  fields["Content-Type"], fields["Idempotency-Key"] = fields["Content-Type"] or kind, key
-  local response <const>, message, code = task.deadline(self.options.timeout, ask, self, body, fields)
-  if not response then
-    self:close()
-    return nil, ("%s: %s"):format(self.shown, message), code
-  end
+function Requests:send(target, body, key)
+  if loop.now_ms() < self.until_ms then return nil, self.refusal, "EBUSY" end
+  local response <const>, message, code = self.endpoint:request({
+    url = target.url, method = self.options.method, body = body, partial = true,
+    headers = http_client.with_default(target.headers, "Idempotency-Key", not target.has_own_key and key or nil),
+  }, { ["Content-Type"] = CONTENT_TYPES[self.options.as] })
+  if not response then return nil, message, code end
   local status <const> = response.status
-  if status >= 200 and status < 300 then return true end
-  local words <const> = words_of(self, response)
-  if PASSING[status] or status >= 500 then
-    self.until_ms = loop.now_ms() + (http.retry_after(response) or 0) * 1000
-    self.refusal = ("the endpoint %s answers %s"):format(self.shown, words)
-    return nil, self.refusal, "EBUSY"
-  elseif FOR_PEOPLE[status] or status < 400 then
-    local to <const> = redact.text(response.fields.location, self.secrets)
-    return nil, ("the endpoint %s answers %s%s")
-      :format(self.shown, words, to and ", with a redirect to " .. to or ""),
-      "EDENIED"
+  if status < 300 then return true end
+  local refusal <const> = ("the endpoint %s answers %s"):format(redact.text(target.url), message)
+  if endpoints.is_transient(status) then
+    self.until_ms, self.refusal = loop.now_ms() + (http_client.retry_after(response) or 0) * 1000, refusal
+    return nil, refusal, "EBUSY"
   end
-  return false, words == tostring(status) and ("the endpoint rejects the record with HTTP status %d"):format(status)
-    or words
+  local is_about_record <const> = NOT_FOUND[status] and target.has_fields_in_url
+  if status < 400 or FOR_PEOPLE[status] and not is_about_record then return nil, refusal, "EDENIED" end
+  return false, message == tostring(status) and ("the endpoint rejects the record with HTTP status %d"):format(status)
+    or message
 end
 
 --- Checks the endpoint with an OPTIONS request, which changes nothing. Only 401 and 407 are conclusive, because servers
 --- that accept the records respond to this method with many other errors.
+---@param target connectors.http_send.target
 ---@return true?
 ---@return string? message
-function Requests:probe()
-  local session <close>, message = http.dial(self.options.url, self.ca)
-  local response
-  if session then response, message = session:request("OPTIONS", self.target, nil, self.fields) end
-  if not response then return nil, ("%s: %s"):format(self.shown, message) end
+function Requests:probe(target)
+  local response <const>, message = self.endpoint:request {
+    url = target.url, method = "OPTIONS", headers = target.headers, partial = true,
+  }
+  if not response then return nil, message end
   if response.status ~= 401 and response.status ~= 407 then return true end
-  return nil, ("the endpoint %s rejects the credentials with status %s"):format(self.shown, words_of(self, response))
+  return nil, ("the endpoint %s rejects the credentials with status %s"):format(redact.text(target.url), message)
 end
 
-function Requests:close()
-  if self.session then self.session:close() end
-  self.session = nil
-end
+function Requests:close() self.endpoint:close() end
+Requests.__close = Requests.close
 
 return M

@@ -1,0 +1,132 @@
+-- Finds the URL of the next page for http-poll. A response that cannot be understood is an error, not the last page.
+
+local http_client <const> = require "mycorrizal.io.http_client"
+local redact <const> = require "mycorrizal.redact"
+
+local M <const> = {}
+
+local FIRST <const> = { number = 1, offset = 0 }
+
+local function is_parameter(part, name)
+  local found <const> = part:match "^[^=]*"
+  return found == name or found == http_client.escape(name)
+end
+
+local function number_in(url, name)
+  for part in url:match "^[^?]*%??(.*)$":gmatch "[^&]+" do
+    if is_parameter(part, name) then return math.tointeger(tonumber(part:match "=(%d+)$" or "")) end
+  end
+end
+
+--- Sets a query parameter.
+---@param url string
+---@param name string
+---@param value string|integer
+---@return string
+function M.with_parameter(url, name, value)
+  local path <const>, query <const> = url:match "^([^?]*)%??(.*)$"
+  local kept <const> = {}
+  for part in query:gmatch "[^&]+" do
+    if not is_parameter(part, name) then kept[#kept + 1] = part end
+  end
+  kept[#kept + 1] = ("%s=%s"):format(name, http_client.escape(tostring(value)))
+  return ("%s?%s"):format(path, table.concat(kept, "&"))
+end
+
+--- Returns the URL of a poll's first page.
+---@param options table
+---@param value string? The highest value of the field `by`.
+---@return string
+function M.first_url(options, value)
+  local url <const> = options.since and value and M.with_parameter(options.url, options.since, value) or options.url
+  if not options.paging or number_in(url, options.page) then return url end
+  return M.with_parameter(url, options.page, FIRST[options.paging])
+end
+
+--- Returns the target of the link with the relation "next" in a Link header (RFC 8288).
+---@param header string
+---@return string?
+function M.next_link(header)
+  local at, target = 1, nil
+  while at <= #header do
+    local link <const>, after_link <const> = header:match("^[%s,]*<([^>]*)>()", at)
+    local name <const>, start <const> = header:match("^%s*;%s*([^%s=;,]*)%s*=?%s*()", at)
+    if link then
+      target, at = link, after_link
+    elseif name then
+      local value, stop = header:match('^([^";,]*)()', start)
+      if header:sub(start, start) == '"' then
+        repeat stop = header:find('["\\]', stop + (header:sub(stop, stop) == "\\" and 2 or 1)) or #header + 1
+        until header:sub(stop, stop) ~= "\\"
+        value, stop = header:sub(start + 1, stop - 1), stop + 1
+      end
+      if name:lower() == "rel" and (" %s "):format(value:lower()):find "[%s']next[%s']" then return target end
+      at = stop
+    else
+      at = header:find("[,<]", at + 1) or #header + 1
+    end
+  end
+  return nil
+end
+
+-- Reads the field `next` with the record parser, which accepts all of JSON and keeps every digit of a number.
+local function next_in_body(self, body)
+  local field <const>, batch <const> = self.options.next, self.context.engine:batch()
+  local _ <close> = setmetatable({}, { __close = function() batch:shrink() end })
+  if body:find "^%s*%[%s*%]%s*$" then return nil end
+  local done, message = batch:fill(body)
+  if done then done, message = assert(self.context.engine:parser("json", {})):parse(batch, true) end
+  local failure <const> = batch:failures()[1]
+  if not done or failure or batch:count() ~= 1 or body:find "^%s*%[" then
+    return nil, ("cannot read the field %s, because the response is not one JSON object%s")
+      :format(field, (failure or not done) and ": " .. (failure and failure.reason or message) or "")
+  end
+  local as_json <const> = batch:column(field, true)[1]
+  if not as_json or as_json == "false" or as_json == '""' then return nil end
+  if as_json == "true" or as_json:find "^[%[{]" then
+    return nil, ("the field %s is not a URL or a cursor: set `next` to a field with a string or a number"):format(field)
+  end
+  return batch:column(field)[1]
+end
+
+--- Returns a URL without its login if it has the origin of the option `url`. No other origin may get the credentials.
+---@param self connectors.http_poll
+---@param url string
+---@param link string?
+---@return string?
+function M.within_origin(self, url, link)
+  local client <const> = self.endpoint.client
+  local resolved <const>, origin <const> = client:resolve(url, link)
+  if not resolved or origin ~= select(2, client:resolve(self.options.url)) then return nil end
+  return (resolved:gsub("^(%a+://)[^/?]*@", "%1"))
+end
+
+--- Returns the URL of the next page, nothing after the last page, or nil and a message.
+---@param self connectors.http_poll
+---@param url string The URL that was requested.
+---@param response myco.io.http_client.response
+---@param count integer The number of records on the page, including failed records.
+---@return string? url
+---@return string? message
+function M.next_url(self, url, response, count)
+  local options <const> = self.options
+  if options.paging then
+    if count == 0 then return nil end
+    local number <const> = number_in(url, options.page) or FIRST[options.paging]
+    local step <const> = options.paging == "offset" and count or 1
+    return M.within_origin(self, M.with_parameter(url, options.page, number + step))
+  end
+  local link, message
+  if options.next then
+    link, message = next_in_body(self, response.body)
+    if link and options.page then return M.within_origin(self, M.with_parameter(url, options.page, link)) end
+  else
+    link = M.next_link(response.fields.link or "")
+  end
+  if not link then return nil, message end
+  local following <const> = M.within_origin(self, response.url, link)
+  if following then return following end
+  return nil, "the link to the next page points to a different server and is not followed: " .. redact.text(link)
+end
+
+return M

@@ -1,0 +1,78 @@
+-- Finds the URL and the headers for each record of http-send. With `template = true`, both can contain fields.
+
+local field_template <const> = require "mycorrizal.connector.field_template"
+
+local M <const> = {}
+
+---@class connectors.http_send.target
+---@field url string
+---@field headers table<string, string> The headers that are templates, filled in.
+---@field has_fields_in_url boolean
+---@field has_own_key boolean The header Idempotency-Key contains a field.
+
+---@class connectors.http_send.targets
+---@field fixed connectors.http_send.target? The target of all records, if there are no templates.
+---@field private url myco.field_template
+---@field private headers { name: string, template: myco.field_template }[]
+---@field private has_own_key boolean
+local Targets <const> = {}
+Targets.__index = Targets
+
+---@param options table
+---@param engine myco.record.engine
+---@return connectors.http_send.targets?
+---@return string? message
+---@return string? code
+function M.new(options, engine)
+  local self <const> = setmetatable({ headers = {}, has_own_key = false }, Targets)
+  if not options.template then
+    self.fixed = { url = options.url, headers = {}, has_fields_in_url = false, has_own_key = false }
+    return self
+  end
+  local url <const>, message, code = field_template.compile(options.url, "url", engine)
+  if not url then return nil, "url: " .. message, code end
+  self.url = url
+  for name, value in pairs(options.headers) do
+    local template <const>, reason = field_template.compile(tostring(value), "header", engine)
+    if not template then return nil, ("the header %s: %s"):format(name, reason), "EINVAL" end
+    local is_key <const> = tostring(name):lower() == "idempotency-key"
+    if not is_key or not template.is_constant then
+      self.headers[#self.headers + 1] = { name = name, template = template }
+      self.has_own_key = self.has_own_key or is_key
+    end
+  end
+  return self
+end
+
+local function render(template, batch, reasons)
+  local texts <const>, failures <const> = template:render(batch)
+  for _, failure in ipairs(failures) do reasons[failure.row] = reasons[failure.row] or failure.reason end
+  return texts
+end
+
+--- Returns the target of each row. Rows with the same URL and headers share one target.
+---@param batch myco.record.batch
+---@return table<integer, connectors.http_send.target> targets Empty if the target is `fixed`.
+---@return { row: integer, reason: string }[] failures The rows that have no target.
+function Targets:of(batch)
+  if self.fixed then return {}, {} end
+  local reasons <const>, values <const>, known <const>, targets <const>, failures <const> = {}, {}, {}, {}, {}
+  local urls <const> = render(self.url, batch, reasons)
+  for i, header in ipairs(self.headers) do values[i] = render(header.template, batch, reasons) end
+  for row, url in pairs(urls) do
+    if not reasons[row] then
+      local headers <const>, parts <const> = {}, { url }
+      for i, header in ipairs(self.headers) do headers[header.name], parts[i + 1] = values[i][row], values[i][row] end
+      local identity <const> = table.concat(parts, "\n")
+      known[identity] = known[identity] or {
+        url = url, headers = headers, has_fields_in_url = not self.url.is_constant, has_own_key = self.has_own_key,
+      }
+      targets[row] = known[identity]
+    end
+  end
+  for row, reason in pairs(reasons) do failures[#failures + 1] = { row = row, reason = reason } end
+  table.sort(failures, function(a, b) return a.row < b.row end)
+  return targets, failures
+end
+
+return M

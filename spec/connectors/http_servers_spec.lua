@@ -1,14 +1,16 @@
 -- http-send and http-poll against real Node.js, nginx and Go servers.
 
+package.path = package.path:find("./modules/?.lua", 1, true) and package.path
+  or "./modules/?.lua;./modules/?/init.lua;" .. package.path
+
 local certificates <const> = require "spec.support.certificates"
 local helper <const> = require "spec.support.helper"
+local http <const> = require "mycorrizal.io.http"
 local json <const> = require "mycorrizal.json"
 local nginx <const> = require "spec.support.nginx"
 local node_server <const> = require "spec.support.node_server"
 local paging <const> = require "connectors.http-poll.paging"
 local record <const> = require "mycorrizal.record"
-
-local http <const> = require "mycorrizal.io.http"
 
 -- PUT /state changes the state. The other paths list `state.items`, two per page, or accept records.
 local API <const> = [[
@@ -31,7 +33,8 @@ local API <const> = [[
   const headers = more ? { Link: `<?p=${from + 2}>; rel="next"` } : {};
   if (url.pathname === "/etag") headers.ETag = `"${data.map((item) => item.id)}"`;
   if (headers.ETag && headers.ETag === request.headers["if-none-match"]) return response.writeHead(304).end();
-  json({ data, nulls: [null], meta: { cursor: more && from + 2, url: more ? `?p=${from + 2}` : null } }, 200, headers);]]
+  const meta = { cursor: more && from + 2, url: more ? `?p=${from + 2}` : null };
+  json({ data, nulls: [null], meta }, 200, headers);]]
 
 describe("HTTP connectors", function()
   local folder, server
@@ -126,7 +129,9 @@ describe("HTTP connectors", function()
 
   it("deliver a late record with the highest value once, and compare times as times", function()
     local list <const> = { { id = 1, at = "2026-10-25T02:50:00+02:00" } }
-    for id, at in ipairs { list[1].at, "2026-10-25T00:50:00Z", "2026-10-25T00:50:00.0000001Z", "2026-10-25 02:10+01" } do
+    for id, at in ipairs {
+      list[1].at, "2026-10-25T00:50:00Z", "2026-10-25T00:50:00.0000001Z", "2026-10-25 02:10+01",
+    } do
       list[id] = { id = id, at = at }
       set { items = list }
       assert.equal(tostring(id), (poll("/link", 'by = "at"')))
@@ -167,6 +172,21 @@ describe("HTTP connectors", function()
     assert.equal(3, #keys)
   end)
 
+  it("give equal messages in different batches their own keys", function()
+    local destination <const>, engine <const> = require "connectors.http-send", record.engine()
+    local handle <const> = assert(destination.open({ url = server.url, method = "POST", as = "record", headers = {} },
+      { engine = engine, name = "flow", step = "send" }))
+    for _, offset in ipairs { 1, 2, 2 } do
+      local batch <const> = engine:batch()
+      assert(batch:fill '{"a":1}\n' and engine:parser("jsonl", {}):parse(batch, true))
+      assert(destination.write(handle, batch, { part = "p", from = { offset = offset }, to = { offset = offset + 1 } }))
+    end
+    destination.close(handle)
+    local keys <const> = {}
+    for i, request in ipairs(server:requests()) do keys[i] = request.headers["idempotency-key"] end
+    assert.same({ false, true }, { keys[1] == keys[2], keys[2] == keys[3] })
+  end)
+
   it("escape fields in the URL and headers, and fail only the records that do not fit", function()
     local ran <const> = send('{"u":"a/b?c","h":"x"}\n{"u":"a","h":"x\\r\\nA: b"}\n{"h":"x"}\n{"u":"gone","h":"x"}\n'
       .. '{"u":"a/b?c","h":"x"}\n',
@@ -184,8 +204,10 @@ describe("HTTP connectors", function()
   end)
 
   it("exchange records with a Go server behind nginx, with gzip and a client certificate", function()
-    local built <const> = helper.run_program { "go", "build", "-o", folder .. "/go", "spec/support/http_servers/server.go" }
-    assert.equal(0, built.status, built.err)
+    local built <const> = helper.spawn {
+      "go", "build", "-o", folder .. "/go", "spec/support/http_servers/server.go",
+    }
+    assert.equal(0, helper.wait_until("the Go compiler", 300, function() return built.status end), built.err)
     local go <const> = helper.spawn { folder .. "/go" }
     local _ <close> = setmetatable({}, { __close = function()
       go:kill "sigkill"
@@ -201,7 +223,8 @@ describe("HTTP connectors", function()
     local options <const> = ('url = "https://localhost:%d/items", ca = %q'):format(front.ports.tls, front.ca)
     local identity <const> = ', certificate = "shop/node.pem", key = "shop/node.key"'
     run(('{ "http-poll", %s }, { "stdout" }'):format(options), 1, "anonymous")
-    run(('{ "generate", count = 1, fields = { id = "number" } }, { "http-send", %s }'):format(options .. identity), 0, "to")
+    run(('{ "generate", count = 1, fields = { id = "number" } }, { "http-send", %s }'):format(options .. identity),
+      0, "to")
     assert.equal("1231", ids_in(run(('{ "http-poll", %s }, { "stdout" }'):format(options .. identity), 0, "from").out))
   end)
 end)

@@ -13,7 +13,9 @@ local M <const> = {}
 
 local RENEW_AFTER <const> = 0.9 -- of an access token's lifetime
 
-local function address_option(doc, is_secret) return { type = "string", address = true, secret = is_secret, doc = doc } end
+local function address_option(doc, is_secret)
+  return { type = "string", address = true, secret = is_secret, doc = doc }
+end
 
 M.options = {
   headers = {
@@ -49,11 +51,12 @@ local function check_options(options)
     return "set only one of `token`, `user` and `token_url`"
   end
   for name, needed in pairs {
-    password = "user", token_url = "client_id", client_id = "token_url", client_secret = "token_url", scope = "token_url",
+    password = "user", token_url = "client_id", client_id = "token_url", client_secret = "token_url",
+    scope = "token_url",
   } do
     if options[name] and not options[needed] then return ("`%s` needs the option `%s`"):format(name, needed) end
   end
-  if options.user and options.user:find ":" then return "`user` cannot contain a colon: use `password` for the password" end
+  if options.user and options.user:find ":" then return "`user` cannot contain a colon: set `password` too" end
   return options.token_url and select(2, http.parse_url(options.token_url))
 end
 
@@ -117,7 +120,8 @@ local function renew_token(self)
   if response.status ~= 200 then
     local secret <const> = options.client_secret or ""
     local reason <const> = http_client.describe(response, request, { secret, http_client.escape(secret) })
-    return nil, ("%s returned status %s"):format(prefix, reason), M.is_transient(response.status) and "EBUSY" or "EDENIED"
+    return nil, ("%s returned status %s"):format(prefix, reason),
+      M.is_transient(response.status) and "EBUSY" or "EDENIED"
   end
   local grant <const> = json.decode(response.body)
   if type(grant) ~= "table" or type(grant.access_token) ~= "string" then
@@ -131,7 +135,9 @@ end
 local function authorize(self, request)
   local headers = self.authorization and { Authorization = self.authorization } or {}
   for name, value in pairs(request.headers or {}) do headers = http_client.with_default(headers, name, value) end
-  for name, value in pairs(self.options.headers) do headers = http_client.with_default(headers, name, tostring(value)) end
+  for name, value in pairs(self.options.headers) do
+    headers = http_client.with_default(headers, name, tostring(value))
+  end
   local copy <const> = { follow = true }
   for name, value in pairs(request) do copy[name] = value end
   copy.headers = http_client.with_default(headers, "Authorization", self.login)

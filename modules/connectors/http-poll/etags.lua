@@ -41,7 +41,8 @@ end
 ---@return connectors.http_poll.single?
 function M.remember(self, url, response, following)
   local etag <const>, page <const> = response.fields.etag, self.at.page or 1
-  self.known[page] = etag and following and page <= PAGES_MAX and { url = url, etag = etag, following = following } or nil
+  self.known[page] = etag and following and page <= PAGES_MAX and { url = url, etag = etag, following = following }
+    or nil
   if not etag or following or self.at.next or response.fields.link then return nil end
   return { url = short_hash(url), etag = etag, read_ms = math.floor(loop.wall_ms()) }
 end

@@ -52,7 +52,9 @@ end
 
 local function open_mark(value, ties)
   local mark <const> = { key = sort_key(value), hashes = {}, has = {}, has_all = ties == M.ALL_TIES, is_old = not ties }
-  for hash in (ties or ""):gmatch(("."):rep(HASH_SIZE)) do mark.hashes[#mark.hashes + 1], mark.has[hash] = hash, true end
+  for hash in (ties or ""):gmatch(("."):rep(HASH_SIZE)) do
+    mark.hashes[#mark.hashes + 1], mark.has[hash] = hash, true
+  end
   return mark
 end
 
@@ -100,7 +102,10 @@ function M.keep_new(batch, options, at, limit)
     high.has_all = #high.hashes > M.TIES_MAX
   end
   for _, row in ipairs(dropped) do batch:drop(row) end
-  if not high.key or high.is_old and not tied_rows[1] then return high.key and high.key.text end
+  -- The hashes for an old mark are collected only by a poll that began at its first page.
+  if not high.key or high.is_old and (not tied_rows[1] or at.next and not at.page) then
+    return high.key and high.key.text
+  end
   return high.key.text, high.has_all and M.ALL_TIES or table.concat(high.hashes)
 end
 

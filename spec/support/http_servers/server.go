@@ -25,7 +25,9 @@ func main() {
 			http.Error(response, err.Error(), http.StatusBadRequest)
 			return
 		}
-		response.WriteHeader(http.StatusEarlyHints)
+		if request.ProtoAtLeast(1, 1) { // nginx uses HTTP/1.0, which has no interim responses.
+			response.WriteHeader(http.StatusEarlyHints)
+		}
 		if request.Method == http.MethodPost {
 			items = append(items, string(body))
 			response.(http.Flusher).Flush()

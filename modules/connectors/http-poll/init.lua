@@ -112,6 +112,14 @@ end
 
 -- ── Records ──
 
+-- An unchanged record is written as it was read. Replacing its fields removes the server's spaces between them.
+local function compact(batch)
+  local rows <const>, copy <const> = {}, batch:copy()
+  for row in pairs(batch:sample(1, batch:count())) do rows[row] = row end
+  batch:take(copy, rows, true)
+  copy:shrink()
+end
+
 local function parse(self, body)
   local said <const> = form.said(self.options)
   if said.path then said.format = said.format or "json" end -- of one line it could be lines of JSON, too
@@ -135,6 +143,7 @@ local function parse(self, body)
   done, message, code = batch:fill(body:sub(found.begin + 1))
   if done then done, message, code = parser:parse(batch, true) end
   if not done then return nil, message, code end
+  if found.format == "json" and body:find('": ', 1, true) then compact(batch) end
   return batch
 end
 

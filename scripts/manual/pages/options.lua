@@ -31,6 +31,8 @@ local VARIABLES <const> = {
   { "NO_PROXY", "Workflows, daemons", "Hosts that are contacted without a proxy." },
   { "NOTIFY_SOCKET", "Nodes", "Socket for status notifications. systemd sets it." },
   { "OTEL_*", "Nodes", "OpenTelemetry settings. See [Distributed tracing](../traces.md)." },
+  { "SSL_CERT_DIR", "Workflows", "Directory of CA certificates for HTTP connectors without the option `ca`." },
+  { "SSL_CERT_FILE", "Workflows", "File of CA certificates for HTTP connectors without the option `ca`." },
   { "PAGER", "`pulse`", "Program that displays long output." },
   { "PATH", "Workflows", "Directories that are searched for the program of a `process` step." },
   { "PGHOST", "Workflows", "Default host for the PostgreSQL connectors." },

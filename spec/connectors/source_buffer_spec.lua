@@ -147,6 +147,38 @@ describe("the intake of a source", function()
     side.close(handle)
   end)
 
+  it("reads plain messages, and compresses only once no node of an older version can join", function()
+    local is_upgraded = false
+    local cluster <const> = {
+      cytoplasm = node.cytoplasm, mycel = node.mycel,
+      inspect = function(_, what) return what == "features" and not is_upgraded and {} or node:inspect(what) end,
+    }
+    local context <const> = new_context { node = cluster }
+    local handle <const>, last = open(context), 1000
+    local stream <const> = assert(node.cytoplasm:stream(("workflow:%s:ear"):format(context.name)))
+    local function newest()
+      return assert(stream:read { from = assert(stream:look())[1].last, count = 1, bytes = true })[1]
+    end
+    assert(ears.keep(lines(1, last)))
+    assert.same({ "records", (lines(1, last)) }, { newest().subject, newest().data })
+    is_upgraded = true
+    helper.wait_until("compression", 30, function()
+      assert(ears.keep(lines(last + 1, last + 1000)))
+      last = last + 1000
+      return newest().subject == "records-zstd"
+    end)
+    local seen = 0
+    while seen < last do
+      for row in (side.read(handle)):rows() do
+        assert.equal(seen + 1, row.id)
+        seen = row.id
+      end
+    end
+    assert(stream:publish_many({ { "records-zstd", newest().data:sub(1, -2) } }, { bytes = true }))
+    for _ = 1, 2 do assert.matches("cannot read message %d+ of the source's buffer", (select(2, side.read(handle)))) end
+    side.close(handle)
+  end)
+
   it("says what was lost on its way here", function()
     local said = {}
     local handle = open(new_context {

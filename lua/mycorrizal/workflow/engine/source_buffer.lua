@@ -8,6 +8,7 @@
 -- Who keeps something while a message is on its way to the disk waits for the next one, which has all that came
 -- meanwhile: so a thousand senders cost no thousand writes.
 
+local codecs <const> = require "mycorrizal.workflow.engine.buffer_codec"
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
@@ -38,6 +39,7 @@ local BUFFER <const> = {
 ---@field private side myco.workflow.side
 ---@field private context table
 ---@field private stream myco.stream
+---@field private codec myco.workflow.buffer_codec
 ---@field private waiting { lines: string, callback: fun(...) }[] on their way to the disk
 ---@field private waiting_size integer
 ---@field private working integer
@@ -82,7 +84,7 @@ local function store(self, lines)
   local messages, size, from = {}, 0, 1
   while from <= #lines do
     local to = find_end(lines, from)
-    messages[#messages + 1] = { "records", text.part(lines, from, to) }
+    messages[#messages + 1] = self.codec:encode(lines, from, to)
     size, from = size + to - from + 1, to + 1
     if size >= WRITE_SIZE or from > #lines then
       local offset, message, code = self.stream:publish_many(messages, { bytes = true })
@@ -205,19 +207,22 @@ end
 
 local function read(self)
   local batch, size, stop, is_once = self.batch, 0, next_stop(self), self.context.once
-  local most <const> = self.context.batch_size
+  local most <const>, first <const> = self.context.batch_size, self.at
   batch:turn()
   batch:seek(0, 0)
   while self.at < stop and size < most do
     local found, message, code = next_message(self, (size > 0 or is_once) and 0 or WAIT, most - size)
     if found == nil then return nil, message, code end
     if not found and (size > 0 or is_once) or found and found.offset >= stop then break end
-    if found and size > 0 and size + #found.data > most then break end
+    if found and size > 0 and size + codecs.size_max(found) > most then break end
     if found then
-      local done
-      done, message, code = batch:fill(found.data)
-      if not done then return nil, message, code end
-      self.at, self.page_at, size = found.offset + 1, self.page_at + 1, size + #found.data
+      local added
+      added, message, code = self.codec:fill(found, batch)
+      if not added then
+        self.at, self.page, self.page_at = first, {}, 1 -- A retry reads the whole batch again.
+        return nil, message, code
+      end
+      self.at, self.page_at, size = found.offset + 1, self.page_at + 1, size + added
     end
   end
   if size == 0 then return nil end
@@ -318,6 +323,7 @@ local function ahead(side, options, context)
     side = side, context = context, limit = options.buffer, stream = stream, page = {}, page_at = 1, usual = 1,
     waiting = {}, waiting_size = 0, working = 0, used = 0, lost = 0, lost_said = 0, is_full = false,
     batch = context.engine:batch(), parser = assert(context.engine:parser "jsonl"),
+    codec = codecs.new(not context.dry and context.node or nil),
   }, Intake)
   local part
   part, message, code = look(self)

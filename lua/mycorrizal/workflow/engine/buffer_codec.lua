@@ -1,0 +1,72 @@
+-- The stored format of a source's buffer. A message holds JSON lines, and its subject names the encoding: "records" is
+-- plain text, and "records-zstd" is one zstd frame. Compression saves more CPU time in the stream than it costs.
+
+local core <const> = require "mycorrizal.core"
+local loop <const> = require "mycorrizal.io.loop"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local PLAIN <const>, COMPRESSED <const> = "records", "records-zstd"
+local SIZE_MIN <const>, SIZE_MAX <const> = 8 << 10, 96 << 10 -- Only messages of these sizes are compressed.
+local CHECK_EVERY_MS <const> = 100
+
+-- Nodes that cannot read compressed messages also lack this cluster feature. Once it is active, they cannot join.
+local FEATURE <const> = "backing"
+
+---@class myco.workflow.buffer_codec
+---@field private node myco.node? It is nil if nothing is to be compressed.
+---@field private check_ms number When to check the cluster feature again.
+---@field private compressor any It is nil until the cluster feature is active.
+---@field private decompressor any
+local Codec <const> = {}
+Codec.__index = Codec
+
+---@param node myco.node? The node that stores the buffer. Without it, messages are not compressed.
+---@return myco.workflow.buffer_codec
+function M.new(node) return setmetatable({ node = node, check_ms = 0 }, Codec) end
+
+local function may_compress(self)
+  if self.compressor or not self.node or loop.now_ms() < self.check_ms then return self.compressor ~= nil end
+  self.check_ms = loop.now_ms() + CHECK_EVERY_MS
+  for _, feature in ipairs(self.node:inspect "features" or {}) do -- Plain text is safe if the node does not reply.
+    if feature.feature == FEATURE and feature.active then self.compressor = assert(core.pack_open "zstd") end
+  end
+  return self.compressor ~= nil
+end
+
+--- Returns a message for publish_many() that holds a part of the lines.
+---@param lines string
+---@param from integer
+---@param to integer
+---@return string[]
+function Codec:encode(lines, from, to)
+  local size <const> = to - from + 1
+  if size < SIZE_MIN or size > SIZE_MAX or not may_compress(self) then return { PLAIN, text.part(lines, from, to) } end
+  return { COMPRESSED, assert(core.pack_next(self.compressor, lines, true, from, to)) }
+end
+
+--- Returns an upper bound for the size of a stored message's lines.
+---@param stored myco.kept
+---@return integer
+function M.size_max(stored) return stored.subject == COMPRESSED and SIZE_MAX or #stored.data end
+
+--- Appends the lines of a stored message to the input of a batch, and returns their size.
+---@param stored myco.kept
+---@param batch myco.record.batch
+---@return integer?
+---@return string? message
+---@return string? code
+function Codec:fill(stored, batch)
+  if stored.subject ~= COMPRESSED then
+    local done, message, code = batch:fill(stored.data)
+    return done and #stored.data, message, code
+  end
+  self.decompressor = self.decompressor or assert(core.unpack_open "zstd")
+  local size, message, code = core.unpack_into(self.decompressor, stored.data, batch, SIZE_MAX + 1)
+  if size then return size end
+  self.decompressor = nil
+  return nil, ("cannot read message %d of the source's buffer: %s"):format(stored.offset, message), code
+end
+
+return M

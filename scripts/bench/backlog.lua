@@ -10,7 +10,10 @@ local task <const> = require "mycorrizal.task"
 
 local MB <const> = tonumber((...)) or 1000
 local MOST_MB <const> = 15
-local AT_ONCE <const>, NOTE <const> = 100, ("x"):rep(970)
+local AT_ONCE <const>, NOTES <const> = 100, {}
+for i = 1, AT_ONCE do -- The notes are random, because the buffer would compress repeated text to almost nothing.
+  NOTES[i] = ("x"):rep(970):gsub(".", function() return string.char(math.random(97, 122)) end)
+end
 
 local server <close> = postgres.start()
 server:ask "create table lines (id int primary key, note text)"
@@ -42,7 +45,7 @@ local sender <const> = assert(stream.connect(address))
 local sent = 0
 local function send()
   local lines = {}
-  for i = 1, AT_ONCE do lines[i] = ('{"id":%d,"note":"%s"}\n'):format(sent + i, NOTE) end
+  for i = 1, AT_ONCE do lines[i] = ('{"id":%d,"note":"%s"}\n'):format(sent + i, NOTES[i]) end
   assert(sender:write(table.concat(lines)))
   sent = sent + AT_ONCE
 end

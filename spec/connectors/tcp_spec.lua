@@ -113,8 +113,9 @@ describe("the source tcp", function()
     local other <const> = helper.spawn({ "sqlite3", source.folder .. "/out.db" }, { talk = true })
     other:write ".timeout 10000\nbegin exclusive;\nselect 'locked';\n"
     helper.wait_until("the lock", 10, function() return other.out:find "locked" end)
-    local count <const>, line <const> = 20000, ("x"):rep(999) .. "\n"
-    local sending = task.start(send, line:rep(count))
+    local count <const> = 20000
+    local noise <const> = helper.run_program({ "sh", "-c", "head -c 150000 /dev/urandom | base64 -w 1000" }).out
+    local sending = task.start(send, noise:rep(count // 200)) -- The buffer cannot compress these lines away.
     helper.wait_until("a full buffer", 20, function()
       return source:said():find("rejecting senders: ", 1, true)
     end)

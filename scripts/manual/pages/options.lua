@@ -40,6 +40,7 @@ local VARIABLES <const> = {
   { "PULSE_CONNECT", "`pulse`", "Default for `--connect`." },
   { "PULSE_HISTORY", "`pulse`", "History file of the REPL. An empty value disables it. (default: `~/.pulse_history`)" },
   { "PULSE_TOKEN", "`pulse`, `mycorrizal workflow`", "Path of the file that contains the user's token." },
+  { "PYTHONPATH", "Workflows", "Passed to the program of an `exec` step, with the Python helper appended." },
   { "TERM", "`pulse`", "The value `dumb` disables colours." },
   { "XDG_CONFIG_HOME", "`mycorrizal daemon install`", "Configuration directory of a per-user installation." },
   { "XDG_STATE_HOME", "`mycorrizal daemon install`", "Data directory of a per-user installation." },

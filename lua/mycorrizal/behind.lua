@@ -58,7 +58,8 @@ end
 --- name, that node takes over. The septum keeps unwritten changes until `septum:remove_write_behind()` is called. If
 --- the septum is a cache and you call this method in a task, it first waits up to five seconds for the write-behind
 --- handler to process the pending changes.
---- In any septum, a call in a task also waits up to five seconds for a handler that is running.
+--- For both caches and durable septa, calling this method in a task also waits up to five seconds for a running handler
+--- to finish.
 function Behind:close()
   local node, running = self.septum.node, self.running
   belongings.remove(self)
@@ -94,8 +95,8 @@ return function(methods)
   --- write-behind handler has processed it successfully. The handler is not called when a key is evicted, when a
   --- read-through loader stores a value, or when a key in a cache expires.
   ---
-  --- If `batch.resync` is true, the handler has missed some changes, so it receives all current entries of the septum
-  --- instead. A write-behind handler can miss changes only during an upgrade of the cluster.
+  --- If `batch.resync` is true, the handler has missed some changes. To make up for them, the handler receives all
+  --- current entries of the septum. A write-behind handler can miss changes only during an upgrade of the cluster.
   ---@param name string
   ---@param handler fun(batch: table)
   ---@param options { prefix: string?, size: integer?, every: number|string? }? `size` is the approximate maximum
@@ -116,9 +117,9 @@ return function(methods)
     return belongings.add(writer)
   end
 
-  --- Removes a write-behind writer from the cluster, and discards the changes that it has not written. First close the
-  --- write-behind writer on all nodes, because one that is still open registers itself again. Returns false if no
-  --- write-behind writer has this name.
+  --- Removes a write-behind writer from the cluster, and discards the changes that it has not written. Before this
+  --- call, close the write-behind writer on all nodes. Otherwise, a node that still has the writer open registers it
+  --- again. Returns false if no write-behind writer has this name.
   ---@param name string
   ---@return boolean?
   ---@return string? message

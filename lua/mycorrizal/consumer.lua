@@ -96,7 +96,8 @@ function Kept:nack(after, reason)
   self.settled, self.failure = true, reason or ""
 end
 
---- Restarts the message's `ack` timeout. Call it if you need more time to process the message.
+--- Restarts the time limit for acknowledging the message (the consumer option `ack`). Call it if you need more time to
+--- process the message.
 function Kept:working()
   settle(self, "working")
 end

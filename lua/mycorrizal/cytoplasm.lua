@@ -90,8 +90,8 @@ end
 --- continues with the next message. In a subject, `*` matches one token and `>` matches all remaining tokens. The
 --- option `waiting` limits the size of the queued messages (default: 16 MiB). The option `slow` selects what happens
 --- when the queue is full: "block" (publishers wait), "drop_oldest", "drop_newest" or "disconnect". If you omit `slow`,
---- the cluster's slow_subscriber policy decides what happens. If messages were dropped, `on_gap` is called before the
---- next message is handled.
+--- the cluster's slow_subscriber policy decides what happens. If messages were dropped, the callback in the option
+--- `on_gap` is called before the next message is handled.
 ---@param subject string
 ---@param handler fun(msg: myco.message): any
 ---@param options myco.subscription.options?
@@ -116,8 +116,8 @@ end
 --- the call fails with ETIMEDOUT. If you call publish() outside a task, it cannot wait for space, so a full queue makes
 --- it fail with EFULL. `fence` is a fencing token: a lock, an election's `duty` object, { name =, epoch = } or
 --- "NAME:EPOCH". If this node has seen a newer epoch of that lock or election, the token is stale and the call fails
---- with EFENCED. If a subscriber's node has seen a newer epoch than the token's, that node drops the message. If a
---- message has an `id` and no fencing token, you can retry publishing it without causing duplicates. Each node
+--- with EFENCED. Each receiving node also checks the fencing token, and drops the message if it has seen a newer epoch.
+--- If a message has an `id` and no fencing token, you can retry publishing it without causing duplicates. Each node
 --- recognises the repeated `id`, and delivers the message only once. `headers` maps names to strings, such as { trace =
 --- "7f3a" }. If a stream stores messages on this subject, the call waits until the message is stored, and returns its
 --- offset.
@@ -196,7 +196,7 @@ function Cytoplasm:request(subject, item, options)
   return answers[1].data
 end
 
---- Waits until all connected nodes know this node's subscriptions.
+--- Waits until all connected nodes have been informed of this node's subscriptions.
 ---@param options { timeout: number|string? }?
 ---@return true?
 ---@return string? message

@@ -64,9 +64,10 @@ local DEFAULTS <const> = {
 ---@field body string|fun(send: fun(bytes: string): true?)|nil Response body. To stream the body at the client's pace,
 --- pass a function that calls send() for each part. After the client has disconnected, send() returns nil.
 ---@field later (fun(reply: fun(give: fun(): myco.http.answer)): fun())? A function that defers the response. If you set
---- `later`, set no other field. When the response is ready, call reply(give), where `give` is a function that returns
---- the response. The server does not keep the request in memory while it waits for the response. The `later` function
---- must return a cancellation callback, which the server calls if it gives up waiting for the response.
+--- `later`, set no other field. The server calls your `later` function with a callback, `reply`. When the response is
+--- ready, call `reply` with a function that returns the response. The server does not keep the request in memory while
+--- it waits for the response. The `later` function must return a cancellation callback, which the server calls if it
+--- gives up waiting for the response.
 ---@field socket fun(socket: myco.http.socket)? A function that accepts a WebSocket upgrade. If you set `socket`, set no
 --- other field. Your function then uses its `socket` argument to send and receive messages. The socket is closed when
 --- the function returns.

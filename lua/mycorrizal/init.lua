@@ -19,8 +19,8 @@ local M <const> = {}
 
 M.version = core.version()
 
---- Starts a node on this program's event loop, or on a separate thread if `thread` is set. The node's addresses are
---- bound when the call returns. When you close the node, it leaves the cluster.
+--- Starts a node on this program's event loop, or on a separate thread if `thread` is set. By the time the call
+--- returns, the node is listening on its addresses. When you close the node, it leaves the cluster.
 ---@param given myco.options
 ---@return myco.node? node
 ---@return string? message

@@ -36,8 +36,9 @@ end
 --- jobs are distributed among its workers on all nodes. By default, a handler has no time limit. Another worker takes
 --- over the job only if this node is unreachable or stalled for longer than the job's timeout. With `limit`, such as
 --- "10m", the handler is cancelled after that time and the attempt fails. When the node closes, it waits for running
---- handlers to finish, for up to `drain` (default: "5s"). Handlers that are still running after `drain` are cancelled,
---- and their jobs return to the queue without using up an attempt.
+--- handlers to finish. The option `drain` limits this wait (default: "5s"). Handlers that are still running at the end
+--- of the wait are cancelled, and their jobs return to the queue. The cancelled attempts do not count against the jobs'
+--- retries.
 ---@param queue string
 ---@param options { concurrency: integer?, limit: any, drain: any }|(fun(job: myco.job): any, string?)|nil Settings.
 ---@param handler (fun(job: myco.job): any, string?)?
@@ -71,8 +72,8 @@ end
 ---@field fence any Fencing token: a lock, an election's `duty` object, { name =, epoch = } or "NAME:EPOCH".
 
 --- Adds a job to a queue, and returns the job's ID once the job is stored durably. If a job with this ID is
---- waiting or running, no job is added, and the second result is false. If that job is dead, the new job replaces it
---- and its data, and the cluster logs a warning.
+--- waiting or running, no job is added, and the second result is false. If a job with this ID has failed permanently (a
+--- dead job), the new job replaces the dead job and its data, and the cluster logs a warning.
 ---@param queue string
 ---@param data any
 ---@param options myco.job.options?

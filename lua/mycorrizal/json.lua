@@ -86,7 +86,8 @@ function write(value, depth)
 end
 
 --- Encodes a value as one line of JSON. Raises an error if a table contains itself. Functions and other values that
---- JSON cannot represent become null. If a table has both of the keys 1 and "1", the number is written as "[1]".
+--- JSON cannot represent become null. If a table has both the number 1 and the string "1" as keys, the numeric key is
+--- written as "[1]" to keep the two apart.
 ---@param value any
 ---@return string
 function M.encode(value)
@@ -217,8 +218,8 @@ function M.decode(source)
   return value
 end
 
---- Restores binary strings in a decoded value: json.encode() writes a binary string as {"base64": "…"}, and this
---- function converts each such table back to a string.
+--- Restores the binary strings in a value that json.decode() returned. json.encode() writes a binary string as the
+--- object {"base64": "…"}, and this function converts each such object back to a string.
 ---@param value any
 ---@return any
 function M.restore(value)

@@ -73,7 +73,8 @@ local function change(verb)
   end
 end
 
---- Pauses the schedule until it is resumed. Scheduled times that fall within the pause do not count as missed.
+--- Pauses the schedule until it is resumed. Runs that were due during the pause do not count as missed runs, so they
+--- are not made up later.
 Schedule.pause = change("pause")
 --- Resumes a paused schedule.
 Schedule.resume = change("resume")
@@ -146,9 +147,10 @@ function M.install(methods)
     return M.list(self.node, { verb = "list" })
   end
 
-  --- Returns the subject of the delayed message or schedule with this ID, or the queue of a schedule that pushes jobs.
-  --- If the ID does not exist, returns nil without an error message. The call searches by prefix, and examines at most
-  --- 1,000 IDs that start with `id`. If none of those 1,000 IDs is exactly `id`, the call fails with EFULL.
+  --- Returns the subject of the delayed message or schedule with this ID. For a schedule that pushes jobs, the call
+  --- returns the name of the job queue instead. If the ID does not exist, returns nil without an error message. The
+  --- call searches by prefix, and examines at most 1,000 IDs that start with `id`. If none of those 1,000 IDs is
+  --- exactly `id`, the call fails with EFULL.
   ---@param id string
   ---@param schedule boolean?
   ---@return string? subject
@@ -170,8 +172,8 @@ function M.install(methods)
   --- after the change. If a daylight saving change repeats a scheduled time, the schedule fires only once. The option
   --- `missed` selects what happens when the schedule is more than a minute late. With missed = "once", the schedule
   --- fires once, no matter how many runs it missed. With missed = "skip", the schedule skips the missed runs. With
-  --- missed = "all", the schedule makes up every missed run. Each message has the ID "c/NAME@INSTANT", where INSTANT is
-  --- the scheduled time in milliseconds since 1970.
+  --- missed = "all", the schedule fires once for every missed run. Each message has the ID "c/NAME@INSTANT", where
+  --- INSTANT is the scheduled time in milliseconds since 1970.
   ---@param name string
   ---@param line string?
   ---@param subject string?

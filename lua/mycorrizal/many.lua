@@ -71,10 +71,11 @@ return function(methods)
   end
 
   --- Stores several values, given as { [key] = value } or as an ordered list of { key, value }. In the list form, an
-  --- item can be { key, value, ttl }, with the TTL in milliseconds. The named fields of an item, such as `if_version`,
-  --- `if_absent` or `ttl`, override the options of the call for that item. Returns { [key] = version }. If some writes
-  --- fail, the call returns nil, the message and code of the first failure, and a table that maps each failed key to
-  --- its `message` and `code`. With options.raw, values are stored as raw bytes.
+  --- item can be { key, value, ttl }, with the TTL in milliseconds. An item in the list can also have its own options
+  --- as named fields, such as `if_version`, `if_absent` or `ttl`. An item's own options override the options of the
+  --- call. Returns { [key] = version }. If some writes fail, the call returns nil, the message and code of the first
+  --- failure, and a table that maps each failed key to its `message` and `code`. With options.raw, values are stored as
+  --- raw bytes.
   ---@param items table
   ---@param options (myco.change.options|{ raw: boolean? })?
   ---@return table<string, integer>? versions

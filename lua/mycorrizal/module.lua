@@ -19,8 +19,8 @@ local M <const> = {}
 ---@field options table<string, { type: "string"|"number"|"integer"|"boolean", default: any, doc: string }>?
 --- The options, by name.
 ---@field start fun(node: myco.node, options: table, state: any): table?, string?, string? Starts the module, and
---- returns a handle that has a stop() method. When a script is reloaded, the new version's start() receives the return
---- value of the old version's stop() as `state`.
+--- returns a handle that has a stop() method. When a script is reloaded, the value that the old version's stop()
+--- returns is passed to the new version's start() as the argument `state`.
 ---@field file string? Path of the script, if the module is a script.
 
 -- ── Finding ──

@@ -138,9 +138,10 @@ local LOSS_WITHOUT_STORE <const> = 4 -- MYCO_LOSS_WITHOUT_STORE
 --- permanently gone. A lost shard continues from its newest surviving replica or its backup, whichever is newer. A
 --- shard that has neither a surviving replica nor a backup starts empty. The argument `hyphae` is a list of shard
 --- numbers in `septum` (default: all of its lost shards). The option `without_store` ignores the backup, and the option
---- `look` makes the call a dry run. With the option `away`, a shard also counts as lost if its replicas are merely
---- unreachable. `reason` is recorded in the log and the events. Returns one report per shard, with the same fields as
---- the report of myco_accept_loss_async() in C. Fails with EBUSY if an in-sync replica is running or might return.
+--- `look` makes the call a dry run. If you set the option `away`, a shard also counts as lost when its replicas are
+--- only unreachable and might return. `reason` is recorded in the log and the events. Returns one report per shard,
+--- with the same fields as the report of myco_accept_loss_async() in C. Fails with EBUSY if an in-sync replica is
+--- running or might return.
 ---@param options { septum: string, hyphae: integer[]?, look: boolean?, away: boolean?, without_store: boolean?,
 ---  reason: string?, timeout: any }
 ---@return table[]?
@@ -173,7 +174,8 @@ function Mycel.backup_now(self, options)
 end
 
 --- Makes this node check the object store now. If the check finds a problem, the node starts to repair the backup. With
---- `everything`, all nodes read every object of the newest backup. The findings are in node:inspect("backup").
+--- `everything`, all nodes read every object of the newest backup. To see the results of the check, call
+--- node:inspect("backup").
 ---@param options { everything: boolean?, timeout: any }?
 ---@return true?
 ---@return string? message
@@ -237,8 +239,8 @@ end
 
 --- Returns the value and its version, or nil (with no error message) if the key does not exist. If you pass a fencing
 --- token with the read, the septum afterwards rejects operations whose token has an older epoch. If the septum has the
---- option read=local or read=near, a read can miss a recent write that was made through another node. To avoid that,
---- pass the write's version as `version_min`.
+--- option read=local or read=near, a read can miss a recent write that was made through another node. To be sure that
+--- the read sees a particular write, pass that write's version as the option `version_min`.
 ---@param key string
 ---@param options { timeout: number|string?, fence: any, version_min: integer? }?
 ---@return any value
@@ -293,8 +295,9 @@ require("mycorrizal.loader")(Septum)
 require("mycorrizal.behind")(Septum)
 require("mycorrizal.containers")(Septum)
 
---- Returns the number of the hypha (shard) that contains a key. To check whether a write is backed up, compare its
---- version with the shard's newest backed-up version, which node:inspect("hyphae") reports as `persisted`.
+--- Returns the number of the hypha (shard) that contains a key. You can use the shard number to check whether a write
+--- is backed up. node:inspect("hyphae") reports each shard's newest backed-up version in the field `persisted`. Compare
+--- that field with the write's version.
 ---@param key string
 ---@return integer
 function Septum:hypha_of(key) return core.hypha_of(self.handle, key) end

@@ -84,8 +84,9 @@ end
 --- task. When the node loses the leadership, that task is cancelled, and on_lost(duty) runs. on_change(duty) runs on
 --- every change of leader. The callbacks' `duty` argument describes the leadership, and you can pass it to other
 --- operations as a fencing token. The options `priority` and `labels` are passed to the election policy. Candidates
---- with a higher `priority` are preferred (default: 0). `labels` overrides the node's labels. After losing the
---- leadership, the node becomes a candidate again after `cooldown` (default: immediately).
+--- with a higher `priority` are preferred (default: 0). The option `labels` overrides the node's labels for this
+--- election. The option `cooldown` sets how long a node that has lost the leadership waits before it becomes a
+--- candidate again (default: no wait).
 ---@param name string
 ---@param handlers table<"on_gained"|"on_lost"|"on_change", fun(duty: myco.duty)>?
 ---@param options { priority: integer?, labels: table<string, any>?, cooldown: number|string? }?
@@ -236,8 +237,8 @@ function Nodosum:set_lease(lease, options)
   return task.await(core.set_lease, self.node.handle, text.duration_ms(lease), text.optional_ms(options, "timeout"))
 end
 
---- Permanently removes a member, given by name or ID. Without `force`, the member must be down and must not hold the
---- last replica of any data.
+--- Permanently removes a member, given by name or ID. Unless you set the option `force`, the member must be down and
+--- must not hold the last replica of any data.
 ---@param member string
 ---@param options { force: boolean?, timeout: number|string? }?
 ---@return true?
@@ -311,8 +312,8 @@ end
 -- ── Keys of gossip ──
 
 --- Returns the gossip encryption keys as a list. Each entry has the key's `id` and the `version` of the key ring.
---- `seals` is true for the key that is used for encryption, which is listed first. The secret keys themselves are never
---- returned.
+--- The field `seals` is true for the key that currently encrypts gossip messages. That key is listed first. The secret
+--- keys themselves are never returned.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -335,8 +336,8 @@ end
 
 --- Returns the last 16 versions of each kind of policy, newest last. Each entry has the policy's `kind`, `name`,
 --- `version` and Lua `source`, and the `author`, `time_ms` and `reason` of the change. `current` is true for the active
---- version. If a rollback created the entry, `restores` is the earlier version that was restored. If the rollback was
---- automatic, `failed` is the version that failed.
+--- version. If a rollback created the entry, its field `restores` gives the earlier version that was restored. If the
+--- cluster rolled back automatically, the field `failed` gives the version that failed.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -362,8 +363,8 @@ end
 
 --- Rolls back to the previously active policy, or to the version `to` (0: the built-in policy). With `if_version`, the
 --- rollback happens only if that version is active. If you roll back because a policy failed, pass the failed version's
---- number as the option `failed`. With `failed`, the rollback happens only if the failed version is still active, and
---- the policy history records the failure.
+--- number as the option `failed`. If you pass the option `failed`, the rollback happens only if that version is still
+--- active. The policy history then also records that the version failed.
 ---@param kind string
 ---@param options { author: string?, reason: string?, to: integer?, failed: integer?, if_version: integer?,
 --- timeout: number|string? }?

@@ -153,8 +153,8 @@ function batch:turn() end
 --- Removes all records from the batch, as batch:turn() does, and also frees their memory.
 function batch:shrink() end
 
---- Removes all records from the batch, and hands their memory to the batch `spare` for reuse. Another batch can then
---- reuse that memory by calling batch:borrow().
+--- Removes all records from this batch, and moves the memory that they occupied to the batch `spare`. Another batch can
+--- then take that memory from `spare` by calling batch:borrow(), instead of allocating its own.
 ---@param spare myco.record.batch A batch that is used only to hold memory for reuse.
 function batch:lend(spare) end
 
@@ -174,7 +174,8 @@ function batch:seek(begin, lines) end
 ---@return string before
 function batch:encoding(name) end
 
---- Sets the name of the input, such as a file path, for the `tag` step. Without an argument, returns the name.
+--- Sets the name of the input, such as a file path, which the `tag` transform can add to records. Without an argument,
+--- returns the name.
 ---@param name? string
 ---@return string
 function batch:name(name) end
@@ -200,7 +201,8 @@ function batch:read(fd, offset, size, callback) end
 ---@return integer? count the bytes read, which can be fewer than requested; 0 at the end of the file
 function batch:read_now(fd, offset, size) end
 
---- Returns the input offset at which the batch starts. The last complete record ends at begin() + used().
+--- Returns the input offset at which the batch starts. The batch's last complete record ends at the input offset
+--- batch:begin() + batch:used().
 ---@return integer
 function batch:begin() end
 
@@ -309,10 +311,10 @@ function bulk:close() end
 ---@return myco.record.failure[]
 function batch:failures() end
 
---- Returns the input text from which a record was parsed, and the position of that text. Use this method to report a
---- record that one destination rejected, without marking the record as failed for the other destinations. In the
---- result, `line` is the text, `offset` is its byte offset in the input, and `number` is its line number. If the record
---- was not parsed from text, `line` is the record as JSON, and `offset` and `number` are nil.
+--- Returns the input text from which a record was parsed, and the position of that text. Use this method to describe a
+--- record that one destination rejected. The method does not mark the record as failed, so other destinations still
+--- receive it. In the result, `line` is the text, `offset` is its byte offset in the input, and `number` is its line
+--- number. If the record was not parsed from text, `line` is the record as JSON, and `offset` and `number` are nil.
 ---@param row integer
 ---@return { row: integer, line: string, offset: integer?, number: integer? }
 function batch:origin(row) end
@@ -321,7 +323,8 @@ function batch:origin(row) end
 --- records are omitted. Equal field values produce equal keys, even if the values are written differently in the input.
 --- No key is returned for a record that lacks one of the fields.
 ---@param fields string[]
----@param wanted? table<string, any> If given, a key string is returned only if it is also a key of this table.
+---@param wanted? table<string, any> A set of key strings. If you pass it, the result includes only the records whose
+--- key string is in the set.
 ---@return table<integer, string>
 function batch:keyed(fields, wanted) end
 

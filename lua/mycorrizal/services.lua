@@ -20,7 +20,7 @@ local check_watch <const> = known("watch_services", { "tag" })
 ---@class myco.service
 ---@field package reason string? Why the last health check failed.
 ---@field name string Name of the service.
----@field well boolean True while the service is healthy.
+---@field well boolean True while this instance of the service is healthy.
 ---@field private held userdata?
 ---@field private checking myco.task?
 local Service <const> = {}

@@ -39,9 +39,9 @@ Stream.__tostring = function(self) return ("stream %s"):format(self.name) end
 --- `key` is the partition key, and messages with the same key stay in order (default: the subject). If you publish a
 --- message twice with the same `id`, the stream stores it only once. `headers` is a table of message headers. If you
 --- set `if_next` to an offset, the message is appended only if it would get that offset; otherwise the call fails with
---- ECONFLICT. With `bytes`, the string `item` is stored as raw bytes. `timeout` limits the call. `fence` is a fencing
---- token: a lock, an election's `duty` object, { name =, epoch = } or "NAME:EPOCH". Fails with EFENCED if the partition
---- has seen a newer epoch for that fencing token.
+--- ECONFLICT. If you set the option `bytes`, `item` must be a string, and is stored without encoding. The option
+--- `timeout` limits the duration of the call. `fence` is a fencing token: a lock, an election's `duty` object, { name
+--- =, epoch = } or "NAME:EPOCH". Fails with EFENCED if the partition has seen a newer epoch for that fencing token.
 ---@param subject string
 ---@param item any
 ---@param options { key: string?, id: string?, headers: table?, if_next: integer?, bytes: boolean?,
@@ -102,8 +102,9 @@ end
 ---@param after integer
 ---@param messages { number: integer, subject: string, data: any, key: string?, headers: table? }[] Up to 1,023
 --- messages, with increasing sequence numbers.
----@param options { upto: integer?, bytes: boolean?, timeout: any }? After the call, every partition records `upto` as
---- the producer's highest sequence number. With `bytes`, each message's `data` is a string that is stored as raw bytes.
+---@param options { upto: integer?, bytes: boolean?, timeout: any }? The option `upto` is the number that every
+--- partition records as the producer's highest sequence number. If you set the option `bytes`, each message's `data`
+--- must be a string, and is stored without encoding.
 ---@return integer? mark
 ---@return string? message
 ---@return string? code
@@ -191,11 +192,11 @@ function Stream:trim(offset, partition)
   return task.await(core.stream_trim, self.handle, partition or 0, offset, 0)
 end
 
---- Saves the progress of a named reader: it has processed a partition up to the given offset. Offset 0 means that the
---- reader has processed nothing yet. The reader's position is stored as durably as the messages. stream:look() lists
---- the reader among the consumer groups, and reports the reader's position as `floor`. If you use stream:read() on a
---- stream with keep = "unread", call this method to report how far you have read. The stream retains every message that
---- this reader has not processed yet.
+--- Records that a reader, which you identify by name, has processed a partition up to the given offset. Offset 0 means
+--- that the reader has processed nothing yet. The reader's position is stored as durably as the messages. stream:look()
+--- lists the reader among the consumer groups, and reports the reader's position as `floor`. If you use stream:read()
+--- on a stream with keep = "unread", call this method to report how far you have read. The stream retains every message
+--- that this reader has not processed yet.
 ---@param reader string
 ---@param offset integer
 ---@param partition integer? Partition number. (default: 0)
@@ -255,13 +256,13 @@ end
 --- Each consumer group has these fields:
 ---
 --- - `name` and `members`: the group's name, and the names of its members' nodes.
---- - `floor`: the offset up to which the group has finished all messages.
---- - `lag`: the number of messages that the group has not finished.
---- - `given`: the number of messages in flight.
---- - `waiting`: the number of messages that await another delivery.
+--- - `floor`: the offset up to which the group has finished processing all messages.
+--- - `lag`: the number of messages that the group has not finished processing.
+--- - `given`: the number of messages that have been delivered but not yet acknowledged.
+--- - `waiting`: the number of messages that are waiting to be redelivered.
 --- - `held`: the number of messages that must wait for an earlier message, because the group delivers in order.
 --- - `dead`: the number of dead letters.
---- - `failures`: the number of failed delivery attempts since the group last moved to another node.
+--- - `failures`: the number of failed delivery attempts. The count restarts when another node takes over the group.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -288,7 +289,7 @@ end
 --- of this consumer (default: 256). `pending` limits the group's unacknowledged messages per partition (default:
 --- 1,024). If you set the option `idle`, the group is deleted after it has been unused for that long. The options
 --- `parallel` and `in_flight` apply only to this consumer, not to its whole group. All other options apply to the whole
---- group, which uses the values of the consumer that joined most recently.
+--- group. If consumers pass different values, the group uses those of the consumer that joined most recently.
 ---@param name string?
 ---@param options table?
 ---@param handler fun(msg: myco.kept)?

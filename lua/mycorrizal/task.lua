@@ -19,7 +19,7 @@ local text <const> = require "mycorrizal.text"
 ---@field span myco.span? Current tracing span. See mycorrizal.traces.
 ---@field private co thread
 ---@field private parent myco.task?
----@field children myco.task[] Children that are still running. Do not modify the list.
+---@field children myco.task[] The child tasks that are still running. Do not modify the list.
 ---@field private guard { ends_ms: number }?
 ---@field private on_end fun()[]
 ---@field private on_cancel fun()?
@@ -297,7 +297,7 @@ function M.start(fn, ...)
 end
 
 --- Calls work(owner) repeatedly for as long as has_work(owner) returns true. The calls run in tasks that have no
---- parent. Call task.serve() whenever new work arrives. It stores the number of running tasks in `owner.working`.
+--- parent. Call task.serve() whenever new work arrives. The number of running tasks is stored in `owner.working`.
 ---@generic T: { working: integer }
 ---@param owner T
 ---@param has_work fun(owner: T): boolean
@@ -316,7 +316,7 @@ end
 
 --- Starts a task that has no parent, and suspends it regularly so that it cannot block the event loop. Use it for
 --- long-running code, such as REPL input. The task is suspended after every 10 ms of execution. If the task runs for
---- longer than `limit`, it is stopped with an error. These time checks make it run more slowly than other tasks.
+--- longer than `limit`, it is stopped with an error. Such a task runs more slowly, because its time is checked.
 ---@param limit number|string
 ---@param fn fun(...): ...
 ---@return myco.task

@@ -159,8 +159,8 @@ function Transaction:get(key)
   return write.item
 end
 
---- Stores a value. The write takes effect only if the transaction commits. A condition refers to the key as it was
---- before the transaction. If the condition does not hold, the transaction fails.
+--- Stores a value. The write takes effect only if the transaction commits. A condition such as `if_version` is checked
+--- against the key as it was before the transaction. If the condition does not hold, the transaction fails.
 ---@param key string
 ---@param item any
 ---@param options myco.change.options?
@@ -228,8 +228,8 @@ return function(methods)
   --- the commit, without the effects of the commit's other operations. A commit can write each key only once. Returns
   --- the commit's version and a table with the result of each operation, by index. If an operation's key does not
   --- exist, that operation's result is nil. If a condition (if_version, if_absent, if_present) fails, nothing is
-  --- changed and the call fails with ECONFLICT. With the option `raw`, a put stores a string as raw bytes. An
-  --- operation's options can also be given as its named fields.
+  --- changed and the call fails with ECONFLICT. With the option `raw`, a put stores a string as raw bytes. You can also
+  --- write an operation's options directly in its table, as in { "put", key, item, if_absent = true }.
   ---@param items table[]
   ---@param options { timeout: number|string?, fence: any }?
   ---@return integer? version
@@ -284,8 +284,9 @@ return function(methods)
 
   --- Updates a value with compare-and-set, and retries on conflict. change(value) receives the current value or nil,
   --- and returns the new value, or nil to leave the value unchanged. If it returns `nil, message`, the call fails with
-  --- that message. `change` can run several times, and does not run if a condition in the options fails. An existing
-  --- key keeps its expiry time, unless the options have `ttl` or `keep_ttl = false`.
+  --- that message. The `change` function runs again after each conflict. The function is not called if a condition in
+  --- the options, such as `if_version`, does not hold. An existing key keeps its expiry time, unless the options have
+  --- `ttl` or `keep_ttl = false`.
   ---@param key string
   ---@param change fun(value: any): any, any, string?
   ---@param options table? The options of `put`.

@@ -20,8 +20,8 @@ local TOKEN <const>, ANY_EPOCH <const> = "<I1i8I4i8i8", -1
 ---@field value any The key's new value, if `kind` is "put".
 ---@field version integer? Version of the change.
 ---@field time_ms integer? Unix time of the change in milliseconds.
----@field rest integer? Number of events that follow in the same batch. If you resume from watch:token(), the new watch
---- starts after the whole batch.
+---@field rest integer? Number of further events in the batch that contains this event. If you resume from
+--- watch:token(), the new watch starts after the whole batch.
 ---@field message string? Reason for a "resync" or "end" event.
 ---@field code string? The error code, if the event reports a failure.
 

@@ -90,7 +90,7 @@ return function(methods)
 
   --- Replaces the value of a key with a whole collection. To store a hash, pass a table that maps field names to
   --- values. To store a list or a set, pass a Lua array of its elements. To store a sorted set, pass an array of {
-  --- member, score } pairs. A large collection is written in parts.
+  --- member, score } pairs. A large collection is written in several requests.
   ---@param key string
   ---@param kind string The type: "hash", "list", "set", "sorted" or "stream". For "stream", pass a value that
   --- septum:whole() returned.

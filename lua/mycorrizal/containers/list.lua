@@ -80,8 +80,8 @@ function List:pop(options) return take_one(self, -1, options) end
 ---@return string? code
 function List:pop_first(options) return take_one(self, 0, options) end
 
---- Removes `count` values, starting at a position. A negative position counts from the end of the list, and identifies
---- the last value to remove instead of the first.
+--- Removes `count` values, starting at a position. A negative position counts from the end of the list. With a negative
+--- position, the removed range ends at that position instead of starting there.
 ---@param place integer
 ---@param count integer? Number of values to remove. (default: 1)
 ---@param options myco.change.options?

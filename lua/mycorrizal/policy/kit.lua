@@ -171,11 +171,12 @@ local WORLDS <const> = {
   processor = function() return { name = "", septum = "carts", key = "u:7", now_ms = 1700000000000, version = 0 } end,
 }
 
---- Builds a test input (a "world") for a policy of this kind. `given.nodes` is the number of nodes, or a list of
---- {name, labels, …}. `given.zones` sets the zones across which the nodes are spread. `given.labels` adds labels by
---- node name, as in { n4 = { voter = "true" } }. Any other field of `given` is copied into the test input, and
---- overrides the default. Node names are used as node IDs. For a placement policy, you can pass per-shard statistics as
---- `given.shards`. Each member of the test input then has the summed statistics of the shards that it holds.
+--- Builds a test input for a policy of the given kind. The input, called a "world", describes an imaginary cluster.
+--- `given.nodes` is the number of nodes, or a list of {name, labels, …}. `given.zones` sets the zones across which the
+--- nodes are spread. `given.labels` adds labels by node name, as in { n4 = { voter = "true" } }. Any other field of
+--- `given` is copied into the test input, and overrides the default. Node names are used as node IDs. For a placement
+--- policy, you can pass per-shard statistics as `given.shards`. Each node in the test input then gets the totals of the
+--- statistics of the shards that it holds.
 ---@param kind string
 ---@param given table?
 ---@return table
@@ -191,7 +192,7 @@ function M.world(kind, given)
   return world
 end
 
---- Returns a test input like `world`, but without the named node.
+--- Returns a copy of the test input `world` from which the named node is removed.
 ---@param world table
 ---@param name string
 ---@return table

@@ -130,7 +130,8 @@ end
 ---@field directory string? Base directory of the workflow's relative paths. (default: the directory of the workflow
 --- file, or the working directory for a list of steps)
 ---@field connections table? Named connections, as in a node's configuration.
----@field follow boolean? Return immediately, and process new records until the end of the scope.
+---@field follow boolean? Return immediately, and keep the workflow running until the test ends (or the `describe`
+--- block, in `setup`).
 
 local WORKFLOW_OPTIONS <const> = { directory = true, connections = true, follow = true }
 
@@ -174,8 +175,8 @@ end
 
 --- Declares that a handler or workflow will fail with an error that contains `message`. An error that contains this
 --- text does not fail the test. The test waits for a matching error, and fails if none occurs within its time limit. If
---- you call testing.expect_error() in `setup`, matching errors are allowed but not required.
----@param message string Plain text, not a pattern.
+--- you call testing.expect_error() in a `setup` hook, matching errors are tolerated, but no test fails if none occurs.
+---@param message string Text that the error message must contain. It is matched literally, not as a Lua pattern.
 function M.expect_error(message)
   if type(message) ~= "string" then
     error("cannot check for an expected error: pass part of the error message as the argument", 2)

@@ -63,7 +63,8 @@ function Traces:current()
   return self.on and running and running.span or NO_SPAN --[[@as myco.span]]
 end
 
---- Returns three counts of finished spans: sent, waiting to be sent, and dropped. Returns nil while tracing is off.
+--- Returns the numbers of finished spans that have been sent, that are waiting to be sent, and that were dropped.
+--- Returns nil while tracing is off.
 ---@return myco.traces.counts?
 function Traces:counts()
   return self.on and self.on:counts() or nil

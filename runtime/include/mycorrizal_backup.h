@@ -26,8 +26,8 @@ extern "C" {
 /* Accepts data loss, to make lost shards available again. A shard is lost when all its in-sync
  * replicas are gone. Each shard continues from its most recent surviving replica, or from its
  * backup if the backup is newer. A shard that has no replica and no backup starts empty. Any writes
- * that are missing from the chosen replica or backup are lost. The recovered shard continues with
- * higher epochs and version numbers, so it never reuses those of the lost writes.
+ * that are missing from the chosen replica or backup are lost. The recovered shard skips ahead to
+ * higher epochs and version numbers, so a new write never gets the same version as a lost write.
  *
  * The array `hyphae` lists the shards of `septum` by number. `count` is its length, at most 512. If
  * `hyphae` is NULL, the call selects all lost shards, up to 512 per call. `reason` is a string of

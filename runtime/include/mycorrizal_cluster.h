@@ -215,10 +215,10 @@ MYCO_API int myco_set_lease_async(
  * `steps` is an array that gives each step's name (`step`), `node` and time (`at_ns`). The steps of
  * a write are named "asked", "sent", "taken" (the primary received the write), "logged", "reached"
  * (a replica received it), "held" (it is stored as the durability level requires), "committed" and
- * "answered". In the trace of a read (MYCO_TRACE_READ), one step, "found", replaces the steps that
- * only writes have, such as "logged". `at_ns` is the time since the start of the call, in
- * nanoseconds. The times of steps on other nodes are estimates, which assume that the network delay
- * is the same in both directions.
+ * "answered". The trace of a read (MYCO_TRACE_READ) omits the steps that apply only to writes, such
+ * as "logged", and has the step "found" instead. `at_ns` is the time since the start of the call,
+ * in nanoseconds. The times of steps on other nodes are estimates, which assume that the network
+ * delay is the same in both directions.
  *
  * If `septum` is NULL, the call traces a message on the subject `key`. The document has these
  * fields:

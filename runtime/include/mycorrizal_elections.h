@@ -34,8 +34,8 @@ typedef void (*myco_duty_cb)(const struct myco_duty *duty, void *data);
 
 /* Makes this node a candidate in the election `name`, until myco_resign() is called or the node
  * closes. The function does not wait for the outcome. `cb` always runs when the node gains or loses
- * the leadership, and may also run at other times. If the node loses the leadership, `cb` is called
- * at the latest when the node's lease expires. `cb` may be NULL.
+ * the leadership, and may also run at other times. If the node loses the leadership, `cb` reports
+ * the loss no later than the moment at which the node's lease expires. `cb` may be NULL.
  *
  * Fails with MYCO_EINVAL unless `name` has 1 to 63 printable characters without spaces. May be
  * called from any thread. */

@@ -37,8 +37,8 @@ struct myco_lock_state {
     uint64_t epoch;
     /* The fencing token to pass to other operations. After the lock is released or lost, operations
      * that use this token are rejected. The token's name is "lock/NAME". In a semaphore, each
-     * permit has its own fencing token name: from the second permit on, the name has the form
-     * "lock/NAME/SLOT". */
+     * permit has its own fencing token name. The first permit uses "lock/NAME", and the others use
+     * "lock/NAME/SLOT", where SLOT identifies the permit. */
     struct myco_fence fence;
     /* The status is 0 while the lock is held. If the lock was acquired and then lost, the status is
      * MYCO_ECLOSED. If the lock could not be acquired, the status is MYCO_EBUSY, MYCO_ETIMEDOUT,
@@ -128,7 +128,7 @@ MYCO_API int myco_barrier_async(struct myco *node, const char *name, unsigned pa
  *
  * Fails with MYCO_ETIMEDOUT after `wait_ms`, and with MYCO_ECONFLICT if other callers wait for a
  * different number of parties. Fails with MYCO_EUNKNOWN if the node cannot tell whether the barrier
- * was passed. This happens if, while it waits, the node falls so far behind the Raft log that it
+ * was passed. The outcome is unknown if the waiting node falls so far behind the Raft log that it
  * must catch up from a Raft snapshot. This function blocks. If you call it on the event-loop
  * thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_barrier(

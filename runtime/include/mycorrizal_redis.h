@@ -26,7 +26,8 @@ extern "C" {
 
 /* Flag for myco_redis(): reply before the call returns, if the commands can be committed without
  * waiting for a disk or another node. Do not set this flag when you call myco_redis() from one of
- * the node's callbacks, or if you will make more calls in the same event-loop iteration. */
+ * the node's callbacks. Also do not set it if you will make more calls in the same event-loop
+ * iteration. */
 #define MYCO_REDIS_PROMPT 16u
 
 /* Flag for myco_redis(): allow replies that are larger than 12 MiB. For such a reply,

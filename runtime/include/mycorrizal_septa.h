@@ -51,17 +51,17 @@ MYCO_API int myco_septum_async(struct myco *node, const char *name, const char *
 #define MYCO_FENCE_NAME_SIZE_MAX 79
 
 /* A fencing token. A leader or lock holder can lose its leadership or lock without noticing. The
- * token prevents a former leader or holder from changing data. Take the epoch from `struct
- * myco_duty` or `struct myco_lock_state`, or use your own number that increases with every new
- * holder.
+ * token prevents a former leader or holder from changing data. For an election, take the token's
+ * epoch from `struct myco_duty`. For a lock, take it from `struct myco_lock_state`. You can also
+ * use a number of your own, provided that it increases with every new holder.
  *
  * Each shard records the highest epoch that it has seen for each token name, in both reads and
  * writes. The shard stores that epoch with the same durability as its data. The shard rejects an
  * operation whose token has a lower epoch with MYCO_EFENCED. If the token's name is that of an
  * election or a lock, its epoch is also compared with the epoch that the cluster has recorded
  * through Raft. You can also attach a fencing token to a message: see myco_publish_with() and
- * myco_stream_publish(). You need no token for backups, because the library itself protects its
- * uploads to the object store against former leaders.
+ * myco_stream_publish(). Backups need no fencing token from you, because the library itself
+ * prevents former leaders from writing to the object store.
  *
  * A shard records at most 1,024 token names. Once a shard has reached this limit, an operation with
  * a new token name fails with MYCO_ETOOBIG. A septum of kind cache rejects all tokens with
@@ -175,8 +175,8 @@ MYCO_API int myco_septum_delete_async(
 MYCO_API bool myco_septum_deleted(const struct myco_septum *septum);
 
 /* Returns the number of the shard that `key` belongs to. The `hyphae` report of myco_inspect() uses
- * the same shard numbers. You can compare the versions of two keys only if both keys are in the
- * same shard. */
+ * the same shard numbers. Each shard numbers its versions separately, so you can compare the
+ * versions of two keys only if both keys are in the same shard. */
 MYCO_API uint32_t myco_septum_hypha(const struct myco_septum *septum, struct myco_slice key);
 
 /* ── Reading and writing keys ────────────────────────────────────────────────────────────────── */
@@ -241,9 +241,9 @@ MYCO_API int myco_get(struct myco_septum *septum, struct myco_slice key, struct 
 /* Like myco_get(), but reads only locally and never blocks. The caller must release `*value` with
  * myco_value_release().
  *
- * If this node cannot answer on its own, the call fails with MYCO_EUNAVAILABLE. In that case, use
- * myco_get() or myco_get_async(). The call always fails with MYCO_EUNAVAILABLE until myco_get() has
- * been called once on the septum. May be called from any thread or callback. */
+ * If this node cannot answer the read from its own data, the call fails with MYCO_EUNAVAILABLE. In
+ * that case, use myco_get() or myco_get_async(). The call always fails with MYCO_EUNAVAILABLE until
+ * myco_get() has been called once on the septum. May be called from any thread or callback. */
 MYCO_API int myco_get_now(
     struct myco_septum *septum, struct myco_slice key, struct myco_value *value);
 
@@ -309,8 +309,9 @@ MYCO_API int myco_scan_async(struct myco_septum *septum, struct myco_slice prefi
     void *data);
 
 /* Blocking form of myco_scan_async(). The caller must release `*page` with myco_page_release().
- * Release the previous page only after this call, because `cursor` points into that page's memory.
- * If you call this function on the event-loop thread, it fails with MYCO_EBUSY. */
+ * If you pass the previous page's `cursor`, do not release that page until this call has returned,
+ * because the cursor points into the page's memory. If you call this function on the event-loop
+ * thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_scan(struct myco_septum *septum, struct myco_slice prefix,
     struct myco_slice cursor, unsigned limit, bool keys_only, unsigned timeout_ms,
     struct myco_page *page, struct myco_err *err);

@@ -4,10 +4,10 @@
  *
  * The cost of an edit does not depend on the size of the collection, because only the change is
  * logged and replicated. A collection is created when its first element is added, and deleted when
- * its last element is removed. The delete, expire and put operations apply to the whole collection.
- * For example, a put operation replaces the whole collection with the new value. Reading a
- * collection with a plain get operation fails with MYCO_EINVAL, and the error message names the
- * collection's type. */
+ * its last element is removed. Deleting, expiring or overwriting a key affects its whole
+ * collection. For example, a put operation replaces the whole collection with the new value.
+ * Reading a collection with a plain get operation fails with MYCO_EINVAL, and the error message
+ * names the collection's type. */
 #include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
 
 #ifndef MYCORRIZAL_TYPES_H
@@ -60,8 +60,8 @@ enum myco_edit_kind {
     /* Replaces the value at the index `place` of a list. */
     MYCO_EDIT_SET,
     /* Removes `count` elements from a list or sorted set. The removed range starts at the index
-     * `place`. A negative `place` counts from the end of the collection, and is the index of the
-     * last element to remove instead of the first. */
+     * `place`. A negative `place` counts from the end of the collection. With a negative `place`,
+     * the removed range ends at that index instead of starting there. */
     MYCO_EDIT_REMOVE,
     /* Removes all elements. If MYCO_EDIT_CLEAR is the first edit of a call, it clears the key even
      * if the key holds a value of another type. */
@@ -147,8 +147,7 @@ struct myco_query {
     /* Maximum number of elements. 0 means no limit. */
     uint64_t max;
     /* If true, the query selects only the elements of a sorted set whose scores are from `low` to
-     * `high`. If `scored` is true, the index `from` counts from the first element in the score
-     * range. */
+     * `high`. The index `from` is then relative to the first element in that score range. */
     bool scored;
     /* The lowest score to select, if `scored` is true. */
     double low;

@@ -31,8 +31,9 @@ MYCO_API int myco_worker_open(
  * attempt.
  *
  * Fails with MYCO_ECLOSED after myco_worker_stop(), and when the node closes. While the queue is
- * unavailable, the call keeps trying, and may exceed `wait_ms` by the node's default timeout. This
- * function blocks. If you call it on the event-loop thread, it fails with MYCO_EBUSY. */
+ * unavailable, the call keeps retrying. The call can then take longer than `wait_ms`, by up to the
+ * node's default timeout. This function blocks. If you call it on the event-loop thread, it fails
+ * with MYCO_EBUSY. */
 MYCO_API int myco_worker_next(struct myco_worker *worker, unsigned wait_ms,
     const struct myco_job **job, struct myco_err *err);
 

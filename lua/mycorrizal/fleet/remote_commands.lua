@@ -25,6 +25,7 @@ local SILENCE_MS <const> = 15000  -- a daemon says at least every five seconds t
 ---@field private waiting table[]? asks
 ---@field private hanging { come: fun(hanging: any) }? while it waits for an answer
 ---@field private left_ms number when it was answered last
+---@field private is_shaken boolean? Its entry changed between two polls, so the next poll must not be held.
 
 ---@class myco.asks.ask
 ---@field private daemon string
@@ -56,7 +57,7 @@ function Asks:take(name)
   local place <const> = self.places[name] or {}
   self.places[name] = place
   local waiting <const> = place.waiting
-  place.waiting, place.hanging, place.left_ms = nil, nil, loop.now_ms()
+  place.waiting, place.hanging, place.is_shaken, place.left_ms = nil, nil, nil, loop.now_ms()
   return waiting
 end
 
@@ -73,7 +74,7 @@ end
 ---@return boolean
 function Asks:is_wanted(name)
   local place <const> = self.places[name]
-  return place ~= nil and place.waiting ~= nil
+  return place ~= nil and (place.waiting ~= nil or place.is_shaken == true)
 end
 
 local function hand_over(self, told)
@@ -105,7 +106,9 @@ end
 
 local function answer_now(self, name)
   local place <const> = self.places[name]
-  if place and place.hanging then place.hanging:come() end
+  if not place then return end
+  place.is_shaken = true
+  if place.hanging then place.hanging:come() end
 end
 
 -- ── What it answers ──

@@ -335,6 +335,15 @@ function batch:keyed(fields, wanted) end
 ---@return table<integer, string|false>
 function batch:column(field, as_json) end
 
+--- Groups the records and returns partial results, for the `aggregate` transform. It stops before the first record
+--- that has an unusual value or arrived too late, and leaves that record and all later ones to the caller.
+---@param plan table `by` lists the fields to group by. `measures` lists tables with `reduce` (count, sum, min, max,
+--- first or last) and `of` (a field). `time`, `now_ms`, `every_ms` and `closed_ms` define the time windows.
+---@return table[] groups Each has `start_ms`, `by` (JSON values separated by NUL bytes), and one result per measure.
+---@return integer high_ms The latest time of a summarized record.
+---@return integer? rest The first row that was not summarized.
+function batch:summarize(plan) end
+
 --- Copies fields from the records of `other` into this batch's records, and overwrites fields that have the same name.
 --- Both batches must belong to the same engine.
 ---@param other myco.record.batch

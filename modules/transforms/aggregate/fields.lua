@@ -11,9 +11,13 @@ local function digits_of(value)
   return value:sub(1, 1) == '"' and value:sub(2, -2) or value
 end
 
-local function add(sum, value)
+local function read_summand(value)
   local summand = decimal.read(digits_of(value))
   if not summand then return nil, ("%s is not a number that can be summed"):format(value) end
+  return { summand[1], summand[2], 1 }
+end
+
+local function add(sum, summand)
   local total = decimal.add(sum or decimal.ZERO, summand)
   if not total then return nil, "the sum has too many digits to be stored exactly" end
   return total
@@ -27,18 +31,22 @@ end
 
 local function plain(state) return state end
 
--- next(state, value): the new state; or nil, and what is wrong with the value. show(state): as JSON.
+-- A partial result covers one or more records: a count, { digits, scale, count } for a sum, or else a JSON value.
+-- `reduce` names the function of batch:summarize() that computes it, and read(value) makes one from a single value.
+-- next(state, partial) returns the new state, or nil and a message. show(state) returns JSON.
 local FUNCTIONS <const> = {
   count = {
-    next = function(state) return (state or 0) + 1 end,
+    read = function() return 1 end,
+    next = function(state, count) return (state or 0) + count end,
     show = function(state) return ("%d"):format(state) end,
   },
-  sum = { next = add, show = decimal.text },
+  sum = { read = read_summand, next = add, show = decimal.text },
   avg = {
-    next = function(state, value)
-      local sum, message = add(state and state.sum, value)
+    reduce = "sum", read = read_summand,
+    next = function(state, partial)
+      local sum, message = add(state and state.sum, partial)
       if not sum then return nil, message end
-      return { sum = sum, count = (state and state.count or 0) + 1 }
+      return { sum = sum, count = (state and state.count or 0) + partial[3] }
     end,
     show = function(state) return json.encode(tonumber(decimal.text(state.sum)) / state.count) end,
   },
@@ -51,7 +59,9 @@ local FUNCTIONS <const> = {
 ---@class transforms.aggregate.field
 ---@field name string
 ---@field of string? the field that it is calculated from
----@field next fun(state: any, value: string): any, string?
+---@field reduce string
+---@field read fun(value: string): any, string?
+---@field next fun(state: any, partial: any): any, string?
 ---@field show fun(state: any): string
 
 local function names()
@@ -76,7 +86,10 @@ function M.read(given)
     elseif of == "" and word ~= "count" then
       return nil, ("%s: %s() requires a field name"):format(name, word)
     end
-    fields[#fields + 1] = { name = name, of = of ~= "" and of or nil, next = known.next, show = known.show }
+    fields[#fields + 1] = {
+      name = name, of = of ~= "" and of or nil, reduce = known.reduce or word, read = known.read or plain,
+      next = known.next, show = known.show,
+    }
   end
   table.sort(fields, function(a, b) return a.name < b.name end)
   return fields

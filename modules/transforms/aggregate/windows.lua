@@ -38,6 +38,31 @@ function M.new(options, kept)
   }, Windows)
 end
 
+-- Returns a group's states after partial results were added, or nil and a message. The group is not changed.
+local function merge(self, group, partials)
+  local states = {}
+  for i, field in ipairs(self.fields) do
+    local state, wrong = group and group.states[i], nil
+    if partials[i] then state, wrong = field.next(state or nil, partials[i]) end
+    if wrong then return nil, ("%s: %s"):format(field.name, wrong) end
+    states[i] = state or false
+  end
+  return states
+end
+
+-- Returns false if the group is new and too many groups are open.
+local function store(self, key, start, states)
+  local group = self.groups[key]
+  if not group then
+    if self.count >= self.options.groups then return false end
+    group = { time = start, by = {} }
+    for value in key:match " (.*)":gmatch "[^\0]+" do group.by[#group.by + 1] = value end
+    self.groups[key], self.count = group, self.count + 1
+  end
+  group.states = states
+  return true
+end
+
 -- Adds a record to its group, whole or not at all.
 local function add(self, time, by, values)
   local start = self.every_ms > 0 and time // self.every_ms * self.every_ms or 0
@@ -45,34 +70,30 @@ local function add(self, time, by, values)
     return ("the record arrived after the window starting at %s was closed: increase `late` to wait longer")
       :format(text.show_time(start))
   end
-  local key = ("%d %s"):format(start, table.concat(by, "\0"))
-  local group = self.groups[key]
-  if not group and self.count >= self.options.groups then return nil, true end
-  local states = {}
+  local partials = {}
   for i, field in ipairs(self.fields) do
-    local state, value = group and group.states[i], values[i]
-    if value then
-      local wrong
-      state, wrong = field.next(state or nil, value)
-      if wrong then return ("%s: %s"):format(field.name, wrong) end
-    end
-    states[i] = state or false
+    local wrong
+    if values[i] then partials[i], wrong = field.read(values[i]) end
+    if wrong then return ("%s: %s"):format(field.name, wrong) end
   end
-  if not group then self.groups[key], self.count = { time = start, by = by }, self.count + 1 end
-  self.groups[key].states = states
+  local key = ("%d %s"):format(start, table.concat(by, "\0"))
+  local states, wrong = merge(self, self.groups[key], partials)
+  if not states then return wrong end
+  if not store(self, key, start, states) then return nil, true end
   self.high_ms = math.max(self.high_ms, time)
 end
 
---- Adds the records of a batch; gives those that can't be, as a destination does. nil: too many groups are open.
+--- Adds records one by one, from the row `first` on. Returns the same as Windows:add().
 ---@param batch myco.record.batch
 ---@param now_ms integer
+---@param first integer
 ---@return { row: integer, reason: string }[]?
-function Windows:add(batch, now_ms)
+function Windows:add_rows(batch, now_ms, first)
   local options <const>, columns, values_of, failures = self.options, {}, {}, {}
   for i, name in ipairs(options.by or {}) do columns[i] = batch:column(name, true) end
   for i, field in ipairs(self.fields) do values_of[i] = field.of and batch:column(field.of, true) end
   local times, rows = batch:column(options.time or "time"), {}
-  for row in pairs(times) do rows[#rows + 1] = row end
+  for row in pairs(times) do rows[#rows + 1] = row >= first and row or nil end
   table.sort(rows)
   for _, row in ipairs(rows) do
     local time = now_ms ---@type integer|false|nil
@@ -89,6 +110,29 @@ function Windows:add(batch, now_ms)
     if reason then failures[#failures + 1] = { row = row, reason = reason } end
   end
   return failures
+end
+
+--- Adds the records of a batch, and returns those that failed. Returns nil if too many groups are open.
+---@param batch myco.record.batch
+---@param now_ms integer
+---@return { row: integer, reason: string }[]?
+function Windows:add(batch, now_ms)
+  local summary <const>, high_ms <const>, rest <const> = batch:summarize {
+    by = self.options.by or {}, measures = self.fields, time = self.options.time, now_ms = now_ms,
+    every_ms = self.every_ms, closed_ms = self.closed_ms,
+  }
+  local keys <const>, merged <const> = {}, {}
+  for i, partials in ipairs(summary) do
+    keys[i] = partials.start_ms .. " " .. partials.by
+    merged[i] = merge(self, self.groups[keys[i]], partials)
+    if not merged[i] then return self:add_rows(batch, now_ms, 1) end -- A sum overflowed: find out at which record.
+  end
+  for i, partials in ipairs(summary) do
+    if not store(self, keys[i], partials.start_ms, merged[i]) then return nil end
+  end
+  self.high_ms = math.max(self.high_ms, high_ms)
+  if rest then return self:add_rows(batch, now_ms, rest) end
+  return {}
 end
 
 -- As a line of JSON, without its end.

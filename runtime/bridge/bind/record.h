@@ -78,6 +78,9 @@ void myco__define_bulk(lua_State *L);
 /* bind/record_keyed.c: likewise */
 int myco__batch_keyed(lua_State *L);
 
+/* bind/record_summary.c: likewise */
+int myco__batch_summarize(lua_State *L);
+
 /* bind/record_fields.c: likewise, for steps outside of the engine */
 int myco__batch_column(lua_State *L);
 int myco__batch_take(lua_State *L);

@@ -388,6 +388,6 @@ void myco__define_batch(lua_State *L)
         {"write", myco__batch_write}, {"write_fd", myco__batch_write_fd},
         {"write_now", myco__batch_write_now}, {"write_bulk", myco__batch_write_bulk},
         {"keyed", myco__batch_keyed}, {"column", myco__batch_column}, {"take", myco__batch_take},
-        {"drop", myco__batch_drop}, {NULL, NULL}};
+        {"drop", myco__batch_drop}, {"summarize", myco__batch_summarize}, {NULL, NULL}};
     myco__define(L, MYCO_LUA_BATCH, methods, batch_gc);
 }

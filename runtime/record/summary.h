@@ -1,0 +1,52 @@
+/* Reduces the rows of a batch to one partial result per group, which the `aggregate` transform
+ * merges into its windows.
+ *
+ * It handles ordinary rows only. It stops before the first row that has a late or invalid time, an
+ * unusual number or an overflowing sum, and the caller adds the remaining rows one by one. */
+#ifndef MYCO_RECORD_SUMMARY_H
+#define MYCO_RECORD_SUMMARY_H
+
+#include "base/buf.h"
+#include "base/map.h"
+#include "record/field_ref.h"
+#include "record/number.h"
+
+enum rec_function { REC_COUNT, REC_SUM, REC_MIN, REC_MAX, REC_FIRST, REC_LAST };
+
+struct rec_measure {
+    enum rec_function function;
+    struct rec_ref *of; /* NULL counts rows. */
+};
+
+struct rec_partial {
+    uint32_t count;          /* Rows that had a value. */
+    bool is_number;          /* Whether a minimum or maximum is compared as a number. */
+    struct rec_small number; /* The sum, or the value of `cell`. */
+    struct rec_cell cell;    /* The selected value. */
+};
+
+struct rec_group {
+    int64_t start_ms;
+    size_t key_at, key_size; /* In `keys`: the grouping values as JSON, separated by NUL bytes. */
+    struct rec_partial partials[];
+};
+
+/* The caller zeroes it and sets the first block of members. It borrows what they point to. */
+struct rec_summary {
+    struct rec_ref *by, *time; /* Without `time`, every row has the time `now_ms`. */
+    const struct rec_measure *measures;
+    size_t by_count, measure_count;
+    int64_t now_ms, every_ms; /* An `every_ms` of 0 puts all rows into one window. */
+    int64_t closed_ms;        /* A row is late if its window ends at or before this time. */
+
+    struct myco_map groups; /* Of struct rec_group, in the order of their first rows. */
+    struct myco_buf keys;
+    struct rec_partial *updated;
+    int64_t high_ms; /* The latest time of a summarized row. */
+};
+
+/* Returns the index of the first row that was not summarized, or the number of rows. */
+uint32_t rec_summarize(struct rec_summary *summary, struct rec_batch *batch);
+void rec_summary_free(struct rec_summary *summary);
+
+#endif

@@ -179,9 +179,10 @@ void core_memory_tick(struct myco_core *core)
     if (!core->options.measure_memory) return;
     uint64_t interval_ms = active ? MEASURE_MS : IDLE_MEASURE_MS;
     if (memory->measured_ms && now_ms - memory->measured_ms < interval_ms) return;
-    measure(core, trim_if_due(core, now_ms));
-    /* Idle caches evict too, although nothing else would wake them. */
-    if (memory->debt && memory->cache_bytes && !active) core_activate_all(core);
+    bool trimmed = trim_if_due(core, now_ms);
+    measure(core, trimmed);
+    /* Idle caches must evict too, also while other shards are busy. Nothing else wakes them. */
+    if (memory->debt && memory->cache_bytes && (trimmed || !active)) core_activate_all(core);
 }
 
 bool core_memory_fits(const struct myco_core *core, uint64_t bytes)

@@ -20,6 +20,12 @@ local FORMS <const> = {
   "rename K K", "rename K K", "renamenx K K", "copy K K", "copy K K replace", "expire K 1000", "persist K", "del K",
 }
 
+-- A key keeps its TTL when its only element moves onto the same key. Random commands rarely do that.
+local ROTATIONS <const> = {
+  "rpush k1 a", "expire k1 1000", "lmove k1 k1 left right", "rpoplpush k1 k1", "blmove k1 k1 left left 1",
+  "sadd k2 a", "expire k2 1000", "smove k2 k2 a",
+}
+
 -- Returns the whole value in an order that does not depend on the server.
 local DUMP <const> = [[
 local kind = redis.call("type", KEYS[1]).ok
@@ -81,6 +87,10 @@ describe("edits of collections", function()
     local primary <const> = door.primary(cluster, "a", "redis0")
     local survivor <const> = primary == "a" and "b" or "a"
     local ours <close> = resp.connect(addresses[survivor])
+    for _, command in ipairs(ROTATIONS) do
+      assert.equal(theirs:ask(table.unpack(resp.words(command))), ours:ask(table.unpack(resp.words(command))))
+      compare_values(ours, theirs)
+    end
     for _ = 1, 300 do
       compare_batch(ours, theirs)
       compare_values(ours, theirs)

@@ -370,9 +370,16 @@ static void move(struct redis_call *call, bool from_last, bool to_last)
     if (!kept) return;
     if (element.value.size) memcpy(kept, element.value.data, element.value.size);
     struct myco_slice value = {kept, element.value.size};
-    if (!remove_values(call, from_last ? (int64_t)redis_count(from) - 1 : 0, 1)) return;
+    /* Removing the only element would delete the key, and its TTL with it. */
+    bool in_place =
+        redis_count(from) == 1 && redis_compare(call->arguments[1], call->arguments[2]) == 0;
+    if (!in_place && !remove_values(call, from_last ? (int64_t)redis_count(from) - 1 : 0, 1))
+        return;
     myco_edits_begin(&edits, MYCO_TYPE_LIST);
-    myco_edit_insert(&edits, to_last ? -1 : 0, value);
+    if (in_place)
+        myco_edit_set(&edits, 0, value);
+    else
+        myco_edit_insert(&edits, to_last ? -1 : 0, value);
     redis_edit(call, call->arguments[2], &edits, &to);
 }
 

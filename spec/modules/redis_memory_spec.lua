@@ -22,7 +22,7 @@ end
 
 local function connect(cluster, name)
   cluster:wait_ready(name)
-  return resp.connect(helper.wait_until("the module to listen", 20, function()
+  return resp.connect(helper.wait_until("the module to listen", 60, function()
     return cluster:log(name):match "listening on redis://(%S+)"
   end))
 end

@@ -93,7 +93,6 @@ static void measure(struct myco_core *core, bool trimmed)
 {
     struct core_memory *memory = &core->serve->memory;
     struct myco_memory_usage usage;
-    memory->measured_ms = myco_now_ms(core->env);
     memory->allowance = ALLOWANCE_MIN;
     if (!core->options.measure_memory(core->options.memory_max, &usage)) return;
     MYCO_METRIC_SET(core->env->metrics, MEMORY_USED, usage.used);
@@ -179,6 +178,7 @@ void core_memory_tick(struct myco_core *core)
     if (!core->options.measure_memory) return;
     uint64_t interval_ms = active ? MEASURE_MS : IDLE_MEASURE_MS;
     if (memory->measured_ms && now_ms - memory->measured_ms < interval_ms) return;
+    memory->measured_ms = now_ms; /* only here: measurements for writes must not delay a trim */
     bool trimmed = trim_if_due(core, now_ms);
     measure(core, trimmed);
     /* Idle caches must evict too, also while other shards are busy. Nothing else wakes them. */

@@ -57,7 +57,10 @@ end
 
 -- A tag returns the item whose description the following lines continue.
 function tags.param(block, rest) return named(block.params, rest) end
-function tags.field(block, rest) return named(rest:match("^private%s") and {} or block.fields, rest) end
+function tags.field(block, rest)
+  local is_hidden <const> = rest:match("^private%s") or rest:match("^package%s")
+  return named(is_hidden and {} or block.fields, rest)
+end
 tags["return"] = function(block, rest)
   local kind, doc = cut_type(rest)
   block.returns[#block.returns + 1] = { type = kind, doc = doc }

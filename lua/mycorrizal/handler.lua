@@ -19,7 +19,9 @@ end
 -- Any value can be a reason, including one that cannot be printed. The result is passed to C, so it has no NUL byte.
 local function describe(reason)
   local ok <const>, message <const> = pcall(format_reason, reason)
-  if not ok or not message then return ("the handler failed with a %s"):format(type(reason)) end
+  if not ok or not message then
+    return ("the handler failed with a %s as its error value, instead of a message"):format(type(reason))
+  end
   return (message:gsub("\0", "\\0"))
 end
 

@@ -123,7 +123,7 @@ local function read_string(source, at)
     out[#out + 1] = source:sub(start, stop - 1)
     local char = source:sub(stop, stop)
     if char == '"' then return table.concat(out), stop + 1 end
-    if char ~= "\\" and char ~= "\127" then fail(source, stop, "a control character in a string") end
+    if char ~= "\\" and char ~= "\127" then fail(source, stop, "a string contains an unescaped control character") end
     local escaped = source:sub(stop + 1, stop + 1)
     if char == "\127" then
       out[#out + 1], start = char, stop + 1
@@ -171,7 +171,7 @@ local function read_object(source, at, depth)
   if source:sub(at, at) == "}" then return out, at + 1 end
   while true do
     at = skip(source, at)
-    if source:sub(at, at) ~= '"' then fail(source, at, "expected a member name") end
+    if source:sub(at, at) ~= '"' then fail(source, at, "expected a member name in double quotes") end
     local key, colon = read_string(source, at)
     at = skip(source, colon)
     if source:sub(at, at) ~= ":" then fail(source, at, "expected ':'") end

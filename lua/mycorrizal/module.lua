@@ -143,7 +143,7 @@ local function check_described(name, option)
   local what = ("option '%s'"):format(tostring(name))
   if type(name) ~= "string" then return what .. " must have a string as its name" end
   if type(option) ~= "table" then return what .. " must be a table {type, default, doc}" end
-  if not is_text(option.doc) then return what .. " has no doc" end
+  if not is_text(option.doc) then return what .. " has no doc field: add a description" end
   if not TYPES[option.type] or not fits(option.type, option.default) then
     return ("%s: the default is not of type '%s' (valid types: string, number, integer, boolean)"):format(
       what, tostring(option.type))

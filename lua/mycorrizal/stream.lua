@@ -240,7 +240,7 @@ function Stream:forget(reader)
     found = found or done
   end
   if found then return true end
-  return nil, ("%s has no reader %s"):format(self.name, reader), "ENOTFOUND"
+  return nil, ("the stream %s has no reader %s"):format(self.name, reader), "ENOTFOUND"
 end
 
 --- Returns the state of the stream, as a list with one table per partition. A table has these fields:

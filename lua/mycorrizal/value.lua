@@ -18,7 +18,7 @@ local MARK <const> = "\xC1M"
 ---@return string? code
 function M.encode(value)
   if type(value) == "string" and value:byte() ~= 0xC1 then return value end
-  if value == nil then return nil, "nil is not a valid value", "EINVAL" end
+  if value == nil then return nil, "nil is not a valid value to store", "EINVAL" end
   local bytes, message, code = msgpack.pack(value)
   if not bytes then return nil, message, code end
   return MARK .. bytes

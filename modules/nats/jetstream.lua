@@ -51,7 +51,7 @@ local ROUTES <const> = {
 }
 for name, route in pairs(ROUTES) do
   local method <const> = protocol_rights.JETSTREAM[name]
-  assert(method ~= nil, "a JetStream request has no row in the permission table")
+  assert(method ~= nil, "internal error: no permission is defined for one of the JetStream request types")
   route.right = method or nil
 end
 local PUT <const> = {

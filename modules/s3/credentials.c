@@ -240,8 +240,8 @@ int myco_s3_credentials_read(
         return 0;
     }
     myco_s3_credentials_free(&read);
-    return myco_err(
-        err, MYCO_EPROTO, "the response does not contain AccessKeyId and SecretAccessKey");
+    return myco_err(err, MYCO_EPROTO,
+        "the credential provider's response does not contain AccessKeyId and SecretAccessKey");
 }
 
 int myco_s3_process(const char *command, struct myco_s3_credentials *out, struct myco_err *err)

@@ -119,7 +119,7 @@ static int feed(lua_State *L)
     size_t size;
     const char *bytes = luaL_checklstring(L, 2, &size);
     luaL_argcheck(L, parser->expat, 1, "the parser is closed");
-    luaL_argcheck(L, size <= INPUT_MAX, 2, "pass at most 1 MiB per call");
+    luaL_argcheck(L, size <= INPUT_MAX, 2, "the XML parser accepts at most 1 MiB per call");
     myco_buf_clear(&parser->events);
     parser->bytes_since_tag += size;
     if (parser->bytes_since_tag > TOKEN_MAX)

@@ -32,7 +32,7 @@ static const char *describe_file(unsigned long code)
     if (library == ERR_LIB_X509 && reason == X509_R_KEY_VALUES_MISMATCH)
         return "the key does not match the certificate";
     const char *words = code ? ERR_reason_error_string(code) : NULL;
-    return words ? words : "the data is invalid";
+    return words ? words : "the TLS library rejected the data without giving a reason";
 }
 
 static int refuse_file(const char *path, struct myco_err *err)

@@ -134,7 +134,8 @@ static void push_plain(lua_State *L, int index)
 static void push_joined(lua_State *L, int table)
 {
     size_t count;
-    if (!myco__push_sorted_keys(L, table, &count)) luaL_error(L, "a table cannot be used as a key");
+    if (!myco__push_sorted_keys(L, table, &count))
+        luaL_error(L, "the configuration uses a table as a key, which is not allowed");
     int keys = lua_gettop(L);
     lua_pushliteral(L, "");
     for (size_t i = 1; i <= count; i++) {
@@ -160,7 +161,7 @@ static const char *push_option(lua_State *L, int index)
     else if (type == LUA_TSTRING || type == LUA_TNUMBER || type == LUA_TBOOLEAN)
         push_plain(L, index);
     else
-        luaL_error(L, "a %s is not allowed here", lua_typename(L, type));
+        luaL_error(L, "a %s is not allowed here in the configuration", lua_typename(L, type));
     return myco__text(L, -1);
 }
 
@@ -173,7 +174,8 @@ static void write_table(lua_State *L, int index, struct myco_buf *out, int depth
     size_t count;
     if (depth > DEPTH_MAX) luaL_error(L, "the table is nested too deeply, or contains itself");
     luaL_checkstack(L, 8, "declarations");
-    if (!myco__push_sorted_keys(L, index, &count)) luaL_error(L, "a table cannot be used as a key");
+    if (!myco__push_sorted_keys(L, index, &count))
+        luaL_error(L, "the configuration uses a table as a key, which is not allowed");
     int keys = lua_gettop(L);
     myco_buf_printf(out, "{");
     for (size_t i = 1; i <= count; i++) {

@@ -65,7 +65,8 @@ static const char *find_scheme(lua_State *L, int table)
 static void add_options(lua_State *L, int table, const char *scheme, bool *any)
 {
     size_t count;
-    if (!myco__push_sorted_keys(L, table, &count)) luaL_error(L, "a table cannot be used as a key");
+    if (!myco__push_sorted_keys(L, table, &count))
+        luaL_error(L, "the configuration uses a table as a key, which is not allowed");
     lua_insert(L, -2);
     int keys = lua_gettop(L) - 1;
     for (size_t i = 1; i <= count; i++) {
@@ -122,7 +123,7 @@ void myco__push_join(lua_State *L, int index)
         return;
     }
     if (lua_type(L, index) != LUA_TTABLE)
-        luaL_error(L, "a %s is not allowed here", luaL_typename(L, index));
+        luaL_error(L, "a %s is not allowed here in the configuration", luaL_typename(L, index));
     size_t count = lua_rawlen(L, index);
     if (count == 0) {
         push_place(L, index);

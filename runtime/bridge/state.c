@@ -132,7 +132,8 @@ static int on_luv_callback(lua_State *L, int arguments, int results, int flags)
     int bottom = lua_gettop(L) - arguments - 1;
     if (!has_room(state)) {
         lua_settop(L, bottom);
-        myco__state_report(state, "a callback was skipped because Lua is using too much memory");
+        myco__state_report(state,
+            "a Lua callback was skipped because this node's Lua code is using too much memory");
         return -LUA_ERRRUN;
     }
     if (protected_call(state, L, arguments, results, NULL)) return -LUA_ERRRUN;

@@ -32,7 +32,7 @@ static void on_count(lua_State *L, lua_Debug *event)
     if (now < state->guard.slice_end_ns) return;
     if (now >= state->guard.abort_at_ns) {
         lua_sethook(L, on_count, LUA_MASKCOUNT, 1); /* a pcall around this can't go on for long */
-        luaL_error(L, "the code exceeded its time limit");
+        luaL_error(L, "the Lua code exceeded its time limit");
     }
     if (L == state->guard.task && lua_isyieldable(L)) {
         if (is_in_scheduler(L, event))

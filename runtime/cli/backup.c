@@ -326,8 +326,8 @@ static void check_complete(struct backup *backup, const struct myco_manifest *ma
         const struct myco_septum_record *septum = myco_state_septum(state, shard->septum);
         backup->damaged++;
         fprintf(stderr,
-            "missing: shard %u of septum %s was not uploaded again after `pulse backup claim` took "
-            "over the store\n",
+            "missing from the backup: shard %u of septum %s was not uploaded again after `pulse "
+            "backup claim` took over the store",
             shard->hypha, septum ? septum->name : "(deleted)");
     }
     myco_state_free(state);
@@ -539,7 +539,8 @@ static const struct myco_option verify_table[] = {STORE,
         .doc = "time of the backup to verify: a UTC time such as 2026-11-22T07:30:00Z, or an age "
                "such as 90m",
         .shown = "the newest manifest"},
-    {"septum", MYCO_OPTION_TEXT, FIELD(septum), .hint = "NAME", .doc = "verify only this septum"},
+    {"septum", MYCO_OPTION_TEXT, FIELD(septum), .hint = "NAME",
+        .doc = "verify only this septum (key-value bucket)"},
     {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "print the result as one line of JSON"}, {0}};
 static const struct myco_option restore_table[] = {STORE,
     {"at", MYCO_OPTION_TEXT, FIELD(at), .hint = "TIME", .needed = true,
@@ -550,11 +551,11 @@ static const struct myco_option restore_table[] = {STORE,
                "even under a different name"},
     {"to_key", MYCO_OPTION_TEXT, FIELD(to_key), .hint = "FILE",
         .doc = "keys with which to encrypt the copy given by --to",
-        .shown = "the keys of --store-key"},
+        .shown = "the same keys as --store-key"},
     {"to_plain", MYCO_OPTION_BOOL, FIELD(to_plain), .doc = "write the copy without encryption"},
     {"skip_missing", MYCO_OPTION_BOOL, FIELD(skip_missing),
-        .doc = "if a septum's backup data has expired or is lost, restore the septum empty instead "
-               "of failing"},
+        .doc = "if the backup data of a septum (key-value bucket) has expired or is lost, restore "
+               "the septum empty instead of failing"},
     {"force", MYCO_OPTION_BOOL, FIELD(force),
         .doc = "restore even if a cluster appears to be writing to the store, and block its "
                "further writes"},

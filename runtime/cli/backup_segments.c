@@ -86,8 +86,8 @@ static void look_through(struct looking *looking, const struct myco_manifest *ma
     struct myco_err err = {0};
     int rc = load(looking->store, manifest, partition, hypha, &err);
     if (rc) {
-        myco_err_wrap(
-            &err, "archived messages of stream %s, partition %u", stream, partition->hypha);
+        myco_err_wrap(&err, "cannot verify the archived messages of stream %s, partition %u",
+            stream, partition->hypha);
         tell_failure(looking, rc, &err);
     } else {
         myco_table_each(myco_hypha_table(hypha), look_at, looking);

@@ -288,7 +288,10 @@ int backup_take_over(struct backup_store *store, struct myco_chain *chain, uint6
     memset(newest, 0, sizeof *newest);
     int rc = backup_read_owner(store, &cluster, err);
     if (in_place && myco_chain_is_unreadable(rc)) {
-        fprintf(stderr, "%s; a cluster with any name can start from this store\n", err->message);
+        fprintf(stderr,
+            "%s; the store's owner is unknown, so a cluster with any name can start from this "
+            "store",
+            err->message);
         myco_chain_salvage(chain);
         rc = 0;
     }

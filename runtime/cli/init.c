@@ -46,7 +46,7 @@ static const struct myco_option token_table[] = {
     {"name", MYCO_OPTION_TEXT, FIELD(name), .hint = "NODE",
         .doc = "restrict the token to the node with this name, which can be a new node or an "
                "existing member",
-        .shown = "any one new node"},
+        .shown = "the token is valid for any one new node"},
     {"user", MYCO_OPTION_TEXT, FIELD(user), .hint = "USER",
         .doc = "issue the token for this user instead of for a node; the user's roles determine "
                "its permissions"},

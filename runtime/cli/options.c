@@ -143,10 +143,12 @@ const struct myco_option myco_run_options[] = {
                "automatically on slow disks and networks",
         .implied = "5s"},
     {"lease", MYCO_OPTION_DURATION, NODE(lease_ms), .initial = "300ms", .min = 50, .max = 60000,
-        .doc = "minimum lease duration of a new cluster; change it later with `pulse lease set`"},
+        .doc = "minimum duration of the lease that lets a node act as a leader or primary, for a "
+               "new cluster; change it later with `pulse lease set`"},
     {"no_nap", MYCO_OPTION_BOOL, NODE(no_nap),
-        .doc = "disable idle mode. This avoids a short delay on the first operation after an idle "
-               "period, but an idle node uses several times as much CPU"},
+        .doc = "disable idle mode, in which an unused node wakes up less often. This avoids a "
+               "short delay on the first operation after an idle period, but an idle node uses "
+               "several times as much CPU"},
     {"value_size_max", MYCO_OPTION_SIZE, NODE(value_size_max), .initial = "8MiB", .min = 1024,
         .max = MYCO_VALUE_SIZE_MAX, .doc = "maximum size of one value"},
     {"disk_reserve", MYCO_OPTION_SIZE, NODE(disk_reserve), .initial = "64MiB", .min = 1,

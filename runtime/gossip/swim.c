@@ -289,7 +289,7 @@ static void receive_plain(
         refuse(swim, &from->addr,
             "the UDP packet is not a gossip datagram, or has an unsupported version");
     } else if (header.cluster != swim->cluster) {
-        refuse(swim, &from->addr, "sent by another cluster");
+        refuse(swim, &from->addr, "the datagram was sent by another cluster");
     } else if (!well_formed(reader)) {
         refuse(swim, &from->addr, "malformed");
     } else if (opening->how == MYCO_OPENED &&

@@ -71,7 +71,7 @@ bool myco__keys_on_frame(struct myco__conn *conn, const struct myco_frame_messag
     struct myco_link_keys keys = {.name = ""};
     enum myco_net_refusal refusal = check(conn, message, &keys);
     if (refusal != MYCO__NO_REFUSAL) {
-        myco__conn_refuse(conn, refusal, "request for gossip keys");
+        myco__conn_refuse(conn, refusal, "the peer's request for gossip keys was rejected");
     } else if (conn->requests_keys) {
         myco__conn_close(conn);
         if (options->on_keys != NULL && !conn->net->closing)

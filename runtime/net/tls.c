@@ -367,7 +367,8 @@ static int outcome(struct myco__tls *tls, int result)
         ERR_clear_error();
         myco_text_copy(tls->detail, sizeof tls->detail, X509_verify_cert_error_string(verified));
     } else if (code == SSL_ERROR_ZERO_RETURN) {
-        myco_text_copy(tls->detail, sizeof tls->detail, "closed by the peer");
+        myco_text_copy(
+            tls->detail, sizeof tls->detail, "the TLS connection was closed by the peer");
     } else {
         reason(tls->detail, sizeof tls->detail);
     }

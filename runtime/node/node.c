@@ -216,7 +216,7 @@ static struct myco *make(const struct myco_options *given, struct myco_err *err)
     } else if (strlen(node->cluster) > MYCO_NAME_SIZE_MAX) {
         myco_err(err, MYCO_EINVAL, "cluster: the name is longer than 63 characters");
     } else if (node->labels && strlen(node->labels) > MYCO_LABELS_MAX) {
-        myco_err(err, MYCO_EINVAL, "labels: longer than 255 characters");
+        myco_err(err, MYCO_EINVAL, "labels: the list is longer than 255 characters");
     } else if (node_tls_mode_parse(node, options.tls_mode, &node->security.mode, err) == 0) {
         return node;
     }

@@ -44,7 +44,7 @@ int myco_secret_read(
     close(fd);
     if (size < 0) return myco_err_sys(err, status, "cannot read %s", path);
     if (bytes->size <= SIZE_MAX_READ) return 0;
-    return myco_err(err, MYCO_ETOOBIG, "%s: longer than %d bytes", path, SIZE_MAX_READ);
+    return myco_err(err, MYCO_ETOOBIG, "%s: the file is longer than %d bytes", path, SIZE_MAX_READ);
 }
 
 static int fill(int fd, struct myco_slice bytes)

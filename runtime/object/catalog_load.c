@@ -50,7 +50,8 @@ static void on_base(int status, const char *message, struct myco_buf *bytes, voi
         myco_buf_move(&part->bytes, bytes);
     else if (!load->err.code || status == MYCO_ECANCELED)
         myco_err(&load->err, status == MYCO_ENOTFOUND ? MYCO_ECORRUPT : status,
-            "%s is based on %s: %.140s", load->requested.key, part->key, message);
+            "the backup manifest %s is based on %s, which cannot be loaded: %.140s",
+            load->requested.key, part->key, message);
     if (--load->waiting == 0) finish(load);
 }
 

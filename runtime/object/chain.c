@@ -87,8 +87,9 @@ static void write_fenced(struct chain_task *task)
     task->chain->fenced = true;
     if (task->found.seal) {
         snprintf(message, sizeof(message),
-            "backup epoch %" PRIu64 " was superseded by epoch %" PRIu64, task->own.epoch,
-            task->found.sealed_by);
+            "another node has taken over the backup: backup epoch %" PRIu64
+            " was superseded by epoch %" PRIu64,
+            task->own.epoch, task->found.sealed_by);
     } else {
         snprintf(message, sizeof(message),
             "cannot write the backup manifest %s: another node has already written it", task->key);
@@ -121,7 +122,9 @@ static int check_writer(const struct myco_chain *chain, struct myco_err *err)
             err, MYCO_EBUSY, "another operation on the backup manifests is in progress");
     }
     if (chain->fenced)
-        return myco_err(err, MYCO_EFENCED, "backup epoch %" PRIu64 " was superseded by a newer one",
+        return myco_err(err, MYCO_EFENCED,
+            "another node has taken over the backup: backup epoch %" PRIu64
+            " was superseded by a newer one",
             chain->epoch);
     if (chain->epoch == 0)
         return myco_err(

@@ -9,7 +9,7 @@
 #include "object/chain_private.h"
 
 #define KEY  "probe"
-#define TEXT "This object tests conditional writes: a second PUT with If-None-Match must fail.\n"
+#define TEXT "This object tests conditional writes: a second PUT with If-None-Match must fail."
 
 static void probe(struct chain_task *task, chain_step answered)
 {

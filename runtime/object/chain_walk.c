@@ -112,7 +112,9 @@ static void fenced(struct chain_task *task, uint64_t by)
 {
     task->chain->fenced = true;
     myco__chain_fail(task, MYCO_EFENCED,
-        "backup epoch %" PRIu64 " was superseded by epoch %" PRIu64, task->epoch, by);
+        "another node has taken over the backup: backup epoch %" PRIu64
+        " was superseded by epoch %" PRIu64,
+        task->epoch, by);
 }
 
 /* The header of the newest manifest, if any, is in task->newest. The catalog to continue from is in
@@ -356,7 +358,9 @@ static void claim_put(struct chain_task *task)
     } else if (task->status == MYCO_EEXISTS) {
         task->chain->fenced = true;
         myco__chain_fail(task, MYCO_EFENCED,
-            "backup epoch %" PRIu64 " is claimed by another writer", task->epoch);
+            "another node has taken over the backup: backup epoch %" PRIu64
+            " is claimed by another writer",
+            task->epoch);
     } else {
         myco__chain_finish(task, task->status, task->message, NULL);
     }
@@ -376,7 +380,8 @@ void myco_chain_take_over(struct myco_chain *chain, uint64_t epoch, myco_chain_c
     task->epoch = epoch;
     if (epoch == 0 || epoch < chain->epoch) {
         myco__chain_fail_later(task, MYCO_EINVAL,
-            "the backup epoch must be at least 1, and greater than the previous epoch");
+            "cannot take over the backup: the epoch (the writer's generation number) must be at "
+            "least 1, and greater than the previous epoch");
         return;
     }
     if (chain->taking_over || chain->writing) {

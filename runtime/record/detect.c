@@ -480,7 +480,8 @@ static int read_rows(struct rec_sniff *sniff, bool is_end)
 {
     int result = sniff->parser->parse(sniff->parser, &sniff->batch, is_end, &sniff->err);
     if (result < 0) return result;
-    if (sniff->batch.failed) return myco_err(&sniff->err, MYCO_ENOMEM, "a row is too long");
+    if (sniff->batch.failed)
+        return myco_err(&sniff->err, MYCO_ENOMEM, "cannot detect the format: a row is too long");
     sniff->rows += sniff->batch.row_count;
     rec_study_rows(&sniff->study, &sniff->batch);
     rec_batch_turn(&sniff->batch);
@@ -502,7 +503,8 @@ static int feed(struct rec_sniff *sniff, struct myco_slice bytes, bool is_end)
         myco_buf_free(&sniff->head);
     } else {
         if (!fill(sniff, bytes.data, bytes.size))
-            return myco_err(&sniff->err, MYCO_ENOMEM, "a row is too long");
+            return myco_err(
+                &sniff->err, MYCO_ENOMEM, "cannot detect the format: a row is too long");
     }
     int result = read_rows(sniff, is_end);
     if (result < 0 || is_end || sniff->input.once) return result;

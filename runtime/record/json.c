@@ -56,7 +56,7 @@ static const uint8_t *string_wrong(struct rec_json *json, const uint8_t *at)
     bool ends =
         (*at == '\n' && json->in_line) || (!*at && at == json->batch->data + json->batch->input);
     return wrong(json, at,
-        ends ? "expected the end of a string"
+        ends ? "expected the closing quote of a string"
              : "expected an escaped control character such as \\u0000");
 }
 
@@ -149,7 +149,8 @@ static const uint8_t *read_nested(struct rec_json *json, const uint8_t *at)
         bool is_map = *at == '{';
         if (is_map || *at == '[') {
             if (depth == REC_DEPTH_MAX)
-                return wrong(json, at, "expected at most 1,024 levels of nesting");
+                return wrong(
+                    json, at, "the JSON is too deep: expected at most 1,024 levels of nesting");
             uint64_t bit = 1ull << (depth % 64), *word = &maps[depth / 64];
             *word = is_map ? *word | bit : *word & ~bit;
             depth++;
@@ -395,7 +396,8 @@ static inline const uint8_t *read_fields(struct rec_json *json, const uint8_t *a
     struct rec_batch *batch = json->batch;
     for (uint32_t count = 0;; count++) {
         if (!rec_cells_reserve(batch, count + CELLS_MORE + 1))
-            return wrong(json, at, "expected a record that fits in memory");
+            return wrong(
+                json, at, "the JSON record is too large: expected a record that fits in memory");
         struct rec_cell *first = batch->cells + batch->cell_count;
         struct rec_cell *cell = read_expected(json, &at, first + count, first + count + CELLS_MORE);
         if (!at) return NULL;

@@ -187,7 +187,8 @@ static bool open_level(struct going *going, int kind)
 {
     struct json_document *document = going->document;
     if (document->depth == LEVELS_MAX)
-        return stop(going, going->at, "expected a path of at most 64 levels");
+        return stop(going, going->at,
+            "the JSON document is too deep: expected the records within 64 levels of nesting");
     document->levels[document->depth++] = (struct level){kind, document->rest};
     document->next = FIRST;
     going->at++;
@@ -262,7 +263,8 @@ static bool close_level(struct going *going)
     }
     bool is_in_vain = document->is_whole && document->is_bare && document->path_size;
     if (document->depth == 1 && is_in_vain)
-        return stop(going, going->at, "expected records at the configured path");
+        return stop(
+            going, going->at, "expected records at the configured path in the JSON document");
     if (--document->depth == 0) {
         going->at = end;
         begin_document(document);
@@ -377,14 +379,16 @@ static bool read_all(struct going *going)
         if (going->at >= batch->input) {
             going->is_cut = !going->is_end;
             if (!going->is_end || (is_known && !may_end(document)))
-                return stop(going, going->at, "expected the rest of the document");
+                return stop(going, going->at,
+                    "the JSON document is truncated: expected the rest of the document");
             going->at = batch->input;
             use_up(going);
             return true;
         }
         if (!is_known && !(is_known = find_way(going))) {
             going->is_cut = !going->is_end;
-            return stop(going, going->at, "expected the rest of the document");
+            return stop(going, going->at,
+                "the JSON document is truncated: expected the rest of the document");
         }
         batch->searched = going->at + 1;
         if (!read_next(going)) break;

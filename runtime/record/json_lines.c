@@ -61,7 +61,7 @@ static bool read_line(struct rec_batch *batch, struct rec_json *json)
     if (end && batch->data[end] != '\n') end = rec_json_space(json, end);
     if (end && batch->data[end] != '\n') {
         json->wrong = end;
-        json->expected = "expected the end of the line";
+        json->expected = "expected the end of the line after the JSON object";
         end = 0;
     }
     if (end)

@@ -38,7 +38,7 @@ static bool ends(struct rec_json *json, uint32_t at, uint32_t begin, uint32_t si
     if (!at) return false;
     at = rec_json_space(json, at);
     json->wrong = at;
-    json->expected = "expected the end of the string";
+    json->expected = "expected the end of the string after the JSON value";
     return at == begin + size;
 }
 

@@ -235,7 +235,8 @@ void myco__flow_on_data(struct myco_route *route, const struct myco__relay *rela
         return;
     }
     if (dest->sequence != session->received[relay->lane]) { /* one before it was lost */
-        MYCO_DEBUG(route->env->log, "route", "a relayed message is missing", "peer=%016llx lane=%u",
+        MYCO_DEBUG(route->env->log, "route",
+            "a message that another node relayed was lost in transit", "peer=%016llx lane=%u",
             (unsigned long long)peer->id, relay->lane);
         myco__session_reset(route, peer, MYCO_DOWN_RESET, 0);
         return;

@@ -119,8 +119,9 @@ static int record_give(struct walk *walk, const struct myco__log_record *record)
     int status = journal->events.on_record(
         record->stream, record->position, record->kind, record->bytes, journal->events.data);
     if (status == 0) return 0;
-    return myco_err(walk->err, status, "%s: cannot apply record %" PRIu64 " of stream %016" PRIx64,
-        walk->path, record->sequence, record->stream);
+    return myco_err(walk->err, status,
+        "%s: cannot apply record %" PRIu64 " of shard log %016" PRIx64, walk->path,
+        record->sequence, record->stream);
 }
 
 static int record_take(struct walk *walk, const struct myco__log_record *record)

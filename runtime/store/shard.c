@@ -228,8 +228,8 @@ static void take_role(struct myco_hypha *hypha, bool fresh)
     fresh = fresh || (role == MYCO__ROLE_PRIMARY && hypha->role != role);
     if (role == MYCO__ROLE_PRIMARY && fresh && myco__log_last_epoch(&hypha->log) >= set->epoch) {
         MYCO_ERROR(hypha->env->log, "hypha",
-            "cannot become the shard's primary: the shard's log already has records that another "
-            "primary wrote in the same epoch",
+            "cannot become the shard's primary: another node has already written to the shard as "
+            "its primary in the same epoch (term)",
             "epoch=%llu", (unsigned long long)set->epoch);
         hypha->deposed = set->epoch;
         role = MYCO__ROLE_BACKUP;

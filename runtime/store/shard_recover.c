@@ -365,7 +365,8 @@ static int check_restore(const struct myco_hypha *hypha, uint64_t offset, struct
         return myco_err(err, MYCO_EINVAL,
             "cannot restore a shard: the backup ends before the shard's current log offset");
     if (offset > MYCO__OFFSET_MAX)
-        return myco_err(err, MYCO_EINVAL, "cannot restore a shard: the offset is too large");
+        return myco_err(
+            err, MYCO_EINVAL, "cannot restore a shard: the log offset in the backup is too large");
     if (!started(hypha)) return 0;
     bool alone = hypha->role == MYCO__ROLE_PRIMARY && hypha->member_count == 0;
     if (!alone)

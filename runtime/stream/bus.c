@@ -131,8 +131,8 @@ int myco_bus_subscribe_with(struct myco_bus *bus, struct myco_slice pattern,
             err, MYCO_EINVAL, "option slow: %d is not a value of enum myco_slow", options->slow);
     if (options && !options->window && (options->slow || options->waiting_max))
         return myco_err(err, MYCO_EINVAL,
-            "the subscription options 'slow' and 'waiting_max' require the option 'window', "
-            "because messages are buffered only if it is set");
+            "the subscription options 'slow' and 'waiting_max' require the option 'window' (the "
+            "limit on messages in flight): set 'window', or remove them");
     return subscribe(bus, pattern, queue, options, cb, data, sub, err);
 }
 

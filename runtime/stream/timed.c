@@ -203,7 +203,7 @@ static void now(struct myco_timed_outcome *out, const struct myco_timed_world *w
 {
     struct myco_timed *then = &out->then;
     if (then->kind == MYCO_TIMED_JOB && then->state == MYCO_JOB_RUNNING) {
-        refuse(out, MYCO_EBUSY, "the job is running");
+        refuse(out, MYCO_EBUSY, "cannot start the job now: the job is running already");
         return;
     }
     if (then->state == MYCO_JOB_DEAD) then->attempts = 0;
@@ -217,7 +217,8 @@ static void remove_it(struct myco_timed_outcome *out, const struct myco_timed *i
     const struct myco_timed_world *world)
 {
     if (is->kind == MYCO_TIMED_DELAYED && is->due_ms <= world->now_ms)
-        refuse(out, MYCO_ENOTFOUND, "too late: the message is already being published");
+        refuse(out, MYCO_ENOTFOUND,
+            "too late to cancel the delayed message: it is already being published");
     else
         out->op = MYCO_TIMED_DEL;
 }

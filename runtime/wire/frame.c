@@ -97,7 +97,8 @@ static int check_piece(const struct myco_frames *frames, struct myco_err *err)
     const struct myco_frame_lane *lane = &frames->lanes[frame->lane];
     if (lane->rest == 0) return 0;
     if (lane->type != frame->type || lane->rest != frame->size + frame->rest)
-        return myco_err(err, MYCO_EPROTO, "a fragment does not belong to the current message");
+        return myco_err(err, MYCO_EPROTO,
+            "a fragment does not belong to the current message: its type or size differs");
     return 0;
 }
 

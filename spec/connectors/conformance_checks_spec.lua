@@ -193,8 +193,8 @@ describe("the checks of connectors", function()
     ["something stays open"] = "the destination releases its resources when it is closed",
   })
   finds("source", new_source, {
-    ["its position lies behind"] = "the source resumes from each position",
-    ["its position lies ahead"] = "the source resumes from each position",
+    ["its position lies behind"] = "the source resumes from each position that it returned",
+    ["its position lies ahead"] = "the source resumes from each position that it returned",
     ["a stop is overrun"] = "the source ends a batch at each position that a destination has stored",
     ["it reads all ahead"] = "the source respects backpressure",
     ["it can't be cancelled"] = "the source can be cancelled, and releases its resources",

@@ -49,7 +49,7 @@ describe("a custom connector", function()
     for name, case in pairs {
       plain = { 'return { name = "plain" }', "must have a field 'source' or 'destination'" },
       empty = { "", "init.lua must return a table, but returned nothing" },
-      partial = { "return { source = { open = print } }", "its source has no function 'read'" },
+      partial = { "return { source = { open = print } }", "the connector's source has no function 'read'" },
     } do
       write_connector(name, case[1])
       assert_fails_with(case[2], mycorrizal(("workflow check %s.lua"):format(name)))

@@ -33,7 +33,7 @@ describe("a configuration file", function()
       ["config.lua:1: .*nmae"] = "return { nmae = 'x' }",
       ["config.lua:1: septa: the value is a string, not a table"] = "return { septa = 'x' }",
       ["config.lua:1: septa: the table contains a function"] = "return { septa = { x = print or type } }",
-      ["config.lua:1: name: a function is not allowed here"] = "return { name = type }",
+      ["config.lua:1: name: a function is not allowed here in the configuration"] = "return { name = type }",
       ["config.lua:3: .*expect"] = "return {\n-- expect = 3\nexpect = 'many' }",
       ["config.lua:4: septum s: .*brick"] = "return {\nseptum = 1,\nsepta = {\n['s'] = { kind = 'brick' } } }",
       ["config.lua:2: septum a b: the name"] = "return {\nsepta = { ['a b'] = {} } }",

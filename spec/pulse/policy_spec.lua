@@ -187,6 +187,6 @@ return {
     local path = helper.write(folder .. "/wrong.lua", "return { kind = 'placement', doc = 'x', place = 7 }")
     local ran = pulse("policy", "apply", path)
     assert.equal(2, ran.status)
-    assert.matches("policy placement/wrong: has no function 'place'", ran.err)
+    assert.matches("policy placement/wrong: the policy has no function 'place'", ran.err)
   end)
 end)

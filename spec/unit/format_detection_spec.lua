@@ -126,7 +126,8 @@ describe("format detection", function()
     assert.same({ { ["1"] = "x", ["2"] = "y" } }, (read("a", "a,b,c\n\n1;2\nx;y\n", { header = 3 })))
     assert.equal(3, #read("a.csv", "Title,,\na,b,c\n1,2,3\n", { header = false }))
     assert.matches("header = 2, but that row is empty", refusal("a.csv", "a\n\nb\n1\n", { header = 2 }))
-    assert.matches("header = 9, but a.csv has fewer rows", refusal("a.csv", "a\n1\n", { header = 9 }))
+    assert.matches("header = 9 names a row that does not exist: a.csv has fewer rows",
+      refusal("a.csv", "a\n1\n", { header = 9 }))
     for _, header in ipairs { 0, 1.5, "first", { "a" } } do
       assert.matches("header must be a row number", refusal("a.csv", "a\n1\n", { header = header }))
     end

@@ -99,6 +99,6 @@ describe("a value", function()
   end)
 
   it("is never nil", function()
-    assert.same({ nil, "nil is not a valid value", "EINVAL", n = 3 }, table.pack(value.encode(nil)))
+    assert.same({ nil, "nil is not a valid value to store", "EINVAL", n = 3 }, table.pack(value.encode(nil)))
   end)
 end)

@@ -326,7 +326,7 @@ describe("policies from their source", function()
   it("are refused with a reason", function()
     local ok, message, code = policies.check("placement", "mine", "return {}")
     assert.is_nil(ok)
-    assert.equal("policy placement/mine: has no field 'kind'", message)
+    assert.equal("policy placement/mine: the policy has no field 'kind'", message)
     assert.equal("EPOLICY", code)
   end)
 

@@ -226,7 +226,7 @@ function Sender:error_message(response)
   elseif status >= 300 and status < 400 and response.fields.location then
     summary = ("redirects to %s"):format(self:clean(response.fields.location))
   elseif status < 300 then
-    summary = ("does not confirm the records as %s does. It responds"):format(self.protocol.api)
+    summary = ("does not confirm the records in the format of %s. It responded"):format(self.protocol.api)
   end
   return ("the endpoint %s %s with status %s"):format(self.shown_url, summary, self:describe(response))
 end
@@ -361,7 +361,7 @@ function M.destination(protocol)
     check = function(step) return check_options(protocol, step.options) end,
     open = function(given, context) return open(protocol, given, context) end,
     would = function(given, context, batch) return would(protocol, given, context, batch) end,
-    unchecked = "whether the server accepts the records, because it sends none",
+    unchecked = "whether the server accepts the records, because a dry run sends none",
   }
 end
 

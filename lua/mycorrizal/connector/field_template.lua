@@ -203,7 +203,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.compile(text, kind, engine, reserved)
-  assert(ESCAPES[kind], "unknown kind of template")
+  assert(ESCAPES[kind], "unknown kind of template passed to compile()")
   local pieces <const>, fields <const> = { "" }, {}
   local at = 1
   while at <= #text do

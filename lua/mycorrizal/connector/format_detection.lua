@@ -102,7 +102,8 @@ local function check_header_row(name, read, header)
     if not bytes then return nil end
     if bytes == "" then
       if offset == 0 then return nil end
-      return nil, ("header = %d, but %s has fewer rows"):format(header, name), "EINVAL"
+      return nil, ("the option header = %d names a row that does not exist: %s has fewer rows")
+        :format(header, name), "EINVAL"
     end
     local _, line_feeds = bytes:gsub("\n", "")
     local _, returns = bytes:gsub("\r", "")

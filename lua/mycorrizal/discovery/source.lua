@@ -43,7 +43,9 @@ local TYPES <const> = { string = "string", number = "number", integer = "number"
 local function check_option(name, option)
   if type(name) ~= "string" then return "option names must be strings" end
   if type(option) ~= "table" then return ("option '%s' must be a table {type, default, doc}"):format(name) end
-  if type(option.doc) ~= "string" or option.doc == "" then return ("option '%s' has no doc"):format(name) end
+  if type(option.doc) ~= "string" or option.doc == "" then
+    return ("option '%s' has no doc field: add a description"):format(name)
+  end
   local fits = TYPES[option.type] == type(option.default)
   if not fits or option.type == "integer" and math.type(option.default) ~= "integer" then
     return ("option '%s': the default is not of type '%s' (valid types: string, number, integer, boolean)"):format(
@@ -55,13 +57,13 @@ local function check_examples(examples)
   if #examples == 0 then return "has no examples" end
   for i, example in ipairs(examples) do
     local given = type(example) == "table" and example.given
-    if type(given) ~= "table" then return ("example %d has no 'given'"):format(i) end
-    if example.expect == nil then return ("example %d has no 'expect'"):format(i) end
+    if type(given) ~= "table" then return ("example %d has no 'given' field with the policy's input"):format(i) end
+    if example.expect == nil then return ("example %d has no 'expect' field with the expected result"):format(i) end
   end
 end
 
 local function check_policy(policy)
-  if type(policy) ~= "table" then return ("returns a %s, not a policy"):format(type(policy)) end
+  if type(policy) ~= "table" then return ("the file returns a %s, not a policy table"):format(type(policy)) end
   for field, value in pairs(policy) do
     if not FIELDS[field] then
       return ("the discovery policy has an unknown field '%s' (known: kind, doc, options, discover, serve, leave, "
@@ -74,7 +76,7 @@ local function check_policy(policy)
     return ("the policy is of kind '%s', not 'discovery'"):format(tostring(policy.kind))
   end
   if not policy.doc or policy.doc == "" then return "the field 'doc' is missing" end
-  if not policy.discover then return "has no function 'discover'" end
+  if not policy.discover then return "the discovery policy has no function 'discover'" end
   for name, option in pairs(policy.options or {}) do
     local wrong = check_option(name, option)
     if wrong then return wrong end
@@ -286,7 +288,9 @@ local FOUND_MAX <const> = 64
 ---@return string[]?
 ---@return string? message
 function M.check_answer(answer, own)
-  if type(answer) ~= "table" then return nil, ("returned a %s, not a list"):format(type(answer)) end
+  if type(answer) ~= "table" then
+    return nil, ("the discovery policy returned a %s, not a list"):format(type(answer))
+  end
   local mine, out = {}, {}
   for _, address in ipairs(own.addresses) do mine[address] = true end
   for i, item in ipairs(answer) do
@@ -294,7 +298,7 @@ function M.check_answer(answer, own)
     if type(item) == "table" then address, id = item.address, item.id end
     local parsed = type(address) == "string" and stream.parse_address(address)
     if not parsed or parsed.path or parsed.port == 0 then
-      return nil, ("result %d is not ADDRESS:PORT: %s"):format(i, tostring(address))
+      return nil, ("the discovery policy's result %d is not ADDRESS:PORT: %s"):format(i, tostring(address))
     end
     if id ~= own.id and not mine[address] and #out < FOUND_MAX then
       out[#out + 1] = address

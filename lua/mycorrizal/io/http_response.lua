@@ -126,7 +126,7 @@ function Reader:head()
       return { status = status, line = line, fields = fields, body = "", is_last = is_last }
     end
   end
-  return invalid "too many interim responses"
+  return invalid "too many interim responses (status 1xx)"
 end
 
 local function read_chunks(self)
@@ -136,7 +136,7 @@ local function read_chunks(self)
     local line, message, code = read_line(self, CHUNK_LINE_MAX)
     if not line then return nil, message, code end
     local digits <const> = (line .. ";"):match "^0*(%x+)[ \t]*;"
-    if not digits then return invalid "a chunk has no size" end
+    if not digits then return invalid "a chunk has no size line" end
     local size <const> = tonumber(digits, 16)
     if #digits > 15 or size > left then return nil, TOO_LARGE, "ETOOBIG" end
     if size == 0 then

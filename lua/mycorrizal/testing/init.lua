@@ -41,7 +41,7 @@ end
 ---@param timeout number|string? Time limit. (default: "10s")
 ---@return any
 function M.eventually(condition, timeout)
-  local last = "it has not returned"
+  local last = "the condition function has not returned yet"
   local value <const> = task.deadline(timeout or "10s", function()
     while true do
       local attempt <const> = task.try(condition)

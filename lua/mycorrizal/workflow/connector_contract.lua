@@ -12,7 +12,7 @@ local function side_problem(side, role)
   if type(side) ~= "table" then return ("the field '%s' must be a table, but is %s"):format(role, describe(side)) end
   if role == "source" and side.listen then return nil end
   for _, name in ipairs(REQUIRED[role]) do
-    if type(side[name]) ~= "function" then return ("its %s has no function '%s'"):format(role, name) end
+    if type(side[name]) ~= "function" then return ("the connector's %s has no function '%s'"):format(role, name) end
   end
 end
 

@@ -43,11 +43,13 @@ local OPTIONS <const> = {
   },
   paging = {
     type = "string", choices = { "number", "offset" },
-    doc = "count pages (number) or records (offset) in the query parameter `page`, until a page is empty",
+    doc = "page numbering: 'number' sends a page number and 'offset' sends a record offset, in the query "
+      .. "parameter that `page` names. The poll ends at an empty page",
   },
   unique = {
     type = "string",
-    doc = "field that tells apart records with the same value in `by` (default: the whole record, unless `by` is id)",
+    doc = "field that distinguishes records with the same value in the `by` field (default: the whole record is "
+      .. "compared, unless `by` is id)",
   },
   page_max = { type = "size", default = "16MiB", max = 48 << 20, doc = "maximum size of one response page" },
 }

@@ -146,6 +146,6 @@ return {
   open = open,
   write = write,
   would = would,
-  unchecked = "whether the endpoint accepts the records, because it sends none",
+  unchecked = "whether the endpoint accepts the records, because a dry run sends none",
   close = function(handle) handle.requests:close() end,
 }

@@ -140,8 +140,8 @@ int ka_read(lua_State *L)
     lua_Integer stop = luaL_checkinteger(L, 6), next = -1;
     struct rec_batch *batch = connector_batch(L, 3);
     luaL_checktype(L, 4, LUA_TTABLE);
-    luaL_argcheck(
-        L, place >= 1 && (size_t)place <= ka_count(bound->client), 2, "index out of range");
+    luaL_argcheck(L, place >= 1 && (size_t)place <= ka_count(bound->client), 2,
+        "the Kafka message index is out of range");
     struct names names = {name_of(L, 4, "key"), name_of(L, 4, "value"), name_of(L, 4, "topic"),
         name_of(L, 4, "partition"), name_of(L, 4, "offset"), name_of(L, 4, "time"),
         name_of(L, 4, "headers")};
@@ -261,7 +261,7 @@ int ka_draft(lua_State *L)
     lua_Integer most = luaL_checkinteger(L, 4), refused = 0;
     struct form form = {name_of(L, 3, "topic"), name_of(L, 3, "key"), name_of(L, 3, "value"),
         name_of(L, 3, "headers"), rec_declare(batch->keys, slice_of("_op"))};
-    luaL_argcheck(L, form.topic.data, 3, "the topic is missing");
+    luaL_argcheck(L, form.topic.data, 3, "the topic is missing from the options");
     myco_buf_clear(&bound->draft);
     lua_newtable(L);
     for (uint32_t i = 0; i < batch->row_count; i++) {

@@ -151,8 +151,8 @@ static int nudge(lua_State *L) /* nudge(place) */
     struct ka_bound *bound = ka_check(L);
     struct myco_buf words = {0};
     lua_Integer place = luaL_checkinteger(L, 2);
-    luaL_argcheck(
-        L, place >= 1 && (size_t)place <= ka_count(bound->client), 2, "index out of range");
+    luaL_argcheck(L, place >= 1 && (size_t)place <= ka_count(bound->client), 2,
+        "the Kafka message index is out of range");
     myco_buf_u32(&words, (uint32_t)place - 1);
     ka_ask(bound->client, KA_NUDGE, &words);
     return 0;
@@ -267,7 +267,8 @@ static int behind(lua_State *L) /* behind(place, offset) */
 {
     struct ka_client *client = ka_check(L)->client;
     lua_Integer place = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, place >= 1 && (size_t)place <= ka_count(client), 2, "index out of range");
+    luaL_argcheck(L, place >= 1 && (size_t)place <= ka_count(client), 2,
+        "the Kafka message index is out of range");
     lua_pushinteger(L, ka_behind(client, (size_t)place - 1, luaL_checkinteger(L, 3)));
     return 1;
 }

@@ -128,7 +128,7 @@ function M.rows(session, fit, groups)
     local refused <const>, failed = find_rejected(session, fit, groups)
     if refused then return refused end
     if session.closed then return nil, (trouble.explain(failed)) end
-    obstacle = "it cannot use a temporary copy of the table: " .. trouble.sentence(failed)
+    obstacle = "the dry run cannot use a temporary copy of the table: " .. trouble.sentence(failed)
   end
   fit.log("info", ("the dry run does not check the constraints of %s, because %s"):format(name, rewritten or obstacle))
   if rewritten then return {} end

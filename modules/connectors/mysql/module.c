@@ -223,8 +223,8 @@ static int take(lua_State *L)
 static int fill(lua_State *L)
 {
     const struct my_answer *answer = my_answer(check(L));
-    luaL_argcheck(
-        L, answer && !answer->code, 1, "cannot convert rows: no page of rows has been read yet");
+    luaL_argcheck(L, answer && !answer->code, 1,
+        "cannot convert rows to records: no query result has been read yet");
     return my_fill(L, answer);
 }
 
@@ -232,8 +232,8 @@ static int fill(lua_State *L)
 static int list_columns(lua_State *L)
 {
     const struct my_answer *answer = my_answer(check(L));
-    luaL_argcheck(
-        L, answer && !answer->code, 1, "cannot convert rows: no page of rows has been read yet");
+    luaL_argcheck(L, answer && !answer->code, 1,
+        "cannot convert rows to records: no query result has been read yet");
     struct myco_reader columns = myco_reader(answer->columns.data, answer->columns.size);
     lua_createtable(L, (int)answer->column_count, 0);
     for (uint32_t i = 0; i < answer->column_count; i++) {

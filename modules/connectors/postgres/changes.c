@@ -171,8 +171,8 @@ static int know(lua_State *L)
     struct changes *changes = check(L);
     struct rec_batch *batch = connector_batch(L, 2);
     luaL_checktype(L, 3, LUA_TTABLE);
-    luaL_argcheck(
-        L, batch->keys == changes->keys, 2, "the batch was created by a different record.engine()");
+    luaL_argcheck(L, batch->keys == changes->keys, 2,
+        "the batch and the change decoder must be created by the same record.engine()");
     struct change_table *table =
         change_table_new(L, 3, changes->keys, changes->fields, (struct myco_slice){0});
     table->described = myco_buf_as_slice(&changes->scratch);

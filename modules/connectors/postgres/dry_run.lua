@@ -176,7 +176,7 @@ local function find_rejected(session, name, group, refused)
   for number = group.from + ROWS_TRIED, #refused - before == ROWS_TRIED and group.to or 0 do
     refused[#refused + 1] = {
       row = group.part.rows:row(number),
-      reason = ("the record was not checked, because the table rejects the %d similar records before it"):format(
+      reason = ("the dry run did not check this record, because the table already rejected %d similar records"):format(
         ROWS_TRIED),
     }
   end
@@ -203,7 +203,7 @@ function M.rows(session, fit, groups)
       failed = find_rejected(session, name, group, refused)
       if session.closed then return nil, (trouble.explain(failed or { message = "the connection was closed" })) end
       session:ask "rollback"
-      obstacle = failed and "the trial failed: " .. trouble.sentence(failed)
+      obstacle = failed and "the test insert failed: " .. trouble.sentence(failed)
     end
   end
   if not rewritten and not obstacle then return refused end

@@ -39,7 +39,7 @@ function M.write(handle, batch)
   return handle.partner:give(batch:json())
 end
 
-M.unchecked = "whether the program accepts the records, because it does not start the program"
+M.unchecked = "whether the program accepts the records, because a dry run does not start the program"
 
 --- For a dry run: looks for the program as the shell does, without starting it.
 function M.would(options, context)

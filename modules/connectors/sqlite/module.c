@@ -65,7 +65,7 @@ static int ask(lua_State *L)
 static int ask_page(lua_State *L)
 {
     lua_Integer size = luaL_checkinteger(L, 3);
-    luaL_argcheck(L, size > 0, 3, "the size of an S3 request body must be positive");
+    luaL_argcheck(L, size > 0, 3, "the page size must be positive");
     sq_page(check(L), luaL_checkstring(L, 2), (size_t)size);
     return 0;
 }
@@ -74,7 +74,7 @@ static int fill(lua_State *L)
 {
     const struct sq_answer *answer = sq_answer(check(L));
     luaL_argcheck(L, answer && answer->is_page && !answer->code, 1,
-        "cannot convert rows: no page of rows has been read yet");
+        "cannot convert rows to records: no query result has been read yet");
     return sq_fill(L, answer);
 }
 
@@ -83,7 +83,7 @@ static int push_columns(lua_State *L)
 {
     const struct sq_answer *answer = sq_answer(check(L));
     luaL_argcheck(L, answer && answer->is_page && !answer->code, 1,
-        "cannot convert rows: no page of rows has been read yet");
+        "cannot convert rows to records: no query result has been read yet");
     struct myco_reader columns = myco_reader(answer->columns.data, answer->columns.size);
     lua_createtable(L, (int)answer->column_count, 0);
     for (uint32_t i = 0; i < answer->column_count; i++) {
@@ -103,7 +103,7 @@ static int write_rows(lua_State *L)
     const char *sql = luaL_checkstring(L, 2);
     lua_Integer from = luaL_checkinteger(L, 4), to = luaL_checkinteger(L, 5);
     lua_Integer columns = luaL_checkinteger(L, 6), size = luaL_checkinteger(L, 7);
-    luaL_argcheck(L, size > 0, 7, "the size of an S3 request body must be positive");
+    luaL_argcheck(L, size > 0, 7, "the number of rows per statement must be positive");
     struct myco_slice rows = rows_text(L, &sq_format, 3, from, to);
     if (!sq_write(database, sql, rows, (uint32_t)((to - from + 1) / size),
             (uint32_t)(columns * size), lua_toboolean(L, 8)))

@@ -27,7 +27,7 @@ struct myco_slice myco__check_slice(lua_State *L, int index)
 unsigned myco__optional_ms(lua_State *L, int index)
 {
     lua_Number ms = luaL_optnumber(L, index, 0);
-    luaL_argcheck(L, ms >= 0 && ms <= 1e9, index, "must be 0 to 1e9 milliseconds");
+    luaL_argcheck(L, ms >= 0 && ms <= 1e9, index, "the duration must be 0 to 1e9 milliseconds");
     return ms > 0 && ms < 1 ? 1 : (unsigned)ms; /* 0 means the default */
 }
 

@@ -26,10 +26,11 @@ static int unpack_next(lua_State *L)
     struct myco_buf out = {0};
     struct myco_err err = {0};
     size_t taken = 0;
-    luaL_argcheck(L, *unpack != NULL, 1, "the object is closed");
+    luaL_argcheck(L, *unpack != NULL, 1, "the compressor or decompressor is closed");
     luaL_argcheck(L, from >= 1 && (size_t)from <= packed.size + 1, 3,
         "the start position is outside the compressed data");
-    luaL_argcheck(L, size > 0 && size <= INT32_MAX, 4, "the size in bytes is out of range");
+    luaL_argcheck(L, size > 0 && size <= INT32_MAX, 4,
+        "the maximum size of the decompressed data is out of range");
     packed = myco_bytes((const char *)packed.data + from - 1, packed.size - (size_t)from + 1);
     int rc = rec_unpack_next(*unpack, packed, &taken, (size_t)size, &out, &err);
     if (rc == 0) {
@@ -50,9 +51,12 @@ static int unpack_into(lua_State *L)
     struct rec_batch *batch = &myco__check_record_batch(L, 3)->batch;
     lua_Integer size_max = luaL_checkinteger(L, 4);
     struct myco_err err = {0};
-    luaL_argcheck(L, *unpack && !(*unpack)->is_broken, 1, "the object is closed or has failed");
-    luaL_argcheck(L, !batch->row_count, 3, "the batch already has records");
-    luaL_argcheck(L, size_max > 0 && size_max <= INT32_MAX, 4, "the size in bytes is out of range");
+    luaL_argcheck(
+        L, *unpack && !(*unpack)->is_broken, 1, "the decompressor is closed or has failed");
+    luaL_argcheck(
+        L, !batch->row_count, 3, "the output batch must be empty, but it already has records");
+    luaL_argcheck(L, size_max > 0 && size_max <= INT32_MAX, 4,
+        "the maximum size of the decompressed data is out of range");
     size_t size = (size_t)size_max, taken = 0;
     uint8_t *room = rec_batch_room(batch, (uint32_t)size);
     int rc = room ? (*unpack)->next(*unpack, packed, &taken, room, &size, &err)
@@ -105,9 +109,9 @@ static int pack_next(lua_State *L)
     struct myco_err err = {0};
     lua_Integer from = luaL_optinteger(L, 4, 1),
                 to = luaL_optinteger(L, 5, (lua_Integer)bytes.size);
-    luaL_argcheck(L, *pack != NULL, 1, "the object is closed");
+    luaL_argcheck(L, *pack != NULL, 1, "the compressor or decompressor is closed");
     luaL_argcheck(L, from >= 1 && from - 1 <= to && (size_t)to <= bytes.size, 4,
-        "the range is outside the data");
+        "the byte range to compress is outside the data");
     bytes = myco_bytes((const char *)bytes.data + from - 1, (size_t)(to - from + 1));
     int rc = rec_pack_next(*pack, bytes, lua_toboolean(L, 3), &out, &err);
     if (rc == 0) lua_pushlstring(L, out.size ? (const char *)out.data : "", out.size);

@@ -45,8 +45,8 @@ static int nodosum_campaign(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2);
     lua_Integer priority = luaL_optinteger(L, 3, 0);
-    luaL_argcheck(
-        L, priority >= INT32_MIN && priority <= INT32_MAX, 3, "must be from -2^31 to 2^31-1");
+    luaL_argcheck(L, priority >= INT32_MIN && priority <= INT32_MAX, 3,
+        "the priority must be from -2^31 to 2^31-1");
     struct myco_campaign_options options = {.size = sizeof options,
         .priority = (int)priority,
         .labels = myco__opt_text(L, 4, NULL),
@@ -152,7 +152,8 @@ static void unlock(struct myco__held *held)
 static unsigned check_permits(lua_State *L, int index)
 {
     lua_Integer permits = luaL_checkinteger(L, index);
-    luaL_argcheck(L, permits >= 1 && permits <= 1024, index, "must be from 1 to 1024");
+    luaL_argcheck(
+        L, permits >= 1 && permits <= 1024, index, "the number of permits must be from 1 to 1024");
     return (unsigned)permits;
 }
 
@@ -222,8 +223,8 @@ static int nodosum_policy_rollback(lua_State *L)
         .author = myco__check_text(L, 3),
         .reason = myco__opt_message(L, 4, "")};
     lua_Integer to = luaL_checkinteger(L, 5), failed = luaL_checkinteger(L, 6);
-    luaL_argcheck(L, to >= -1, 5, "not a valid version");
-    luaL_argcheck(L, failed >= 0, 6, "not a valid version");
+    luaL_argcheck(L, to >= -1, 5, "not a valid version number for a policy");
+    luaL_argcheck(L, failed >= 0, 6, "not a valid version number for a policy");
     options.version = to > 0 ? (uint64_t)to : to == 0 ? MYCO_POLICY_BUILT_IN : 0;
     options.failed = (uint64_t)failed;
     options.if_version = opt_present(L, 7);

@@ -137,7 +137,8 @@ static struct myco_change *check_changes(lua_State *L, int index, size_t *count)
 {
     luaL_checktype(L, index, LUA_TTABLE);
     *count = (size_t)luaL_len(L, index);
-    luaL_argcheck(L, *count >= 1 && *count <= 65536, index, "must contain 1 to 65536 changes");
+    luaL_argcheck(
+        L, *count >= 1 && *count <= 65536, index, "the batch must contain 1 to 65536 changes");
     struct myco_change *changes = lua_newuserdatauv(L, *count * sizeof *changes, 0);
     for (size_t i = 0; i < *count; i++) {
         lua_rawgeti(L, index, (lua_Integer)i + 1);

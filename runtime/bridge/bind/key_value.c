@@ -265,7 +265,7 @@ static int mycel_scan(lua_State *L)
     struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco_slice prefix = myco__check_slice(L, 2), cursor = myco__check_slice(L, 3);
     lua_Integer limit = luaL_checkinteger(L, 4);
-    luaL_argcheck(L, limit >= 1 && limit <= 100000, 4, "must be from 1 to 100000");
+    luaL_argcheck(L, limit >= 1 && limit <= 100000, 4, "the scan limit must be from 1 to 100000");
     bool keys_only = lua_toboolean(L, 5);
     unsigned timeout_ms = myco__optional_ms(L, 6);
     struct myco__call *call = myco__call_new(L, 7);

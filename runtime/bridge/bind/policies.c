@@ -90,7 +90,8 @@ static int policies_shards_of(lua_State *L)
     struct myco_septum_record septum = {0};
     const char *why;
     lua_Integer shards = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, shards >= 1 && shards <= MYCO_HYPHAE_MAX, 2, "must be from 1 to 4096");
+    luaL_argcheck(L, shards >= 1 && shards <= MYCO_HYPHAE_MAX, 2,
+        "the number of shards must be from 1 to 4096");
     luaL_checktype(L, 3, LUA_TTABLE);
     int count = (int)lua_rawlen(L, 3);
     struct myco_buf *result = myco__new_buf(L), *table = myco__new_buf(L);

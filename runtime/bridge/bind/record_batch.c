@@ -87,7 +87,7 @@ static struct rec_batch *check_spare(lua_State *L)
 {
     struct rec_batch *batch = check(L), *spare = &myco__check_record_batch(L, 2)->batch;
     luaL_argcheck(L, spare != batch && !spare->input && !spare->row_count, 2,
-        "the batch passed as the spare must be empty, and must not be this batch");
+        "the batch passed as the argument must be empty, and must not be this batch");
     return spare;
 }
 

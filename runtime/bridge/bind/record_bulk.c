@@ -158,7 +158,7 @@ static bool place(struct bulk *bulk)
 static struct bulk *check_bulk(lua_State *L, int index)
 {
     struct bulk *bulk = *(struct bulk **)luaL_checkudata(L, index, MYCO_LUA_BULK);
-    luaL_argcheck(L, bulk, index, "the object is closed");
+    luaL_argcheck(L, bulk, index, "the bulk writer is closed");
     return bulk;
 }
 

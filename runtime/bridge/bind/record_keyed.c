@@ -65,8 +65,8 @@ int myco__batch_keyed(lua_State *L)
     lua_settop(L, 3);
     if (!lua_isnil(L, 3)) luaL_checktype(L, 3, LUA_TTABLE);
     size_t count = lua_rawlen(L, 2);
-    luaL_argcheck(L, count >= 1 && count <= KEY_FIELDS_MAX, 2,
-        "the record key must have at least one field, and must not have too many");
+    luaL_argcheck(
+        L, count >= 1 && count <= KEY_FIELDS_MAX, 2, "the list of key fields is empty or too long");
     struct rec_place *places = lua_newuserdatauv(L, count * sizeof *places, 0);
     for (size_t i = 0; i < count; i++) {
         lua_rawgeti(L, 2, (lua_Integer)i + 1);

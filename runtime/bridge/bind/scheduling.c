@@ -105,7 +105,7 @@ static int later_job(lua_State *L)
 {
     struct myco_job job;
     if (!myco_job_read(myco__check_slice(L, 1), &job))
-        return luaL_argerror(L, 1, "not a valid job");
+        return luaL_argerror(L, 1, "the data is not a valid job");
     lua_createtable(L, 0, 8);
     lua_pushlstring(L, job.id.data, job.id.size);
     lua_setfield(L, -2, "id");

@@ -62,9 +62,10 @@ static void check_no_unknown_field(lua_State *L, int policy, int kind)
 static void check_kind(lua_State *L, int policy, int kind)
 {
     const char *wanted = myco_policy_kind_name(kind);
-    if (lua_getfield(L, policy, "kind") != LUA_TSTRING) luaL_error(L, "has no field 'kind'");
+    if (lua_getfield(L, policy, "kind") != LUA_TSTRING)
+        luaL_error(L, "the policy has no field 'kind'");
     if (strcmp(myco__text(L, -1), wanted) != 0)
-        luaL_error(L, "is of kind '%s', not '%s'", lua_tostring(L, -1), wanted);
+        luaL_error(L, "the policy is of kind '%s', not '%s'", lua_tostring(L, -1), wanted);
     lua_pop(L, 1);
     if (!myco__answer_known(kind))
         luaL_error(L, "policies of kind '%s' are not supported yet", wanted);
@@ -74,7 +75,8 @@ static void check_kind(lua_State *L, int policy, int kind)
 static void check_doc(lua_State *L, int table, const char *what)
 {
     if (lua_getfield(L, table, "doc") != LUA_TSTRING || lua_rawlen(L, -1) == 0)
-        luaL_error(L, what ? "%s has no doc" : "the field 'doc' is missing", what);
+        luaL_error(L,
+            what ? "%s has no doc field: add a description" : "the field 'doc' is missing", what);
     lua_pop(L, 1);
 }
 
@@ -86,7 +88,7 @@ static void check_option(lua_State *L)
     int option = lua_gettop(L) - 1;
     if (!lua_istable(L, option)) luaL_error(L, "%s must be a table {type, default, doc}", what);
     check_doc(L, option, what);
-    if (lua_getfield(L, option, "type") != LUA_TSTRING) luaL_error(L, "%s has no type", what);
+    if (lua_getfield(L, option, "type") != LUA_TSTRING) luaL_error(L, "%s has no type field", what);
     const char *type = myco__text(L, -1);
     int value = lua_getfield(L, option, "default");
     bool fits = strcmp(type, "integer") == 0 ? lua_isinteger(L, -1)
@@ -118,9 +120,9 @@ static void check_examples(lua_State *L, int policy)
         if (lua_geti(L, -1, (lua_Integer)i) != LUA_TTABLE)
             luaL_error(L, "example %d is not a table", (int)i);
         if (lua_getfield(L, -1, "given") != LUA_TTABLE)
-            luaL_error(L, "example %d has no 'given'", (int)i);
+            luaL_error(L, "example %d has no 'given' field with the policy's input", (int)i);
         if (lua_getfield(L, -2, "expect") == LUA_TNIL)
-            luaL_error(L, "example %d has no 'expect'", (int)i);
+            luaL_error(L, "example %d has no 'expect' field with the expected result", (int)i);
         lua_pop(L, 3);
     }
     lua_pop(L, 1);
@@ -132,7 +134,7 @@ static void check_function(lua_State *L, int policy, int kind)
     const char *name = myco_policy_function(kind);
     int type = lua_getfield(L, policy, name);
     if (kind != MYCO_POLICY_PROCESSOR) {
-        if (type != LUA_TFUNCTION) luaL_error(L, "has no function '%s'", name);
+        if (type != LUA_TFUNCTION) luaL_error(L, "the policy has no function '%s'", name);
     } else {
         if (type != LUA_TTABLE)
             luaL_error(L, "the policy has no table of functions named '%s'", name);
@@ -148,7 +150,7 @@ void myco__contract_check(lua_State *L, int kind)
     int policy = lua_gettop(L);
     luaL_checkstack(L, 20, "contract");
     if (!lua_istable(L, policy))
-        luaL_error(L, "returns a %s, not a policy", luaL_typename(L, policy));
+        luaL_error(L, "the file returns a %s, not a policy table", luaL_typename(L, policy));
     check_no_unknown_field(L, policy, kind);
     check_kind(L, policy, kind);
     check_doc(L, policy, NULL);

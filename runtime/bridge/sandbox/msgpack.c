@@ -141,7 +141,7 @@ static void push_tagged(lua_State *L, struct source *source, uint8_t tag, int de
 static void push_value(lua_State *L, struct source *source, int depth)
 {
     if (depth > MYCO_MSGPACK_DEPTH_MAX || !lua_checkstack(L, 8)) {
-        source->why = "the data is nested too deeply";
+        source->why = "the MessagePack data is nested too deeply";
         return;
     }
     uint8_t tag = (uint8_t)read_big_endian(source, 1);

@@ -271,7 +271,8 @@ static int policies_finish(int kind, struct myco_buf *answer, struct myco_err *e
 {
     struct myco_policies *policies = data;
     if (!policies->background)
-        return myco_err(err, MYCO_EINVAL, "no evaluation of the %s policy was started",
+        return myco_err(err, MYCO_EINVAL,
+            "cannot get the result of the %s policy: no evaluation was started",
             myco_policy_kind_name(kind));
     if (!myco__evaluation_done(policies->background)) return MYCO_EBUSY;
     int status = myco__evaluation_result(policies->background, answer, err);

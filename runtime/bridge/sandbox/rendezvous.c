@@ -147,7 +147,8 @@ int myco__sandbox_rendezvous(lua_State *L)
     luaL_checktype(L, WORLD, LUA_TTABLE);
     luaL_checktype(L, MEMBERS, LUA_TTABLE);
     lua_Integer count = luaL_checkinteger(L, COUNT);
-    luaL_argcheck(L, count >= 1 && count <= COUNT_MAX, COUNT, "must be between 1 and 32");
+    luaL_argcheck(L, count >= 1 && count <= COUNT_MAX, COUNT,
+        "the number of members to choose must be between 1 and 32");
     luaL_optstring(L, LABEL, NULL);
     if (!lua_isnoneornil(L, WEIGHTS)) luaL_checktype(L, WEIGHTS, LUA_TTABLE);
     lua_settop(L, WEIGHTS);

@@ -26,7 +26,7 @@ static bool allocation_allowed(
     struct myco__sandbox *sandbox, bool fresh_string, size_t before, size_t after)
 {
     if (fresh_string && sandbox->strings_limited && after > MYCO_SANDBOX_STRING_MAX + 64)
-        sandbox->exceeded = "created a string longer than 16 KiB";
+        sandbox->exceeded = "the policy created a string longer than 16 KiB";
     else if (sandbox->used - before + after > MYCO_SANDBOX_MEMORY_MAX)
         sandbox->exceeded = "the policy used more than 16 MiB of memory";
     else if (sandbox->refusals > REFUSALS_MAX && after > before)
@@ -76,7 +76,8 @@ static void look_at_clock(lua_State *L, struct myco__sandbox *sandbox)
     sandbox->unseen = 0;
     sandbox->spent_ns += passed_ns < ALLOWED_NS / 2 ? passed_ns : ALLOWED_NS / 2;
     if (sandbox->spent_ns > sandbox->allowed_ns)
-        luaL_error(L, "took more than %d ms", (int)(sandbox->allowed_ns / SLOWER / 1000000));
+        luaL_error(
+            L, "the policy took more than %d ms", (int)(sandbox->allowed_ns / SLOWER / 1000000));
 }
 
 void myco__sandbox_charge(lua_State *L, double instructions)
@@ -119,7 +120,8 @@ void myco__sandbox_allow(lua_State *L, double items, double pairs)
 
 void myco__sandbox_load(lua_State *L, const char *name, struct myco_slice source)
 {
-    if (source.size > MYCO_SANDBOX_SOURCE_MAX) luaL_error(L, "is longer than 64 KiB");
+    if (source.size > MYCO_SANDBOX_SOURCE_MAX)
+        luaL_error(L, "the policy's source code is longer than 64 KiB");
     lua_pushfstring(L, "=%s", name);
     if (luaL_loadbufferx(L, source.data, source.size, lua_tostring(L, -1), "t") != LUA_OK)
         lua_error(L);

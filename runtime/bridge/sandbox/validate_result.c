@@ -175,7 +175,7 @@ static bool check_persistence_also(lua_State *L, int answer)
     struct myco_cron parsed;
     struct myco_err err = {0};
     if (cron && lua_type(L, -1) != LUA_TSTRING)
-        luaL_error(L, "cron is a %s, not a string", luaL_typename(L, -1));
+        luaL_error(L, "in the policy's result, cron is a %s, not a string", luaL_typename(L, -1));
     if (cron && myco_cron_parse(&parsed, myco__text(L, -1), &err)) luaL_error(L, "%s", err.message);
     lua_pop(L, 1);
     return bytes || writes || cron;
@@ -255,12 +255,13 @@ static void check_stars(lua_State *L, int answer, lua_Integer members)
         lua_geti(L, -3, i);
         if (lua_tointeger(L, -2) != hub)
             luaL_error(L,
-                "member %d cannot be the hub of member %d, because it connects through another hub "
-                "itself",
+                "invalid topology: member %d cannot be the hub of member %d, because it connects "
+                "through another hub itself",
                 (int)hub, (int)i);
         if (lua_tointeger(L, -1) == hub)
-            luaL_error(
-                L, "member %d is both the hub and the standby hub of member %d", (int)hub, (int)i);
+            luaL_error(L,
+                "invalid topology: member %d is both the hub and the standby hub of member %d",
+                (int)hub, (int)i);
         lua_pop(L, 3);
     }
 }
@@ -312,7 +313,7 @@ static void check_eviction(lua_State *L, int world, int answer)
     lua_getfield(L, answer, "algorithm");
     for (int i = 0; i < 3 && lua_type(L, -1) == LUA_TSTRING; i++)
         known = known || strcmp(myco__text(L, -1), algorithms[i]) == 0;
-    if (!known) luaL_error(L, "algorithm must be lfu, lru or none");
+    if (!known) luaL_error(L, "the eviction algorithm must be lfu, lru or none");
     lua_pop(L, 1);
     check_optional(L, answer, "samples", 1, 64);
     check_optional(L, answer, "decay_s", 0, 24 * 60 * 60);
@@ -458,8 +459,11 @@ static void check_rollout(lua_State *L, int world, int answer)
     const char *next = text_field(L, "next", false);
     const char *reason = text_field(L, "reason", true);
     if (strcmp(next, "wait") != 0 && strcmp(next, "on") != 0 && strcmp(next, "back") != 0)
-        luaL_error(L, "in the rollout policy's result, 'next' must be 'wait', 'on' or 'back'");
-    if (strcmp(next, "back") == 0 && !*reason) luaL_error(L, "next = \"back\" requires a reason");
+        luaL_error(L, "in the rollout policy's result, 'next' must be 'wait', 'on' (continue) or "
+                      "'back' (roll back)");
+    if (strcmp(next, "back") == 0 && !*reason)
+        luaL_error(L,
+            "in the rollout policy's result, next = \"back\" requires a reason for the rollback");
 }
 
 static void check_sharding(lua_State *L, int world, int answer)

@@ -29,7 +29,8 @@ static int add(struct myco__applied *applied, struct rec_keys *keys,
 int myco__applied_make(struct myco__applied **applied, struct rec_keys *keys,
     const struct rec_option *options, size_t count, struct myco_err *err)
 {
-    if (count > 100) return myco_err(err, MYCO_EINVAL, "at most 100 fields are allowed");
+    if (count > 100)
+        return myco_err(err, MYCO_EINVAL, "at most 100 fields are allowed in an apply step");
     struct myco__applied *made = myco_alloc(sizeof *made + count * sizeof *made->places);
     int result = add(made, keys, options, count, "reads", err);
     made->reads = made->writes;

@@ -24,7 +24,7 @@ static int admits_loss(
     char reason[MYCO_LOSS_REASON_MAX + 1];
     struct myco_loss loss;
     if (!myco_loss_head(in, &id, reason))
-        return myco_err(err, MYCO_EINVAL, "the command is malformed");
+        return myco_err(err, MYCO_EINVAL, "the accept-loss command is malformed");
     const struct myco_septum_record *septum = myco_state_septum(council->options.state, id);
     while (septum && myco_loss_next(in, &loss)) {
         if (loss.index >= septum->options.hyphae || loss.abandons_load) continue;

@@ -138,8 +138,7 @@ static int save(struct myco_bootstrap *bootstrap)
     myco_buf_free(&out);
     if (rc)
         MYCO_ERROR(bootstrap->options.env->log, "nodosum",
-            "cannot write the file 'pledge', which records the forming of a new cluster, in the "
-            "data directory",
+            "cannot write the cluster bootstrap state to the file 'pledge' in the data directory",
             "error=%s", myco_strerror(rc));
     return rc;
 }
@@ -152,14 +151,14 @@ static int load(struct myco_bootstrap *bootstrap, struct myco_err *err)
     if (rc == MYCO_ENOTFOUND) return 0;
     if (rc)
         return myco_err_wrap(
-            err, "cannot open the file 'pledge', which records the forming of a new cluster");
+            err, "cannot open the file 'pledge', which holds the cluster bootstrap state");
     uint8_t bytes[8 + 8 + 1 + 4 + 8 * EXPECT_MAX + 4];
     size_t got = 0;
     rc = disk->ops->read(file, 0, bytes, sizeof bytes, &got);
     disk->ops->close(file);
     if (rc)
         return myco_err(err, rc,
-            "cannot read the file 'pledge', which records the forming of a new cluster: %s",
+            "cannot read the file 'pledge', which holds the cluster bootstrap state: %s",
             myco_strerror(rc));
     struct pledge *pledge = &bootstrap->pledge;
     struct myco_reader in = myco_reader(bytes, got);
@@ -403,7 +402,8 @@ int myco_bootstrap_new(const struct myco_bootstrap_options *options,
     bootstrap->since_ms = myco_now_ms(options->env);
     int rc = load(bootstrap, err);
     if (rc == 0 && options->expect > EXPECT_MAX)
-        rc = myco_err(err, MYCO_EINVAL, "option 'expect' is %u, but the maximum is %d",
+        rc = myco_err(err, MYCO_EINVAL,
+            "option 'expect' is %u, but the maximum is %d nodes for bootstrapping a cluster",
             options->expect, EXPECT_MAX);
     if (rc) {
         myco_free(bootstrap);

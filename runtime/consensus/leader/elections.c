@@ -163,8 +163,8 @@ static uint64_t choose(
             MYCO_METRIC_ADD(council->options.env->metrics, POLICY_REFUSED, 1);
         if (err.code)
             MYCO_WARN(council->options.env->log, "policy",
-                "the election policy failed; using the built-in rule", "reason=\"%s\"",
-                err.message);
+                "the election policy failed; using the built-in rule to choose the leader",
+                "reason=\"%s\"", err.message);
         chosen = fallback(council, election, gone);
     }
     msgpack_unpacked_destroy(&doc);

@@ -162,7 +162,8 @@ static bool unpack_answer(struct myco_council *council, int kind, int status,
     if (kind == MYCO_POLICY_PLACEMENT && fails_closed(council))
         return false; /* It is reported as an event. */
     MYCO_WARN(council->options.env->log, "policy",
-        "a policy failed; existing assignments are unchanged, and new ones use the built-in rule",
+        "a policy failed; existing assignments are unchanged, and new shards are placed by the "
+        "built-in rule",
         "kind=%s reason=\"%s\"", myco_policy_kind_name(kind), err->message);
     return false;
 }

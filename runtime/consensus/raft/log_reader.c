@@ -236,7 +236,7 @@ static int check_watermark(
     const struct myco__rlog_meta *meta = &loading->log->store.saved;
     if (meta->segment > sequence || (meta->segment == sequence && meta->synced > end))
         return corrupt(loading, path, end,
-            "the log ends here, but later records had been synced to disk and are missing");
+            "the log is truncated: records that had been synced to disk are missing from its end");
     return 0;
 }
 

@@ -95,7 +95,9 @@ int myco__apply_access(struct myco__apply *apply)
         return myco__refuse(apply, MYCO_ECONFLICT,
             "the user or role was changed concurrently: read it again and retry");
     if (!present && given.size && access->count >= MYCO_ACCESS_MAX)
-        return myco__refuse(apply, MYCO_EFULL, "there are too many users, roles and used tokens");
+        return myco__refuse(apply, MYCO_EFULL,
+            "the cluster cannot store more access control records: there are too many users, roles "
+            "and used tokens");
     given.version = apply->result->value = ++access->changes;
     if (given.size)
         myco__access_put(access, &given);

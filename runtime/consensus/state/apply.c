@@ -254,14 +254,16 @@ static int apply_grant(struct myco__apply *apply)
     if (!election) return myco__refuse(apply, MYCO_ETOOBIG, "too many elections");
     const struct myco_member_record *member = myco_state_member(apply->state, node);
     if (election->epoch != before)
-        return myco__refuse(
-            apply, MYCO_ECONFLICT, "the request is outdated: the election's epoch has changed");
+        return myco__refuse(apply, MYCO_ECONFLICT,
+            "the request is outdated: the election's epoch has changed, because its leadership "
+            "changed meanwhile");
     if (!node) {
         election->holder = election->holder_generation = 0;
     } else {
         if (!member || member->left || member->generation != generation)
             return myco__refuse(apply, MYCO_ECONFLICT,
-                "the node is not a member, or has restarted since the request");
+                "the node cannot lead the election: it is not a member, or has restarted since it "
+                "became a candidate");
         election->holder = node;
         election->holder_generation = generation;
         election->epoch = apply->result->value = myco__state_next_epoch(apply->state);

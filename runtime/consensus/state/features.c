@@ -114,7 +114,8 @@ int myco__apply_features(struct myco__apply *apply)
     if (apply->in.bad) return myco__refuse(apply, MYCO_EINVAL, "the command is malformed");
     state->features_proposed = 0;
     if (!all_have(state, apply->in, features))
-        return myco__refuse(apply, MYCO_ECONFLICT, "a member does not support the feature");
+        return myco__refuse(
+            apply, MYCO_ECONFLICT, "cannot activate the feature: a member does not support it");
     if (features & ~state->features_own) return MYCO_EVERSION;
     remember(state, apply->in);
     state->features_active |= features;

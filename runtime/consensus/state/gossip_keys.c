@@ -23,7 +23,7 @@ int myco__apply_ring(struct myco__apply *apply)
         return myco__refuse(apply, MYCO_EINVAL, "malformed");
     if (before != ring->version)
         return myco__refuse(apply, MYCO_ECONFLICT,
-            "the key ring was changed concurrently: read it again and retry");
+            "the gossip key ring was changed concurrently: read it again and retry");
     myco_buf_clear(&ring->document);
     myco_buf_bytes(&ring->document, document.data, document.size);
     apply->result->value = ++ring->version;

@@ -129,7 +129,8 @@ int myco__apply_policy(struct myco__apply *apply)
     if (kind == MYCO_POLICY_PROCESSOR && apply->head.kind != MYCO_COMMAND_INIT &&
         !myco_state_feature(apply->state, MYCO_FEATURE_PROCESSORS))
         return myco__refuse(apply, MYCO_EVERSION,
-            "a member runs an older version that does not support processors");
+            "a member runs an older version that does not support processors (Lua functions that "
+            "update a key)");
     if (kind > MYCO_POLICY_PROCESSOR && apply->head.kind != MYCO_COMMAND_INIT &&
         !myco_state_feature(apply->state, MYCO_FEATURE_FLEET))
         return myco__refuse(apply, MYCO_EVERSION,

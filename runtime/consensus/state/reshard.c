@@ -32,8 +32,8 @@ const char *myco_reshard_obstacle(const struct myco_septum_record *septum, uint3
         return "a stream cannot be resharded, because each partition has its own order and "
                "offsets: create a new stream with the partition count you need";
     if (septum->options.types && (septum->options.hyphae == 1 || shards == 1))
-        return "this septum may be a Redis database (types=yes, one shard), which cannot be split: "
-               "copy the keys to a new septum instead";
+        return "cannot reshard: this septum may be a Redis database (types=yes), which needs one "
+               "shard. Copy the keys to a new septum";
     if (septum->writer_count)
         return "cannot reshard a septum that has write-behind writers: wait until their backlog is "
                "empty, then close and remove them";
@@ -227,7 +227,8 @@ static int cancel(struct myco__apply *apply, struct myco_septum_record *septum)
     if (apply->in.bad) return myco__refuse(apply, MYCO_EINVAL, "the command is malformed");
     if (septum->reshard->phase == MYCO_RESHARD_RETIRE)
         return myco__refuse(apply, MYCO_ECONFLICT,
-            "the new shards are already in use: to undo the change, reshard again");
+            "cannot cancel the resharding: the new shards are already in use. To undo the change, "
+            "reshard again");
     myco__reshard_end(apply->state, septum, reason);
     return 0;
 }
@@ -267,7 +268,9 @@ int myco__apply_reshard(struct myco__apply *apply)
     if (!reshard) return myco__refuse(apply, MYCO_ECONFLICT, "the septum is not being resharded");
     if (action == MYCO_RESHARD_CANCEL && (!step || step == reshard->step))
         return cancel(apply, septum);
-    if (step != reshard->step) return myco__refuse(apply, MYCO_ECONFLICT, "the step has ended");
+    if (step != reshard->step)
+        return myco__refuse(apply, MYCO_ECONFLICT,
+            "the request is outdated: the resharding step that it refers to has ended");
     if (action == MYCO_RESHARD_REPORT)
         report(apply, septum);
     else if (action == MYCO_RESHARD_RESTART && reshard->phase != MYCO_RESHARD_RETIRE)

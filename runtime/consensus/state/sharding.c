@@ -274,7 +274,8 @@ static int check_fields(const msgpack_object *result, struct myco_err *err)
 {
     static const char *const names[] = {"strategy", "segment", "separator", "splits", "pins"};
     if (result->type != MSGPACK_OBJECT_MAP)
-        return myco_err(err, MYCO_EPOLICY, "the result is not a table with the field 'strategy'");
+        return myco_err(err, MYCO_EPOLICY,
+            "the sharding policy's result is not a table with the field 'strategy'");
     for (uint32_t i = 0; i < result->via.map.size; i++) {
         const msgpack_object *key = &result->via.map.ptr[i].key;
         struct myco_slice name = string_of(key);
@@ -303,7 +304,7 @@ static int compile_strategy(
     if (!by_segment && (segment || separator))
         return myco_err(err, MYCO_EPOLICY, "segment and separator require strategy = \"segment\"");
     if (!by_range && myco_doc_get(result, "splits"))
-        return myco_err(err, MYCO_EPOLICY, "splits requires strategy = \"range\"");
+        return myco_err(err, MYCO_EPOLICY, "the field 'splits' requires strategy = \"range\"");
     if (segment && (!myco_doc_u64(segment, &number) || number < 1 || number > SEGMENT_MAX))
         return myco_err(err, MYCO_EPOLICY, "segment must be an integer from 1 to %d", SEGMENT_MAX);
     if (byte.size != 1)
@@ -377,8 +378,9 @@ static int compile(
     if (out->failed || out->size > MYCO_SHARDING_SIZE_MAX)
         return myco_err(err, MYCO_EPOLICY, "the splits and pins are larger than 64 KiB");
     if (!myco_sharding_decode(myco_buf_as_slice(out), shards, &table) || !table)
-        return myco_err(
-            err, MYCO_EPOLICY, "all %u shards are pinned: leave one for the other keys", shards);
+        return myco_err(err, MYCO_EPOLICY,
+            "all %u shards are pinned to key prefixes: leave at least one shard for the other keys",
+            shards);
     if (table->strategy == HASH && !table->pin_count) myco_buf_clear(out);
     myco_sharding_free(table);
     return 0;
@@ -392,7 +394,7 @@ int myco_sharding_compile(
     msgpack_unpacked_init(&doc);
     int rc = msgpack_unpack_next(&doc, result.data, result.size, NULL) == MSGPACK_UNPACK_SUCCESS
                  ? compile(&doc.data, shards, &bytes, err)
-                 : myco_err(err, MYCO_EPOLICY, "the result cannot be decoded");
+                 : myco_err(err, MYCO_EPOLICY, "the sharding policy's result cannot be decoded");
     if (!rc && bytes.size) myco_buf_bytes(out, bytes.data, bytes.size);
     msgpack_unpacked_destroy(&doc);
     myco_buf_free(&bytes);

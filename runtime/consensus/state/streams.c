@@ -54,7 +54,8 @@ int myco__apply_subjects(struct myco__apply *apply)
         return myco__refuse(apply, MYCO_ENOTFOUND, "no such stream");
     for (const char *at = subjects; myco_subjects_next(&at, &pattern);) {
         if (myco_subject_check(pattern, true, NULL))
-            return myco__refuse(apply, MYCO_EINVAL, "a subject is malformed");
+            return myco__refuse(
+                apply, MYCO_EINVAL, "a subject in the stream's list of subjects is malformed");
         if (find_taken(apply->state, septum, pattern))
             return myco__refuse(apply, MYCO_EEXISTS,
                 "another stream already stores some of these subjects: see pulse streams");

@@ -46,12 +46,14 @@ int myco_edits_pack(enum myco_type type, const struct myco_edit *edits, size_t c
         write_edit(&written, type, &edits[i]);
         if (written.size > before || written.failed) continue;
         myco_buf_free(&written);
-        return myco_err(err, MYCO_EINVAL, "edit %zu of %zu: unknown kind of edit", i + 1, count);
+        return myco_err(err, MYCO_EINVAL,
+            "edit %zu of %zu in the request has an unknown operation type", i + 1, count);
     }
     if (!written.failed && !myco_edits_right(myco_buf_as_slice(&written))) {
         const char *name = myco_type_name(type);
         myco_buf_free(&written);
-        return myco_err(err, MYCO_EINVAL, "at least one of the %zu edits is not valid for a %s",
+        return myco_err(err, MYCO_EINVAL,
+            "at least one of the %zu operations in the request is not valid for a value of type %s",
             count, name && type != MYCO_TYPE_STRING ? name : "container");
     }
     int rc = give(&written, bytes);

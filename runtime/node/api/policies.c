@@ -60,7 +60,8 @@ static void submit(struct myco *node, const struct policy_ask *policy)
     if (compares && !myco_state_feature(core->state, MYCO_FEATURE_POLICY_IF)) {
         /* A member is of the version before: what this node knows has to do. */
         struct myco_result late = {.status = MYCO_ECONFLICT,
-            .message = "the active policy version is not the expected one"};
+            .message =
+                "the active policy version is not the expected one: it was changed concurrently"};
         if (!is_in_force(core->state, policy->kind, policy->if_version)) {
             policy->ask.cb(&late, policy->ask.data);
             return;

@@ -80,8 +80,9 @@ int myco_stream_carry_async(struct myco_stream *stream, const char *producer, ui
     if (!upto && count) upto = messages[count - 1].number;
     if (!size || size > MYCO_STREAM_TEXT_MAX) return node_refuse(MYCO_EINVAL, NO_PRODUCER);
     if (!upto || upto < after)
-        return node_refuse(MYCO_EINVAL, "the argument `upto` must be greater than `after`, and "
-                                        "there must be at least one message");
+        return node_refuse(MYCO_EINVAL,
+            "the argument `upto` (the batch's last sequence number) must be greater "
+            "than `after` (the previous one), and there must be at least one message");
     if (count > MYCO_STREAM_NUMBERED_MAX)
         return node_refuse(MYCO_ETOOBIG, "the batch has %zu messages; the limit is %d", count,
             MYCO_STREAM_NUMBERED_MAX);

@@ -345,7 +345,8 @@ static void drop(struct myco_core *core, const struct asking *asked)
 int myco_stream_drop_async(struct myco_stream *stream, const struct myco_position *position,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    if (!position->offset) return node_refuse(MYCO_EINVAL, "offsets begin at 1");
+    if (!position->offset)
+        return node_refuse(MYCO_EINVAL, "the offset must not be 0: stream offsets begin at 1");
     return post_ask(stream, drop, *position, NULL, timeout_ms, cb, data);
 }
 
@@ -358,7 +359,8 @@ static void trim(struct myco_core *core, const struct asking *asked)
 int myco_stream_trim_async(struct myco_stream *stream, const struct myco_position *first,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    if (!first->offset) return node_refuse(MYCO_EINVAL, "offsets begin at 1");
+    if (!first->offset)
+        return node_refuse(MYCO_EINVAL, "the offset must not be 0: stream offsets begin at 1");
     return post_ask(stream, trim, *first, NULL, timeout_ms, cb, data);
 }
 

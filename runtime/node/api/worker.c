@@ -332,7 +332,7 @@ int myco_worker_next(
     if (rc) return rc;
     node_waiter_init(&waiting.waiter, worker->handle.node, err, NULL);
     rc = myco_worker_next_async(worker, wait_ms, on_job, &waiting);
-    return node_waiter_wait(&waiting.waiter, rc, "cannot take a job");
+    return node_waiter_wait(&waiting.waiter, rc, "cannot take a job from the queue");
 }
 
 /* ── Workers ── */

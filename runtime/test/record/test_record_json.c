@@ -140,7 +140,7 @@ static void check_wrong_lines(void)
         {"{\"a\":-}", "column 7: expected a digit, found '}'"},
         {"{\"a\":+1}", "column 6: expected a value, found '+'"},
         {"{\"a\":tru}", "column 6: expected a value, found 't'"},
-        {"{\"a\":\"x}", "column 9: expected the end of a string, found the end"},
+        {"{\"a\":\"x}", "column 9: expected the closing quote of a string, found the end"},
         {"{\"a\":\"\\x\"}", "column 7: expected an escape such as \\n or \\u00e9, found '\\'"},
         {"{\"a\":\"\\u12g4\"}", "column 7: expected an escape such as \\n or \\u00e9, found '\\'"},
         {"{\"a\":\"\t\"}",
@@ -152,7 +152,7 @@ static void check_wrong_lines(void)
         {"{\"a\":\"\xff\"}", "column 7: expected valid UTF-8, found byte 0xff"},
         {"{\"\xc3\":1}", "column 3: expected valid UTF-8, found byte 0xc3"},
         {"[1]", "column 1: expected an object {…}, found '['"},
-        {"{} {}", "column 4: expected the end of the line, found '{'"},
+        {"{} {}", "column 4: expected the end of the line after the JSON object, found '{'"},
         {"nonsense", "column 1: expected an object {…}, found 'n'"},
     };
     check("jsonl", NULL, "{\"a\":1}\n{\"a\":x}\n",
@@ -197,7 +197,8 @@ static void check_wrong_documents(void)
     check("json", NULL, "12",
         "!! line 1, column 1: expected an object {…} or a list of objects, found '1'\n");
     check("json", "b", "{\"a\":[{\"b\":1}]}",
-        "!! line 1, column 15: expected records at the configured path, found '}'\n");
+        "!! line 1, column 15: expected records at the configured path in the JSON document, found "
+        "'}'\n");
     struct source source = {.format = "json"};
     struct myco_buf out = read_by(&source, slice("[{\"a\":1},{\"a\":}]"), 100, false);
     ok(same(&out, "{\"a\":1}\n! line 1, column 15: expected a value, found '}'\n"),

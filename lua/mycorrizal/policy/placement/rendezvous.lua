@@ -258,10 +258,10 @@ return {
       expect = function(map)
         local primaries = { a = 0, b = 0, c = 0 }
         for _, ids in ipairs(map) do
-          assert(#ids == 2 and ids[1] ~= ids[2], "expected two different nodes")
+          assert(#ids == 2 and ids[1] ~= ids[2], "policy example failed: expected each shard on two different nodes")
           primaries[ids[1]] = primaries[ids[1]] + 1
         end
-        for id, count in pairs(primaries) do assert(count >= 8, id .. " has too few primaries") end
+        for id, count in pairs(primaries) do assert(count >= 8, id .. " is the primary of too few shards") end
       end,
     },
     {

@@ -53,7 +53,10 @@ return {
     {
       given = { septum = "carts", hyphae = 8, copies = 2, members = { member("a", "0"), member("b") }, current = {} },
       expect = function(map)
-        for _, ids in ipairs(map) do assert(ids[1] == "b" and ids[2] == "a", "expected b first and a last") end
+        for _, ids in ipairs(map) do
+          assert(ids[1] == "b" and ids[2] == "a",
+            "policy example failed: expected node b as the primary, because node a has weight 0")
+        end
       end,
     },
   },

@@ -6,7 +6,7 @@ return {
     .. "are in the same shard.",
   options = {
     segment = { type = "integer", default = 1, doc = "position of the key segment to hash; 1 is the first segment" },
-    separator = { type = "string", default = ":", doc = "the byte between segments" },
+    separator = { type = "string", default = ":", doc = "single-byte separator between the segments of a key" },
     septum = { type = "string", default = "", doc = "name of the septum to apply this policy to; empty means all "
       .. "septa" },
   },

@@ -79,10 +79,12 @@ return {
     {
       given = { members = { member("a", "x"), member("b", "x", "true"), member("c", "y"), member("d", "x") } },
       expect = function(answer)
-        assert(answer.hubs[1] == 2 and answer.hubs[2] == 2 and answer.hubs[4] == 2, "expected the preferred hub")
+        assert(answer.hubs[1] == 2 and answer.hubs[2] == 2 and answer.hubs[4] == 2,
+          "policy example failed: expected the node that is labelled as a hub to be its group's hub")
         assert(answer.hubs[3] == 3 and answer.standbys[3] == 0,
           "policy example failed: the only node of a group must be that group's hub")
-        assert(answer.standbys[1] == answer.standbys[4] and answer.standbys[1] ~= 2, "expected a different standby")
+        assert(answer.standbys[1] == answer.standbys[4] and answer.standbys[1] ~= 2,
+          "policy example failed: expected the group to share one standby hub that is not its hub")
       end,
     },
     {

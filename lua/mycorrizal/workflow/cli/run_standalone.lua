@@ -42,7 +42,8 @@ local function may_begin_anew(plan, folder, options)
     return complain("--from discards the positions stored in ", folder,
       ": pass --yes to confirm when there is no terminal")
   end
-  local how = BEGINS[options.from] or ("from its position at %s"):format(text.show_time(options.from --[[@as integer]]))
+  local how = BEGINS[options.from]
+    or ("from the position that it had at %s"):format(text.show_time(options.from --[[@as integer]]))
   return tty.confirm(("Discard the stored positions of %s and start %s?"):format(plan.name, how))
 end
 

@@ -82,7 +82,7 @@ function M.look_at_loop(fn)
   most = math.max(most, loop.now_ms() - last)
   beat:cancel()
   if most < HELD_MS then return nil end
-  return ("the connector blocked the event loop for %.0f ms, which stalls other workflows on the same runner")
+  return ("the connector blocked the event loop for %.0f ms, which stalls other workflows on the same thread")
     :format(most)
 end
 
@@ -100,8 +100,8 @@ function M.described(place)
   local side = place.side
   M.expect(type(side.open) == "function", "the connector has no function 'open'")
   for name, option in pairs(side.options or {}) do
-    M.expect(type(option) == "table" and option.type, "option %s has no type", name)
-    M.expect(type(option.doc) == "string" and option.doc ~= "", "option %s has no doc", name)
+    M.expect(type(option) == "table" and option.type, "option %s has no type field", name)
+    M.expect(type(option.doc) == "string" and option.doc ~= "", "option %s has no doc field: add a description", name)
   end
 end
 

@@ -152,7 +152,8 @@ local function ends_at_stops(place)
   for _, mark in ipairs(again.marks) do
     if mark.count == stop.count then return end
   end
-  error("read() continued past a position in context.stops: a batch must end at each of those positions", 0)
+  error("read() continued past a position in context.stops (the positions that destinations have stored): "
+    .. "a batch must end at each of them", 0)
 end
 
 local function can_be_cancelled(place)
@@ -231,8 +232,8 @@ return {
   { name = "the source returns records that arrive after it has started", run = function(place)
     if not place.finish then gives_what_comes(place) end
   end },
-  { name = "the source resumes from each position", run = again(goes_on_from_each) },
-  { name = "the source orders its positions", run = orders_positions },
+  { name = "the source resumes from each position that it returned", run = again(goes_on_from_each) },
+  { name = "the source's before() function orders its positions correctly", run = orders_positions },
   { name = "the source ends a batch at each position that a destination has stored", run = again(ends_at_stops) },
   { name = "the source can be cancelled, and releases its resources", run = can_be_cancelled },
   { name = "the source reports invalid input as failed records", needs = "feed_wrong", run = gives_wrong_ones },

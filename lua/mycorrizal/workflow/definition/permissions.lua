@@ -64,7 +64,8 @@ end
 ---@param grant myco.workflow.grant
 ---@return string?
 function M.deviation(plan, name, grant)
-  local remedy <const> = "A definition must produce the same names each time that it is evaluated"
+  local remedy <const> = "A definition must produce the same names (of the workflow, its streams and "
+    .. "its septa) each time that it is evaluated"
   if plan.name ~= name then
     return ("the workflow was published as %s, but now has the name %s. %s"):format(name, plan.name, remedy)
   end

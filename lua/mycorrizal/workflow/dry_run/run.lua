@@ -70,7 +70,7 @@ local function ask(plan, engine, step, batch, seen, options)
   local would <const> = step.side.would
   local context <const> = context_of(plan, engine, step, options)
   if not would then
-    context.log("info", "the dry run does not check this destination, because its connector has no check")
+    context.log("info", "the dry run does not check this destination, because its connector does not support dry runs")
     return true
   end
   local refused, message = task.deadline(WAIT, would, step.options, context, batch)

@@ -80,7 +80,7 @@ end
 local function write(shared, edge, batch, at)
   local _ <close> = lock(shared)
   if shared.failure then return nil, shared.failure.message, shared.failure.code end
-  shared.failure = { message = "a write was interrupted", code = "EINVAL" }
+  shared.failure = { message = "an earlier write to this destination was interrupted", code = "EINVAL" }
   local done, result, code = insist(shared, shared.step.side.write, shared.handle, batch, at)
   if done and result and result[1] then done, result, code = at.keep(result) end
   if not done then

@@ -357,7 +357,7 @@ function M.side(side)
   out.options = { buffer = BUFFER }
   for name, option in pairs(side.options or {}) do out.options[name] = option end
   out.listen, out.listens = nil, true
-  out.forgets = "this source deletes records after delivery, and its senders do not send them again"
+  out.forgets = "this source deletes records after delivery, so they cannot be read again"
   out.ahead = function(...) return ahead(side, ...) end
   out.open = function(...) return open(side, ...) end
   out.read, out.settled, out.close = read, settled, close

@@ -320,10 +320,10 @@ describe("files as a source", function()
         path = "/log/app", device = 1, inode = n, turn = turn, offset = n, head = "", tail = "",
       }
       kept:settle(part, position)
-      kept:leave(part, position)
+      kept:retire(kept:leave(part, position))
     end
     assert.equal(65, count)
-    assert.equal(1000, kept:of_file(1, 1000).position.inode)
-    assert.is_nil(kept:of_file(1, 900))
+    assert.equal(1000, kept:of_file("1:1000").position.inode)
+    assert.is_nil(kept:of_file "1:900")
   end)
 end)

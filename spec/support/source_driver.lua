@@ -68,6 +68,18 @@ function Reader:until_count(count)
   return self
 end
 
+--- Takes up to this many batches, without waiting for input.
+---@param limit integer
+---@return spec.reader
+function Reader:at_hand(limit)
+  for _ = 1, limit do
+    local batch, part, to = self.side.at_hand(self.handle)
+    if not batch then return part and error(part) or self end
+    take(self, batch, part, to)
+  end
+  return self
+end
+
 --- Reads to the end of the input.
 ---@return spec.reader
 function Reader:to_end()

@@ -7,19 +7,23 @@ local names = require "connectors.file.rotated_names"
 
 describe("names of rotated files", function()
   it("are told from others", function()
-    local rotated <const> = {
-      "app.log.1", "app.log.1.gz", "app.log-20261224", "app.log-20261224.zst", "app-20261224.log",
-      "app.1.log.gz", "app.log.old",
-    }
-    for _, name in ipairs(rotated) do assert.is_true(names.is_rotated(name, "app.log"), name) end
-    for _, name in ipairs { "app.log", "other.log", "app-web.log", "app.logs", "apple.log", "app.txt" } do
-      assert.is_false(names.is_rotated(name, "app.log"), name)
+    for relation, list in pairs {
+      generation = { "app.log.1", "app.log.1.gz", "app.log-20261224", "app.log-20261224.zst", "app-20261224.log" },
+      numbered = { "app.1.log.gz", "app-2.log" },
+      renamed = { "app.log.old", "app.log.lock", "app.log.20261224-080000.tmp" },
+    } do
+      for _, name in ipairs(list) do assert.equal(relation, names.relation(name, "app.log"), name) end
+    end
+    for _, name in ipairs { "app.log", "app2.log", "other.log", "app-web.log", "app.logs", "apple.log", "app.txt" } do
+      assert.is_nil(names.relation(name, "app.log"), name)
     end
   end)
 
-  it("are generations when they have a number or a date", function()
-    assert.is_true(names.is_generation("app.log.2.gz", "app.log"))
-    assert.is_true(names.is_generation("app-20261224.log", "app.log"))
-    assert.is_false(names.is_generation("app.log.lock", "app.log"))
+  it("only become older", function()
+    assert.is_true(names.may_become("app2.log.9", "app2.log.10.gz", "app2.log"))
+    assert.is_true(names.may_become("app.log-20261224", "app.log-20261224.gz", "app.log"))
+    assert.is_false(names.may_become("app.log.2", "app.log.1", "app.log"))
+    assert.is_false(names.may_become("app.log.1", "app.log", "app.log"))
+    assert.is_false(names.may_become("app.log-20261224", "app.log-20261223", "app.log"))
   end)
 end)

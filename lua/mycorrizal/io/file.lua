@@ -175,11 +175,14 @@ end
 ---@field size integer
 ---@field links integer its names; 0: it is deleted, and there for those who have it open
 ---@field changed number seconds since 1970: when its content changed last
+---@field touched number seconds since 1970: when its content, name or permissions last changed (ctime)
+---@field born number? seconds since 1970: when it was created, if the file system records that
 
 local function as_stat(found)
   return {
     type = found.type, dev = found.dev, ino = found.ino, size = found.size, links = found.nlink,
-    changed = found.mtime.sec + found.mtime.nsec / 1e9,
+    changed = found.mtime.sec + found.mtime.nsec / 1e9, touched = found.ctime.sec + found.ctime.nsec / 1e9,
+    born = found.birthtime.sec > 0 and found.birthtime.sec + found.birthtime.nsec / 1e9 or nil,
   }
 end
 

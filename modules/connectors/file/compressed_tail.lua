@@ -1,46 +1,27 @@
 -- A compressed file as a tail: offsets count what is in it. It can only be read from the front on, so what is behind a
 -- position is unpacked once more after a restart.
 
+local core <const> = require "mycorrizal.core"
 local identity <const> = require "connectors.file.identity"
 local packed <const> = require "mycorrizal.io.decompress"
 local tail <const> = require "connectors.file.tail"
-
-local M <const> = {}
 
 local WINDOW <const> = identity.WINDOW
 local PIECE <const> = 1 << 16
 local IN_IT <const> = { EUNAVAILABLE = true, ECORRUPT = true } -- it is cut off, damaged, or still being written
 
 ---@class connectors.file.packed_tail: connectors.file.tail
----@field kind myco.io.packed.kind
----@field sheet string? of a workbook
 ---@field private stream myco.io.packed?
----@field is_read boolean nothing more is in there
 ---@field private trouble { [1]: string, [2]: string }? with its first bytes
----@field private rest string unpacked, and not given away: the begin of a record
+---@field private rest string? unpacked, and not given away: the begin of a record
+---@field private recent string? the bytes before `recent_end`, up to identity.BLOCK of them
+---@field private recent_end integer?
 local Packed <const> = setmetatable({}, { __index = tail.Tail })
 Packed.__index = Packed
 
---- A compressed file from its start on.
----@param path string
----@param stat myco.io.stat
----@param kind myco.io.packed.kind
----@return connectors.file.packed_tail
-function M.new(path, stat, kind)
-  local self = setmetatable(tail.new(path, stat), Packed)
-  self.kind, self.is_packed, self.rest = kind, true, ""
-  return self
-end
-
 local function drop(self)
   if self.stream then self.stream:close() end
-  self.stream, self.rest = nil, ""
-end
-
-function Packed:rewind()
-  tail.Tail.rewind(self)
-  drop(self)
-  self.is_read = false
+  self.stream, self.rest, self.recent, self.recent_end = nil, nil, nil, nil
 end
 
 function Packed:close()
@@ -53,20 +34,21 @@ local function seek(self, offset)
   local ok, message, code = self:open()
   if ok and (not self.stream or self.stream.at > offset) then
     if self.stream then self.stream:close() end
-    self.stream, message, code = packed.new(self.descriptor, self.kind, self.sheet)
+    self.stream, message, code = packed.new(self.descriptor, self.kind, self.settings.sheet)
   end
   if not ok or not self.stream then return nil, message, code end
   while self.stream.at < offset do
     local bytes
     bytes, message, code = self.stream:read(math.min(PIECE, offset - self.stream.at))
     if not bytes then return nil, message, code end
-    if bytes == "" then return nil, "the file was truncated while it was being read", "ENOTFOUND" end
+    if bytes == "" then return nil, "the file is shorter than expected", "ERANGE" end
   end
   return self.stream
 end
 
 function Packed:bytes(size, offset)
   local stream, message, code = seek(self, offset)
+  if code == "ERANGE" then return "" end
   if not stream and not IN_IT[code] then return nil, message, code end
   local parts = {}
   while stream and size > 0 do
@@ -79,17 +61,20 @@ function Packed:bytes(size, offset)
   return table.concat(parts)
 end
 
--- Its size is not known before its end.
-function Packed:resume(position)
-  if position.is_read and position.inode == self.inode and position.device == self.device then
-    self.is_read = true
-    return true
+-- Returns the bytes before an offset. They are cached, because the stream cannot move backwards.
+local function recent(self, offset)
+  if self.recent_end ~= offset then
+    local size <const> = math.min(offset, identity.BLOCK)
+    local bytes <const> = size == 0 and "" or self:bytes(size, offset - size)
+    if not bytes or #bytes < size then return nil end
+    self.recent, self.recent_end = bytes, offset
   end
-  local size <const> = self.size
-  self.size = math.maxinteger
-  local same = tail.Tail.resume(self, position)
-  self.size = size
-  return same
+  return self.recent
+end
+
+function Packed:window(offset)
+  local bytes <const> = recent(self, offset)
+  return bytes and bytes:sub(-WINDOW)
 end
 
 function Packed.is_whole() return true end
@@ -102,32 +87,42 @@ function Packed:skip()
   self.is_read = true
 end
 
-local function remember(self, bytes)
-  if #self.head < WINDOW then self.head = (self.head .. bytes:sub(1, WINDOW)):sub(1, WINDOW) end
-  self.last = (self.last .. bytes:sub(-WINDOW)):sub(-WINDOW)
+-- Moves past these bytes, which follow `before`.
+local function advance(self, before, bytes, lines)
+  local all <const>, start <const>, offset <const> = before .. bytes, self.offset - #before, self.offset + #bytes
+  self.digest = self.digest and identity.extend(self.digest, self.offset, offset, function(size, at)
+    return all:sub(at - start + 1, at - start + size)
+  end)
+  if self.offset < WINDOW then self.head = core.hash(all:sub(1, WINDOW)) end
+  self.last, self.recent, self.recent_end = core.hash(all:sub(-WINDOW)), all:sub(-identity.BLOCK), offset
+  self.offset, self.lines, self.read_changed = offset, lines, self.changed
 end
 
 function Packed:begin(found)
   self.found = found
-  if self.offset >= found.begin then return end
-  remember(self, self:bytes(found.begin, 0))
-  self.offset, self.lines = found.begin, found.lines
+  if self.offset == 0 and found.begin > 0 then advance(self, "", self:bytes(found.begin, 0) or "", found.lines) end
 end
 
 function Packed:position()
   local position = tail.Tail.position(self)
-  position.is_read = self.is_read or nil
+  -- The content of a workbook also depends on options such as `sheet`, so it is compared at each start.
+  position.is_read = self.is_read and (self.kind ~= "xlsx" or self.settings.is_whole) or nil
   position.size = self.is_read and self.offset or self.offset + 1 -- of what is in it, at least
   return position
+end
+
+local function finish(self)
+  self.is_read, self.is_unsaved, self.has_rest, self.read_changed = true, true, false, self.changed
+  drop(self)
 end
 
 local function refuse(self, message, code, is_last)
   if not IN_IT[code] then return nil, message, code end
   self.has_rest = code == "EUNAVAILABLE" and not is_last
   if self.has_rest then return "end" end
-  self.is_read = true
-  drop(self)
-  return "failed", { file = self.path, offset = self.offset, reason = ("%s: %s"):format(self.path, message) }
+  if select(2, self:look_open()) then return "emptied" end -- It was still being written.
+  finish(self)
+  return "failed", { file = self.file, offset = self.offset, reason = ("%s: %s"):format(self.file, message) }
 end
 
 --- Why nothing could be found out about it; nil: there is nothing in it.
@@ -141,10 +136,12 @@ end
 function Packed:read(batch, parser, size, is_last, stop)
   if self.is_read then return "end" end
   batch:seek(self.offset, self.lines)
-  local parts = { self.rest }
-  local stream, message, code = seek(self, self.offset + #self.rest)
+  local before <const>, rest <const> = recent(self, self.offset), self.rest or ""
+  if not before then return "emptied" end
+  local parts = { rest }
+  local stream, message, code = seek(self, self.offset + #rest)
   if not stream then return refuse(self, message, code, is_last) end
-  if self.rest ~= "" then batch:fill(self.rest) end
+  if rest ~= "" then batch:fill(rest) end
   while true do
     local bytes
     bytes, message, code = stream:read(stop and math.min(size, stop - stream.at) or size)
@@ -158,16 +155,15 @@ function Packed:read(batch, parser, size, is_last, stop)
     if used > 0 then
       local all = table.concat(parts)
       self.rest = all:sub(used + 1)
-      remember(self, all:sub(1, used))
-      self.offset, self.lines = self.offset + used, batch:lines()
+      advance(self, before, all:sub(1, used), batch:lines())
       return "records"
     end
     if bytes == "" then
-      self.is_read = true
-      drop(self)
+      if select(2, self:look_open()) then return "emptied" end
+      finish(self)
       return "end"
     end
   end
 end
 
-return M
+return Packed

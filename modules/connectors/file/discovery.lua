@@ -1,269 +1,346 @@
--- Which files there are, and which of them is which: after each change in their folders names are looked at anew.
---
---     a file that is known (device, inode)       its name may be a new one
---     that a position belongs to                 is read on from there
---     a copy of one that was emptied since       is read on from there, too (copytruncate, compressing)
---     a copy of one that is still there          waits: that one is likely to be emptied next
---     all else                                   begins
+-- Finds the files of a source in follow mode, and groups each log with its generations. lineage.lua then identifies the
+-- files that are new to a group.
 
-local lanes <const> = require "connectors.file.position_slots"
-local listing <const> = require "connectors.file.listing"
+local file <const> = require "mycorrizal.io.file"
+local identity <const> = require "connectors.file.identity"
+local lineage <const> = require "connectors.file.lineage"
+local listings <const> = require "connectors.file.listing"
 local loop <const> = require "mycorrizal.io.loop"
 local names <const> = require "connectors.file.rotated_names"
-local packed <const> = require "connectors.file.compressed_tail"
-local tail <const> = require "connectors.file.tail"
+local tails <const> = require "connectors.file.tail"
+local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
-local OPEN_MAX <const> = 256    -- files; open ones stay readable when they are deleted
-local ALIKE_MAX <const> = 16    -- files of one name in other folders that are compared with a new one
 local FORGET_MS <const> = 60000 -- a rotated file is kept open for those who still write to it
-local COPIED_MS <const> = 5000  -- a copy that is silent for so long, and whose original is whole, is a file of its own
+local YIELD_EVERY <const> = 500 -- files or logs
+local MOVED_MAX <const> = 16 -- positions from other directories that are compared with one file
 
 ---@class connectors.file.finder
----@field lanes connectors.file.lanes
----@field held integer files that wait for what comes of their originals
----@field private known connectors.file.known
----@field private patterns string[]
----@field private record_max integer
----@field confinement myco.confinement
----@field sheet string? of workbooks
----@field private watch myco.io.watch
+---@field known connectors.file.known
+---@field listing connectors.file.listing
+---@field log fun(level: string, sentence: string)
+---@field retries integer consecutive looks that met a rotation in progress
+---@field is_pending boolean another look is needed before the input can be called complete
+---@field is_starting boolean no look has been completed yet
+---@field held table<string, true> the logs that have a copy whose fate is still open
+---@field private settings connectors.file.settings
+---@field private rotated_to string[]
 ---@field private at_end boolean files that are there already begin at their end
----@field private log fun(level: string, sentence: string)
+---@field private verdicts table<string, connectors.file.verdict> by device and inode
+---@field private earlier table<string, connectors.file.verdict> those of the previous look
 local Finder <const> = {}
 Finder.__index = Finder
 
 ---@param known connectors.file.known what it finds
----@param patterns string[] absolute
----@param record_max integer bytes
+---@param listing connectors.file.listing
+---@param settings connectors.file.settings
 ---@param context table of the connector
----@param watch myco.io.watch
+---@param rotated_to string[] absolute paths of directories
 ---@return connectors.file.finder
-function M.new(known, patterns, record_max, context, watch)
+function M.new(known, listing, settings, context, rotated_to)
   return setmetatable({
-    known = known, patterns = patterns, watch = watch, held = 0, log = context.log, at_end = context.start == "now",
-    record_max = record_max, lanes = lanes.new(context.positions, context.stops),
+    known = known, listing = listing, settings = settings, rotated_to = rotated_to, log = context.log, retries = 0,
+    at_end = context.start == "now", is_starting = true, is_pending = false, held = {}, verdicts = {}, earlier = {},
   }, Finder)
 end
 
--- ── Who is who ──
-
-local function new_tail(self, listed)
-  local path, stat = listed.path, listed.stat
-  local kind = names.packing(path)
-  local made = kind and packed.new(path, stat, kind) or tail.new(path, stat)
-  made.record_max, made.sheet, made.confinement = self.record_max, self.sheet, self.confinement
-  return made
+--- Records that a file is not to be read.
+---@param tail connectors.file.tail
+---@param original connectors.file.tail? the file that it is a copy of
+function Finder:ignore(tail, original)
+  self.verdicts[tail.key] = { size = tail.size, changed = tail.changed, original = original }
 end
 
-local function add(self, found, part, turn)
-  found.part, found.turn = part, turn
-  self.known:add(found)
-  if #self.known.tails <= OPEN_MAX then found:open() else found:close() end
-  return true
+--- Returns why a file was ignored, unless it has changed since.
+---@param tail connectors.file.tail
+---@return connectors.file.verdict?
+function Finder:verdict(tail)
+  local verdict <const> = self.earlier[tail.key]
+  return verdict and verdict.size == tail.size and verdict.changed == tail.changed and verdict or nil
 end
 
--- It was there when this source ended last.
-local function recall_file(self, found)
-  local lane = self.lanes:of_file(found.device, found.inode)
-  local position = lane and lane.position
-  if position and found:resume(position) then
-    self.lanes:take(lane)
-    return add(self, found, lane.part, position.turn)
+--- Starts to read a new file.
+---@param tail connectors.file.tail
+---@param is_read boolean? its content has been read elsewhere
+function Finder:begin(tail, is_read)
+  if (is_read or self.at_end) and tail:open() then
+    tail:skip(is_read)
+    tail.is_skipped = true
   end
-  for _, stop in ipairs(lane and lane.stops or {}) do
-    -- One destination has some of it already, another has nothing.
-    if found:resume(stop) then
-      self.lanes:take(lane)
-      found:rewind()
-      return add(self, found, lane.part, stop.turn)
+  self.known:add(tail)
+end
+
+-- ── Grouping ──
+
+---@class connectors.file.survey the state of one look
+---@field families table<string, connectors.file.family> by origin
+---@field order connectors.file.family[]
+---@field named table<string, connectors.file.family[]> by the last component of the origin
+---@field aliases table<string, connectors.file.family> by the origin's name in a directory that has its generations
+---@field listed table<string, connectors.file.listed> by real path
+---@field links table<string, string> the real path of each path that matches the patterns
+---@field seen table<string, true> devices and inodes
+---@field folders table<string, string> real paths of directories
+
+local function family_at(survey, origin)
+  local family = survey.families[origin]
+  if not family then
+    local name <const> = names.base(origin)
+    family = { origin = origin, name = name, tails = {}, lanes = {}, strangers = {}, folders = {} }
+    survey.families[origin], survey.order[#survey.order + 1] = family, family
+    survey.named[name] = survey.named[name] or {}
+    table.insert(survey.named[name], family)
+  end
+  return family
+end
+
+local function join(survey, origin, path, list, member)
+  local family <const> = family_at(survey, origin)
+  table.insert(family[list], member)
+  if path ~= origin then survey.aliases[names.folder(path) .. "/" .. family.name] = family end
+  return family
+end
+
+-- Returns the real path of the log that a file belongs to.
+local function origin_of(survey, path)
+  if survey.families[path] then return path end
+  local folder <const>, name <const> = names.folder(path), names.base(path)
+  local originals <const>, relations = names.originals(name)
+  for _, original in ipairs(originals) do
+    local beside <const> = folder .. "/" .. original
+    if survey.families[beside] then return beside end
+    if survey.listed[beside] then return origin_of(survey, beside) end
+    if survey.aliases[beside] then return survey.aliases[beside].origin end
+  end
+  for _, original in ipairs(originals) do
+    local above <const>, named <const> = (names.folder(folder) or "") .. "/" .. original, survey.named[original]
+    if relations[original] == "generation" and original ~= names.plain(name) then
+      if survey.families[above] or survey.listed[above] then return above end
+      if named and not named[2] then return named[1].origin end
     end
   end
-  return false
+  return folder .. "/" .. (names.evident_original(name) or names.plain(name))
 end
 
--- It has what another file had that is gone now.
-local function recall_content(self, found)
-  for _, name in ipairs(names.originals(names.base(found.path))) do
-    for _, lane in ipairs(self.lanes:named(name)) do
-      local position = lane.position
-      if position.offset > 0 and found:resume(position) then
-        self.lanes:take(lane)
-        return add(self, found, lane.part, position.turn)
-      end
-    end
+local function group_lanes(self, survey)
+  local unplaced <const> = {}
+  for _, lane in pairs(self.known.lanes.free) do
+    local position <const> = lane.position
+    lane.file = lane.file or position.file or listings.real_path(position.path, survey.folders)
+    lane.origin = lane.origin or position.origin or position.since and position.path
+    if lane.origin then join(survey, lane.origin, lane.file, "lanes", lane) else unplaced[#unplaced + 1] = lane end
   end
-  return false
-end
-
--- Files that are read, and that this one may be a copy of: of one of their names, and most likely from the same folder.
-local function originals(self, found)
-  local likely, folder = {}, names.folder(found.path)
-  for _, name in ipairs(names.originals(names.base(found.path))) do
-    local count = 0
-    for other in pairs(self.known:named(name)) do
-      count = count + 1
-      if count <= ALIKE_MAX or names.folder(other.path) == folder then likely[#likely + 1] = other end
-    end
-  end
-  return likely
-end
-
-local function silent_ms(found)
-  return loop.wall_ms() - found.changed * 1000
-end
-
--- Whether it has to wait, since its original may be emptied or deleted next.
-local function is_copying(self, found)
-  for _, other in ipairs(originals(self, found)) do
-    if other:is_deleted() then
-      if other.offset > 0 and found:resume(other:position()) then self:leave(other) end
-    elseif (found.is_packed or silent_ms(found) < COPIED_MS) and other:begins_like(found) then
-      return true
-    elseif not other:is_whole() then
-      self:emptied(other) -- since somebody looked
-    end
-    self.known:touch(other) -- what comes late there is read before this one
-  end
-  return false
-end
-
-local function identify(self, found)
-  if is_copying(self, found) then
-    if found.size > 0 and not found.is_packed then self.held = self.held + 1 end
-    return found:close()
-  end
-  if recall_content(self, found) then return end
-  local part, turn = self.lanes:fresh()
-  add(self, found, part, turn)
-  if self.at_end then
-    found:skip()
-    found.is_skipped = true -- so its position is to be stored without any record
-  end
-end
-
--- The oldest first; of two that are as old the one that was rotated.
-local function is_older(a, b)
-  if a.changed ~= b.changed then return a.changed < b.changed end
-  return a.path > b.path
-end
-
--- Those that were there before go on; the others are returned, the oldest first.
-local function recall(self, strangers)
-  local others, rest = {}, {}
-  table.sort(strangers, is_older)
-  for _, found in ipairs(strangers) do
-    if not recall_file(self, found) then others[#others + 1] = found end
-  end
-  for _, found in ipairs(others) do
-    if not recall_content(self, found) then rest[#rest + 1] = found end
-  end
-  return rest
-end
-
--- A file that rotation took out of the patterns is looked for beside the place where it was. With it come those that
--- were written and rotated since, and that nobody has seen.
-local function look_beside(self, path, since, seen)
-  local strangers = {}
-  for _, listed in ipairs(listing.beside(path, self.confinement)) do
-    local device, inode = listed.stat.dev, listed.stat.ino
-    if not seen[names.key(device, inode)] and not self.known:find(device, inode) then
-      strangers[#strangers + 1] = new_tail(self, listed)
-    end
-  end
-  for _, found in ipairs(recall(self, strangers)) do
-    if found.changed > since and names.is_generation(names.base(found.path), names.base(path)) then
-      self.log("info", ("%s was rotated before the workflow read it; reading the rotated file now"):format(found.path))
-      identify(self, found)
-    else
-      found:close()
-    end
-  end
-end
-
-local function look_for_vanished(self, seen)
-  for _, lane in ipairs(self.lanes:vanished()) do
-    if lane.position and not lane.is_known then
-      local position <const> = lane.position
-      lane.is_known = true
-      look_beside(self, position.path, position.changed, seen)
-      if self.lanes:is_free(lane) and position.size > position.offset then
-        self.log("warn", ("%s no longer exists, and at least %d bytes of it were never read"):format(
-          position.path, position.size - position.offset))
-      end
-    end
+  -- Earlier versions did not store the origin. A log has a shorter name than its generations.
+  table.sort(unplaced, function(a, b) return #a.file < #b.file end)
+  for _, lane in ipairs(unplaced) do
+    lane.origin = origin_of(survey, lane.file)
+    join(survey, lane.origin, lane.file, "lanes", lane)
   end
 end
 
 -- ── Looking ──
 
---- A file has other content than before: it begins anew, and what it had may lie in a copy.
----@param emptied connectors.file.tail
-function Finder:emptied(emptied)
-  if emptied.offset > 0 then
-    self.lanes:leave(emptied.part, emptied:position())
-    emptied.part, emptied.turn = self.lanes:fresh()
+-- Updates a file that is being read. Returns false if the inode now holds another file, or other content.
+local function update(self, tail, listed)
+  if identity.is_same_time(tail.born, listed.stat.born) then
+    self.known:move(tail, tail.is_away and tail.path or listed.path, listed.file)
+    if tail:look(listed.stat) then self.known:touch(tail) end
+    if not tail.is_stale then return true end
   end
-  emptied:rewind()
+  self.known:leave(tail)
+  return false
 end
 
---- Nobody reads this file any more.
----@param gone connectors.file.tail
----@param is_known boolean? it still lies where it was rotated to, and has nothing new
-function Finder:leave(gone, is_known)
-  gone:close()
-  self.known:remove(gone)
-  self.lanes:leave(gone.part, gone:position(), is_known)
-end
-
--- A known file that is not under the patterns any more; whether it just left them.
-local function look_away(self, known)
-  local is_open, is_changed = known:look_open()
-  if not is_open then return self:leave(known) end
-  if is_changed then self.known:touch(known) end
-  if known.is_away and not known.is_queued and silent_ms(known) > FORGET_MS then return self:leave(known, true) end
-  local is_moved = not known.is_away
-  known.is_away = true
-  return is_moved
-end
-
--- Looks at those that are known. Returns the others, and those that left the patterns.
-local function look_at(self, listed, seen)
-  local strangers, moved = {}, {}
-  for _, each in ipairs(listed) do
-    local known = self.known:find(each.stat.dev, each.stat.ino)
-    if known then
-      self.known:look(known, each.path, each.stat)
-      known.is_away = false
-    else
-      strangers[#strangers + 1] = new_tail(self, each)
+-- Updates the files that are being read, and returns the other files that match the patterns.
+local function look_at_matches(self, survey)
+  local strangers <const> = {}
+  for _, listed in ipairs(self.listing:matches()) do
+    survey.listed[listed.file], survey.links[listed.path], survey.seen[listed.key] = listed, listed.file, true
+    local tail <const> = self.known.tails[listed.key]
+    if tail then tail.is_away = false end
+    if not tail or not update(self, tail, listed) then strangers[#strangers + 1] = tails.new(listed, self.settings) end
+  end
+  for key, tail in pairs(self.known.tails) do
+    if not survey.seen[key] then
+      local is_open <const>, is_changed = tail:look_open()
+      if is_changed or is_open and not tail.is_away then self.known:touch(tail) end
+      local is_idle <const> = tail.is_away and not tail.is_queued and not tail.after and not tail.has_rest
+        and loop.wall_ms() - math.max(tail.changed, tail.touched) * 1000 > FORGET_MS
+      local stat <const> = not is_open and tail.is_away and file.stat(tail.file)
+      tail.is_away = true
+      if tail.is_stale or not is_open and not (stat and stat.ino == tail.inode) then
+        self.known:leave(tail)
+      elseif is_idle then
+        self.known.lanes:retire(self.known:leave(tail))
+        self.earlier[key] = { size = tail.size, changed = tail.changed }
+      end
     end
   end
-  for i = #self.known.tails, 1, -1 do
-    local known = self.known.tails[i]
-    if not seen[names.key(known.device, known.inode)] and look_away(self, known) then moved[#moved + 1] = known end
+  return strangers
+end
+
+-- Returns whether the current file of a log has matched the patterns, and has not been excluded from them since.
+local function is_followed(survey, family)
+  if survey.listed[family.origin] then return true end
+  local was_followed = false
+  for _, member in ipairs(family.tails) do was_followed = was_followed or member.is_away end
+  for _, lane in ipairs(family.lanes) do
+    local position <const> = lane.position
+    if survey.links[position.path] and position.file then return true end -- A link has a new target.
+    was_followed = was_followed or lane.file == family.origin or names.base(position.path) == family.name
   end
-  return strangers, moved
+  return was_followed and (family.tails[1] ~= nil or not file.stat(family.origin))
+end
+
+-- Returns the paths at which generations of a log may be. Subdirectories are searched only after a change.
+local function generation_paths(self, survey, family, is_changed)
+  local home <const>, paths <const> = names.folder(family.origin), {}
+  local folders <const> = { [home] = true }
+  family.folders[home] = true
+  for _, folder in ipairs(self.rotated_to) do
+    local real <const> = names.folder(listings.real_path(folder .. "/.", survey.folders))
+    folders[real], family.folders[real] = true, family.folders[real] or not survey.named[family.name][2] or nil
+  end
+  for _, list in ipairs { family.tails, family.lanes } do
+    for _, member in ipairs(list) do folders[names.folder(member.file)] = true end
+  end
+  local function add(found) table.move(found, 1, #found, #paths + 1, paths) end
+  for folder in pairs(folders) do add(self.listing:rotated(folder, family.name)) end
+  for _, path in ipairs(is_changed and self.listing:rotated_below(home, family.name) or {}) do
+    local folder <const> = names.folder(path)
+    if not folders[folder] and not file.stat(folder .. "/" .. family.name) then paths[#paths + 1] = path end
+  end
+  if not survey.listed[family.origin] and file.stat(family.origin) then paths[#paths + 1] = family.origin end
+  return paths
+end
+
+local function look_for_generations(self, survey, family, is_changed)
+  for _, path in ipairs(generation_paths(self, survey, family, is_changed)) do
+    local is_foreign <const> = survey.listed[path] or path ~= family.origin and survey.families[path]
+    local listed <const> = not is_foreign and self.listing:at(path)
+    local tail <const> = listed and self.known.tails[listed.key]
+    if listed and not survey.seen[listed.key] and not (tail and update(self, tail, listed)) then
+      local stranger <const> = tails.new(listed, self.settings)
+      stranger.is_away, stranger.origin, stranger.path = true, family.origin, family.path or family.origin
+      table.insert(family.strangers, stranger)
+    end
+  end
+end
+
+local function has_open_lane(self, family)
+  for _, lane in ipairs(family.lanes) do
+    if not lane.is_known and self.known.lanes:is_free(lane) then return true end
+  end
+  return false
+end
+
+-- Returns false if the log must be looked at again.
+local function look_at_family(self, survey, family)
+  local current <const> = survey.listed[family.origin]
+  family.path = current and current.path
+  local is_changed = has_open_lane(self, family)
+  for _, tail in ipairs(family.tails) do
+    is_changed = is_changed or self.is_starting and tail.changed ~= tail.read_changed
+  end
+  is_changed = is_changed or family.strangers[1] ~= nil and family.tails[1] ~= nil
+  if is_followed(survey, family) then look_for_generations(self, survey, family, is_changed) end
+
+  local strangers <const>, has_news = family.strangers, has_open_lane(self, family)
+  local is_searching <const> = has_news
+  family.strangers = {}
+  for _, tail in ipairs(strangers) do
+    local verdict <const> = self:verdict(tail)
+    if verdict and not is_searching and not (verdict.original and verdict.original.is_left) then
+      self.verdicts[tail.key] = verdict
+    elseif tail.is_away and (self.known.tails[tail.key] or lineage.recall(self.known, tail)) then
+      if tail.turn then family.tails[#family.tails + 1], has_news = tail, true end
+    else
+      family.strangers[#family.strangers + 1], has_news = tail, true
+    end
+  end
+  if (has_news or self.is_starting and family.tails[2]) and not lineage.resolve(self, family) then return false end
+  for _, tail in ipairs(family.tails) do
+    if not self.held[family.origin] then tail.floor = tail.read_changed end
+    tail.is_rotated = tail.is_away
+      or tail.file ~= family.origin and names.relation(names.base(tail.file), family.name) == "generation"
+  end
+  return true
+end
+
+-- A directory may have been copied to another place or machine, together with the positions.
+local function recall_moved(self, strangers)
+  local named <const>, exists <const> = {}, {}
+  for _, lane in pairs(self.known.lanes.free) do
+    local folder <const>, name <const> = names.folder(lane.position.path), names.base(lane.position.path)
+    if exists[folder] == nil then exists[folder] = file.stat(folder .. "/") ~= nil end
+    if lane.position.offset >= (exists[folder] and identity.WINDOW or 1) then
+      named[name] = named[name] or {}
+      if #named[name] < MOVED_MAX then table.insert(named[name], lane) end
+    end
+  end
+  for _, tail in ipairs(strangers) do
+    for _, lane in ipairs(named[names.base(tail.path)] or {}) do
+      local digest <const> = not tail.turn and self.known.lanes:is_free(lane) and lane.position.path ~= tail.path
+        and tail:holds(lane.position)
+      if digest then self.known:resume(tail, lane, digest) end
+    end
+    if not tail.turn then tail:close() end
+  end
+end
+
+local function group(self, survey, strangers)
+  for _, tail in pairs(self.known.tails) do join(survey, tail.origin, tail.file, "tails", tail) end
+  group_lanes(self, survey)
+  for i, tail in ipairs(strangers) do
+    local lane <const> = self.known.lanes:of_file(tail.key)
+    tail.origin = origin_of(survey, tail.file)
+    if lane and lane.file == tail.file then tail.origin = lane.origin end
+    if not lineage.recall(self.known, tail) then tail:close() end
+    if i % YIELD_EVERY == 0 then task.yield() end
+  end
+  if self.is_starting then recall_moved(self, strangers) end
+  for _, tail in ipairs(strangers) do
+    join(survey, tail.origin, tail.file, tail.turn and "tails" or "strangers", tail)
+  end
 end
 
 --- Looks anew which files there are.
 function Finder:look()
-  local listed, seen = listing.under(self.patterns, self.watch, self.confinement)
-  local strangers, moved = look_at(self, listed, seen)
-  self.held = 0
-  strangers = recall(self, strangers)
-  for _, known in ipairs(moved) do look_beside(self, known.path, known.changed, seen) end
-  look_for_vanished(self, seen)
-  for _, stranger in ipairs(strangers) do identify(self, stranger) end
-  look_for_vanished(self, seen) -- one may have shown that it was emptied
-  self.at_end = false
+  ---@type connectors.file.survey
+  local survey <const> = {
+    families = {}, order = {}, named = {}, aliases = {}, listed = {}, links = {}, seen = {}, folders = {},
+  }
+  self.earlier, self.verdicts, self.held = self.verdicts, {}, {}
+  local strangers <const> = look_at_matches(self, survey)
+  table.sort(strangers, M.is_older)
+  group(self, survey, strangers)
+
+  -- Logs with new files come last, in the order of the age of those files.
+  local order <const>, is_ordered <const> = {}, {}
+  for _, family in ipairs(survey.order) do
+    if not family.strangers[1] then order[#order + 1], is_ordered[family] = family, true end
+  end
+  for _, tail in ipairs(strangers) do
+    local family <const> = survey.families[tail.origin]
+    if not is_ordered[family] then order[#order + 1], is_ordered[family] = family, true end
+  end
+  local is_done = true
+  for i, family in ipairs(order) do
+    is_done = look_at_family(self, survey, family) and is_done
+    if i % YIELD_EVERY == 0 then task.yield() end
+  end
+  self.retries, self.is_pending = is_done and 0 or self.retries + 1, not is_done
+  if is_done then self.is_starting, self.at_end = false, false end
 end
 
---- A file has nothing more for now: one of very many is not kept open.
----@param read connectors.file.tail
-function Finder:rest(read)
-  if #self.known.tails > OPEN_MAX then read:close() end
+--- Orders files by their modification times, and then by their paths.
+---@param a connectors.file.tail
+---@param b connectors.file.tail
+---@return boolean
+function M.is_older(a, b)
+  if a.changed ~= b.changed then return a.changed < b.changed end
+  return a.path < b.path
 end
 
 return M

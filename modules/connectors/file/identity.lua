@@ -4,15 +4,31 @@
 --
 --     │ head … │                      │ … tail │ offset
 --     └ ≤ 1 KiB                         ≤ 1 KiB ┘
+--
+-- A position also has a digest of all bytes before the offset, up to DIGEST_MAX. The digest reveals a replacement that
+-- differs only in the middle.
 
 local core <const> = require "mycorrizal.core"
 
 local M <const> = {}
 
 M.WINDOW = 1024
+M.BLOCK = 1 << 16
+M.DIGEST_MAX = 8 << 20
+M.EMPTY_HASH = core.hash ""
+M.EMPTY_DIGEST = M.EMPTY_HASH .. M.EMPTY_HASH
+
+local TIME_ERROR <const> = 0.0002 -- seconds; a destination that stores positions as JSON may round times
 
 ---@class connectors.file.position
 ---@field path string where it was; rotation may have moved it
+---@field file string? the file's own path, if `path` is a symbolic link or its name before a rotation
+---@field origin string? the real path of the log that the file is a generation of, if that is not `path`
+---@field born number? when the file was created
+---@field since number? its modification time when the source first saw it
+---@field digest string? absent in the positions of earlier versions, and after `--from now`
+---@field content string? with mode = "whole": a hash of the entire file
+---@field touched number? with mode = "whole": the file's ctime
 ---@field device integer
 ---@field inode integer
 ---@field head string hash
@@ -47,5 +63,38 @@ function M.holds(position, read)
   local tail = size == 0 and "" or read(size, position.offset - size)
   return tail ~= nil and #tail == size and core.hash(tail) == position.tail, head, tail
 end
+
+--- Extends the digest of the first `from` bytes of a file to the first `to` bytes. The result does not depend on the
+--- steps in which it was extended: it is a chained hash of the complete blocks, followed by a hash of the rest.
+---@param digest string
+---@param from integer
+---@param to integer
+---@param read fun(size: integer, offset: integer): string?
+---@return string? digest nil if the bytes cannot be read
+function M.extend(digest, from, to, read)
+  to = math.min(to, M.DIGEST_MAX)
+  if from >= to then return digest end
+  local chain = digest:sub(1, #M.EMPTY_HASH)
+  for at = from - from % M.BLOCK, to - 1, M.BLOCK do
+    local size <const> = math.min(M.BLOCK, to - at)
+    local bytes <const> = read(size, at)
+    if not bytes or #bytes < size then return nil end
+    if size < M.BLOCK then return chain .. core.hash(bytes) end
+    chain = core.hash(chain .. core.hash(bytes))
+  end
+  return chain .. M.EMPTY_HASH
+end
+
+--- Returns whether the time `a` is earlier than the time `b`.
+---@param a number
+---@param b number
+---@return boolean
+function M.is_earlier(a, b) return a < b - TIME_ERROR end
+
+--- Returns whether two times are equal. An unknown time equals every time.
+---@param a number?
+---@param b number?
+---@return boolean
+function M.is_same_time(a, b) return not a or not b or math.abs(a - b) <= TIME_ERROR end
 
 return M

@@ -16,6 +16,22 @@ source.options = {
     type = "list", required = true, address = true,
     doc = "file path or glob pattern (* ? [a-z] ** {a,b}) to read, or a list of these",
   },
+  exclude = {
+    type = "list",
+    doc = "glob patterns of files to leave out; a pattern without a slash is compared with the file's name",
+  },
+  mode = {
+    type = "string", default = "follow", choices = { "follow", "whole" },
+    doc = "follow: read what is appended, across log rotation; whole: read each file when it is complete, and again "
+      .. "whenever its content changes",
+  },
+  min_age = {
+    type = "duration", default = "2s", doc = "with mode = whole, how long a file must be unchanged before it is read",
+  },
+  rotated_to = {
+    type = "list", address = true,
+    doc = "directories to which rotation moves files (olddir), other than a log's directory and its subdirectories",
+  },
   sheet = { type = "string", doc = "name of the Excel worksheet to read (default: the first visible sheet)" },
   record_max = {
     type = "size", default = 16 << 20, doc = "maximum line length; a longer line becomes a failed record",

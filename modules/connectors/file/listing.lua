@@ -1,53 +1,156 @@
--- What lies in folders: the files under patterns, and those beside one that rotation may have made of it.
+-- Lists the files that match the patterns of a source, and the files that rotation may have made of them.
 
 local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
+local loop <const> = require "mycorrizal.io.loop"
 local names <const> = require "connectors.file.rotated_names"
+local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
+local YIELD_EVERY <const> = 500 -- files
+local CACHE_AGE <const> = 3 -- seconds; a directory that changed more recently can change again with the same ctime
+
 ---@class connectors.file.listed
----@field path string
+---@field path string as it matched a pattern
+---@field file string without symbolic links
+---@field key string device and inode
 ---@field stat myco.io.stat
 
-local function look_at(path, confinement)
-  local stat = file.stat(path)
-  if stat and stat.type == "file" and confinement:admits(path) then return { path = path, stat = stat } end
-end
+---@class connectors.file.directory
+---@field touched number? its ctime, if the entries stay valid for as long as that does not change
+---@field rotated table<string, string[]> paths, by the names that they may have had before a rotation
+---@field children string[] subdirectories
+---@field below table<string, string[]>? like `rotated`, for all subdirectories
 
---- The files under patterns; one with two names counts once. All folders in which one may come are watched.
----@param patterns string[]
+---@class connectors.file.listing
+---@field private patterns string[]
+---@field private excludes (fun(path: string): boolean)[]
+---@field private watch myco.io.watch
+---@field private confinement myco.confinement
+---@field private directories table<string, connectors.file.directory> those used since the last call of matches()
+---@field private earlier table<string, connectors.file.directory> those used before that call
+---@field is_unstable boolean a file disappeared while its directory was being listed
+local Listing <const> = {}
+Listing.__index = Listing
+
+local function without_dots(path) return (path:gsub("/%.%f[/]", "")) end
+
+---@param patterns string[] absolute
+---@param excludes string[] names, or absolute patterns
 ---@param watch myco.io.watch
 ---@param confinement myco.confinement
+---@return connectors.file.listing
+function M.new(patterns, excludes, watch, confinement)
+  local matchers <const> = {}
+  for i, pattern in ipairs(excludes) do
+    matchers[i] = glob.path_matcher((without_dots(pattern):gsub("/%*%*$", "/**/*")))
+  end
+  return setmetatable({
+    patterns = patterns, excludes = matchers, watch = watch, confinement = confinement, directories = {}, earlier = {},
+    is_unstable = false,
+  }, Listing)
+end
+
+local function is_excluded(self, path)
+  for _, matches in ipairs(self.excludes) do
+    if matches(without_dots(path)) then return true end
+  end
+  return false
+end
+
+--- Returns the regular file at a path, if the source may read it.
+---@param path string
+---@return connectors.file.listed?
+function Listing:at(path)
+  local stat <const>, _, code = file.stat(path)
+  if code == "ENOTFOUND" and not file.is_link(path) then self.is_unstable = true end
+  if not stat or stat.type ~= "file" or not self.confinement:admits(path) then return nil end
+  return { path = path, file = path, stat = stat, key = names.key(stat.dev, stat.ino) }
+end
+
+--- Returns a path without symbolic links. The file need not exist.
+---@param path string
+---@param folders table<string, string> caches the real paths of directories
+---@return string
+function M.real_path(path, folders)
+  local target <const> = file.is_link(path) and file.real_path(path)
+  if target then return target end
+  local folder <const> = names.folder(path)
+  folders[folder] = folders[folder] or (file.real_path(folder) or folder):gsub("/$", "")
+  return folders[folder] .. "/" .. names.base(path)
+end
+
+--- Returns the files that match the patterns, and watches their directories. A file with two names is returned once.
 ---@return connectors.file.listed[]
----@return table<string, true> seen by names.key()
-function M.under(patterns, watch, confinement)
-  local found, seen = {}, {}
-  for _, pattern in ipairs(patterns) do
-    watch:add(glob.root(pattern))
-    for _, path in ipairs(glob.find(file, pattern)) do
-      local each = look_at(path, confinement)
-      local key = each and names.key(each.stat.dev, each.stat.ino)
-      if key and not seen[key] then
-        seen[key] = true
-        found[#found + 1] = each
-        watch:add(names.folder(path))
+function Listing:matches()
+  self.directories, self.earlier, self.is_unstable = {}, self.directories, false
+  local found <const>, seen <const>, folders <const> = {}, {}, {}
+  for _, pattern in ipairs(self.patterns) do
+    self.watch:add(glob.root(pattern))
+    for i, path in ipairs(glob.find(file, pattern)) do
+      local each <const> = not is_excluded(self, path) and self:at(path)
+      if each and not seen[each.key] then
+        seen[each.key], found[#found + 1], each.file = true, each, M.real_path(path, folders)
+        self.watch:add(names.folder(path))
+        self.watch:add(names.folder(each.file))
+      end
+      if i % YIELD_EVERY == 0 then task.yield() end
+    end
+  end
+  return found
+end
+
+local function insert(index, name, path)
+  index[name] = index[name] or {}
+  table.insert(index[name], path)
+end
+
+local function read_directory(self, folder)
+  if self.directories[folder] then return self.directories[folder] end
+  local stat <const>, earlier <const> = file.stat(folder .. "/"), self.earlier[folder]
+  local directory <const> = { rotated = {}, children = {} }
+  if stat and earlier and earlier.touched == stat.touched then
+    directory.touched, directory.rotated, directory.children = earlier.touched, earlier.rotated, earlier.children
+  elseif stat then
+    directory.touched = loop.wall_ms() / 1000 - stat.touched > CACHE_AGE and stat.touched or nil
+    local count = 0
+    for name, kind in file.entries(folder .. "/") do
+      local path <const> = folder .. "/" .. name
+      if kind == "directory" then
+        table.insert(directory.children, path)
+      else
+        for _, original in ipairs((names.originals(name))) do insert(directory.rotated, original, path) end
+      end
+      count = count + 1
+      if count % YIELD_EVERY == 0 then task.yield() end
+    end
+  end
+  self.directories[folder] = directory
+  return directory
+end
+
+--- Returns the paths in a directory that rotation may have made of a file with this name.
+---@param folder string
+---@param name string
+---@return string[]
+function Listing:rotated(folder, name) return read_directory(self, folder).rotated[name] or {} end
+
+--- Like rotated(), for the subdirectories of a directory.
+---@param folder string
+---@param name string
+---@return string[]
+function Listing:rotated_below(folder, name)
+  local directory <const> = read_directory(self, folder)
+  if not directory.below then
+    directory.below = {}
+    for _, child in ipairs(directory.children) do
+      for original, paths in pairs(read_directory(self, child).rotated) do
+        for _, path in ipairs(paths) do insert(directory.below, original, path) end
       end
     end
   end
-  return found, seen
-end
-
---- Files in the folder of `path` that rotation may have made of it.
----@param path string
----@param confinement myco.confinement
----@return connectors.file.listed[]
-function M.beside(path, confinement)
-  local found, folder, original = {}, names.folder(path), names.base(path)
-  for name in file.entries(folder) do
-    found[#found + 1] = names.is_rotated(name, original) and look_at(folder .. "/" .. name, confinement) or nil
-  end
-  return found
+  return directory.below[name] or {}
 end
 
 return M

@@ -14,44 +14,33 @@ local REMEMBERED <const> = 64
 
 ---@class connectors.file.lane
 ---@field part string
----@field position connectors.file.position? where the file was left that had it last
----@field stops connectors.file.position[] where some destination is already
----@field left integer which file vanished first
+---@field position connectors.file.position identifies the file that had the lane last
+---@field from_start boolean? only some destinations have `position`; the others have nothing of the file
+---@field has_stops boolean? some destination is ahead of the others
+---@field origin string? the real path of the log that the file is a generation of
+---@field file string? the real path that the file had last
+---@field floor number? see connectors.file.tail
+---@field is_stale boolean? the file's content is known to have changed
 ---@field is_known boolean? nothing of it is left to be looked for
 
 ---@class connectors.file.lanes
----@field private free table<string, connectors.file.lane> those whose file is not there, by part
+---@field free table<string, connectors.file.lane> those whose file is not there, by part
 ---@field private files table<string, connectors.file.lane> the same, by device and inode
----@field private names table<string, table<connectors.file.lane, true>> and by name, without the folder
----@field private free_count integer
+---@field private retired table<integer, connectors.file.lane> a queue of the lanes with `is_known`, the oldest first
+---@field private first integer
+---@field private last integer
 ---@field private count integer
 ---@field private turn integer
 ---@field private settled table<string, connectors.file.position>
 local Lanes <const> = {}
 Lanes.__index = Lanes
 
--- The files that it speaks of.
-local function keys_of(lane)
-  local keys = { lane.position and names.key(lane.position.device, lane.position.inode) }
-  for _, stop in ipairs(lane.stops) do keys[#keys + 1] = names.key(stop.device, stop.inode) end
-  return keys
-end
+local function key_of(lane) return names.key(lane.position.device, lane.position.inode) end
 
 local function put(self, lane)
+  local other <const> = self.files[key_of(lane)]
   self.free[lane.part] = lane
-  self.free_count = self.free_count + 1
-  if lane.position then
-    local name = names.base(lane.position.path)
-    self.names[name] = self.names[name] or {}
-    self.names[name][lane] = true
-  end
-  for _, key in ipairs(keys_of(lane)) do self.files[key] = lane end
-end
-
-local function last_turn(lane)
-  local turn = lane.position and lane.position.turn or 0
-  for _, stop in ipairs(lane.stops) do turn = math.max(turn, stop.turn) end
-  return turn
+  if not other or other.position.turn < lane.position.turn then self.files[key_of(lane)] = lane end
 end
 
 --- The lanes that there were when the source ended last.
@@ -60,39 +49,24 @@ end
 ---@return connectors.file.lanes
 function M.new(positions, stops)
   local self = setmetatable({
-    free = {}, files = {}, names = {}, free_count = 0, count = 0, turn = 0, settled = {},
+    free = {}, files = {}, retired = {}, first = 1, last = 0, count = 0, turn = 0, settled = {},
   }, Lanes)
   local parts = {}
   for part in pairs(positions) do parts[part] = true end
   for part in pairs(stops) do parts[part] = true end
   for part in pairs(parts) do
-    local lane = { part = part, position = positions[part], stops = stops[part] or {} }
-    lane.left = last_turn(lane)
-    put(self, lane)
-    self.settled[part] = lane.position
+    local lane <const> = { part = part, position = positions[part], has_stops = stops[part] ~= nil }
+    for _, stop in ipairs(stops[part] or {}) do
+      if not lane.position or stop.turn > lane.position.turn then lane.position, lane.from_start = stop, true end
+    end
+    if lane.position then
+      put(self, lane)
+      self.turn = math.max(self.turn, lane.position.turn)
+    end
+    self.settled[part] = positions[part]
     self.count = math.max(self.count, math.tointeger(tonumber(part)) or 0)
-    self.turn = math.max(self.turn, lane.left)
   end
   return self
-end
-
---- Those whose file is not there, the last that left in front.
----@return connectors.file.lane[]
-function Lanes:vanished()
-  local found = {}
-  for _, lane in pairs(self.free) do found[#found + 1] = lane end
-  table.sort(found, function(a, b) return a.left > b.left end)
-  return found
-end
-
---- Those whose file had this name, the last that left in front.
----@param name string without its folder
----@return connectors.file.lane[]
-function Lanes:named(name)
-  local found = {}
-  for lane in pairs(self.names[name] or {}) do found[#found + 1] = lane end
-  table.sort(found, function(a, b) return a.left > b.left end)
-  return found
 end
 
 --- Whether no file has this lane.
@@ -103,40 +77,46 @@ function Lanes:is_free(lane)
 end
 
 --- The lane that a file of this device and inode had.
----@param device integer
----@param inode integer
+---@param key string
 ---@return connectors.file.lane?
-function Lanes:of_file(device, inode)
-  return self.files[names.key(device, inode)]
+function Lanes:of_file(key)
+  return self.files[key]
 end
 
 --- A file has this lane now.
 ---@param lane connectors.file.lane
 function Lanes:take(lane)
   self.free[lane.part] = nil
-  self.free_count = self.free_count - 1
-  if lane.position then
-    local name = names.base(lane.position.path)
-    self.names[name][lane] = nil
-    if not next(self.names[name]) then self.names[name] = nil end
-  end
-  for _, key in ipairs(keys_of(lane)) do
-    if self.files[key] == lane then self.files[key] = nil end
-  end
+  if self.files[key_of(lane)] == lane then self.files[key_of(lane)] = nil end
 end
 
 local function is_settled(self, lane)
   local position, settled = lane.position, self.settled[lane.part]
-  if not position or #lane.stops > 0 then return false end
+  if position.offset == 0 then return true end
   return settled ~= nil and settled.turn == position.turn and settled.offset >= position.offset
 end
 
-local function oldest(self)
-  local found
-  for _, lane in pairs(self.free) do
-    if is_settled(self, lane) and (not found or lane.left < found.left) then found = lane end
+--- Records that the search for a lane's file is over. Only such a lane can be reused or forgotten.
+---@param lane connectors.file.lane
+function Lanes:retire(lane)
+  lane.is_known = true
+  if lane.has_stops then return end -- The workflow would skip the first batch of another file in this lane.
+  self.last = self.last + 1
+  self.retired[self.last] = lane
+end
+
+-- Takes the lane that was retired first, unless it is among the REMEMBERED latest or its records are still in flight.
+local function take_oldest(self)
+  while self.last - self.first >= REMEMBERED do
+    local lane <const> = self.retired[self.first]
+    local is_free <const> = self:is_free(lane)
+    if is_free and not is_settled(self, lane) then return nil end
+    self.retired[self.first], self.first = nil, self.first + 1
+    if is_free then
+      self:take(lane)
+      return lane
+    end
   end
-  return found
 end
 
 --- A lane for a file that was never seen.
@@ -144,11 +124,8 @@ end
 ---@return integer turn
 function Lanes:fresh()
   self.turn = self.turn + 1
-  local lane = self.free_count > REMEMBERED and oldest(self)
-  if lane then
-    self:take(lane)
-    return lane.part, self.turn
-  end
+  local lane <const> = take_oldest(self)
+  if lane then return lane.part, self.turn end
   self.count = self.count + 1
   return tostring(self.count), self.turn
 end
@@ -156,25 +133,18 @@ end
 --- The lane's file is gone; it may come again.
 ---@param part string
 ---@param position connectors.file.position
----@param is_known boolean? nothing of it is left to be looked for
-function Lanes:leave(part, position, is_known)
-  self.turn = self.turn + 1
-  put(self, { part = part, position = position, stops = {}, left = self.turn, is_known = is_known })
+---@return connectors.file.lane
+function Lanes:leave(part, position)
+  local lane <const> = { part = part, position = position }
+  put(self, lane)
+  return lane
 end
 
 --- Gives up the lanes of those that vanished before all that are remembered, and says which.
 ---@return string[] parts
 function Lanes:forget()
   local parts = {}
-  if self.free_count <= REMEMBERED then return parts end
-  local gone = self:vanished()
-  for i = REMEMBERED + 1, #gone do
-    local lane = gone[i]
-    if is_settled(self, lane) then
-      self:take(lane)
-      self.settled[lane.part], parts[#parts + 1] = nil, lane.part
-    end
-  end
+  for lane in take_oldest, self do self.settled[lane.part], parts[#parts + 1] = nil, lane.part end
   return parts
 end
 

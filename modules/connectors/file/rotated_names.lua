@@ -2,27 +2,29 @@
 
 local M <const> = {}
 
-local PACKED <const> = { gz = "gzip", zst = "zstd", xz = "xz", bz2 = "bzip2", xlsx = "xlsx", xlsm = "xlsx" }
+local COMPRESSED <const> = { gz = true, zst = true, xz = true, bz2 = true }
+local STAMP <const> = "^[-._]%d[%dTZ:._-]*$" -- a number or a date, with its separator
 
---- How a file is packed, by its name: "gzip", "zstd", "xz", "bzip2", or as a workbook, "xlsx"; nil: it is not.
+--- Returns a name or a path without the extension of a compressed file.
 ---@param name string
----@return string?
-function M.packing(name)
-  return PACKED[name:match("%.(%w+)$")]
+---@return string
+function M.plain(name)
+  local stem <const>, extension = name:match("^(.+)%.(%w+)$")
+  return COMPRESSED[extension] and stem or name
 end
 
 --- The last part of a path.
 ---@param path string
 ---@return string
 function M.base(path)
-  return (path:match("[^/]+$"))
+  return path:match("^.*/(.*)") or path
 end
 
 --- All before that.
 ---@param path string
 ---@return string
 function M.folder(path)
-  return path:match("^(.*)/[^/]*$")
+  return (path:match("^(.*)/"))
 end
 
 --- What tells files apart that are there at the same time.
@@ -33,50 +35,83 @@ function M.key(device, inode)
   return ("%d:%d"):format(device, inode)
 end
 
---- Whether a file of this name may hold what another one held: app.log.1, app.log-20261224.gz, app-20261224.log of
---- app.log.
----@param name string
----@param original string
----@return boolean
-function M.is_rotated(name, original)
-  if M.packing(original) then return false end
-  if name == original then return false end
-  if name:sub(1, #original) == original then return name:find("^[-._~]", #original + 1) ~= nil end
-  local stem, extension = original:match("^(.+)(%.%w+)$")
-  if not stem or name:sub(1, #stem) ~= stem then return false end
-  if M.packing(name) then name = name:match("^(.*)%.%w+$") end
-  if name:sub(-#extension) ~= extension then return false end
-  return name:sub(#stem + 1, -#extension - 1):find("^[-._]?%d[%dTZ:._-]*$") ~= nil
-end
+--- How strongly a name suggests that the file is a generation of a log. For app.log:
+---
+---     generation   app.log.1, app.log-20261224.gz, app-20261224.log, app.log.gz
+---     numbered     app.1.log, app-2.log: made by some rotations, but also by other instances of a program
+---     renamed      app.log.old, app.log.tmp
+---@alias connectors.file.relation "generation"|"numbered"|"renamed"
 
---- The names that a file may have had before it was rotated, its own included. Few, so that thousands of files can be
---- compared.
+--- Returns the names that a file may have had before it was rotated, the longest first, and its relation to each.
 ---@param name string
----@return string[]
+---@return string[] originals
+---@return table<string, connectors.file.relation> relations
 function M.originals(name)
-  local found, seen = { name }, { [name] = true }
-  local function add(original)
-    if seen[original] or not M.is_rotated(name, original) then return end
-    seen[original] = true
-    found[#found + 1] = original
+  local plain <const>, found, relations = M.plain(name), {}, {}
+  local function add(original, relation)
+    if relations[original] then return end
+    found[#found + 1], relations[original] = original, relation
   end
-  for at in name:gmatch("()[-._~]") do add(name:sub(1, at - 1)) end
-  local plain = M.packing(name) and name:match("^(.*)%.%w+$") or name
-  local extension = plain:match("%.%w+$")
-  for at in (extension and plain:sub(1, -#extension - 1) or ""):gmatch("()[-._]?%d") do
-    add(plain:sub(1, at - 1) .. extension)
+  if plain ~= name then add(plain, "generation") end
+  local stem <const>, extension = plain:match "^(.+)(%.%a%w*)$"
+  for at in (stem or ""):gmatch "()[-._]?%d" do
+    local stamp <const> = stem:sub(at)
+    local is_date <const> = select(2, stamp:gsub("%d", "")) >= 8
+    if at > 1 and (stamp:find(STAMP) or is_date and stamp:find "^%d[%dTZ:._-]*$") then
+      local relation <const> = is_date and "generation" or "numbered"
+      add(stem:sub(1, at - 1) .. extension, relation)
+      if extension == ".log" and stamp:find(STAMP) then add(stem:sub(1, at - 1), relation) end -- addextension
+    end
   end
-  return found
+  for at in plain:gmatch "()[-._~]" do
+    if at > 1 then add(plain:sub(1, at - 1), plain:sub(at):find(STAMP) and "generation" or "renamed") end
+  end
+  table.sort(found, function(a, b) return #a > #b or #a == #b and a < b end)
+  return found, relations
 end
 
---- The same, for a name that nothing but rotation makes: a number or a date.
+--- Returns how a name relates to the name of a log, or nil if rotation does not produce the name.
 ---@param name string
 ---@param original string
+---@return connectors.file.relation?
+function M.relation(name, original) return select(2, M.originals(name))[original] end
+
+--- Returns the log of a name such as app.log.1 or syslog.2.gz, which is a generation even if that log does not exist.
+---@param name string
+---@return string?
+function M.evident_original(name)
+  local plain <const> = M.plain(name)
+  return plain:match "^(.+%.%a+)[-._]%d[%dTZ:._-]*$" or plain:match "^(.*%a)%.%d%d?%d?$"
+end
+
+--- Returns what the paths of all generations of one rotation scheme have in common.
+---@param path string
+---@return string
+function M.scheme(path) return M.folder(path) .. "/" .. M.plain(M.base(path)):gsub("%d+", "0") end
+
+--- Returns whether the name `a` suggests an older generation than the name `b`: a higher number, or an earlier date.
+---@param a string
+---@param b string
+---@param original string
 ---@return boolean
-function M.is_generation(name, original)
-  if not M.is_rotated(name, original) then return false end
-  if M.packing(name) then name = name:match("^(.*)%.%w+$") end
-  return name:sub(1, #original) ~= original or name:find("^[-._]%d[%dTZ:._-]*$", #original + 1) ~= nil
+function M.is_older(a, b, original)
+  local shared <const> = #original:gsub("%D", "")
+  local x <const>, y <const> = M.plain(a):gsub("%D", ""):sub(shared + 1), M.plain(b):gsub("%D", ""):sub(shared + 1)
+  if #x >= 8 and #y >= 8 then return x < y end
+  return (tonumber(x) or -1) > (tonumber(y) or -1)
+end
+
+--- Returns whether rotation can move the content of the file named `from` to the file named `to`.
+---@param from string
+---@param to string
+---@param original string
+---@return boolean
+function M.may_become(from, to, original)
+  from, to = M.plain(from), M.plain(to)
+  if from == to or from == original then return true end
+  if to == original then return false end
+  if M.relation(from, original) == "renamed" then return true end
+  return #to:gsub("%D", "") - #original:gsub("%D", "") < 8 and M.is_older(to, from, original)
 end
 
 return M

@@ -4,9 +4,12 @@ local confinement <const> = require "mycorrizal.connector.confinement"
 local form <const> = require "mycorrizal.connector.format_detection"
 local finder <const> = require "connectors.file.discovery"
 local known <const> = require "connectors.file.tracked_files"
+local listing <const> = require "connectors.file.listing"
 local loop <const> = require "mycorrizal.io.loop"
+local packed <const> = require "connectors.file.compressed_tail"
 local record <const> = require "mycorrizal.record"
 local watch <const> = require "mycorrizal.io.directory_watch"
+local whole_files <const> = require "connectors.file.whole_files"
 
 local M <const> = {}
 
@@ -14,11 +17,22 @@ local LAST_LINE_MS <const> = 1000 -- a last line without an end is whole when no
 local LOOK_SHARE <const> = 10     -- looking at names takes at most this part of the time,
 local LOOK_MS <const> = 1000      -- and waits no longer than so;
 local QUIET_SHARE <const> = 50    -- where nothing is known to have happened, this part
+local TURN_MS <const> = 250       -- A file with a backlog lets the other files be read after this time.
+local PENDING_MS <const> = 50     -- between looks while a rotation or an upload is in progress
+local RETRY_MS <const> = 5000     -- between attempts to read a file that has failed
+local IDLE_MS <const> = 300000    -- A file that was written in one go is complete after this time.
+local LOG_SECONDS <const> = 60    -- A file that has grown for longer is a log, whose writer may pause within a line.
 
 ---@class connectors.file.source
 ---@field private context table
 ---@field private known connectors.file.known
----@field private finder connectors.file.finder
+---@field private finder connectors.file.finder|connectors.file.whole_finder
+---@field private rests table<connectors.file.tail, true> the files whose last line has no newline
+---@field private failures table<connectors.file.tail, { reason: string, retry_ms: number }>
+---@field private unpacking connectors.file.tail? the compressed file that has been interrupted
+---@field private reading connectors.file.tail? the file whose turn it is
+---@field private has_stale boolean a file was replaced or truncated since the last look
+---@field private turn_ms number when that turn ends
 ---@field private said table options that say what the files are
 ---@field private before myco.record.found? what the last new file was
 ---@field private batch table
@@ -30,9 +44,11 @@ local QUIET_SHARE <const> = 50    -- where nothing is known to have happened, th
 
 local function look(self)
   local began = loop.now_ms()
+  self.has_stale = false
   self.finder:look()
   local now_ms = loop.now_ms()
-  self.is_listed, self.look_ms = false, now_ms + math.min(LOOK_MS, LOOK_SHARE * (now_ms - began))
+  self.is_listed, self.look_ms = self.finder.is_pending, now_ms + math.min(LOOK_MS, LOOK_SHARE * (now_ms - began))
+  if self.is_listed then self.look_ms = math.max(self.look_ms, now_ms + PENDING_MS) end
   self.quiet_ms = now_ms + QUIET_SHARE * (now_ms - began)
 end
 
@@ -40,64 +56,77 @@ local function notice(self, changed, listed, ticked)
   for path in pairs(changed) do self.known:touch_path(path) end
   self.is_listed = self.is_listed or listed
   if self.is_listed and loop.now_ms() >= self.look_ms or ticked and loop.now_ms() >= self.quiet_ms then look(self) end
+  for tail, failure in pairs(ticked and not self.context.once and self.failures or {}) do
+    if tail.is_left then self.failures[tail] = nil end
+    if loop.now_ms() >= failure.retry_ms then self.known:touch(tail) end
+  end
+end
+
+local function absolute(paths, context, keeps_names)
+  local found <const> = {}
+  for i, path in ipairs(paths or {}) do
+    local stays <const> = path:sub(1, 1) == "/" or keeps_names and not path:find("/", 1, true)
+    found[i] = stays and path or context.base .. "/" .. path
+  end
+  return found
 end
 
 function M.open(options, context)
   local said = form.said(options)
   local sniff, message, code = record.sniff { options = said }
   if not sniff then return nil, message, code end
-  local patterns, watching, files = {}, watch.new(), known.new()
-  for i, pattern in ipairs(options.path) do
-    patterns[i] = pattern:sub(1, 1) == "/" and pattern or context.base .. "/" .. pattern
-  end
-  local self = {
-    context = context, said = said, batch = context.engine:batch(), watch = watching, look_ms = 0,
-    patterns = table.concat(options.path, " or "), known = files,
-    finder = finder.new(files, patterns, options.record_max, context, watching),
+  local patterns <const>, rotated_to <const> = absolute(options.path, context), absolute(options.rotated_to, context)
+  local allowed <const> = table.move(patterns, 1, #patterns, 1, {})
+  for _, folder in ipairs(rotated_to) do allowed[#allowed + 1] = folder .. "/*" end
+  local settings <const> = {
+    confinement = confinement.new(allowed, options.follow_links, context), record_max = options.record_max,
+    sheet = options.sheet, is_whole = options.mode == "whole", packed_class = packed,
   }
-  self.finder.sheet = options.sheet
-  self.finder.confinement = confinement.new(patterns, options.follow_links, context)
+  local watching <const>, files <const> = watch.new(), known.new(context)
+  local lister <const> = listing.new(patterns, absolute(options.exclude, context, true), watching, settings.confinement)
+  local self = {
+    context = context, said = said, batch = context.engine:batch(), watch = watching, look_ms = 0, turn_ms = 0,
+    patterns = table.concat(options.path, " or "), known = files, rests = {}, failures = {},
+    finder = settings.is_whole and whole_files.new(files, lister, settings, context, options.min_age)
+      or finder.new(files, lister, settings, context, rotated_to),
+  }
   look(self)
   return self
 end
 
 function M.waits_for(self)
-  if self.known.tails[1] or self.finder.held > 0 then return nil end
+  local reason, count = nil, 0
+  for tail, failure in pairs(self.failures) do
+    if not tail.is_left then
+      reason, count = reason and reason < failure.reason and reason or failure.reason, count + 1
+    end
+  end
+  if reason then return ("%s that cannot be read (%s)"):format(count == 1 and "a file" or count .. " files", reason) end
+  if self.known.count > 0 or self.finder.is_pending then return nil end
   return "a file that matches " .. self.patterns
 end
 
 -- Whether nothing is going to follow what is there.
 local function is_last(self, tail)
-  return (self.context.once or tail.is_away or tail.is_packed) and loop.wall_ms() - tail.changed * 1000 > LAST_LINE_MS
+  if tail.settings.is_whole then return true end
+  local idle_ms <const> = loop.wall_ms() - tail.changed * 1000
+  if self.context.once or tail.is_away or tail.is_rotated or tail.is_packed then return idle_ms > LAST_LINE_MS end
+  return idle_ms > IDLE_MS and tail.changed - tail.since < LOG_SECONDS
 end
 
 -- Last lines without an end that have waited long enough; whether others go on waiting.
 local function touch_rests(self)
   local waits = false
-  for _, tail in ipairs(self.known.tails) do
-    if tail.has_rest and is_last(self, tail) then
+  for tail in pairs(self.rests) do
+    if tail.is_left or not tail.has_rest then
+      self.rests[tail] = nil
+    elseif is_last(self, tail) then
       self.known:touch(tail)
-    elseif tail.has_rest and self.context.once then
+    elseif self.context.once then
       waits = true
     end
   end
   return waits
-end
-
--- A file that can't be opened: rotation took it meanwhile, or it may not be read.
-local function on_closed(self, tail, message, code)
-  self.finder:rest(self.known:done())
-  if code == "ENOTFOUND" then return look(self) end
-  if self.context.once then return nil, message, code end
-  if not tail.is_refused then self.context.log("warn", message .. "; skipping the file until it becomes readable") end
-  tail.is_refused = true
-end
-
-local function on_emptied(self, tail)
-  self.finder:rest(self.known:done())
-  self.finder:emptied(tail)
-  look(self)
-  self.known:touch(tail)
 end
 
 -- A record that failed before it was one.
@@ -150,6 +179,7 @@ end
 
 -- "records", "end", "emptied" or "failed" as of a tail; nil, message, code.
 local function read_one(self, tail)
+  if tail.is_read then return "end" end
   local last = is_last(self, tail)
   local parser, message, code = prepare(self, tail)
   if not parser and message then return nil, message, code end
@@ -167,37 +197,77 @@ local function read_one(self, tail)
   return got, what, which
 end
 
--- Reads on in the first file that has something: whose records these are, and the records; nil when none has.
-local function read_first(self)
-  for tail in self.known.first, self.known do
-    if tail.is_skipped then
-      tail.is_skipped = false
-      self.batch:seek(tail.offset, 0)
-      return tail, self.batch
-    end
-    local ok, message, code = tail:open()
-    local got
-    if ok then got, message, code = read_one(self, tail) end
-    if got == "records" then return tail, self.batch end
-    if got == "failed" then return tail, failed(self, message) end
-    if got == "end" then
-      self.finder:rest(self.known:done())
-    elseif got == "emptied" then
-      on_emptied(self, tail)
-    elseif ok then
-      return nil, message, code
-    else
-      local _, why, which = on_closed(self, tail, message, code)
-      if why then return nil, why, which end
-    end
+-- Returns a batch without records, whose only purpose is to store the file's position.
+local function empty_batch(self, tail)
+  self.batch:seek(tail.offset, tail.lines)
+  return self.batch
+end
+
+-- A file that cannot be read yields one failed record. Its position stays, so it is read when the cause is removed.
+local function on_error(self, tail, message)
+  local reason <const> = message:find(tail.path, 1, true) and message or ("%s: %s"):format(tail.file, message)
+  local earlier <const> = self.failures[tail]
+  self.failures[tail], tail.has_rest = { reason = reason, retry_ms = loop.now_ms() + RETRY_MS }, false
+  self.known:done()
+  if tail.is_packed then tail:close() end
+  if earlier and earlier.reason == reason then return nil end
+  return failed(self, { file = tail.file, offset = tail.offset, reason = reason })
+end
+
+-- With --once, and for whole files, each file is read to its end. Only one compressed file is interrupted at a time,
+-- because its decompressor stays in memory.
+local function must_wait(self, tail)
+  if self.context.once or tail.settings.is_whole then return false end
+  local other <const> = self.unpacking
+  if tail.is_packed and other and other ~= tail and other.is_queued and not other.is_left and not other.after then
+    return not tail.is_read
   end
+  if self.reading ~= tail then self.reading, self.turn_ms = tail, math.huge end
+  if loop.now_ms() < self.turn_ms then return false end
+  self.reading, self.unpacking = nil, tail.is_packed and tail or other
+  return true
+end
+
+-- Takes one step with the first file of the queue. Returns a batch, nothing, or nil with a message and a code.
+local function step(self, tail)
+  if tail.is_skipped then
+    tail.is_skipped = false
+    return empty_batch(self, tail)
+  end
+  if must_wait(self, tail) then return self.known:requeue() end
+  local is_open, message, code = true, nil, nil
+  if not tail.is_read then is_open, message, code = tail:open() end
+  local got
+  if is_open and not tail.is_stale then got, message, code = read_one(self, tail) end
+  if got then self.failures[tail] = nil end
+  if got == "records" or got == "failed" then
+    self.turn_ms = math.min(self.turn_ms, loop.now_ms() + TURN_MS)
+    return got == "records" and self.batch or failed(self, message)
+  elseif got == "end" then
+    self.rests[tail], self.reading = tail.has_rest or nil, nil
+    self.known:done()
+    return tail.is_unsaved and empty_batch(self, tail) or nil
+  elseif got == "emptied" or tail.is_stale or not is_open and code == "ENOTFOUND" then
+    -- The next look finds out where the content is now. Until then, the newer generations continue to wait.
+    tail.is_stale, self.is_listed, self.has_stale = true, true, true
+    self.known:pop()
+    return nil
+  elseif code == "EBUSY" then -- The process has too many open files, which is not a fault of this file.
+    return nil, message, code
+  end
+  return on_error(self, tail, message)
 end
 
 function M.at_hand(self)
   notice(self, self.watch:take())
-  local tail, message, code = read_first(self)
-  if tail then return message, tail.part, tail:position() end
-  return nil, message, code
+  for tail in self.known.first, self.known do
+    local batch <const>, message, code = step(self, tail)
+    if message then return nil, message, code end
+    if batch then
+      tail.is_unsaved = false
+      return batch, tail.part, tail:position()
+    end
+  end
 end
 
 function M.read(self)
@@ -205,7 +275,8 @@ function M.read(self)
     local batch, part, to = M.at_hand(self)
     if batch or part then return batch, part, to end
     local waits = touch_rests(self)
-    if self.context.once and not waits and self.finder.held == 0 and not self.known:first() then return nil end
+    local is_pending <const> = self.finder.is_pending or self.has_stale
+    if self.context.once and not waits and not is_pending and not self.known:first() then return nil end
     if not self.known:first() then
       self.watch:wait(self.is_listed and math.max(1, self.look_ms - loop.now_ms()) or nil)
     end
@@ -217,7 +288,7 @@ function M.since(options, context, time_ms)
   local self, message, code = M.open(options, context)
   if not self then return nil, message, code end
   local positions = {}
-  for _, tail in ipairs(self.known.tails) do
+  for _, tail in pairs(self.known.tails) do
     if tail.changed * 1000 < time_ms then positions[tail.part] = tail:position() end
   end
   M.close(self)
@@ -225,11 +296,11 @@ function M.since(options, context, time_ms)
 end
 
 function M.settled(self, part, position)
-  self.finder.lanes:settle(part, position)
+  self.known.lanes:settle(part, position)
 end
 
 function M.gone(self)
-  return self.finder.lanes:forget()
+  return self.known.lanes:forget()
 end
 
 --- The file that has this part now, as people call it.

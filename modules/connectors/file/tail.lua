@@ -6,7 +6,9 @@
 -- After each read it is looked whether the bytes before the offset are still those that were there: a file that was
 -- emptied and written anew, even beyond the offset, shows by nothing else.
 
+local core <const> = require "mycorrizal.core"
 local file <const> = require "mycorrizal.io.file"
+local form <const> = require "mycorrizal.connector.format_detection"
 local identity <const> = require "connectors.file.identity"
 local task <const> = require "mycorrizal.task"
 
@@ -17,52 +19,86 @@ local PIECE <const> = 1 << 20
 local LONG_HEAD <const> = 4096 -- bytes that are kept of a line that is too long
 local HOLE <const> = ("\0"):rep(16) -- letters of UTF-16 have one zero
 
----@class connectors.file.tail
----@field path string
+---@class connectors.file.settings what all files of a source share
 ---@field confinement myco.confinement
+---@field record_max integer bytes
+---@field sheet any the settings of the workbook reader
+---@field is_whole boolean the option `mode` is "whole"
+---@field packed_class table the metatable of a compressed file
+
+---@class connectors.file.tail
+---@field path string the name under which the source reports the file
+---@field file string the file's own path; differs from `path` behind a link, and after a rotation out of the patterns
+---@field origin string the real path of the log that the file is a generation of
+---@field settings connectors.file.settings
+---@field key string device and inode
 ---@field device integer
 ---@field inode integer
+---@field born number?
 ---@field size integer when it was looked at last
 ---@field changed number seconds since 1970, likewise
+---@field touched number its ctime, likewise
+---@field since number its modification time when the source first saw it
 ---@field offset integer
 ---@field lines integer
----@field head string the first bytes before the offset
----@field last string the last ones
+---@field head string hash of the first bytes before the offset
+---@field last string hash of the last bytes before the offset
+---@field digest string?
+---@field content string? with mode = "whole": a hash of the entire file
+---@field read_size integer its size when the offset last moved
+---@field read_changed number its modification time then
+---@field floor number? `read_changed` when the source last listed the generations of its log
+---@field private verified number? the modification time at which its digest was last compared
+---@field private is_probed boolean? enough bytes were seen to know whether it is compressed
 ---@field descriptor integer?
 ---@field part string
 ---@field turn integer
----@field record_max integer bytes
 ---@field private is_going boolean? the last read gave records
 ---@field private searched integer? of a line that is too long: up to here there is no end
 ---@field found myco.record.found? what it is
 ---@field parser myco.record.parser? for that
+---@field kind myco.io.packed.kind?
 ---@field is_packed boolean? it is compressed
+---@field is_read boolean? it is compressed, and was read to its end
 ---@field has_rest boolean? a last line without an end
 ---@field is_queued boolean? there may be something new
 ---@field is_away boolean? rotation took it out of the patterns
+---@field is_rotated boolean? it is not the current file of its log
+---@field is_stale boolean? the bytes before the offset have changed
 ---@field is_left boolean? nobody reads it any more
+---@field is_unsaved boolean? its position must be returned, even if it has no new records
+---@field is_skipped boolean? its position must be returned before any records
+---@field after connectors.file.tail? an older generation that must be read first
+---@field successor connectors.file.tail? the generation that waits for this one
+---@field goal integer? the offset at which the successor stops waiting
 local Tail <const> = {}
 M.Tail = Tail
 Tail.__index = Tail
 
 --- A file from its start on.
----@param path string
----@param stat myco.io.stat
+---@param listed connectors.file.listed
+---@param settings connectors.file.settings
 ---@return connectors.file.tail
-function M.new(path, stat)
-  local self = setmetatable({ device = stat.dev, inode = stat.ino }, Tail)
-  self:look(path, stat)
-  self:rewind()
-  return self
+function M.new(listed, settings)
+  local stat <const> = listed.stat
+  return setmetatable({
+    path = listed.path, file = listed.file, origin = listed.file, key = listed.key, settings = settings,
+    device = stat.dev, inode = stat.ino, born = stat.born, size = stat.size, changed = stat.changed,
+    touched = stat.touched, since = stat.changed, read_size = stat.size, read_changed = stat.changed,
+    offset = 0, lines = 0, head = identity.EMPTY_HASH, last = identity.EMPTY_HASH, digest = identity.EMPTY_DIGEST,
+  }, Tail)
 end
 
 --- What was seen of it now.
----@param path string
 ---@param stat myco.io.stat
 ---@return boolean changed
-function Tail:look(path, stat)
+function Tail:look(stat)
   local is_same = stat.size == self.size and stat.changed == self.changed
-  self.path, self.size, self.changed = path, stat.size, stat.changed
+  -- A compressed file is never appended to in the way that a log is, so it has to be identified again.
+  if not is_same and (self.is_read or self.settings.is_whole) or not self.is_packed and stat.size < self.offset then
+    self.is_stale = true
+  end
+  self.size, self.changed, self.touched = stat.size, stat.changed, stat.touched
   return not is_same
 end
 
@@ -71,7 +107,7 @@ end
 ---@return boolean changed
 function Tail:look_open()
   local stat = self.descriptor and file.stat_open(self.descriptor)
-  return stat ~= nil, stat ~= nil and self:look(self.path, stat)
+  return stat ~= nil, stat ~= nil and self:look(stat)
 end
 
 --- Whether it has no name any more, and is there only for those who have it open.
@@ -81,23 +117,42 @@ function Tail:is_deleted()
   return stat ~= nil and stat.links == 0
 end
 
---- Begins anew.
-function Tail:rewind()
-  self.offset, self.lines, self.head, self.last, self.found, self.parser = 0, 0, "", "", nil, nil
+local function open(self)
+  local is_inside <const>, escape, refusal = self.settings.confinement:check(self.file) -- a link may have replaced it
+  if not is_inside then return nil, escape, refusal end
+  local descriptor, message, code = file.open(self.file, "r")
+  if not descriptor then return nil, message, code end
+  local stat <const> = file.stat_open(descriptor)
+  if not stat or stat.ino ~= self.inode or stat.dev ~= self.device or not identity.is_same_time(stat.born, self.born)
+  then
+    file.close(descriptor)
+    return nil, self.file .. " was replaced", "ENOTFOUND"
+  end
+  self.descriptor = descriptor
+  return true
+end
+
+-- The first bytes decide whether the file is compressed, and therefore its class.
+local function probe(self)
+  local head <const>, message, code = file.read(self.descriptor, form.PACKING_BYTES, 0)
+  if not head then return nil, message, code end
+  self.kind, self.is_probed = form.packing(head, self.file), #head == form.PACKING_BYTES or self.offset > 0
+  self.is_packed = self.kind ~= nil
+  setmetatable(self, self.kind and self.settings.packed_class or Tail)
+  return true
 end
 
 --- Opens it; it stays readable then, even when it is deleted.
 ---@return true?
 ---@return string? message
----@return string? code
+---@return string? code ENOTFOUND: the path no longer leads to this file
 function Tail:open()
-  if self.descriptor then return true end
-  local is_inside <const>, escape, refusal = self.confinement:check(self.path) -- a link may have replaced the file
-  if not is_inside then return nil, escape, refusal end
-  local descriptor, message, code = file.open(self.path, "r")
-  if not descriptor then return nil, message, code end
-  self.descriptor = descriptor
-  return true
+  if not self.descriptor then
+    local ok <const>, message, code = open(self)
+    if not ok then return nil, message, code end
+  end
+  if self.is_probed then return true end
+  return probe(self)
 end
 
 function Tail:close()
@@ -109,59 +164,84 @@ end
 ---@param size integer
 ---@param offset integer
 ---@return string?
+---@return string? message
+---@return string? code
 function Tail:bytes(size, offset)
-  return self:open() and file.read(self.descriptor, size, offset) or nil
+  local ok <const>, message, code = self:open()
+  if not ok then return nil, message, code end
+  if self.is_packed then return self:bytes(size, offset) end -- open() has changed the class.
+  return file.read(self.descriptor, size, offset)
 end
 
---- Goes on at a position, when this is the file that it belongs to.
+--- Returns the bytes that end at an offset, up to identity.WINDOW of them.
+---@param offset integer
+---@return string?
+function Tail:window(offset)
+  local size <const> = math.min(offset, WINDOW)
+  return (self:bytes(size, offset - size))
+end
+
+--- Checks whether the file begins with the bytes that were read before a position.
 ---@param position connectors.file.position
----@return boolean
-function Tail:resume(position)
-  if position.offset > self.size then return false end
-  local same, head, last = identity.holds(position, function(size, offset) return self:bytes(size, offset) end)
-  if not same then return false end
+---@return string? digest of these bytes; nil if they differ, or cannot be read
+function Tail:holds(position)
+  local offset <const> = position.offset
+  if offset == 0 then return identity.EMPTY_DIGEST end
+  if not self:open() or offset > self.size and not self.is_packed then return nil end
+  local head <const> = self:bytes(math.min(offset, WINDOW), 0)
+  if not head or core.hash(head) ~= position.head then return nil end
+  local digest <const> = identity.extend(identity.EMPTY_DIGEST, 0, offset, function(...) return (self:bytes(...)) end)
+  if not digest or position.digest and digest ~= position.digest then return nil end
+  local last <const> = self:window(offset)
+  return last and core.hash(last) == position.tail and digest or nil
+end
+
+--- Continues at a position that belongs to this file.
+---@param position connectors.file.position
+---@param digest string?
+function Tail:resume(position, digest)
   self.offset, self.lines, self.found = position.offset, position.lines, position.found
-  self.head, self.last = head, last
-  return true
+  self.head, self.last, self.digest = position.head, position.tail, digest
+  self.since, self.read_changed = position.since or position.changed, position.changed
 end
 
---- Whether another file may be a copy of this one, as far as it goes.
----@param other connectors.file.tail
----@return boolean
-function Tail:begins_like(other)
-  if other.size > self.size then return false end
-  if other.size == 0 then return true end
-  local size = math.min(other.size, WINDOW)
-  return other:bytes(size, 0) == self:bytes(size, 0)
-end
-
---- Whether what was given away still stands there.
+--- Whether what was given away still stands there. The file must be open.
 ---@return boolean
 function Tail:is_whole()
-  local size = #self.last
-  return size == 0 or self:open() and file.peek(self.descriptor, size, self.offset - size) == self.last
+  local size <const> = math.min(self.offset, WINDOW)
+  if size == 0 then return true end
+  local head <const> = file.peek(self.descriptor, size, 0)
+  local last <const> = self.offset == size and head or file.peek(self.descriptor, size, self.offset - size)
+  return head ~= nil and last ~= nil and core.hash(head) == self.head and core.hash(last) == self.last
 end
 
--- Moves on, and keeps the bytes that tell this file from others. They are read again, since the batch has them decoded.
+-- Moves on, and hashes the bytes that tell this file from others. They are read again, since the batch has them
+-- decoded. The check for a truncation comes last, so that it covers everything that was gathered before it.
 local function advance(self, offset, lines)
-  local size = math.min(offset, WINDOW)
-  local head = #self.head == WINDOW and self.head or file.peek(self.descriptor, size, 0)
-  local last = file.peek(self.descriptor, size, offset - size)
-  if not self:is_whole() or not head or not last or #last < size then return false end
-  self.offset, self.lines, self.head, self.last = offset, lines, head, last
+  local function peek(size, at) return file.peek(self.descriptor, size, at) end
+  local size <const>, stat <const> = math.min(offset, WINDOW), file.stat_open(self.descriptor)
+  local digest <const> = self.digest and identity.extend(self.digest, self.offset, offset, peek)
+  local head <const>, last <const> = peek(size, 0), peek(size, offset - size)
+  if not stat or not head or not last or #last < size or self.digest and not digest then return false end
+  if self.settings.is_whole and (stat.size ~= self.size or stat.changed ~= self.changed) then return false end
+  if not self:is_whole() then return false end
+  self.offset, self.lines, self.digest, self.head, self.last = offset, lines, digest, identity.hashes(head, last)
+  self.read_size, self.read_changed = stat.size, stat.changed
   return true
 end
 
---- Begins behind the last whole line that is there.
-function Tail:skip()
+--- Begins behind the last whole line that is there. The file must be open.
+---@param is_complete boolean? Also skips a last line without a newline.
+function Tail:skip(is_complete)
   local at = self.size
-  while at > 0 do
+  while at > 0 and not is_complete do
     local size = math.min(at, 1 << 16)
     local bytes = self:bytes(size, at - size) or ""
     local line = bytes:match("^.*()\n")
     at = at - size + (line or 0)
     if line or bytes == "" then break end
   end
+  self.digest = nil -- It would require reading what is skipped.
   advance(self, at, 0)
 end
 
@@ -208,14 +288,23 @@ local function long_line(self, at, is_last)
       self.searched, self.has_rest = at, true
       if #bytes == 0 then return "end" end
     else
-      local long = { file = self.path, offset = self.offset, size = at + (line_end or 1) - 1 - self.offset }
+      local long = { file = self.file, offset = self.offset, size = at + (line_end or 1) - 1 - self.offset }
       long.begin = file.read(self.descriptor, LONG_HEAD, self.offset)
       long.reason = ("line %d of %s has %d bytes, which exceeds record_max (%d bytes)"):format(
-        self.lines + 1, self.path, long.size, self.record_max)
+        self.lines + 1, self.file, long.size, self.settings.record_max)
       self.searched = nil
       return advance(self, at + (line_end or 0), self.lines + 1) and "failed" or "emptied", long
     end
   end
+end
+
+-- A file that was modified but has not grown may have been overwritten in the middle.
+local function is_overwritten(self)
+  local stat <const> = file.stat_open(self.descriptor)
+  if not stat or stat.size ~= self.offset or stat.changed == (self.verified or self.read_changed) then return false end
+  self.verified = stat.changed
+  self:look(stat)
+  return not self:holds(self:position())
 end
 
 --- Reads the next records into a batch. What is cut off at the end is left for the next time.
@@ -240,6 +329,7 @@ function Tail:read(batch, parser, size, is_last, stop)
     end
     if not count then return nil, message, code end
     if count == 0 and is_last and at > self.offset and select(2, self:look_open()) then
+      if self.is_stale then return "emptied" end
       return self:read(batch, parser, size, false, stop) -- somebody has written since it was looked at
     end
     at = at + count
@@ -252,8 +342,9 @@ function Tail:read(batch, parser, size, is_last, stop)
     self.is_going = false
     if not self:is_whole() then return "emptied" end
     if not records then return nil, message, code end
-    if at - self.offset > self.record_max then return long_line(self, at, is_last) end
+    if at - self.offset > self.settings.record_max then return long_line(self, at, is_last) end
     if count == 0 then -- fewer than wanted may be only what is in memory
+      if is_overwritten(self) then return "emptied" end
       self.has_rest = at > self.offset and not is_last
       return "end"
     end
@@ -270,10 +361,12 @@ end
 --- Where the next records begin.
 ---@return connectors.file.position
 function Tail:position()
-  local head, tail = identity.hashes(self.head, self.last)
   return {
-    path = self.path, device = self.device, inode = self.inode, head = head, tail = tail, offset = self.offset,
-    lines = self.lines, size = self.size, changed = self.changed, turn = self.turn, found = self.found,
+    path = self.path, file = self.file ~= self.path and self.file or nil,
+    origin = self.origin ~= self.path and self.origin or nil, device = self.device, inode = self.inode,
+    born = self.born, head = self.head, tail = self.last, digest = self.digest, offset = self.offset,
+    lines = self.lines, size = self.read_size, changed = self.read_changed, since = self.since, turn = self.turn,
+    found = self.found, content = self.content, touched = self.content and self.touched,
   }
 end
 

@@ -1,102 +1,137 @@
--- The files that are read, found by what one knows of them; and whose turn it is. They take turns in the order in which
--- something new was seen, each until it has nothing more: so what was written first comes first.
+-- The files that a source reads, and the queue of those that may have new records.
+--
+-- The generations of one log form a chain. Each stays out of the queue until its predecessor has been read as far as it
+-- reached when the chain was made, so that older lines arrive first.
 
-local names <const> = require "connectors.file.rotated_names"
+local identity <const> = require "connectors.file.identity"
+local positions <const> = require "connectors.file.position_slots"
 
 local M <const> = {}
 
+local OPEN_MAX <const> = 256 -- files; open ones stay readable when they are deleted
+
 ---@class connectors.file.known
----@field tails connectors.file.tail[]
----@field private files table<string, connectors.file.tail> by device and inode
+---@field tails table<string, connectors.file.tail> by device and inode
+---@field count integer
+---@field lanes connectors.file.lanes
+---@field private stops table<string, connectors.file.position[]>
+---@field private parts table<string, connectors.file.tail>
 ---@field private paths table<string, connectors.file.tail>
----@field private names table<string, table<connectors.file.tail, true>> without their folders
----@field private queue connectors.file.tail[] those that may have something new
+---@field private queue table<integer, connectors.file.tail>
+---@field private front integer
+---@field private back integer
 local Known <const> = {}
 Known.__index = Known
 
 --- None yet.
+---@param context table of the connector
 ---@return connectors.file.known
-function M.new()
-  return setmetatable({ tails = {}, files = {}, paths = {}, names = {}, queue = {} }, Known)
-end
-
-local function enter(self, tail)
-  local name = names.base(tail.path)
-  self.paths[tail.path] = tail
-  self.names[name] = self.names[name] or {}
-  self.names[name][tail] = true
+function M.new(context)
+  return setmetatable({
+    tails = {}, count = 0, lanes = positions.new(context.positions, context.stops), stops = context.stops, parts = {},
+    paths = {}, queue = {}, front = 1, back = 0,
+  }, Known)
 end
 
 local function strike(self, tail)
-  local name = names.base(tail.path)
   if self.paths[tail.path] == tail then self.paths[tail.path] = nil end
-  self.names[name][tail] = nil
-  if not next(self.names[name]) then self.names[name] = nil end
+  if self.paths[tail.file] == tail then self.paths[tail.file] = nil end
 end
 
----@param tail connectors.file.tail
-function Known:add(tail)
-  self.tails[#self.tails + 1] = tail
-  self.files[names.key(tail.device, tail.inode)] = tail
-  enter(self, tail)
-  self:touch(tail)
-end
-
----@param tail connectors.file.tail
-function Known:remove(tail)
-  for i, other in ipairs(self.tails) do
-    if other == tail then table.remove(self.tails, i) end
-  end
-  self.files[names.key(tail.device, tail.inode)] = nil
-  strike(self, tail)
-  tail.is_left = true
-end
-
---- What was seen of one: its turn comes when that is something new.
+--- Records where a file is now.
 ---@param tail connectors.file.tail
 ---@param path string
----@param stat myco.io.stat
-function Known:look(tail, path, stat)
-  if path ~= tail.path or self.paths[path] ~= tail then
+---@param file string
+function Known:move(tail, path, file)
+  if file ~= tail.file or path ~= tail.path then
     strike(self, tail)
-    tail.path = path
-    enter(self, tail)
+    tail.path, tail.file, tail.is_unsaved = path, file, true
+    self:touch(tail)
   end
-  if tail:look(path, stat) then self:touch(tail) end
+  self.paths[file] = tail
+  if not tail.is_away then self.paths[path] = tail end
 end
 
----@param device integer
----@param inode integer
----@return connectors.file.tail?
-function Known:find(device, inode)
-  return self.files[names.key(device, inode)]
+--- Closes a file that has no new records, if there are too many files to leave open.
+---@param tail connectors.file.tail
+function Known:rest(tail)
+  if self.count > OPEN_MAX or tail.is_read then tail:close() end
 end
 
---- Those of a name, in whatever folder.
----@param name string
----@return table<connectors.file.tail, true>
-function Known:named(name)
-  return self.names[name] or {}
+local function enter(self, tail)
+  self.tails[tail.key], self.parts[tail.part], self.count = tail, tail, self.count + 1
+  self:move(tail, tail.path, tail.file)
+  self:touch(tail)
+  -- The source opens the file again when it reads it, and reports an error then.
+  if self.count > OPEN_MAX or tail.is_packed then tail:close() elseif not tail.is_read then tail:open() end
+end
+
+--- Adds a file that has no position yet.
+---@param tail connectors.file.tail
+function Known:add(tail)
+  tail.part, tail.turn = self.lanes:fresh()
+  tail.is_unsaved = true
+  enter(self, tail)
+end
+
+--- Adds a file that continues at the position of a lane.
+---@param tail connectors.file.tail
+---@param lane connectors.file.lane
+---@param digest string? of the file's bytes before that position
+function Known:resume(tail, lane, digest)
+  local position <const> = lane.position
+  self.lanes:take(lane)
+  tail.part, tail.turn, tail.floor = lane.part, position.turn, lane.floor or position.changed
+  if not lane.from_start then tail:resume(position, digest) end
+  tail.is_unsaved = position.inode ~= tail.inode or (position.file or position.path) ~= tail.file
+    or position.digest ~= digest or not identity.is_same_time(position.touched, tail.touched)
+  -- A destination that is ahead skips batches until one ends at its position, even if that position has no records.
+  for _, stop in ipairs(lane.has_stops and self.stops[lane.part] or {}) do
+    if stop.turn == tail.turn and stop.offset == tail.offset then tail.is_skipped = true end
+  end
+  enter(self, tail)
+end
+
+local function release(self, tail)
+  local successor <const> = tail.successor
+  tail.successor = nil
+  if not successor or successor.after ~= tail then return end
+  successor.after = nil
+  self:touch(successor)
+end
+
+--- Stops reading a file, and returns the lane that holds its position.
+---@param tail connectors.file.tail
+---@return connectors.file.lane
+function Known:leave(tail)
+  tail:close()
+  self.tails[tail.key], self.parts[tail.part], self.count, tail.is_left = nil, nil, self.count - 1, true
+  strike(self, tail)
+  release(self, tail)
+  local lane <const> = self.lanes:leave(tail.part, tail:position())
+  lane.origin, lane.file, lane.floor, lane.is_stale = tail.origin, tail.file, tail.floor, tail.is_stale
+  for _, stop in ipairs(self.stops[tail.part] or {}) do
+    if stop.turn == tail.turn and stop.offset > tail.offset then lane.has_stops = true end
+  end
+  return lane
 end
 
 ---@param part string
 ---@return string?
 function Known:path_of(part)
-  for _, tail in ipairs(self.tails) do
-    if tail.part == part then return tail.path end
-  end
+  return self.parts[part] and self.parts[part].path
 end
 
 --- Bytes that nobody has read yet.
 ---@return integer
 function Known:lag()
   local bytes = 0
-  for _, tail in ipairs(self.tails) do bytes = bytes + tail:lag() end
+  for _, tail in pairs(self.tails) do bytes = bytes + tail:lag() end
   return bytes
 end
 
 function Known:close()
-  for _, tail in ipairs(self.tails) do tail:close() end
+  for _, tail in pairs(self.tails) do tail:close() end
 end
 
 -- ── Turns ──
@@ -104,9 +139,9 @@ end
 --- There may be something new in it.
 ---@param tail connectors.file.tail
 function Known:touch(tail)
-  if tail.is_queued then return end
-  tail.is_queued = true
-  self.queue[#self.queue + 1] = tail
+  if tail.is_queued or tail.after or tail.is_left then return end
+  self.back, tail.is_queued = self.back + 1, true
+  self.queue[self.back] = tail
 end
 
 --- The same of a path that changed.
@@ -115,19 +150,54 @@ function Known:touch_path(path)
   if self.paths[path] then self:touch(self.paths[path]) end
 end
 
+--- Makes each of these files wait for the one before it.
+---@param tails connectors.file.tail[] the oldest first
+function Known:chain(tails)
+  local previous
+  for _, tail in ipairs(tails) do
+    -- An open file may have received late lines that the source has not noticed yet.
+    if tail.is_queued or tail.after or tail.successor or tail.descriptor then
+      tail.after, tail.successor, tail.goal = previous, nil, tail.size
+      if previous then previous.successor = tail else self:touch(tail) end
+      previous = tail
+    end
+  end
+end
+
+--- Removes the first file from the queue. Its successor continues to wait.
+---@return connectors.file.tail
+function Known:pop()
+  local tail <const> = self.queue[self.front]
+  self.queue[self.front], self.front, tail.is_queued = nil, self.front + 1, false
+  return tail
+end
+
 --- Whose turn it is.
 ---@return connectors.file.tail?
 function Known:first()
-  while self.queue[1] and self.queue[1].is_left do self:done() end
-  return self.queue[1]
+  local tail = self.queue[self.front]
+  while tail and (tail.is_left or tail.after) do
+    self:pop()
+    tail = self.queue[self.front]
+  end
+  return tail
 end
 
---- That one has nothing more for now.
----@return connectors.file.tail
+--- The first file has nothing more for now.
 function Known:done()
-  local tail = table.remove(self.queue, 1)
-  tail.is_queued = false
-  return tail
+  local tail <const> = self:pop()
+  release(self, tail)
+  self:rest(tail)
+end
+
+--- Moves the first file to the back of the queue.
+function Known:requeue()
+  local tail <const> = self:pop()
+  if tail.successor and not tail.is_packed and tail.offset >= tail.goal and not tail.is_unsaved then
+    release(self, tail)
+  end
+  if not tail.is_packed then self:rest(tail) end
+  self:touch(tail)
 end
 
 return M

@@ -1,0 +1,333 @@
+-- Decides what the unknown files of one log are. A file continues a position only if its content matches and rotation
+-- can have moved that content to its name, because unrelated files often begin with the same banner or header.
+--
+--     1. It has the inode and the content of a position.          It continues there (rename).
+--     2. It is a copy of a file that still has that content.      It is ignored for as long as that holds.
+--     3. It has the content of a position whose file is gone.     It continues there (compression, copytruncate).
+--     4. It is a copy that ends before such a position.           All of it has been read already.
+--     5. It matches the patterns, or is a generation that was written after the latest position.   It is new.
+
+local file <const> = require "mycorrizal.io.file"
+local core <const> = require "mycorrizal.core"
+local identity <const> = require "connectors.file.identity"
+local names <const> = require "connectors.file.rotated_names"
+
+local M <const> = {}
+
+local WINDOW <const>, BLOCK <const> = identity.WINDOW, identity.BLOCK
+local COPY_SECONDS <const> = 60 -- the longest time that is expected between a copy and the truncation of its original
+
+---@class connectors.file.family a log and its generations
+---@field origin string the real path of the current file
+---@field name string its last component
+---@field path string? the path under which the current file matches the patterns
+---@field tails connectors.file.tail[] the files that are being read
+---@field lanes connectors.file.lane[] the positions without a file
+---@field strangers connectors.file.tail[] the files without a position
+---@field folders table<string, true> directories in which each generation belongs to this log
+
+---@class connectors.file.verdict why a file is not read; valid for as long as the file does not change
+---@field size integer
+---@field changed number
+---@field original connectors.file.tail? the file that it is a copy of
+
+local function relation(family, path) return names.relation(names.base(path), family.name) end
+
+--- Resumes a file if a lane has its inode and its content.
+---@param known connectors.file.known
+---@param tail connectors.file.tail
+---@return boolean
+function M.recall(known, tail)
+  local lane <const> = known.lanes:of_file(tail.key)
+  if not lane or not identity.is_same_time(lane.position.born, tail.born) then return false end
+  local position <const> = lane.position
+  local is_unchanged <const> = not lane.is_stale and identity.is_same_time(position.changed, tail.changed)
+  local digest = position.digest
+  if is_unchanged and position.is_read and not lane.from_start then
+    tail.is_read, tail.is_packed = true, true
+    setmetatable(tail, tail.settings.packed_class)
+  elseif not (is_unchanged and digest and position.size == tail.size) and tail:open() then
+    -- A file that cannot be opened retains its position. Its content is compared when it becomes readable.
+    digest = tail:holds(position)
+    if not digest then
+      known:rest(tail)
+      return false
+    end
+  end
+  if tail.is_away then tail.path = position.path end
+  known:resume(tail, lane, digest)
+  return true
+end
+
+-- Returns the length of `copy` if `original` begins with all of it.
+local function copied_length(copy, original, is_twin)
+  if not copy:open() or not original:open() then return nil end
+  if not copy.is_packed and not original.is_packed and copy.size > original.size then return nil end
+  local length = 0
+  repeat
+    local bytes <const> = copy:bytes(BLOCK, length)
+    if not bytes or bytes ~= "" and bytes ~= original:bytes(#bytes, length) then return nil end
+    length = length + #bytes
+  until #bytes < BLOCK or is_twin or not copy.is_packed
+  if copy.is_packed then return length end
+  return copy:window(copy.size) == original:window(copy.size) and copy.size or nil
+end
+
+-- A generation that was renamed is older than the current file, whereas a copy is younger.
+local function may_be_copy(copy, original)
+  if not copy.born or not original.born then return true end
+  return copy.born >= original.born and copy.changed >= original.born
+end
+
+-- Returns the file that `tail` duplicates, and whether all of that content has been read there.
+local function find_original(family, tail, files, sources)
+  if tail.file == family.origin then return nil end
+  local twin <const> = names.plain(tail.file) ~= tail.file and files[names.plain(tail.file)]
+  if twin and copied_length(tail, twin, true) then return twin, false end
+  for _, source in ipairs(sources) do
+    if source ~= tail and may_be_copy(tail, source)
+      and names.may_become(names.base(source.file), names.base(tail.file), family.name)
+      and (source.file == family.origin or relation(family, tail.file) ~= "renamed") then
+      local length <const> = copied_length(tail, source)
+      if length then return source, length <= source.offset end
+    end
+  end
+end
+
+-- A deleted file that is still open passes its position to a file that has all of its content.
+local function take_over(known, family, tail, deleted)
+  for _, old in ipairs(deleted) do
+    if not old.is_left and old.size > 0 and names.may_become(names.base(old.file), names.base(tail.file), family.name)
+      and (not tail.is_away or relation(family, tail.file) ~= "numbered" or old.size >= WINDOW) then
+      local digest <const> = tail:holds(old:position())
+      if digest and (old.is_packed or tail:window(old.size) == old:window(old.size)) then
+        known:resume(tail, known:leave(old), digest)
+        return true
+      end
+    end
+  end
+  return false
+end
+
+local function may_continue(family, tail, lane, latest)
+  local position <const>, name <const> = lane.position, names.base(tail.file)
+  if position.offset == 0 or not names.may_become(names.base(lane.file), name, family.name) then return false end
+  if tail.file == family.origin then return lane == latest end
+  if not tail.is_away then return true end
+  -- worker-2.log may belong to another program that prints the same banner.
+  if relation(family, tail.file) == "numbered" and not name:find "%.%d+%." and position.offset < WINDOW then
+    return false
+  end
+  -- An older generation may have the same banner. Some compressors round the modification time down.
+  local slack <const> = position.size > position.offset and COPY_SECONDS or tail.changed % 1 == 0 and 1 or 0
+  return not identity.is_earlier(tail.changed + slack, position.changed)
+end
+
+local function recall_content(known, family, tail, latest)
+  for _, lane in ipairs(family.lanes) do
+    local digest <const> = known.lanes:is_free(lane) and may_continue(family, tail, lane, latest)
+      and tail:holds(lane.position)
+    if digest then
+      known:resume(tail, lane, digest)
+      return true
+    end
+  end
+  return false
+end
+
+-- With copytruncate, the source can read lines that were written after the copy was made.
+local function is_short_copy(known, family, tail, current)
+  if not current or tail == current or not tail:open() then return false end
+  for _, lane in ipairs(family.lanes) do
+    local position <const> = lane.position
+    if known.lanes:is_free(lane) and not lane.from_start and position.offset > 0 and position.inode == current.inode
+      and not identity.is_earlier(position.changed, tail.changed)
+      and not identity.is_earlier(tail.changed, position.born or 0) then
+      local head <const> = tail:bytes(WINDOW, 0)
+      local is_alike <const> = head and (#head == WINDOW and core.hash(head) == position.head
+        or #head < WINDOW and relation(family, tail.file) == "generation")
+      if is_alike and tail:bytes(1, position.offset - 1) == "" then
+        if not lane.is_known then known.lanes:retire(lane) end
+        return true
+      end
+    end
+  end
+  return false
+end
+
+-- Returns the lane or file with the latest position, and the time after which generations have not been seen.
+local function find_latest(known, family)
+  local latest, turn, floor, born = nil, 0, math.huge, nil
+  local unread = math.huge
+  for _, tail in ipairs(family.tails) do
+    if tail.turn > turn then latest, turn, floor, born = tail, tail.turn, tail.floor or tail.changed, tail.born end
+  end
+  for _, lane in ipairs(family.lanes) do
+    local position <const> = lane.position
+    if position.turn > turn then
+      latest, turn, floor, born = lane, position.turn, lane.floor or position.changed, position.born
+    end
+    -- No content identifies a file of which nothing was read, so its successor counts as new.
+    if position.offset == 0 and position.size > 0 and not lane.is_known and known.lanes:is_free(lane) then
+      unread = math.min(unread, position.changed - 0.001)
+    end
+  end
+  return latest, math.min(floor, unread), unread == math.huge and born or nil
+end
+
+-- Returns the naming schemes that this log is known to use, and the newest generation that has been identified.
+local function find_schemes(family)
+  local schemes <const>, newest = {}, nil
+  for _, lane in ipairs(family.lanes) do schemes[names.scheme(lane.file)] = true end
+  for _, tail in ipairs(family.tails) do
+    schemes[names.scheme(tail.file)] = true
+    if not tail.is_left and tail.file ~= family.origin and (not newest or tail.turn > newest.turn) then
+      newest = tail
+    end
+  end
+  return schemes, newest
+end
+
+local function is_unseen_generation(family, tail, history)
+  local kind <const> = relation(family, tail.file)
+  local is_ours <const> = kind == "generation" and family.folders[names.folder(tail.file)]
+    or kind and kind ~= "renamed" and history.schemes[names.scheme(tail.file)]
+  if not is_ours or tail.born and identity.is_earlier(tail.born, history.born or 0) then return false end
+  if not identity.is_same_time(tail.changed, history.floor) then return tail.changed > history.floor end
+  return history.newest ~= nil and names.is_older(names.base(history.newest.file), names.base(tail.file), family.name)
+end
+
+local function sort_by_age(family, tails)
+  table.sort(tails, function(a, b)
+    if (a.file == family.origin) ~= (b.file == family.origin) then return b.file == family.origin end
+    if a.changed ~= b.changed then return a.changed < b.changed end
+    local first <const>, second <const> = names.base(a.file), names.base(b.file)
+    if names.is_older(first, second, family.name) then return true end
+    return not names.is_older(second, first, family.name) and a.file < b.file
+  end)
+end
+
+-- Returns false if the files were rotated again while they were being compared.
+local function is_stable(family)
+  for _, list in ipairs { family.strangers, family.tails } do
+    for _, tail in ipairs(list) do
+      if not tail.is_left and not tail:is_deleted() then
+        local stat <const> = file.stat(tail.file)
+        local is_there <const> = stat ~= nil and stat.ino == tail.inode and stat.size >= tail.size
+        if not is_there and not (tail.is_away and tail.turn and tail.descriptor) then return false end
+        if tail.file == family.origin and tail.offset > 0 and tail:open() and not tail:is_whole() then
+          tail.is_stale = true
+          return false
+        end
+      end
+    end
+  end
+  return true
+end
+
+-- Applies rules 2 and 3. Returns the remaining files, and the current file of the log.
+local function match(finder, family, latest)
+  local known <const>, files <const>, sources <const>, deleted <const>, rest <const> = finder.known, {}, {}, {}, {}
+  local current
+  for _, list in ipairs { family.tails, family.strangers } do
+    for _, tail in ipairs(list) do
+      local is_deleted <const> = tail:is_deleted()
+      if is_deleted and tail.turn then deleted[#deleted + 1] = tail end
+      if not is_deleted then files[tail.file] = tail end
+      if tail.file == family.origin and not is_deleted and not (current and tail.is_away) then current = tail end
+      if tail.file == family.origin or is_deleted or relation(family, tail.file) == "renamed" then
+        sources[#sources + 1] = tail
+      end
+    end
+  end
+  for _, tail in ipairs(family.strangers) do
+    local is_empty <const> = tail.size == 0 and tail ~= current
+    local is_resumed = not is_empty and take_over(known, family, tail, deleted)
+    local original, is_read
+    if not is_resumed and not is_empty then original, is_read = find_original(family, tail, files, sources) end
+    if is_empty or original and is_read then
+      finder:ignore(tail, original)
+    elseif original then
+      finder.held[family.origin] = true -- The copy is compared again at the next look.
+    elseif not is_resumed then
+      is_resumed = recall_content(known, family, tail, latest)
+      if not is_resumed then rest[#rest + 1] = tail end
+    end
+    if is_resumed then family.tails[#family.tails + 1] = tail elseif tail ~= current then tail:close() end
+  end
+  return rest, current
+end
+
+local function report_lost(finder, family, has_new_generation)
+  for _, lane in ipairs(family.lanes) do
+    local position <const> = lane.position
+    if finder.known.lanes:is_free(lane) and not lane.is_known then
+      finder.known.lanes:retire(lane)
+      if position.size > position.offset and not (position.offset == 0 and has_new_generation) then
+        finder.log("warn", ("%s no longer exists, and at least %d bytes of it were never read"):format(
+          position.path, position.size - position.offset))
+      elseif finder.is_starting and lane.file == family.origin and family.path and position.offset > 0 then
+        finder.log("info", ("%s was replaced while the workflow was stopped, and the previous file was not found. If "
+          .. "rotation moves it to another directory, set rotated_to"):format(position.path))
+      end
+    end
+  end
+end
+
+-- Applies rules 4 and 5.
+local function add_new(finder, family, rest, current, history)
+  local has_new_generation = false
+  for _, tail in ipairs(rest) do
+    local verdict <const> = finder:verdict(tail)
+    local is_read <const> = verdict and verdict.original or is_short_copy(finder.known, family, tail, current)
+    if tail.is_away and (is_read or not is_unseen_generation(family, tail, history)) then
+      finder:ignore(tail)
+    else
+      if tail.is_away then
+        finder.log("info", ("%s was rotated before the workflow read it; reading the rotated file now"):format(
+          tail.file))
+      end
+      finder:begin(tail, is_read and true)
+      family.tails[#family.tails + 1], has_new_generation = tail, has_new_generation or tail ~= current
+    end
+  end
+  report_lost(finder, family, has_new_generation)
+end
+
+--- Identifies the unknown files of a log, after M.recall() has been tried for each of them.
+---@param finder connectors.file.finder
+---@param family connectors.file.family
+---@return boolean is_done false: a rotation is in progress, and the files must be listed again
+function M.resolve(finder, family)
+  local known <const> = finder.known
+  local latest <const>, floor, born = find_latest(known, family)
+  sort_by_age(family, family.strangers)
+  table.sort(family.lanes, function(a, b) -- The longest match wins.
+    if a.position.offset ~= b.position.offset then return a.position.offset > b.position.offset end
+    return a.position.turn > b.position.turn
+  end)
+  local rest <const>, current = match(finder, family, latest)
+  local is_done <const> = is_stable(family) and not (finder.listing.is_unstable and finder.retries == 0)
+  if is_done then
+    local schemes <const>, newest = find_schemes(family)
+    add_new(finder, family, rest, current, { floor = floor, born = born, schemes = schemes, newest = newest })
+  end
+  for _, tail in ipairs(family.strangers) do
+    if not tail.turn or tail.is_left then tail:close() end
+  end
+  local order <const> = {}
+  for _, tail in ipairs(family.tails) do
+    if not tail.is_left then
+      order[#order + 1] = tail
+      if not tail.is_queued or not tail.is_packed then known:rest(tail) end
+    end
+  end
+  table.sort(order, function(a, b)
+    if (a == current) ~= (b == current) then return b == current end
+    return a.turn < b.turn
+  end)
+  if order[2] then known:chain(order) end
+  return is_done
+end
+
+return M

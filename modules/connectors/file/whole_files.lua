@@ -1,0 +1,144 @@
+-- Finds the files of a source with mode = "whole". A file is read when it has stopped changing, and is read again from
+-- its start when any of its bytes has changed.
+
+local core <const> = require "mycorrizal.core"
+local discovery <const> = require "connectors.file.discovery"
+local file <const> = require "mycorrizal.io.file"
+local identity <const> = require "connectors.file.identity"
+local loop <const> = require "mycorrizal.io.loop"
+local tails <const> = require "connectors.file.tail"
+
+local M <const> = {}
+
+local PIECE <const> = 1 << 20
+
+---@class connectors.file.whole_finder
+---@field is_pending boolean a file is waiting for its minimum age
+---@field private known connectors.file.known
+---@field private listing connectors.file.listing
+---@field private settings connectors.file.settings
+---@field private log fun(level: string, sentence: string)
+---@field private min_age number seconds
+---@field private at_end boolean the files that exist at the start are skipped
+---@field private young table<string, { size: integer, changed: number, seen_ms: number }> by device and inode
+local Finder <const> = {}
+Finder.__index = Finder
+
+---@param known connectors.file.known
+---@param listing connectors.file.listing
+---@param settings connectors.file.settings
+---@param context table of the connector
+---@param min_age number seconds
+---@return connectors.file.whole_finder
+function M.new(known, listing, settings, context, min_age)
+  return setmetatable({
+    known = known, listing = listing, settings = settings, log = context.log, min_age = min_age,
+    at_end = context.start == "now", young = {}, is_pending = false,
+  }, Finder)
+end
+
+-- Returns a hash of the file as it is stored, or nil if the file cannot be read.
+local function hash_of(tail)
+  if not tail:open() then return nil end
+  local hash = identity.EMPTY_HASH
+  for offset = 0, tail.size - 1, PIECE do
+    local bytes <const> = file.read(tail.descriptor, math.min(PIECE, tail.size - offset), offset)
+    if not bytes then return nil end
+    hash = core.hash(hash .. core.hash(bytes))
+  end
+  return hash
+end
+
+-- The time of observation also counts, because the writer's clock may be ahead.
+local function is_old_enough(self, tail, young)
+  local seen = self.young[tail.key]
+  if not seen or seen.size ~= tail.size or seen.changed ~= tail.changed then
+    seen = { size = tail.size, changed = tail.changed, seen_ms = loop.now_ms() }
+  end
+  local age_ms <const> = math.max(loop.wall_ms() - tail.changed * 1000, loop.now_ms() - seen.seen_ms)
+  if age_ms >= self.min_age * 1000 then return true end
+  young[tail.key] = seen
+  return false
+end
+
+-- Returns the lane of the same file with the same content, if there is one.
+local function find_lane(self, tail, latest)
+  local own = self.known.lanes:of_file(tail.key)
+  if own and not identity.is_same_time(own.position.born, tail.born) then own = nil end
+  local position <const> = own and own.position
+  local is_unchanged <const> = position and identity.is_same_time(position.changed, tail.changed)
+    and identity.is_same_time(position.touched, tail.touched)
+  tail.content = is_unchanged and position.content or hash_of(tail)
+  if position and not position.content then -- The position was stored in follow mode, or for an unreadable file.
+    return is_unchanged and own or nil
+  end
+  if position and position.content == tail.content then return own end
+  local named <const> = latest[tail.path]
+  return named and tail.content and named.position.content == tail.content and self.known.lanes:is_free(named)
+    and named or nil
+end
+
+local function identify(self, tail, latest)
+  local lane <const> = find_lane(self, tail, latest)
+  if select(2, tail:look_open()) then
+    self.is_pending = true
+    return tail:close()
+  end
+  if not lane then
+    if self.at_end and tail:open() then
+      tail:skip(true)
+      tail.is_skipped = true
+    end
+    return self.known:add(tail)
+  end
+  if lane.position.is_read and not lane.from_start and tail:open() then tail.is_read = true end
+  self.known:resume(tail, lane, lane.position.digest)
+  tail.read_changed = tail.changed
+end
+
+-- Updates the files that are being read, and returns the others.
+local function find_strangers(self)
+  local known <const>, strangers <const>, seen <const> = self.known, {}, {}
+  for _, listed in ipairs(self.listing:matches()) do
+    local tail <const> = known.tails[listed.key]
+    seen[listed.key] = true
+    if tail and not tail.is_stale and tail.touched == listed.stat.touched and not tail:look(listed.stat) then
+      known:move(tail, listed.path, listed.file)
+    else
+      if tail then known:leave(tail) end
+      strangers[#strangers + 1] = tails.new(listed, self.settings)
+    end
+  end
+  for key, tail in pairs(known.tails) do
+    if not seen[key] and not (tail.descriptor and tail.is_queued) then known:leave(tail) end
+  end
+  table.sort(strangers, discovery.is_older)
+  return strangers
+end
+
+--- Lists the files again.
+function Finder:look()
+  local strangers <const>, lanes <const> = find_strangers(self), self.known.lanes
+  local latest <const>, young <const>, paths <const> = {}, {}, {}
+  for _, lane in pairs(lanes.free) do
+    local other <const> = latest[lane.position.path]
+    if not other or other.position.turn < lane.position.turn then latest[lane.position.path] = lane end
+  end
+  self.is_pending = false
+  for _, tail in ipairs(strangers) do
+    paths[tail.path] = true
+    if self.at_end or is_old_enough(self, tail, young) then identify(self, tail, latest) end
+  end
+  self.young, self.at_end, self.is_pending = young, false, self.is_pending or next(young) ~= nil
+  for _, lane in pairs(lanes.free) do
+    local position <const> = lane.position
+    if not lane.is_known and not (paths[position.path] and latest[position.path] == lane) then
+      lanes:retire(lane)
+      if position.size > position.offset then
+        self.log("warn", ("%s was changed or deleted before it was read to its end"):format(position.path))
+      end
+    end
+  end
+end
+
+return M

@@ -1,0 +1,128 @@
+-- Catches: a line that is lost, repeated or out of order under some mode of logrotate. A seeded model mixes writes,
+-- rotations, partial reads and kills. ROTATION_SEEDS=50 runs more seeds, and ROTATION_SEED=7 sets the first one.
+
+local helper = require "spec.support.helper"
+local log_files = require "spec.support.logs"
+local logrotate = require "spec.support.logrotate"
+local source = require "connectors.file.source"
+local task = require "mycorrizal.task"
+local uv = require "luv"
+
+local FIRST_SEED <const> = tonumber(os.getenv "ROTATION_SEED") or 1
+local SEEDS <const> = tonumber(os.getenv "ROTATION_SEEDS") or 1
+local STEPS <const> = 30
+local BANNERS <const> = { "", '{"banner":"short"}\n', ('{"banner":"%s"}\n'):format(("long "):rep(300)) }
+local PATTERNS <const> = { "logs/app.log", "logs/**/app*", "link.log" }
+
+local function copy(original)
+  local result <const> = {}
+  for key, value in pairs(original) do result[key] = value end
+  return result
+end
+
+describe("a log that logrotate rotates", function()
+  local logs, reader
+
+  before_each(function()
+    logs = log_files.new()
+    logs:run "mkdir -m 755 logs logs/old archive && ln -s logs/app.log link.log"
+  end)
+  after_each(function()
+    reader:close()
+    logs:close()
+  end)
+
+  local function new_reader(mode, pattern)
+    return logs:reader(pattern, { rotated_to = mode == "olddir elsewhere" and { "archive" } or nil })
+  end
+
+  local function check(written, banners, history)
+    local numbers, banner_count = {}, 0
+    for _, row in ipairs(reader.rows) do
+      if row.n then numbers[#numbers + 1] = row.n else banner_count = banner_count + 1 end
+    end
+    for i = 1, math.max(written, #numbers) do
+      assert.equal(i <= written and i or nil, numbers[i], ("line %d after: %s"):format(i, history))
+    end
+    assert.equal(banners, banner_count, history)
+    assert.same({}, reader.failures, history)
+  end
+
+  -- A kill returns to the last stored positions, and discards later records as an exactly-once destination does.
+  local function run_model(mode, pattern, seed)
+    local state = seed * 7919 + #mode * 31 + #pattern
+    local function random(limit)
+      state = state * 6364136223846793005 + 1442695040888963407
+      return (state >> 33) % limit + 1
+    end
+    local banner <const>, history <const> = BANNERS[random(#BANNERS)], { pattern }
+    local written, banners, stored = 0, 0, nil
+    local function write()
+      local stat <const>, count <const> = uv.fs_stat(logs:path "logs/app.log"), random(3) == 1 and random(900) or 2
+      local start <const> = (not stat or stat.size == 0) and banner or ""
+      logs:append("logs/app.log", start .. log_files.lines(written + 1, written + count))
+      written, banners = written + count, banners + (start == "" and 0 or 1)
+    end
+    local function store() stored = { positions = copy(reader.positions), count = #reader.rows } end
+    local function read()
+      if not reader.handle then reader:open { batch_size = 2048 } end
+      task.sleep "1ms" -- lets the events of the file system arrive
+      reader:at_hand(random(8))
+      if random(2) == 1 then store() end
+    end
+    local function kill()
+      reader:close()
+      reader.positions = copy(stored.positions)
+      for i = #reader.rows, stored.count + 1, -1 do reader.rows[i] = nil end
+    end
+    local function rotate() logrotate.rotate(logs.folder, mode) end
+    local actions <const> = { write = write, read = read, kill = kill, rotate = rotate }
+    local choices <const> = { "write", "write", "write", "read", "read", "read", "kill", "rotate", "rotate" }
+
+    reader = new_reader(mode, pattern)
+    write()
+    reader:open({ batch_size = 2048 }):until_count(1)
+    store()
+    for _ = 1, STEPS do
+      history[#history + 1] = choices[random(#choices)]
+      actions[history[#history]]()
+    end
+    write()
+    if reader.handle then reader:until_count(written + banners):close() end
+    reader:once():once()
+    check(written, banners, table.concat(history, " "))
+  end
+
+  for mode in pairs(logrotate.MODES) do
+    for seed = FIRST_SEED, FIRST_SEED + SEEDS - 1 do
+      for i, pattern in ipairs(PATTERNS) do
+        if SEEDS > 1 or i == 2 or (i == 1) == (#mode % 2 == 0) then
+          it(("is read exactly with %s, as %s (seed %d)"):format(mode, pattern, seed), function()
+            run_model(mode, pattern, seed)
+          end)
+        end
+      end
+    end
+  end
+
+  for _, mode in ipairs { "delaycompress", "compress", "copytruncate and compress", "renamecopy" } do
+    for seed = 1, SEEDS do
+      it(("is read exactly while logrotate is at work, with %s (%d)"):format(mode, seed), function()
+        reader = new_reader(mode, PATTERNS[(seed + #mode) % 2 + 1])
+        logs:append("logs/app.log", log_files.lines(1, 5000))
+        reader:open():until_count(1)
+        local writer <const> = task.spawn(function()
+          for round = 1, 4 do
+            logrotate.rotate(logs.folder, mode)
+            logs:append("logs/app.log", log_files.lines(round * 5000 + 1, round * 5000 + 5000))
+          end
+        end)
+        helper.wait_until("all lines", 60, function() return #reader:at_hand(1).rows >= 25000 end, "1ms")
+        writer:join()
+        assert.equal(0, source.lag(reader:at_hand(100).handle))
+        reader:close():once()
+        check(25000, 0, mode)
+      end)
+    end
+  end
+end)

@@ -84,12 +84,10 @@ describe("objects of S3", function()
     put("kinds/b", output_of [[printf 'id,name\n2,Bo\n' | bzip2]])
     put("kinds/c.csv", "\x89PNG\r\n\x1a\n\0\0")
     put("kinds/d.gz", "id,name\n3,Cy\n")
-    local writer = assert(io.popen("ls spec/connectors/workbooks/*.xlsx"))
-    local book <close> = assert(io.open(writer:read "l", "rb"))
-    writer:close()
+    local book <close> = assert(io.open("spec/connectors/workbooks/openpyxl.xlsx", "rb"))
     put("book/report", book:read "a")
-    local function read(prefix)
-      local options = { url = direct:format(prefix), every = 0.05, late = 86400 }
+    local function read(prefix, sheet, types)
+      local options = { url = direct:format(prefix), every = 0.05, late = 86400, sheet = sheet, types = types }
       return source_driver.new(require("connectors.s3").source, options, "."):open { once = true }:to_end():close()
     end
     local reader = read "kinds/"
@@ -98,7 +96,9 @@ describe("objects of S3", function()
     assert.matches("kinds/c.csv: the data is binary (a PNG image)", reader.failures[1].reason, 1, true)
     reader = read "book/"
     assert.same({}, reader.failures)
-    assert.is_true(#reader.rows > 0 and reader.rows[1].line == nil)
+    assert.equal("Bo", reader.rows[2].name)
+    assert.same({ { id = "1", at = "08:30:00" }, { id = "2", at = "23:59:59" } },
+      read("book/", "Other", { id = "text" }).rows)
   end)
 
   it("hold to the contract of a source", function()

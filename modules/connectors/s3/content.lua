@@ -71,7 +71,9 @@ local function open_stream(self)
     if not done then return nil, message, code end
   end
   local options <const> = self.settings
-  local settings <const> = { header = options.header, types = options.types, columns = options.columns }
+  local settings <const> = {
+    sheet = options.sheet, header = options.header, types = options.types, columns = options.columns,
+  }
   local stream, message, code = packed.new(self.copy, "xlsx", next(settings) and settings --[[@as any]])
   return stream, message, code == "EUNAVAILABLE" and "ECORRUPT" or code
 end

@@ -23,6 +23,7 @@ source.options = {
     doc = "how far back to check for objects that appear late because their upload was slow. Each object in this "
       .. "period adds 16 bytes to the workflow's stored position",
   },
+  sheet = { type = "string", doc = "name of the Excel worksheet to read (default: the first visible sheet)" },
   record_max = {
     type = "size", default = 16 << 20, doc = "maximum line length; a longer line becomes a failed record",
   },

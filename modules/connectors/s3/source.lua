@@ -33,6 +33,7 @@ local WORKBOOK <const> = { format = "jsonl", encoding = "utf-8" } -- The workboo
 ---@field private content connectors.s3.content? what is in it,
 ---@field private found myco.record.found? what that is,
 ---@field private parser myco.record.parser?
+---@field private cast table? Applies the option `types` to the rows of workbooks.
 ---@field private offset integer and how far it was given away
 ---@field private lines integer
 ---@field private pending string? bytes behind what the batch has
@@ -60,6 +61,11 @@ function M.open(options, context)
   local said = form.said(options)
   local sniff, message, code = record.sniff { options = said }
   if not sniff then return nil, message, code end
+  local cast
+  if options.types and next(options.types) then
+    cast, message, code = context.engine:steps { { "cast", fields = options.types } }
+    if not cast then return nil, "types: " .. message, code end
+  end
   local place
   place, message, code = address.read(options, context.base)
   if not place then return nil, message, code end
@@ -69,7 +75,7 @@ function M.open(options, context)
   local position, stop = context.positions[PART], furthest(context.stops[PART])
   local self = {
     options = options, context = context, client = client, said = said, batch = context.engine:batch(),
-    turn = position and position.turn or 0, looked_ms = -math.huge,
+    turn = position and position.turn or 0, looked_ms = -math.huge, cast = cast,
     finder = finder.new(client, options.prefix or place.prefix, options, position, context.log),
   }
   self.ahead = ahead.new(client, function(object) return self.finder:following(object) end)
@@ -190,6 +196,7 @@ local function read_records(self)
     if self.batch:used() > 0 then
       self.offset, self.lines = self.batch:begin() + self.batch:used(), self.batch:lines()
       note_encoding(self)
+      if self.cast and self.content:is_workbook() then self.cast:run(self.batch) end
       if self.batch:left() == 0 then self.pending = take(self) end -- it shows at once when that was all
       if self.pending == "" then finish(self) end
       return self.batch

@@ -19,6 +19,31 @@ function record.engine(limits) end
 ---@return myco.record.bulk?, string? message, string? code
 function record.bulk(fd, size) end
 
+--- Compiles a regular expression. The syntax is the same as for the `pattern` format. Matching takes linear time.
+---@param pattern string
+---@return myco.record.regex?, string? message, string? code (EINVAL for an invalid pattern)
+function record.regex(pattern) end
+
+--- Returns text as a JSON string, with its quotes. Bytes that are not valid UTF-8 are copied unchanged.
+---@param engine myco.record.engine
+---@param text string
+---@return string
+function record.quote(engine, text) end
+
+--- Returns the input from which a batch's records were parsed, including blank lines and line ends.
+---@param batch myco.record.batch
+---@return string
+function record.input(batch) end
+
+--- A compiled regular expression.
+---@class myco.record.regex
+local regex = {}
+
+--- Returns whether the expression matches anywhere in the text.
+---@param text string
+---@return boolean
+function regex:matches(text) end
+
 --- Creates the parsers, writers, steps and batches of one workflow.
 ---@class myco.record.engine
 local engine = {}

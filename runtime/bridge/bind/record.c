@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "bridge/bind/bind.h"
+#include "bridge/bind/record_text.h"
 #include "record/parser.h"
 
 #define MYCO_LUA_PARSER "mycorrizal.record.parser"
@@ -167,5 +168,6 @@ int myco__open_record(lua_State *L)
     lua_setfield(L, -2, "bulk");
     myco__define_sniff(L);
     lua_setfield(L, -2, "sniff");
+    myco__add_record_text(L);
     return 1;
 }

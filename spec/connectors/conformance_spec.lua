@@ -57,6 +57,18 @@ check("file, as a source,", function()
   end)
 end)
 
+check("journald", function()
+  return conformance.source(function()
+    local journal <const> = require("spec.support.journal").new()
+    return {
+      side = require "connectors.journald", options = { directory = journal.directory }, id = "ID",
+      many = 20000, has = { '"message":"entry 1"' },
+      feed = function(first, last) journal:write_numbered(first, last) end,
+      close = function() journal:close() end,
+    }
+  end)
+end)
+
 check("stdin", function()
   return conformance.source(function()
     local ends = assert(uv.pipe({ nonblock = true }, { nonblock = true }))

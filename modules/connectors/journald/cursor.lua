@@ -1,0 +1,37 @@
+-- Compares journal cursors, such as s=0639…;i=4ece7;b=6c7c…;m=21d4d0;t=4c3a56d7a2b41;x=d3e5610681098c10.
+-- The parts are a sequence ID, the number in that sequence, the boot ID, the monotonic time, the real time and a hash.
+
+local M <const> = {}
+
+local function parts_of(cursor)
+  local parts <const> = {}
+  for name, value in cursor:gmatch "(%a)=(%x+)" do parts[name] = value end
+  return parts
+end
+
+local function difference(a, b) return tonumber(a or "0", 16) - tonumber(b or "0", 16) end
+
+--- Returns a negative number if entry `a` is before entry `b`, 0 if they are the same entry, or a positive number.
+--- An entry gets another cursor when journald moves it from /run to /var, so equal entries can have different cursors.
+---@param a string
+---@param b string
+---@return integer
+function M.compare(a, b)
+  local x <const>, y <const> = parts_of(a), parts_of(b)
+  if x.s == y.s then return difference(x.i, y.i) end
+  if x.b == y.b and x.m == y.m and x.t == y.t and x.x == y.x then return 0 end
+  if x.b == y.b and x.m ~= y.m then return difference(x.m, y.m) end
+  return x.t ~= y.t and difference(x.t, y.t) or 1
+end
+
+--- Returns whether entry `a` is certain to have been read before reading stopped at entry `b`. Times do not prove that,
+--- because the clock can be set back.
+---@param a string
+---@param b string
+---@return boolean
+function M.is_repeated(a, b)
+  local order <const> = M.compare(a, b)
+  return order == 0 or order < 0 and parts_of(a).s == parts_of(b).s
+end
+
+return M

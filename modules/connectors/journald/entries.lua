@@ -1,0 +1,101 @@
+-- Converts the output of `journalctl --output=json` to records.
+--
+-- The lines are edited as text. A pattern such as ,"NAME": cannot match inside a value, where quotes are escaped.
+
+local record <const> = require "mycorrizal.record"
+
+local M <const> = {}
+
+local CURSOR <const> = '"__CURSOR":"([%w=;]+)"'
+local OVERLAP <const> = 512 -- bytes; more than the length of a cursor
+local HEAD <const> = 4096 -- bytes of an oversized entry that its failed record contains
+local SEVERITIES <const> = { [0] = "emerg", "alert", "crit", "err", "warning", "notice", "info", "debug" }
+local BYTES <const> = {}
+for byte = 0, 255 do BYTES[tostring(byte)] = string.char(byte) end
+
+---@class connectors.journald.entry
+---@field json string the record
+---@field cursor string? nil if the line is not a journal entry
+---@field failure string? why the record is a failed record
+
+---@class connectors.journald.decoder
+---@field private engine myco.record.engine
+---@field private size_max integer
+---@field private pieces string[] the start of the current line; of an oversized line, only the latest bytes
+---@field private size integer of the current line
+---@field private head string? the first bytes of an oversized line
+---@field private cursor string? of an oversized line
+local Decoder <const> = {}
+Decoder.__index = Decoder
+
+--- Creates a decoder for the output of one journalctl process.
+---@param engine myco.record.engine
+---@param size_max integer A longer line becomes a failed record.
+---@return connectors.journald.decoder
+function M.decoder(engine, size_max)
+  return setmetatable({ engine = engine, size_max = size_max, pieces = {}, size = 0 }, Decoder)
+end
+
+-- Returns the start of a string field's value, and where the field's name starts.
+local function find_field(line, name, pattern)
+  local key <const> = '"' .. name .. '":'
+  local first, last = line:find(key, 1, true)
+  while first and not line:find("^[{,]", first - 1) do first, last = line:find(key, last, true) end
+  return first and line:match(pattern, last + 1), first
+end
+
+-- journalctl prints a value as a list of bytes if it has a control character, such as a colour code.
+local function restore_text(engine, line)
+  if not line:find('":[', 1, true) then return line end
+  return (line:gsub('([{,]"[%w_]+":)%[(%d[%d,]*)%]', function(key, numbers)
+    local text <const> = numbers:gsub("(%d+),?", BYTES)
+    return utf8.len(text) and key .. record.quote(engine, text) or nil
+  end))
+end
+
+local function decode(engine, raw)
+  local cursor <const> = find_field(raw, "__CURSOR", '^"([%w=;]+)"')
+  local time_us <const> = math.tointeger(tonumber(find_field(raw, "__REALTIME_TIMESTAMP", '^"(%d+)"') or ""))
+  if not cursor or not time_us then return { json = raw } end
+  local line = restore_text(engine, raw)
+  local _, at = find_field(line, "MESSAGE", "^")
+  if at then line = line:sub(1, at) .. "message" .. line:sub(at + #'"MESSAGE') end
+  local severity <const> = SEVERITIES[tonumber(find_field(line, "PRIORITY", '^"(%d)"') or "")]
+  local start <const> = ('{"time":"%s.%06dZ",%s'):format(os.date("!%Y-%m-%dT%H:%M:%S", time_us // 1000000),
+    time_us % 1000000, severity and '"severity":"' .. severity .. '",' or "")
+  return { json = start .. line:sub(2), cursor = cursor }
+end
+
+local function add_piece(self, piece)
+  self.pieces[#self.pieces + 1], self.size = piece, self.size + #piece
+  if self.size <= self.size_max then return end
+  local text <const> = table.concat(self.pieces)
+  self.head = self.head or text:sub(1, math.min(HEAD, self.size_max)):gsub("[\x80-\xff]+$", "")
+  self.cursor, self.pieces = self.cursor or text:match(CURSOR), { text:sub(-OVERLAP) }
+end
+
+local function end_line(self)
+  local entry <const> = self.head and {
+    cursor = self.cursor, json = ('{"__CURSOR":"%s","begin":%s}'):format(
+      self.cursor, record.quote(self.engine, self.head)),
+    failure = ("the journal entry has %d bytes as JSON, which exceeds record_max (%d bytes)"):format(
+      self.size, self.size_max),
+  } or decode(self.engine, table.concat(self.pieces))
+  self.pieces, self.size, self.head, self.cursor = {}, 0, nil, nil
+  return entry
+end
+
+--- Returns the entries that these bytes complete.
+---@param bytes string
+---@return connectors.journald.entry[]
+function Decoder:feed(bytes)
+  local entries <const>, at = {}, 1
+  while true do
+    local line_end <const> = bytes:find("\n", at, true)
+    add_piece(self, bytes:sub(at, (line_end or 0) - 1))
+    if not line_end then return entries end
+    entries[#entries + 1], at = end_line(self), line_end + 1
+  end
+end
+
+return M

@@ -1,0 +1,115 @@
+-- Runs journalctl, and returns the entries that it prints.
+
+local entries <const> = require "connectors.journald.entries"
+local subprocess <const> = require "mycorrizal.connector.subprocess"
+
+local M <const> = {}
+
+local MEMORY <const> = 4 << 30
+local WARNINGS_MAX <const> = 100 -- that are remembered, so that each is logged once
+
+---@class connectors.journald.journalctl
+---@field private base string[] the command without the arguments of a run
+---@field private context table
+---@field private size_max integer
+---@field private warned table<string, true>
+---@field private warnings integer
+---@field private program myco.workflow.partner?
+---@field private decoder connectors.journald.decoder?
+local Journalctl <const> = {}
+Journalctl.__index = Journalctl
+
+--- Prepares to read a journal.
+---@param directory string? (default: the machine's journal)
+---@param size_max integer
+---@param context table
+---@return connectors.journald.journalctl
+function M.new(directory, size_max, context)
+  -- Without --all, journalctl prints null for each value above 4 KiB.
+  local base <const> = { "journalctl", "--no-pager", "--output=json", "--all" }
+  if directory then base[#base + 1] = "--directory=" .. directory end
+  return setmetatable({ base = base, context = context, size_max = size_max, warned = {}, warnings = 0 }, Journalctl)
+end
+
+-- journalctl reports missing permissions and corrupt files only on standard error.
+local function warn(self, line)
+  if self.warned[line] then return end
+  if self.warnings == WARNINGS_MAX then self.warned, self.warnings = {}, 0 end
+  self.warned[line], self.warnings = true, self.warnings + 1
+  self.context.log("warn", "journalctl: " .. line)
+end
+
+--- Starts a run.
+---@param arguments string[]
+---@return true?
+---@return string? message
+---@return string? code
+function Journalctl:start(arguments)
+  local command <const> = table.move(self.base, 1, #self.base, 1, {})
+  local program <const> = subprocess.new {
+    command = table.move(arguments, 1, #arguments, #command + 1, command), folder = "/", memory = MEMORY,
+    environment = { SYSTEMD_COLORS = "0" }, log = function(_, line) warn(self, line) end,
+  }
+  local started <const>, message, code = program:start()
+  if not started then return nil, message, code end
+  self.program, self.decoder = program, entries.decoder(self.context.engine, self.size_max)
+  return true
+end
+
+--- Returns whether a run has started, and has not been read to its end.
+---@return boolean
+function Journalctl:is_running() return self.program ~= nil end
+
+--- Waits for output, and returns its entries, which may be none. Returns nil at the end of the run.
+---@return connectors.journald.entry[]?
+---@return string? message
+---@return string? code
+function Journalctl:read()
+  local program <const> = assert(self.program)
+  local bytes <const> = program:read()
+  if bytes and bytes ~= "" then
+    local found <const> = self.decoder:feed(bytes)
+    for _, entry in ipairs(found) do
+      if not entry.cursor then
+        self:stop()
+        return nil, ("journalctl printed a line that is not a journal entry: %q"):format(entry.json:sub(1, 200)), "EIO"
+      end
+    end
+    return found
+  end
+  local ending <const> = program:epitaph()
+  local status <const> = program.process.status
+  self:stop()
+  if status == 127 then return nil, "cannot find journalctl: install systemd, or add it to PATH", "EINVAL" end
+  if status ~= 0 then return nil, ending, "EIO" end
+  return nil
+end
+
+--- Runs journalctl for a single entry, and returns its cursor, or false if there is no entry.
+---@param ... string? arguments that select the entry (default: the last one)
+---@return string|false|nil
+---@return string? message
+---@return string? code
+function Journalctl:find(...)
+  local _ <close> = setmetatable({}, { __close = function() self:stop() end })
+  local started <const>, problem, kind = self:start { "--lines=1", "--output-fields=PRIORITY", ... }
+  if not started then return nil, problem, kind end
+  local cursor
+  while true do
+    local found <const>, message, code = self:read()
+    if message then return nil, message, code end
+    if not found then return cursor or false end
+    cursor = cursor or found[1] and found[1].cursor
+  end
+end
+
+--- Ends the current run.
+function Journalctl:stop()
+  local program <const> = self.program
+  if not program then return end
+  self.program = nil
+  program.process:kill "sigterm"
+  program:stop()
+end
+
+return M

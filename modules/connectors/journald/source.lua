@@ -1,0 +1,165 @@
+-- Reads the journal from a stored cursor. A position is { cursor, offset }, where `offset` counts the entries.
+--
+-- The source first reads to the end of the journal, and only then starts `journalctl --follow`, which would skip
+-- earlier boots if it had no cursor. It does not use --after-cursor, which skips an unread entry if the cursor's own
+-- entry has been deleted or does not match the filters.
+
+local cursors <const> = require "connectors.journald.cursor"
+local journalctl <const> = require "connectors.journald.journalctl"
+local relative_path <const> = require "mycorrizal.connector.relative_path"
+local task <const> = require "mycorrizal.task"
+local unrepeatable <const> = require "mycorrizal.connector.unrepeatable_source"
+
+local M <const> = {}
+
+local PART <const> = "journal"
+local POLL <const> = "500ms" -- between two runs while the journal has no entry to follow from
+local BATCH_MAX <const> = 256 << 20
+
+---@class connectors.journald.source
+---@field context table
+---@field journalctl connectors.journald.journalctl
+---@field filters string[]
+---@field position { cursor: string?, offset: integer } after the last batch
+---@field stops table[] positions at which a batch must end, the nearest first
+---@field entries connectors.journald.entry[] the latest output of journalctl
+---@field next_entry integer
+---@field is_unsaved boolean the position must be returned, even without records
+---@field is_seeking boolean? the current run has not yet printed an entry after the position
+---@field is_caught_up boolean? a run has reached the end of the journal
+---@field batch myco.record.batch
+---@field parser myco.record.parser
+
+-- Returns the name of an invalid option, and the reason.
+local function check(options)
+  for _, unit in ipairs(options.units or {}) do
+    if type(unit) ~= "string" or not unit:find "^[^*?[%z]+$" then
+      return "units", ("'%s' is not the name of a unit. List each unit by its name: a pattern would miss the units "
+        .. "that start later"):format(tostring(unit))
+    end
+  end
+  for _, match in ipairs(options.match or {}) do
+    if type(match) ~= "string" or not match:find "^_?[A-Z][A-Z0-9_]*=[^%z]*$" then
+      return "match", ("'%s' must have the form FIELD=value, with the name of the field in capital letters"):format(
+        tostring(match))
+    end
+  end
+end
+
+function M.check(step) return check(step.options) end
+
+local function filters_of(options)
+  local filters <const> = { options.priority and "--priority=" .. options.priority }
+  for _, unit in ipairs(options.units or {}) do filters[#filters + 1] = "--unit=" .. unit end
+  return table.move(options.match or {}, 1, #(options.match or {}), #filters + 1, filters)
+end
+
+local function journal_of(options, context)
+  return journalctl.new(options.directory and relative_path(options.directory, context), options.record_max, context)
+end
+
+function M.open(options, context)
+  local _, problem = check(options)
+  if problem then return nil, problem, "EINVAL" end
+  local journal <const>, stored <const> = journal_of(options, context), context.positions[PART]
+  local position = stored or { offset = 0 }
+  if position.cursor or not stored and context.start == "now" then
+    local found <const>, message, code = journal:find(position.cursor and "--cursor=" .. position.cursor)
+    if found == nil then return nil, message, code end
+    if not stored then
+      position = { offset = 0, cursor = found or nil }
+    elseif not found or cursors.compare(found, position.cursor) ~= 0 then
+      context.log("warn", "the journal no longer contains the last entry that was read, so later entries may have been "
+        .. "deleted unread. To retain more entries, raise SystemMaxUse in journald.conf")
+    end
+  end
+  ---@type connectors.journald.source
+  return {
+    context = context, journalctl = journal, filters = filters_of(options), position = position, entries = {},
+    next_entry = 1, stops = unrepeatable.stops(context, PART), is_unsaved = not stored and context.start == "now",
+    batch = context.engine:batch(BATCH_MAX), parser = assert(context.engine:parser "jsonl"),
+  }
+end
+
+local function deliver(self, entries, position)
+  local batch <const>, lines <const> = self.batch, {}
+  for row, entry in ipairs(entries) do lines[row] = entry.json .. "\n" end
+  batch:turn()
+  batch:seek(0, 0)
+  local done, message = batch:fill(table.concat(lines))
+  if done then done, message = self.parser:parse(batch, true) end
+  if not done then return nil, "cannot build records from the journal's entries: " .. message, "EINVAL" end
+  for row, entry in ipairs(entries) do
+    if entry.failure then batch:fail(row, entry.failure) end
+  end
+  self.position, self.is_unsaved = position, false
+  return batch, PART, position
+end
+
+-- A run starts with the entry at the cursor, which has been delivered.
+local function skip_delivered(self)
+  local cursor <const> = self.position.cursor
+  while self.is_seeking and self.entries[self.next_entry] do
+    self.is_seeking = cursor ~= nil and cursors.is_repeated(self.entries[self.next_entry].cursor, cursor)
+    if self.is_seeking then self.next_entry = self.next_entry + 1 end
+  end
+end
+
+local function take(self)
+  local taken <const>, stop <const>, size = {}, self.stops[1], 0
+  while self.entries[self.next_entry] and size < self.context.batch_size do
+    local entry <const> = self.entries[self.next_entry]
+    local order <const> = not stop and -1 or stop.cursor and cursors.compare(entry.cursor, stop.cursor) or 1
+    if order <= 0 then taken[#taken + 1], size, self.next_entry = entry, size + #entry.json, self.next_entry + 1 end
+    if order >= 0 then return deliver(self, taken, table.remove(self.stops, 1)) end
+  end
+  -- If the filters have changed, there can be more entries before a stop than there were.
+  local offset <const> = math.min(self.position.offset + #taken, stop and stop.offset - 1 or math.maxinteger)
+  return deliver(self, taken, { offset = offset, cursor = taken[#taken].cursor })
+end
+
+local function start(self)
+  local arguments <const>, cursor <const> = { "--no-tail" }, self.position.cursor
+  if cursor then arguments[2] = "--cursor=" .. cursor end
+  if self.is_caught_up then
+    if cursor then arguments[3] = "--follow" else task.sleep(POLL) end
+  end
+  self.is_seeking = true
+  return self.journalctl:start(table.move(self.filters, 1, #self.filters, #arguments + 1, arguments))
+end
+
+function M.read(self)
+  if self.is_unsaved then return deliver(self, {}, self.position) end
+  while true do
+    skip_delivered(self)
+    if self.entries[self.next_entry] then return take(self) end
+    if not self.journalctl:is_running() then
+      -- The entries of the remaining stops have been deleted.
+      if self.is_caught_up and self.stops[1] then return deliver(self, {}, table.remove(self.stops, 1)) end
+      if self.is_caught_up and self.context.once then return nil end
+      local started <const>, message, code = start(self)
+      if not started then return nil, message, code end
+    end
+    local entries <const>, message, code = self.journalctl:read()
+    self.entries, self.next_entry = entries or {}, 1
+    if not entries then self.is_caught_up = not message end
+    if message then return nil, message, code end
+  end
+end
+
+--- Returns the position after the last entry that is older than a time.
+function M.since(options, context, time_ms)
+  local time_us <const> = math.max(0, math.floor(time_ms * 1000) - 1)
+  local cursor <const>, message, code = journal_of(options, context):find(
+    "--reverse", ("--until=@%d.%06d"):format(time_us // 1000000, time_us % 1000000))
+  if cursor == nil then return nil, message, code end
+  return { [PART] = { offset = 0, cursor = cursor or nil } }
+end
+
+function M.waits_for(self)
+  return self.is_caught_up and not self.position.cursor and "a matching entry in the journal" or nil
+end
+
+function M.close(self) self.journalctl:stop() end
+
+return M

@@ -33,6 +33,8 @@ struct csv {
     uint32_t width, shape;
     bool reads;             /* a column has a reading or a type */
     bool cr_ends;           /* Rows end with CR. */
+    uint32_t data_line;     /* Rows above this line are not part of the table. 0: there are none. */
+    uint32_t header_line;   /* The header's line, if the header is among those rows. */
     struct rec_csv_row row; /* for those that are read with care */
 };
 
@@ -78,11 +80,11 @@ static int take_header(struct csv *csv, const struct rec_batch *batch, struct my
 
 /* ── Rows ── */
 
-static void undouble(struct csv *csv, struct rec_batch *batch, struct rec_cell *cell)
+static void undouble(struct csv *csv, struct rec_batch *batch, struct rec_cell *cell, bool quoted)
 {
     uint8_t *out = rec_batch_reserve(batch, cell->size);
     if (!out) return;
-    cell->size = rec_csv_plain(out, batch->data + cell->at, cell->size, &csv->style);
+    cell->size = rec_csv_plain(out, batch->data + cell->at, cell->size, quoted, &csv->style);
     cell->at = rec_batch_made(batch, cell->size);
 }
 
@@ -96,7 +98,7 @@ static inline void put_field(struct csv *csv, struct rec_batch *batch, uint32_t 
         .type = REC_STRING,
         .flags = REC_MADE | REC_UNTYPED,
         .id = csv->columns[column].id};
-    if (doubled) undouble(csv, batch, cell);
+    if (doubled) undouble(csv, batch, cell, quoted);
     if (!size && (!quoted || csv->style.quotes_all)) cell->type = REC_NULL;
     if (size == 2 && !quoted && memcmp(batch->data + at, "\\N", 2) == 0) cell->type = REC_NULL;
 }
@@ -210,6 +212,26 @@ static uint32_t count_fields(const struct csv *csv)
     return count;
 }
 
+static bool is_above_table(const struct csv *csv, const struct rec_batch *batch, uint32_t at)
+{
+    return csv->data_line && batch->lines < csv->data_line &&
+           rec_line_number(batch, at) < csv->data_line;
+}
+
+/* Reports the row that was just read as a failed record, unless it is the header. */
+static void reject_above_table(const struct csv *csv, struct rec_batch *batch, uint32_t from)
+{
+    if (rec_line_number(batch, from) == csv->header_line) return;
+    uint32_t start = csv->header_line ? csv->header_line : csv->data_line;
+    struct rec_row *row = add_row(batch, from, csv->row.end);
+    if (row)
+        rec_fail(batch, row,
+            "this row is above the table that starts in row %u, and may belong to another table; "
+            "set "
+            "header = %u to skip the rows above it, or save each table in its own file",
+            start, start);
+}
+
 /* 1: passed a row; 0: it is cut; or an error of the whole input. */
 static int careful_row(
     struct csv *csv, struct rec_batch *batch, uint32_t *at, bool is_end, struct myco_err *err)
@@ -222,6 +244,10 @@ static int careful_row(
         return myco_err(err, MYCO_ENOMEM, "out of memory while reading a CSV row");
     *at = csv->row.end;
     if (result == REC_ROW_WHOLE && rec_csv_is_blank(&csv->row, &csv->style, batch->data)) return 1;
+    if (is_above_table(csv, batch, from)) {
+        reject_above_table(csv, batch, from);
+        return 1;
+    }
     if (result == REC_ROW_BROKEN) {
         if (!csv->columns)
             return myco_err(err, MYCO_EINVAL, "the CSV header is malformed: %s", csv->row.wrong);
@@ -313,6 +339,8 @@ static bool regular_rows(struct csv *csv, struct rec_batch *batch, uint32_t *at)
         uint64_t ends = rec_mask_of(block, csv->style.separator) | lines;
         uint64_t quotes = csv->style.quote ? rec_mask_of(block, csv->style.quote) : 0;
         uint64_t escaped = rec_mask_escaped(block);
+        /* In such a dialect, a double quote is an ordinary character, which JSON must escape. */
+        if (csv->style.quote != '"') escaped |= rec_mask_of(block, '"');
         if (batch->input - from < 64) {
             uint64_t there = (1ull << (batch->input - from)) - 1;
             quotes &= there, ends &= there, high &= there;
@@ -356,7 +384,7 @@ static int parse(
     if (csv->cr_ends) rec_csv_convert_cr(&csv->style, batch->data, at, batch->input, is_end);
     while (result > 0 && at < batch->input && !batch->failed) {
         bool is_regular = csv->columns && !csv->style.trims && !csv->style.escape &&
-                          regular_rows(csv, batch, &at);
+                          !is_above_table(csv, batch, at) && regular_rows(csv, batch, &at);
         if (is_regular && !is_end && batch->input - at <= REC_ROW_SIZE_MAX) break;
         if (at < batch->input) result = careful_row(csv, batch, &at, is_end, err);
     }
@@ -413,6 +441,7 @@ static int set_type(struct csv *csv, const struct rec_option *option, struct myc
 struct options {
     char *separator, *quote, *escape;
     bool trim, quotes_all, cr_ends;
+    uint32_t data_line, header_line;
 };
 
 static int check_letter(const char *value, struct myco_err *err)
@@ -434,6 +463,10 @@ static const struct myco_option single[] = {
         .doc = "whether all CSV fields are quoted; if so, an empty quoted field is read as null"},
     {"cr_ends", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, cr_ends),
         .doc = "whether a carriage return without a line feed ends a row"},
+    {"data_line", MYCO_OPTION_U64, MYCO_OPTION_AT(struct options, data_line),
+        .doc = "number of the first line of data; the rows above it become failed records"},
+    {"header_line", MYCO_OPTION_U64, MYCO_OPTION_AT(struct options, header_line),
+        .doc = "with `data_line`, the number of the header's line, which is skipped"},
     {0}};
 static const char *const several[] = {"columns", "read", "types", NULL};
 
@@ -466,6 +499,8 @@ static int configure(struct csv *csv, struct rec_options given, struct myco_err 
         .trims = options.trim,
         .quotes_all = options.quotes_all};
     csv->cr_ends = options.cr_ends;
+    csv->data_line = options.data_line;
+    csv->header_line = options.header_line;
     myco_options_release(single, &options);
     return add_columns(csv, given, err);
 }

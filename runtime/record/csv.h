@@ -48,8 +48,8 @@ void rec_csv_release(struct rec_csv_row *row);
 bool rec_csv_is_blank(
     const struct rec_csv_row *row, const struct rec_csv_style *style, const uint8_t *text);
 /* Copies a field as it is meant, its doubled quotes single; returns its size. */
-uint32_t rec_csv_plain(
-    uint8_t *out, const uint8_t *text, uint32_t size, const struct rec_csv_style *style);
+uint32_t rec_csv_plain(uint8_t *out, const uint8_t *text, uint32_t size, bool quoted,
+    const struct rec_csv_style *style);
 
 /* Appends the names of the columns, as slices: without spaces around them, and each once. One that has
  * none is called column_2, by its place; so are all when there is no header. */

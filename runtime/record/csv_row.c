@@ -244,8 +244,8 @@ bool rec_csv_is_blank(
     return true;
 }
 
-uint32_t rec_csv_plain(
-    uint8_t *out, const uint8_t *text, uint32_t size, const struct rec_csv_style *style)
+uint32_t rec_csv_plain(uint8_t *out, const uint8_t *text, uint32_t size, bool quoted,
+    const struct rec_csv_style *style)
 {
     uint8_t *to = out,
             escaped[] = {style->quote, style->escape, style->separator, '\n', '\r', '\t'};
@@ -255,8 +255,11 @@ uint32_t rec_csv_plain(
             text += *text == style->quote; /* the second of two */
             continue;
         }
-        if (*text == style->escape && text + 1 < end && memchr(escaped, text[1], sizeof escaped))
-            text++;
+        bool is_pair =
+            text + 1 < end &&
+            (*text == style->escape ? memchr(escaped, text[1], sizeof escaped) != NULL
+                                    : quoted && *text == style->quote && text[1] == style->quote);
+        text += is_pair;
         *to++ = *text;
     }
     return (uint32_t)(to - out);
@@ -318,7 +321,7 @@ static void add_column_name(struct myco_buf *names, const struct rec_csv_field *
     if (field && myco_buf_reserve(&plain, field->size + 1)) {
         end = field->size;
         if (field->doubled)
-            end = rec_csv_plain(plain.data, text + field->at, field->size, style);
+            end = rec_csv_plain(plain.data, text + field->at, field->size, field->quoted, style);
         else if (end)
             memcpy(plain.data, text + field->at, end);
         while (begin < end && is_space(plain.data[begin])) begin++;

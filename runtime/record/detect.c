@@ -389,6 +389,7 @@ static int find_table(struct rec_sniff *sniff, struct myco_slice text, bool is_e
 {
     int result = rec_table_find(&sniff->table, text, is_end, &sniff->err);
     if (result <= 0) return result;
+    if (sniff->table.has_data_above) return 1; /* The parser starts at the top, to report them. */
     sniff->begin = rec_batch_origin(&sniff->batch, sniff->table.begin);
     sniff->lines = rec_line_number(&sniff->batch, sniff->table.begin) - 1;
     return 1;
@@ -424,6 +425,13 @@ static int add_type(struct rec_sniff *sniff, const struct rec_option *option)
         (const char *)option->key.data, names);
 }
 
+static void add_number(struct rec_sniff *sniff, const char *name, uint64_t number)
+{
+    char text[24];
+    snprintf(text, sizeof text, "%llu", (unsigned long long)number);
+    add_text(sniff, name, "", text);
+}
+
 static int begin_rows(struct rec_sniff *sniff)
 {
     add_style(sniff);
@@ -436,6 +444,10 @@ static int begin_rows(struct rec_sniff *sniff)
     const struct rec_option *type;
     for (size_t cursor = 0; (type = rec_options_next(sniff->input.given, "types", &cursor));)
         if ((result = add_type(sniff, type)) < 0) return result;
+    if (sniff->table.has_data_above) {
+        add_number(sniff, "data_line", rec_line_number(&sniff->batch, sniff->table.begin));
+        add_number(sniff, "header_line", sniff->table.header_line);
+    }
     sniff->batch.used = sniff->table.begin;
     rec_batch_turn(&sniff->batch);
     sniff->stage = ROWS;
@@ -556,6 +568,9 @@ static void say_table(struct rec_found *found, const struct rec_table *table)
         say(found, ", header in row %u", table->header_line);
     else
         say(found, ", no header");
+    if (table->skipped)
+        say(found, ", %u row%s above the table %s", table->skipped, table->skipped == 1 ? "" : "s",
+            table->has_data_above ? "rejected" : "skipped");
 }
 
 static void say_readings(struct rec_found *found, const bool there[REC_READINGS])

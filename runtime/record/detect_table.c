@@ -12,7 +12,7 @@
 #include "record/datetime.h"
 #include "record/locale_values.h"
 
-enum { ROWS_MAX = 200 };
+enum { ROWS_MAX = 200, TITLES_MAX = 20 };
 
 struct look { /* at one row that is not blank */
     uint32_t from, line;
@@ -356,6 +356,34 @@ static uint32_t find_start(struct rows *rows)
     return find_first(rows);
 }
 
+/* Whether a row is a comment, a title of several words, or a label such as "Account:" with its value. */
+static bool is_remark(struct rows *rows, uint32_t index)
+{
+    const struct look *look = &rows->looks->row[index];
+    if (begins_with_mark(rows, index)) return true;
+    if (look->broken) return false;
+    const struct rec_csv_field *field = read_row(rows, index)->fields;
+    const uint8_t *at = (const uint8_t *)rows->text.data + field->at;
+    uint32_t size = field->size;
+    while (size && at[size - 1] == ' ') size--;
+    if (size && at[size - 1] == ':') return true;
+    return look->filled == 1 && memchr(at, ' ', size) && !is_value(at, size);
+}
+
+/* Whether the rows above the table may be data: two similar, adjacent rows are not remarks, or there are too
+ * many rows for a title. */
+static bool has_data_above(struct rows *rows, uint32_t first)
+{
+    uint32_t unmarked = 0;
+    for (uint32_t i = 0; i < first; i++) {
+        const struct look *look = &rows->looks->row[i];
+        bool has_next = i + 1 < first && !look->apart && (look->filled > 1) == (look[1].filled > 1);
+        if (has_next && !is_remark(rows, i) && !is_remark(rows, i + 1)) return true;
+        unmarked += !begins_with_mark(rows, i);
+    }
+    return unmarked > TITLES_MAX;
+}
+
 /* Gives the row that is the header, or the first one that is data. */
 static uint32_t find_columns(struct rows *rows)
 {
@@ -366,6 +394,8 @@ static uint32_t find_columns(struct rows *rows)
     bool has_header =
         table->header == REC_HEADER_IS_THERE ||
         (table->header == REC_HEADER_FIND && !table->names.size && !is_data(rows, first));
+    table->skipped = first;
+    table->has_data_above = has_data_above(rows, first);
     const struct rec_csv_row *header = read_row(rows, first);
     table->begin = has_header ? header->end : look->from;
     table->header_line = has_header ? look->line : 0;

@@ -15,6 +15,9 @@ struct rec_table {
     uint32_t width;
     uint32_t begin;       /* of the first row that is data */
     uint32_t header_line; /* counted from 1; 0: there is none */
+    uint32_t skipped;     /* The number of rows above the table that were taken for titles. */
+    bool
+        has_data_above; /* Those rows resemble a table, so they must be reported as failed records. */
     bool
         is_sure; /* each row has as many fields, and more than one; with two by a comma, names are above
                      values */

@@ -37,7 +37,8 @@ static const char *fields(
         struct rec_cell value = {.type = REC_STRING, .at = text.at + field.at, .size = field.size};
         uint8_t *out = field.doubled ? rec_batch_reserve(batch, field.size) : NULL;
         if (out) {
-            value.size = rec_csv_plain(out, batch->data + value.at, value.size, &form->style);
+            value.size =
+                rec_csv_plain(out, batch->data + value.at, value.size, field.quoted, &form->style);
             value.at = rec_batch_made(batch, value.size);
         }
         struct rec_cell *cell = rec_field(batch, row, form->ids[i]);

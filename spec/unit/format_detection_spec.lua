@@ -133,6 +133,22 @@ describe("format detection", function()
     end
   end)
 
+  it("reports the rows of a table above a wider table as failed records", function()
+    local wide <const> = "sku,qty,price\nx,1,2\ny,3,4\nz,5,6\nw,7,8\n"
+    for above, count in pairs {
+      ["name,city\nAl,Bonn\nBo,Rome\n\n"] = 3, ["\u{feff}name,city\r\nAl,Bonn\r\n\r\n"] = 2, ["1,a\n2,b\n\n"] = 2,
+      ['name,note,\nAl,"a\nb",\n,,\n'] = 2, ["name\nAl\nBo\n\n"] = 3, ["Al,,\nBo,,\n"] = 2,
+      ["Sales in May\nAll regions\n\n"] = 0, ["Report\nFrom:,May\nTo:,June\n\n"] = 0, ["#a,b\n#c,d\n\n"] = 0,
+    } do
+      local rows, reasons = read("a.csv", above .. wide)
+      assert.same({ 4, "x", count }, { #rows, rows[1].sku, #reasons }, above)
+      assert.matches("above the table " .. (count > 0 and "rejected" or "skipped"), detect("a.csv", above .. wide).says)
+    end
+    local text <const> = "name,city\nAl,Bonn\n\n" .. wide
+    assert.matches("set header = 4", select(2, read("a.csv", text))[1])
+    assert.same({}, (select(2, read("a.csv", text, { header = 4 }))))
+  end)
+
   it("applies the specified column types", function()
     local types = { n = "integer", sum = "number", ok = "boolean", code = "text", day = "date" }
     local rows, reasons = read("a.csv", 'n,sum,ok,code,day\n007,"1,5",yes,1.234,20-10-12\nx,2,no,1,21-10-12\n',

@@ -55,18 +55,21 @@ static const struct sample samples[] = {
         "@9"},
     {"a mark, a title and an empty row", "a.csv",
         "\xef\xbb\xbfSales,,\n\nname,2023,2024\nAna,1,2\n",
-        "UTF-8, separator ,, header in row 3; columns=name columns=2023 columns=2024 @27"},
+        "UTF-8, separator ,, header in row 3, 1 row above the table skipped; columns=name "
+        "columns=2023 columns=2024 @27"},
     {"names of groups above those of columns", "a.csv", "About,Values,\nid,n,m\nx,1,2\n",
-        "ASCII, separator ,, header in row 2; columns=id columns=n columns=m @21"},
+        "ASCII, separator ,, header in row 2, 1 row above the table skipped; columns=id columns=n "
+        "columns=m @21"},
     {"a bank's remarks", "a.csv",
         "Account:;DE12;\n\nFrom:;01.01.2023;\nTo:;31.01.2023;\n\nDate;Payee;Sum;\n05.01.2023;Ana;-"
         "1.012,50;\n"
         "07.01.2023;Bo;-3,20;\n",
-        "ASCII, separator ;, header in row 6, dates day first, decimal comma; columns=Date "
+        "ASCII, separator ;, header in row 6, 3 rows above the table skipped, dates day first, "
+        "decimal comma; columns=Date "
         "columns=Payee "
         "columns=Sum read1=dmy read3=comma @67"},
     {"an export's remarks; one column", "a.csv", "# Exported: today\nn\n1\n2\n",
-        "ASCII, separator ,, header in row 2; columns=n @20"},
+        "ASCII, separator ,, header in row 2, 1 row above the table skipped; columns=n @20"},
     {"commas in a text without quotes make no table", "a.csv", "x\nhello, world\nbye, moon\n",
         "ASCII, separator ,, header in row 1; trim=true columns=x @2"},
     {"a hundred thousands, and whole numbers", "a.csv", NULL,

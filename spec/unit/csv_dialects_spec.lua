@@ -1,0 +1,50 @@
+-- Catches a table that yields invalid JSON, or other values than Python's csv module reads. CSV_SEED and CSV_COUNT
+-- select other or more random tables.
+
+local form <const> = require "mycorrizal.connector.format_detection"
+local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
+local record <const> = require "mycorrizal.record"
+
+local SEED <const>, COUNT <const> = os.getenv "CSV_SEED" or "1", os.getenv "CSV_COUNT" or "4"
+
+-- Parses the text in two pieces, and decodes the JSON that a destination would get. Null becomes an empty string,
+-- because Python does not distinguish the two.
+local function read(text, options, cut)
+  local engine <const>, rows <const> = record.engine(), {}
+  local batch <const>, parser <const> = engine:batch(), assert(engine:parser("csv", options))
+  for i, piece in ipairs { text:sub(1, cut), text:sub(cut + 1) } do
+    batch:turn()
+    assert(batch:fill(piece))
+    assert(parser:parse(batch, i == 2))
+    assert.same({}, batch:failures(), text)
+    for line in batch:json():gmatch "[^\n]+" do
+      local row <const> = assert(json.decode(line))
+      for name, value in pairs(row) do row[name] = value == json.null and "" or value end
+      rows[#rows + 1] = row
+    end
+  end
+  return rows
+end
+
+describe("a table", function()
+  it("yields valid JSON with the values that Python reads, in every dialect", function()
+    local made <const> = helper.run_program { "/usr/bin/python3", "spec/support/csv_samples.py", SEED, COUNT }
+    assert(made.status == 0 and made.out ~= "", made.err)
+    for line in made.out:gmatch "[^\n]+" do
+      local sample <const> = json.decode(line)
+      for _, cut in ipairs { #sample.text, #sample.text // 2, #sample.text // 3 } do
+        assert.same(sample.rows, read(sample.text, sample.options, cut), line)
+      end
+    end
+  end)
+
+  it("whose quotes are detected as ordinary characters cannot override a field", function()
+    local text <const> = 'id\tt\n1\t"Heroes" live\n2\t","id":"999\n'
+    local found <const> = assert(form.find_out("a.tsv", function(size, offset)
+      return text:sub(offset + 1, offset + size)
+    end, {}, nil, true, true))
+    assert.same({ { id = "1", t = '"Heroes" live' }, { id = "2", t = '","id":"999' } },
+      read(text:sub(found.begin + 1), found.options, 0))
+  end)
+end)

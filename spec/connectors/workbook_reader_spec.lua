@@ -53,6 +53,12 @@ describe("the workbook reader", function()
     assert.matches('^{"name":"Ada".*"column_5":"again".*"name":"Cy"', (read "margin"))
   end)
 
+  it("does not take a table above a wider table for remarks", function()
+    assert.matches("may be another table: set header = 4", (select(2, read "two-tables")))
+    assert.matches('^{"sku":"x"', (read("two-tables", { header = 4 })))
+    assert.matches('^{"sku":"x"', (read "labels"))
+  end)
+
   it("obeys `header` and `columns`", function()
     assert.equal('{"Bo":"Cy","Lyon":"Rom","69001":"?"}\n', (read("title", { header = 5 })))
     assert.matches('^{"a":"Report","column_2":null', (read("title", { header = false, columns = { "a" } })))

@@ -26,15 +26,19 @@ MAKERS = [
     lambda: dt.date(1950, 1, 1) + dt.timedelta(days=random.randrange(40000)),
     lambda: dt.time(random.randrange(24), random.randrange(60), 1),
     lambda: dt.timedelta(seconds=random.randrange(1, 10**6)),
+    lambda: dt.datetime(1950, 1, 1) + dt.timedelta(milliseconds=random.randrange(4 * 10**12)),
+    lambda: dt.datetime(random.randint(1950, 2050), 12, 31, 23, 59, 59, random.randrange(1000) * 1000),
+    lambda: dt.time(0, random.randrange(60), 1, random.randrange(1000) * 1000),
+    lambda: dt.timedelta(milliseconds=random.randrange(1, 10**9)),
 ]
 
 
 def plain(value):
     if isinstance(value, dt.timedelta):
-        seconds = round(value.total_seconds())
-        return f"{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}"
+        seconds, rest = divmod(round(value.total_seconds() * 1000), 1000)
+        return f"{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}.{rest:03}".rstrip("0").rstrip(".")
     if isinstance(value, (dt.datetime, dt.time)):
-        return value.isoformat().removesuffix("T00:00:00")
+        return value.isoformat(timespec="milliseconds").rstrip("0").rstrip(".").removesuffix("T00:00:00")
     return value
 
 
@@ -54,6 +58,8 @@ for number in range(int(sys.argv[3])):
 for name, rows in {
     "title": [["Report"], ["Printed by", "Ada"], [], ["name", "city", "zip"], ["Bo", "Lyon", 69001], ["Cy", "Rom", "?"]],
     "margin": [["name", "city"], ["Ada", "Bonn"], ["Bo", "Lyon", "moved", "ask", "again"], ["Cy", "Oslo"]],
+    "two-tables": [["name", "city"], ["Al", "Bonn"], [], ["sku", "qty", "price"], ["x", 1, 2], ["y", 3, 4]],
+    "labels": [["Account:", "DE12"], ["Owner:", "Ada"], [], ["sku", "qty", "price"], ["x", 1, 2]],
     "headless": [["Ada", 1], ["Bo", 2]],
     "years": [["Sales"], ["land", 2024, 2025], ["FR", 5, 6]],
 }.items():

@@ -73,6 +73,30 @@ function M.find(rows, is_certain)
   return found or (is_certain or is_header(rows[1], rows[2])) and 1 or nil
 end
 
+-- Whether a row is blank, a comment, a title of several words, or a label such as "Account:" with its value.
+local function is_remark(row)
+  for column = 1, row.last do
+    local value <const> = row.values[column]
+    if value and value:find "%S" then
+      return value:find "^#" or value:find ":%s*$" or row.filled == 1 and value:find "%S %S"
+    end
+  end
+  return true
+end
+
+--- Returns whether the rows above a header may be data: two adjacent rows are not remarks.
+---@param rows myco.io.xlsx_row[]
+---@param index integer The header.
+---@return boolean
+function M.has_data_above(rows, index)
+  for i = 2, index - 1 do
+    local row <const>, above <const> = rows[i], rows[i - 1]
+    local is_alike <const> = math.min(row.filled, 2) == math.min(above.filled, 2) -- A title is not part of a table.
+    if row.number == above.number + 1 and is_alike and not is_remark(row) and not is_remark(above) then return true end
+  end
+  return false
+end
+
 --- Returns distinct column names. A column without a name is called column_N.
 ---@param given table<integer, string>
 ---@param width integer

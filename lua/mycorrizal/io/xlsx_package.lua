@@ -12,7 +12,6 @@ local EXPANSION_MAX <const>, EXPANSION_FREE <const> = 200, 16 << 20 -- Smaller p
 
 ---@class myco.io.xlsx_format A number format that shows a date, a time or a duration.
 ---@field kind "date"|"time"|"duration"
----@field per_second integer 1000 if it shows fractions of a second, otherwise 1.
 
 ---@class myco.io.xlsx_package
 ---@field strings string[]
@@ -122,13 +121,10 @@ end
 ---@return myco.io.xlsx_format|false
 local function parse_format(code)
   local shown = code:gsub('"[^"]*"', ""):gsub("[\\_*].", ""):match("^[^;]*"):lower()
-  local per_second <const> = shown:find "s%]?%.0" and 1000 or 1
-  if shown:find "%[hh?%]" or shown:find "%[mm?%]" or shown:find "%[ss?%]" then
-    return { kind = "duration", per_second = per_second }
-  end
+  if shown:find "%[hh?%]" or shown:find "%[mm?%]" or shown:find "%[ss?%]" then return { kind = "duration" } end
   shown = shown:gsub("%[[^%]]*%]", "")
   if not shown:find "[dmyhs]" then return false end
-  return { kind = not shown:find "[dy]" and shown:find "[hs]" and "time" or "date", per_second = per_second }
+  return { kind = not shown:find "[dy]" and shown:find "[hs]" and "time" or "date" }
 end
 
 local BUILT_IN <const> = {} -- Section 18.8.30 of part 1.

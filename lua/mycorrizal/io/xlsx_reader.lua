@@ -53,27 +53,27 @@ end
 
 -- ── Cells ──
 
-local function clock_of(units, per_second)
-  local seconds <const>, rest <const> = units // per_second, units % per_second
+local function clock_of(milliseconds)
+  local seconds <const>, rest <const> = milliseconds // 1000, milliseconds % 1000
   local clock <const> = ("%02d:%02d:%02d"):format(seconds // 3600, seconds // 60 % 60, seconds % 60)
   return rest > 0 and (("%s.%03d"):format(clock, rest):gsub("0+$", "")) or clock
 end
 
--- Returns nil for a number that is not a valid date.
+-- Returns nil for a number that is not a valid date. Times keep their milliseconds, even if the format hides them.
 local function date_of(serial, format, is_1904)
   if math.abs(serial) >= SERIAL_MAX then return nil end
-  local per_day <const> = DAY_SECONDS * format.per_second
+  local per_day <const> = DAY_SECONDS * 1000
   local total <const> = math.floor(math.abs(serial) * per_day + 0.5)
   -- A time of day in the first year of the calendar is a sum of hours, not a date.
   if format.kind == "duration" or format.kind == "time" and serial < 366 then
-    return (serial < 0 and total > 0 and "-" or "") .. clock_of(total, format.per_second)
+    return (serial < 0 and total > 0 and "-" or "") .. clock_of(total)
   end
   if serial < 0 then return nil end
   local days, units = total // per_day, total % per_day
-  if days == 0 then return clock_of(units, format.per_second) end
+  if days == 0 then return clock_of(units) end
   if days < 60 and not is_1904 then days = days + 1 end -- Excel counts 29 February 1900, which did not exist.
   local day <const> = os.date("!%Y-%m-%d", (days + (is_1904 and SINCE_1904 or SINCE_1900)) * DAY_SECONDS)
-  return units == 0 and day or ("%sT%s"):format(day, clock_of(units, format.per_second))
+  return units == 0 and day or ("%sT%s"):format(day, clock_of(units))
 end
 
 -- Integers keep all their digits. Fractions get the 15 digits that a spreadsheet shows.
@@ -240,7 +240,11 @@ local function find_names(self)
     end
   elseif settings.header ~= false and head[1] then
     index = headers.find(head, settings.header == true)
-    if index and index > 1 then
+    if index and headers.has_data_above(head, index) then
+      self.rows = {}
+      return fail(self, ("the rows above the header in row %d may be another table: set header = %d to skip them, or "
+        .. "move each table to its own sheet"):format(head[index].number, head[index].number))
+    elseif index and index > 1 then
       log(self, "info", "the header is in row %d, and the rows above it are skipped. To choose another row, set "
         .. "`header`", head[index].number)
     end

@@ -55,11 +55,34 @@ describe("an output", function()
     for name, case in pairs {
       ["a.csv"] = { '{"a":1}\n', '{"a":3,"b":4}\n' }, ["a.gz"] = { '{"a":1}\n', '{"a":3,"b":4}\n' },
       ["a.parquet"] = { '{"a":1}\n', '{"a":3,"b":4}\n' }, ["b.csv"] = { "b;a\n2;1", "\n4;3\n" },
+      ["header.csv"] = { "b;a\n", "4;3\n" }, ["unclear.csv"] = { "a,b\né,23.824\n", "3,4\n" },
+      ["a.log"] = { "[INFO] started\n", '{"a":3,"b":4}\n' },
     } do
       helper.write(folder .. "/" .. name, case[1])
       write({ path = name }, '{"a":3,"b":4}\n')
       assert.equal(case[1] .. case[2], shell("cat " .. name))
       forget()
+    end
+  end)
+
+  it("rejects a file in which it would mix formats or encodings, and leaves it alone", function()
+    for _, case in ipairs {
+      { "a.csv", "a,b\n\xf6,1\n", "windows%-1252" }, { "a.csv", "\xf6,b\n", "windows%-1252" },
+      { "a.csv", "a,b\n" .. ("x,1\n"):rep(50000) .. "\xf6,1\n", "not in UTF%-8" },
+      { "a.json", '[{"a":0}]\n', "JSON document" }, { "a.json", "[]", "JSON document" },
+      { "a.json", "[\n 1,\n 2\n]\n", "JSON document" }, { "a.json", '{\n "a": 0\n}\n', "JSON document" },
+      { "a.csv", '[{"a":0}]\n', "JSON document" }, { "a.txt", "a;b\nx;1\n", "CSV table" },
+      { "a.jsonl", "\xff\xfe{\0}\0\n\0", "utf%-16" }, { "a.txt", '{"a":0}\n', "JSON Lines", "csv" },
+    } do
+      local options <const> = { path = case[1], format = case[4] }
+      helper.write(folder .. "/" .. case[1], case[2])
+      local output <const> = assert(open(options))
+      assert.matches("cannot append to .*" .. case[3], (select(2, output:write { { a = "ü" } })))
+      output:close()
+      assert.equal(case[2], shell("cat " .. case[1]))
+      helper.write(folder .. "/" .. case[1], case[2] .. "converted") -- A restart must not truncate the file.
+      assert(open(options)):close()
+      assert.equal(case[2] .. "converted", shell("cat " .. case[1]))
     end
   end)
 
@@ -86,6 +109,23 @@ describe("an output", function()
         { { k = "link" }, { k = "../up" }, { other = 1 }, { k = "taken" }, { k = "a*" } })
       assert.same({ 1, 3, 4 }, { failures[1].row, failures[2].row, failures[3].row })
       assert.equal("./out/%2E.%2Fup/x.jsonl\n./out/a*/x.jsonl\n", shell "find . -name x.jsonl | LC_ALL=C sort")
+    end)
+
+    it("takes the format from the template, and fails only the records whose file cannot have it", function()
+      shell "mkdir out && mkfifo out/pipe && echo '[{}]' > out/list"
+      local records <const>, rows <const> = {}, {}
+      for i, k in ipairs { "a", "c.parquet", "c.xlsx", "c.csv", "c.gz", "pipe", "list", "z.org" } do
+        records[i] = { k = k }
+      end
+      local place <const>, failures = write({ path = "out/{k}", template = true }, records)
+      for i, failure in ipairs(failures) do rows[i] = failure.row end
+      assert.same({ 2, 3, 4, 5, 6, 7 }, rows)
+      write({ path = "out/{k}", template = true }, { { k = "a" } }, place)
+      assert.equal('{"k":"a"}\n{"k":"a"}\n[{}]\n{"k":"z.org"}\n', shell "cat out/a out/list out/z.org")
+      forget()
+      write({ path = "out/{k}", template = true, format = "csv" }, { { k = "d.tsv.gz", n = "" } })
+      assert.matches("^[kn],[kn]\n", shell "cat out/d.tsv.gz")
+      assert.matches("cannot write the format", (select(2, open { path = "{k}.parquet", template = true })))
     end)
 
     it("limits the open files, and discards uncommitted records from closed files too", function()

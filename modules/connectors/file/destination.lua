@@ -59,19 +59,26 @@ local function new_writer(self, columns)
 end
 
 -- Returns the writer for a file. A file that has content decides the layout, also for the files that follow it.
-local function writer_for(self, path, size)
+-- `is_own`: the destination continues a file that it has checked before.
+local function writer_for(self, path, size, is_own)
   if size == 0 then return new_writer(self) end
   if self.book then return new_writer(self, self.book.columns) end
   local layout <const>, columns, code = formats.of_content(path, self.options)
   if not layout then return nil, columns, code end
+  if layout.format == "csv" and not layout.packing and not is_own then
+    local ok <const>, message, kind = formats.check_whole_table(path)
+    if not ok then return nil, message, kind end
+  end
   self.layout = layout
   return new_writer(self, columns)
 end
 
--- Records are written to this file from now on; `mark`: it goes on there.
-local function use(self, opened, mark)
+-- Records are written to this file from now on; `mark`: it goes on there. Without a mark, the file is added to the
+-- journal. A rejected file is not added, because recovery would truncate it after the user has converted it.
+local function use(self, opened, mark, existed)
   self.book = self.layout.format == "xlsx" and books.new(mark and mark.book) or nil
-  local writer, message, code = writer_for(self, opened.path, opened.size)
+  local writer, message, code = writer_for(self, opened.path, opened.size, mark ~= nil)
+  if not message and not mark then message, code = select(2, self.journal:add(opened, existed, self.path)) end
   if not message and not self.book and not self.layout.packing then message, code = select(2, opened:end_line()) end
   if message then
     opened:close()
@@ -94,12 +101,11 @@ local function begin(self)
   if not opened then return nil, message, code end
   local ok
   ok, message, code = file.sync_folder(self.folder)
-  if ok then ok, message, code = self.journal:add(opened, existed, self.path) end
   if not ok then
     opened:close()
     return nil, message, code
   end
-  return use(self, opened)
+  return use(self, opened, nil, existed)
 end
 
 -- Whether there is no room for more, or so many records more.
@@ -237,9 +243,9 @@ function M.check_records(path, options, context, batch)
     return {}
   end
   local stat <const> = not options.whole and file.stat(path)
-  local writer <const>, reason =
+  local writer <const>, reason, code =
     writer_for({ layout = layout, options = options, context = context }, path, stat and stat.size or 0)
-  if not writer then return not reason and {} or nil, reason end
+  if not writer then return not reason and {} or nil, reason, code end
   local known <const> = #batch:failures()
   batch:write(writer)
   local failures <const> = batch:failures()

@@ -13,6 +13,7 @@ local M <const> = {}
 ---@field separator string?
 
 local HEAD_MAX <const> = 1 << 16 -- The header of a CSV file must fit into this many bytes.
+local CHECKED_MAX <const> = 4096
 local PACKINGS <const> = { gz = "gzip", zst = "zstd" }
 local SIGNATURES <const> = { gzip = "^\31\139", zstd = "^%(\181/\253" }
 local FORMATS <const> = { csv = "csv", tsv = "csv" }
@@ -23,10 +24,12 @@ local UNSUPPORTED <const> = {
 
 --- Returns the layout of a new file, and an error message if the name promises a format that cannot be written.
 ---@param path string
----@param options { format: ("jsonl"|"csv"|"xlsx")? }
+---@param options { format: ("jsonl"|"csv"|"xlsx")?, template: boolean?, path: string? }
 ---@return connectors.file.layout
 ---@return string? problem
 function M.of_name(path, options)
+  -- Only the template's own text selects the format. The values of records do not.
+  if options.template and options.path then path = options.path:gsub("{[^{}:]*:([^{}]*)}", "{}%1") end
   local stem <const>, last = path:lower():match "^(.*)%.(%w+)$"
   local packing <const> = PACKINGS[last]
   local extension <const> = packing and stem:match "%.(%w+)$" or last
@@ -37,6 +40,20 @@ function M.of_name(path, options)
       .. ".csv or .tsv (optionally followed by .gz or .zst) or in .xlsx, or set `format`"):format(path)
   end
   return { format = format, packing = packing, separator = extension == "tsv" and "\t" or nil }
+end
+
+--- Returns an error message if a record's values give a file the extension of another format than its template has.
+---@param path string
+---@param options table
+---@return string?
+function M.name_problem(path, options)
+  if options.format then return nil end
+  local wanted <const> = M.of_name(path, options)
+  local named <const>, problem <const> = M.of_name(path, {})
+  if problem or named.format ~= wanted.format or named.packing ~= wanted.packing then
+    return ("the name %s suggests another format than the destination writes. End `path` with an extension such as "
+      .. ".jsonl, or set `format`"):format(path)
+  end
 end
 
 -- Whether a stored place belongs to this path. A place without `path` has only the name of its file, or hidden file.
@@ -88,7 +105,63 @@ local function read_head(path)
   return head
 end
 
---- Returns the layout of a file that has content, and its columns if it is a CSV file.
+local function cannot_append(path, reason, remedy)
+  return nil, ("cannot append to %s, because %s. %s, or move the file away"):format(path, reason, remedy), "EINVAL"
+end
+
+local function detect(head, options)
+  options.dates, options.decimal = "text", "." -- Ambiguous values do not matter here.
+  local sniff <const>, reason, kind = record.sniff { options = options }
+  if not sniff then return nil, reason, kind end
+  sniff:feed(#head >= HEAD_MAX and head:match "^.*\n" or head, true)
+  return sniff:found()
+end
+
+-- Returns "jsonl" or "json" if the text starts with a JSON object or a list of objects.
+local function json_kind(head)
+  local text <const> = head:gsub("^\239\187\191", "")
+  if text:find "^%s*%[%s*{" or text:find "^%s*%[%s*%]%s*$" then return "json" end
+  if not text:find '^%s*{%s*["}]' then return nil end
+  return text:match "^%s*([^\n]*\n?)":find "[%[{,:]%s*\n" and "json" or "jsonl"
+end
+
+local function check_encoding(path, found)
+  if not found.format or found.encoding == "ascii" or found.encoding:find "^utf%-8" and found.format ~= "csv"
+    or found.encoding == "utf-8" then
+    return true
+  end
+  return cannot_append(path, "it is in " .. found.encoding:gsub("^utf%-8/", ""), "Convert it to UTF-8")
+end
+
+local function reject_document(path)
+  return cannot_append(path, "it contains a JSON document, and records are written as lines", "Change `path`")
+end
+
+-- Checks a file that is going to receive JSON Lines, and that does not start with a JSON object.
+local function check_other_text(path, head)
+  local found <const>, message = detect(head, {})
+  if not found then return cannot_append(path, message, "Change `path`") end
+  if found.format == "json" then return reject_document(path) end
+  if found.format == "csv" then return cannot_append(path, "it contains a CSV table", 'Set format = "csv"') end
+  return check_encoding(path, found)
+end
+
+local function table_layout(path, head, packing, options)
+  local function find(text) return detect(text, { format = "csv", header = true, separator = options.separator }) end
+  local found, message = find(head)
+  -- Detection needs a row below the header.
+  if found and not found.format and #head < HEAD_MAX // 2 then found, message = find(head .. "\n" .. head) end
+  if not found then return cannot_append(path, message, "Convert it to CSV in UTF-8") end
+  local ok <const>, reason, kind = check_encoding(path, found)
+  if not ok then return nil, reason, kind end
+  local columns <const> = found.options.columns
+  for i, name in ipairs(options.guard_formulas and columns or {}) do columns[i] = name:match "^'([=+@-].*)$" or name end
+  local separator <const> = columns and columns[2] and found.options.separator or M.of_name(path, options).separator
+  return { format = "csv", packing = packing, separator = separator }, columns
+end
+
+--- Returns the layout of a file that has content, and its columns if it is a CSV file. The code is EINVAL if appending
+--- would mix formats or encodings.
 ---@param path string
 ---@param options { format: ("jsonl"|"csv"|"xlsx")?, separator: string?, guard_formulas: boolean? }
 ---@return connectors.file.layout?
@@ -97,24 +170,46 @@ end
 function M.of_content(path, options)
   local head <const>, packing, failure = read_head(path)
   if not head then return nil, packing, failure end
-  local named <const> = M.of_name(path, options)
-  local is_csv <const> = named.format == "csv" and (options.format or not head:find '^%s*{%s*["}]')
-  if not is_csv then return { format = "jsonl", packing = packing } end
-  local sniff <const>, reason, kind = record.sniff {
-    name = path, options = { format = "csv", header = true, separator = options.separator, dates = "text" },
-  }
-  if not sniff then return nil, reason, kind end
-  sniff:feed(#head >= HEAD_MAX and head:match "^.*\n" or head, true)
-  local found <const>, message, code = sniff:found()
-  if not found then return nil, ("%s: %s"):format(path, message), code end
-  if found.encoding:find "^utf%-[13]" then
-    return nil, ("cannot append to %s, because it is in %s. Convert it to UTF-8, or move it away")
-      :format(path, found.encoding), "EINVAL"
+  local kind <const> = json_kind(head)
+  if kind == "json" then return reject_document(path) end
+  if kind and options.format == "csv" then return cannot_append(path, "it contains JSON Lines", "Remove `format`") end
+  if not kind and M.of_name(path, options).format == "csv" then return table_layout(path, head, packing, options) end
+  if not kind then
+    local ok <const>, message, code = check_other_text(path, head)
+    if not ok then return nil, message, code end
   end
-  local columns <const> = found.options.columns
-  for i, name in ipairs(options.guard_formulas and columns or {}) do columns[i] = name:match "^'([=+@-].*)$" or name end
-  local separator <const> = columns and columns[2] and found.options.separator or named.separator
-  return { format = "csv", packing = packing, separator = separator }, columns
+  return { format = "jsonl", packing = packing }
+end
+
+-- How many bytes of recently checked files are known to be ASCII. A template can reopen a file many times.
+local checked, checked_count = {}, 0
+
+--- Checks the encoding of an uncompressed CSV file. Its first character outside ASCII decides, wherever that is.
+---@param path string
+---@return true?
+---@return string? message
+---@return string? code
+function M.check_whole_table(path)
+  local descriptor <const>, reason, kind = file.open(path, "r")
+  if not descriptor then return nil, reason, kind end
+  local stat <const>, known <const> = assert(file.stat_open(descriptor)), checked[path]
+  local offset = known and known.inode == stat.ino and known.offset <= stat.size and known.offset or 0
+  local bytes, message, code
+  repeat
+    bytes, message, code = file.read(descriptor, HEAD_MAX, offset)
+    local first <const> = bytes and utf8.len(bytes) ~= #bytes and bytes:find "[\128-\255]"
+    offset = offset + (first and first - 1 or #(bytes or ""))
+    if first then bytes, message, code = file.read(descriptor, 4, offset) end
+  until first or not bytes or bytes == ""
+  file.close(descriptor)
+  if not bytes then return nil, message, code end
+  if bytes ~= "" and not utf8.len(bytes, 1, 1) then
+    return cannot_append(path, "it is not in UTF-8", "Convert it to UTF-8")
+  end
+  if checked_count >= CHECKED_MAX then checked, checked_count = {}, 0 end
+  checked_count = checked_count + (checked[path] and 0 or 1)
+  checked[path] = { inode = stat.ino, offset = offset }
+  return true
 end
 
 return M

@@ -10,6 +10,7 @@
 local confinement <const> = require "mycorrizal.connector.confinement"
 local directories <const> = require "mycorrizal.io.directory"
 local file <const> = require "mycorrizal.io.file"
+local formats <const> = require "connectors.file.output_format"
 local journal <const> = require "connectors.file.output_journal"
 local json <const> = require "mycorrizal.json"
 local names <const> = require "mycorrizal.connector.output_names"
@@ -31,6 +32,8 @@ local M <const> = {}
 local function prepare(options, context)
   local template <const>, message, code = templates.compile(options.path, "path", context.engine)
   if not template then return nil, "path: " .. message, code end
+  local _, problem <const> = formats.of_name(options.path, options)
+  if problem then return nil, problem, "EINVAL" end
   local fixed <const> = template.prefix:match "^.*/" or ""
   local root <const> = (fixed:find "^/" and fixed or context.base .. "/" .. fixed):sub(1, -2)
   if (file.stat(root .. "/") or {}).type ~= "directory" then
@@ -48,12 +51,17 @@ local function path_of(self, group) return self.root .. "/" .. name_of(self, gro
 local function journal_of(self, number) return ("%s/begun-%d"):format(self.context.folder, number) end
 
 local function problem_of(self, group)
-  return names.problem(self.root, name_of(self, group)) or select(2, self.confinement:check(path_of(self, group)))
+  local path <const> = path_of(self, group)
+  return names.problem(self.root, name_of(self, group)) or select(2, self.confinement:check(path))
+    or formats.name_problem(path, self.options)
 end
 
 local function reject(group, reason, failures)
   for _, row in ipairs(group.rows) do failures[#failures + 1] = { row = row, reason = reason } end
 end
+
+-- Whether an error concerns only this file, such as content in another format. Other files can still be written.
+local function is_about_file(path, message, code) return code == "EINVAL" and message:find(path, 1, true) ~= nil end
 
 -- ── Opening and closing files ──
 
@@ -167,12 +175,24 @@ function M.would(options, context, batch)
       local path <const> = path_of(self, group)
       local refused, message = writable.check_directory(path:match "^(.*)/", true)
       if not refused then return nil, message end
-      local rows <const>, why = single.check_records(path, options, context, self.template:select(batch, group.rows))
-      if not rows then return nil, why end
-      for _, each in ipairs(rows) do failures[#failures + 1] = { row = group.rows[each.row], reason = each.reason } end
+      local selection <const> = self.template:select(batch, group.rows)
+      local rows <const>, why, code = single.check_records(path, options, context, selection)
+      if not rows and not is_about_file(path, why, code) then return nil, why end
+      if not rows then reject(group, why, failures) end
+      for _, each in ipairs(rows or {}) do
+        failures[#failures + 1] = { row = group.rows[each.row], reason = each.reason }
+      end
     end
   end
   return failures
+end
+
+local function write_rows(self, path, rows)
+  local target <const>, message, code = target_for(self, path)
+  if not target then return nil, message, code end
+  self.clock = self.clock + 1
+  target.used, target.is_dirty = self.clock, true
+  return single.write(target.handle, rows)
 end
 
 local function write_group(self, batch, group, failures)
@@ -182,12 +202,12 @@ local function write_group(self, batch, group, failures)
     reject(group, problem, failures)
     return true
   end
-  local target <const>, message, code = target_for(self, path)
-  if not target then return nil, message, code end
-  self.clock = self.clock + 1
-  target.used, target.is_dirty = self.clock, true
-  local ok <const>, refused, kind = single.write(target.handle, self.template:select(batch, group.rows))
-  if not ok then return nil, refused, kind end
+  local ok <const>, refused, code = write_rows(self, path, self.template:select(batch, group.rows))
+  if not ok and is_about_file(path, refused, code) then
+    reject(group, refused, failures)
+    return true
+  end
+  if not ok then return nil, refused, code end
   for _, each in ipairs(refused or {}) do
     failures[#failures + 1] = { row = group.rows[each.row], reason = each.reason }
   end

@@ -77,7 +77,8 @@ describe("an output", function()
       local options <const> = { path = case[1], format = case[4] }
       helper.write(folder .. "/" .. case[1], case[2])
       local output <const> = assert(open(options))
-      assert.matches("cannot append to .*" .. case[3], (select(2, output:write { { a = "ü" } })))
+      local _, message <const> = output:write { { a = "ü" } }
+      assert.matches("cannot append to .*" .. case[3], message or "appended to " .. case[2])
       output:close()
       assert.equal(case[2], shell("cat " .. case[1]))
       helper.write(folder .. "/" .. case[1], case[2] .. "converted") -- A restart must not truncate the file.

@@ -19,9 +19,7 @@ local function read(text, options, cut)
     assert(parser:parse(batch, i == 2))
     assert.same({}, batch:failures(), text)
     for line in batch:json():gmatch "[^\n]+" do
-      local row <const> = assert(json.decode(line))
-      for name, value in pairs(row) do row[name] = value == json.null and "" or value end
-      rows[#rows + 1] = row
+      rows[#rows + 1] = assert(json.decode((line:gsub(":null", ':""'))))
     end
   end
   return rows
@@ -34,7 +32,10 @@ describe("a table", function()
     for line in made.out:gmatch "[^\n]+" do
       local sample <const> = json.decode(line)
       for _, cut in ipairs { #sample.text, #sample.text // 2, #sample.text // 3 } do
-        assert.same(sample.rows, read(sample.text, sample.options, cut), line)
+        local rows <const> = read(sample.text, sample.options, cut)
+        for i = 1, math.max(#rows, #sample.rows) do
+          assert.same(sample.rows[i], rows[i], json.encode(sample.options))
+        end
       end
     end
   end)

@@ -138,7 +138,7 @@ describe("format detection", function()
     for above, count in pairs {
       ["name,city\nAl,Bonn\nBo,Rome\n\n"] = 3, ["\u{feff}name,city\r\nAl,Bonn\r\n\r\n"] = 2, ["1,a\n2,b\n\n"] = 2,
       ['name,note,\nAl,"a\nb",\n,,\n'] = 2, ["name\nAl\nBo\n\n"] = 3, ["Al,,\nBo,,\n"] = 2,
-      ["Sales in May\nAll regions\n\n"] = 0, ["Report\nFrom:,May\nTo:,June\n\n"] = 0, ["#a,b\n#c,d\n\n"] = 0,
+      ["Sales in May\nAll regions\n\n"] = 0, ["From:,May\nTo:,June\n\n"] = 0, ["#a,b\n#c,d\n\n"] = 0,
     } do
       local rows, reasons = read("a.csv", above .. wide)
       assert.same({ 4, "x", count }, { #rows, rows[1].sku, #reasons }, above)

@@ -213,6 +213,11 @@ function M.real_path(path) return (uv.fs_realpath(path)) end
 ---@return boolean
 function M.is_link(path) return uv.fs_readlink(path) ~= nil end
 
+--- Returns the text of a symbolic link, or nil if the path is not a link. The link's target need not exist.
+---@param path string
+---@return string?
+function M.link_target(path) return (uv.fs_readlink(path)) end
+
 --- Like stat(), for an open file.
 ---@param descriptor integer
 ---@return myco.io.stat?

@@ -26,6 +26,7 @@ local CACHE_AGE <const> = 3 -- seconds; a directory that changed more recently c
 ---@class connectors.file.listing
 ---@field private patterns string[]
 ---@field private excludes (fun(path: string): boolean)[]
+---@field private is_output fun(path: string): boolean
 ---@field private watch myco.io.watch
 ---@field private confinement myco.confinement
 ---@field private directories table<string, connectors.file.directory> those used since the last call of matches()
@@ -40,15 +41,16 @@ local function without_dots(path) return (path:gsub("/%.%f[/]", "")) end
 ---@param excludes string[] names, or absolute patterns
 ---@param watch myco.io.watch
 ---@param confinement myco.confinement
+---@param is_output fun(path: string): boolean whether the source's own records are written to this file
 ---@return connectors.file.listing
-function M.new(patterns, excludes, watch, confinement)
+function M.new(patterns, excludes, watch, confinement, is_output)
   local matchers <const> = {}
   for i, pattern in ipairs(excludes) do
     matchers[i] = glob.path_matcher((without_dots(pattern):gsub("/%*%*$", "/**/*")))
   end
   return setmetatable({
     patterns = patterns, excludes = matchers, watch = watch, confinement = confinement, directories = {}, earlier = {},
-    is_unstable = false,
+    is_unstable = false, is_output = is_output,
   }, Listing)
 end
 
@@ -65,7 +67,7 @@ end
 function Listing:at(path)
   local stat <const>, _, code = file.stat(path)
   if code == "ENOTFOUND" and not file.is_link(path) then self.is_unstable = true end
-  if not stat or stat.type ~= "file" or not self.confinement:admits(path) then return nil end
+  if not stat or stat.type ~= "file" or self.is_output(path) or not self.confinement:admits(path) then return nil end
   return { path = path, file = path, stat = stat, key = names.key(stat.dev, stat.ino) }
 end
 
@@ -90,8 +92,9 @@ function Listing:matches()
     self.watch:add(glob.root(pattern))
     for i, path in ipairs(glob.find(file, pattern)) do
       local each <const> = not is_excluded(self, path) and self:at(path)
-      if each and not seen[each.key] then
-        seen[each.key], found[#found + 1], each.file = true, each, M.real_path(path, folders)
+      if each then each.file = M.real_path(path, folders) end
+      if each and not seen[each.key] and not self.is_output(each.file) then
+        seen[each.key], found[#found + 1] = true, each
         self.watch:add(names.folder(path))
         self.watch:add(names.folder(each.file))
       end

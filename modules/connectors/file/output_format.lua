@@ -139,6 +139,8 @@ end
 
 -- Checks a file that is going to receive JSON Lines, and that does not start with a JSON object.
 local function check_other_text(path, head)
+  local is_array <const> = head:find "^%s*%b[]%s*$" or #head >= HEAD_MAX and head:find '^%s*%[%s*[\n"%[]'
+  if is_array then return reject_document(path) end
   local found <const>, message = detect(head, {})
   if not found then return cannot_append(path, message, "Change `path`") end
   if found.format == "json" then return reject_document(path) end

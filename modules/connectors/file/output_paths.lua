@@ -35,6 +35,19 @@ function M.hidden(path)
   return ("%s.%s.%x-%x.part"):format(folder, name, math.floor(loop.wall_ms()), math.random(1 << 32))
 end
 
+--- Returns whether `path` is a name that dated() or hidden() makes for `target`.
+---@param path string
+---@param target string
+---@return boolean
+function M.is_made_for(path, target)
+  local stem <const>, extension = split_name(target)
+  if path:sub(1, #stem) == stem and path:sub(#path - #extension + 1) == extension then
+    local stamp <const> = path:sub(#stem + 1, #path - #extension)
+    if stamp:find "^%-%d%d%d%d%d%d%d%dT%d%d%d%d%d%d%-?%d*$" then return true end
+  end
+  return path:sub(-5) == ".part" and path:gsub("/%.([^/]*)%.%x+%-%x+%.part$", "/%1") == target
+end
+
 -- Whether this destination or a tool such as logrotate may have given the file at `path` this name.
 local function is_rotation(name, path)
   local base <const> = path:match "[^/]*$"

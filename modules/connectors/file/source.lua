@@ -6,6 +6,7 @@ local finder <const> = require "connectors.file.discovery"
 local known <const> = require "connectors.file.tracked_files"
 local listing <const> = require "connectors.file.listing"
 local loop <const> = require "mycorrizal.io.loop"
+local own_outputs <const> = require "connectors.file.own_outputs"
 local packed <const> = require "connectors.file.compressed_tail"
 local record <const> = require "mycorrizal.record"
 local watch <const> = require "mycorrizal.io.directory_watch"
@@ -76,6 +77,8 @@ function M.open(options, context)
   local sniff, message, code = record.sniff { options = said }
   if not sniff then return nil, message, code end
   local patterns <const>, rotated_to <const> = absolute(options.path, context), absolute(options.rotated_to, context)
+  local is_output <const>, problem = own_outputs.for_source(patterns, context)
+  if not is_output then return nil, problem, "EINVAL" end
   local allowed <const> = table.move(patterns, 1, #patterns, 1, {})
   for _, folder in ipairs(rotated_to) do allowed[#allowed + 1] = folder .. "/*" end
   local settings <const> = {
@@ -83,7 +86,8 @@ function M.open(options, context)
     sheet = options.sheet, is_whole = options.mode == "whole", packed_class = packed,
   }
   local watching <const>, files <const> = watch.new(), known.new(context)
-  local lister <const> = listing.new(patterns, absolute(options.exclude, context, true), watching, settings.confinement)
+  local lister <const> =
+    listing.new(patterns, absolute(options.exclude, context, true), watching, settings.confinement, is_output)
   local self = {
     context = context, said = said, batch = context.engine:batch(), watch = watching, look_ms = 0, turn_ms = 0,
     patterns = table.concat(options.path, " or "), known = files, rests = {}, failures = {},

@@ -14,6 +14,7 @@ local formats <const> = require "connectors.file.output_format"
 local journal <const> = require "connectors.file.output_journal"
 local json <const> = require "mycorrizal.json"
 local names <const> = require "mycorrizal.connector.output_names"
+local own_outputs <const> = require "connectors.file.own_outputs"
 local single <const> = require "connectors.file.destination"
 local templates <const> = require "mycorrizal.connector.field_template"
 local writable <const> = require "mycorrizal.connector.writable_path"
@@ -42,6 +43,7 @@ local function prepare(options, context)
   return {
     options = options, context = context, template = template, root = root, fixed_size = #fixed,
     confinement = confinement.new({ root .. "/" }, options.follow_links, context, true),
+    loop_problem = own_outputs.for_template(options, context),
     open = {}, open_count = 0, closed = {}, changed = {}, last_number = 0, sequence = 0, clock = 0,
   }
 end
@@ -53,7 +55,7 @@ local function journal_of(self, number) return ("%s/begun-%d"):format(self.conte
 local function problem_of(self, group)
   local path <const> = path_of(self, group)
   return names.problem(self.root, name_of(self, group)) or select(2, self.confinement:check(path))
-    or formats.name_problem(path, self.options)
+    or formats.name_problem(path, self.options) or self.loop_problem(path)
 end
 
 local function reject(group, reason, failures)

@@ -3,6 +3,7 @@
 -- destination that knows what it can hold says what it would refuse.
 
 local again <const> = require "mycorrizal.workflow.failures.replay"
+local contexts <const> = require "mycorrizal.workflow.engine.connector_context"
 local flow <const> = require "mycorrizal.workflow.engine.batch_routing"
 local gatherings <const> = require "mycorrizal.workflow.engine.aggregating_step"
 local record <const> = require "mycorrizal.record"
@@ -28,6 +29,7 @@ local function context_of(plan, engine, step, options)
   return {
     engine = engine, node = options.node, name = plan.name, step = step.name, once = true, dry = true,
     base = plan.definition.folder, positions = {}, stops = {}, batch_size = 64 * 1024,
+    linked = function() return contexts.linked(step) end,
     log = function(_, sentence) options.log(("%s: %s"):format(step.name, sentence)) end,
   }
 end

@@ -19,6 +19,24 @@ function M.folder(run, step)
   return path
 end
 
+--- Returns the destinations that the records of a source reach, or the sources whose records reach a destination.
+---@param step myco.workflow.step
+---@return myco.workflow.step[]
+function M.linked(step)
+  local direction <const>, found, seen = step.role == "source" and "next" or "after", {}, {}
+  local function visit(from)
+    for _, other in ipairs(from[direction]) do
+      if not seen[other] then
+        seen[other] = true
+        if other.role ~= "transform" then found[#found + 1] = other end
+        visit(other)
+      end
+    end
+  end
+  visit(step)
+  return found
+end
+
 --- `machine`: the daemon that runs it, of a workflow that may go on on another one.
 ---@param run myco.workflow.run
 ---@param step myco.workflow.step
@@ -30,6 +48,7 @@ function M.of(run, step, more)
     engine = run.engine, node = run.node, name = run.name, step = step.name, once = options.once or false,
     dry = false, base = run.plan.definition.folder, positions = {}, stops = {},
     batch_size = BATCH, machine = options.home and run.node.name or nil, drains = options.drains or false,
+    linked = function() return M.linked(step) end,
     lag = function() return run:lag() end, -- what is still to come from all sources
     log = function(level, sentence) options.log(level, ("%s: %s"):format(step.name, sentence)) end,
   }

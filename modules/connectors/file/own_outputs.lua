@@ -1,0 +1,122 @@
+-- Keeps a file source from reading the files that its own records are written to, which would never end.
+--
+-- The source skips the files of a destination with a fixed path. The files of a templated destination cannot be told
+-- from input by their names, so that destination rejects a record whose file the source would read.
+
+local file <const> = require "mycorrizal.io.file"
+local glob <const> = require "mycorrizal.glob"
+local paths <const> = require "connectors.file.output_paths"
+
+local M <const> = {}
+
+local LINKS_MAX <const> = 40
+
+local function absolute(path, context) return path:sub(1, 1) == "/" and path or context.base .. "/" .. path end
+
+-- Returns a path without symbolic links. Neither the path nor the target of a link needs to exist.
+local function resolve(path, depth)
+  local real <const> = file.real_path(path == "" and "/" or path)
+  if real then return (real:gsub("/$", "")) end
+  local parent <const>, name = path:match "^(.*)/([^/]*)$"
+  if not parent then return path end
+  local target <const> = (depth or 0) < LINKS_MAX and file.link_target(path)
+  if target then return resolve(absolute(target, { base = parent }), (depth or 0) + 1) end
+  return resolve(parent, depth) .. ((name == "" or name == ".") and "" or "/" .. name)
+end
+
+local function linked_files(context)
+  local found <const> = {}
+  for _, step in ipairs(context.linked and context.linked() or {}) do
+    if step.kind == "file" then found[#found + 1] = step end
+  end
+  return found
+end
+
+--- For a source: returns a function that reports whether a path without symbolic links is one of its outputs.
+---@param patterns string[] absolute
+---@param context table
+---@return (fun(path: string): boolean)?
+---@return string? message The source names an output itself, not through a pattern.
+function M.for_source(patterns, context)
+  local outputs <const> = {}
+  for _, step in ipairs(linked_files(context)) do
+    if not step.options.template then
+      local path <const> = absolute(step.options.path, context)
+      local folder <const>, name = path:match "^(.*)/([^/]*)$"
+      local output <const> = { step = step.name, real = resolve(path), named = resolve(folder) .. "/" .. name }
+      outputs[#outputs + 1] = output
+      for _, pattern in ipairs(patterns) do
+        if resolve(pattern) == output.real then
+          return nil, ("%s is also the output of step %s, so the workflow would read its own records forever. Write "
+            .. "to another file"):format(pattern, step.name)
+        end
+      end
+    end
+  end
+  return function(path)
+    for _, output in ipairs(outputs) do
+      if path == output.real or paths.is_made_for(path, output.named) then
+        if not output.is_logged then
+          context.log("info", ("skipping %s, because step %s of this workflow writes it"):format(path, output.step))
+        end
+        output.is_logged = true
+        return true
+      end
+    end
+    return false
+  end
+end
+
+local function is_excluded(step, path, context)
+  for _, pattern in ipairs(step.options.exclude or {}) do
+    local whole <const> = pattern:find("/", 1, true) and absolute(pattern, context) or pattern
+    local matches <const> = glob.path_matcher((whole:gsub("/%.%f[/]", ""):gsub("/%*%*$", "/**/*")))
+    if matches((path:gsub("/%.%f[/]", ""))) then return true end
+  end
+  return false
+end
+
+-- Returns a function that reports whether a pattern of a source reaches a path without symbolic links.
+local function matcher_of(step, pattern, context)
+  local root <const>, linked <const> = glob.root(pattern):gsub("/$", ""), {}
+  local real_root <const>, matches <const> = resolve(root) .. "/", glob.path_matcher(pattern:sub(#root + 1))
+  for _, path in ipairs(glob.find(file, pattern)) do
+    local real <const> = resolve(path)
+    if real ~= real_root .. path:sub(#root + 2) and not is_excluded(step, path, context) then linked[real] = true end
+  end
+  local literal <const> = resolve(pattern)
+  return function(path)
+    if linked[path] or path == literal then return true end
+    local rest <const> = path:sub(1, #real_root) == real_root and path:sub(#real_root)
+    return rest and matches(rest) and not is_excluded(step, root .. rest, context)
+  end
+end
+
+--- For a templated destination: returns a function that gives an error message for a path that its source would read.
+---@param options table
+---@param context table
+---@return fun(path: string): string?
+function M.for_template(options, context)
+  local inputs <const> = {}
+  for _, step in ipairs(linked_files(context)) do
+    for _, pattern in ipairs(step.options.path) do
+      for _, plain in ipairs(glob.expand(absolute(pattern, context))) do
+        inputs[#inputs + 1] = { step = step.name, matches = matcher_of(step, plain, context) }
+      end
+    end
+  end
+  local is_rotated <const> = options.whole or options.size > 0 or options.every > 0
+  return function(path)
+    if not inputs[1] then return nil end
+    local real <const> = resolve(path)
+    local dated <const> = is_rotated and resolve(paths.dated(path, os.time()))
+    for _, input in ipairs(inputs) do
+      if input.matches(real) or dated and input.matches(dated) then
+        return ("step %s would read the output %s again, forever. Write to another directory, or set `exclude` in "
+          .. "that step"):format(input.step, path)
+      end
+    end
+  end
+end
+
+return M

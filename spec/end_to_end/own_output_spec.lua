@@ -1,0 +1,59 @@
+-- Catches a workflow that reads its own output.
+
+local helper <const> = require "spec.support.helper"
+
+describe("a workflow whose source reaches its output", function()
+  local folder
+  before_each(function()
+    folder = helper.new_folder()
+    helper.write(folder .. "/i.jsonl", '{"k":"a"}\n')
+  end)
+  after_each(function() helper.remove(folder) end)
+
+  local function shell(command)
+    return helper.run_program { "sh", "-c", 'cd "$1" && ' .. command, "sh", folder, helper.build }
+  end
+
+  -- Runs the workflow twice, so that the output exists when the source starts. Returns the log.
+  local function run(source, destination)
+    helper.write(folder .. "/w.lua", ('return { { "file", %s }, { "set", fields = { k = "a" } }, { "file", %s } }')
+      :format(source, destination))
+    return shell('for i in 1 2; do timeout 60 "$2/bin/mycorrizal" workflow run w.lua --once; done').err
+  end
+
+  it("skips the output, also behind symbolic links", function()
+    shell "ln -s o.jsonl link.jsonl && ln -s . here"
+    assert.matches("skipping [^\n]*o.jsonl", run('path = "*.jsonl"', 'path = "here/o.jsonl"'))
+    assert.equal('{"k":"a"}\n', shell("cat o.jsonl").out)
+  end)
+
+  it("skips the rotated files of the output", function()
+    run('path = "*.jsonl"', 'path = "o.jsonl", size = 1')
+    assert.equal('{"k":"a"}\n', shell("cat o*.jsonl").out)
+  end)
+
+  it("does not start if the source names the output", function()
+    shell "ln -s i.jsonl link.jsonl"
+    assert.matches("read its own records", run('path = "i.jsonl"', 'path = "link.jsonl"'))
+    assert.equal('{"k":"a"}\n', shell("cat i.jsonl").out)
+  end)
+
+  for name, case in pairs {
+    ["a pattern"] = { "mkdir out", '"**/*.jsonl"', "out/{k}.jsonl" },
+    ["a link to a directory"] = { "ln -s . here", '"*.jsonl"', "here/{k}.jsonl" },
+    ["a link to the file"] = { "mkdir out && ln -s out/a.jsonl link.jsonl", '"*.jsonl"', "out/{k}.jsonl" },
+  } do
+    it("fails a record whose templated path the source reaches through " .. name, function()
+      shell(case[1])
+      local log <const> = run("path = " .. case[2], ('path = "%s", template = true'):format(case[3]))
+      assert.matches("would read the output", log)
+      assert.equal("", shell("find . -name a.jsonl").out)
+    end)
+  end
+
+  it("writes a templated path that the source excludes", function()
+    shell "mkdir out"
+    run('path = "**/*.jsonl", exclude = "out/**"', 'path = "out/{k}.jsonl", template = true')
+    assert.equal('{"k":"a"}\n', shell("cat out/a.jsonl").out)
+  end)
+end)

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "record/datetime.h"
 #include "record/json_string.h"
 
 enum { COUNT_DIGITS_MAX = 9, OLD_TIME_SIZE = 15 /* "Oct 11 22:14:15" */ };
@@ -84,15 +85,21 @@ static uint8_t digit(int number)
     return (uint8_t)('0' + number % 10);
 }
 
-/* Writes the timestamp in ISO 8601, with the year that puts it closest to the current date. */
+/* Writes the timestamp in ISO 8601, with the year that puts it closest to the current date.
+ * A time that does not exist in that year, such as February 29, is written unchanged. */
 static void write_time(
     struct myco_buf *out, const uint8_t *time, int month, const struct rec_syslog_framing *framing)
 {
     int year = framing->year - (month - framing->month > 6) + (framing->month - month > 6);
-    const uint8_t date[] = {digit(year / 1000), digit(year / 100), digit(year / 10), digit(year),
-        '-', digit(month / 10), digit(month), '-', time[4] == ' ' ? '0' : time[4], time[5], 'T'};
-    myco_buf_bytes(out, date, sizeof date);
-    myco_buf_bytes(out, time + 7, 8);
+    const uint8_t iso[] = {digit(year / 1000), digit(year / 100), digit(year / 10), digit(year),
+        '-', digit(month / 10), digit(month), '-', time[4] == ' ' ? '0' : time[4], time[5], 'T',
+        time[7], time[8], ':', time[10], time[11], ':', time[13], time[14]};
+    struct rec_moment moment;
+    if (!rec_moment_read(&moment, (struct myco_slice){iso, sizeof iso})) {
+        myco_buf_bytes(out, time, OLD_TIME_SIZE);
+        return;
+    }
+    myco_buf_bytes(out, iso, sizeof iso);
     myco_buf_bytes(out, framing->zone.data, framing->zone.size);
 }
 

@@ -69,6 +69,20 @@ describe("a connection's bytes", function()
 end)
 
 describe("a message", function()
+  it("that does not exist is left as it is, and the other fields are still parsed", function()
+    local reader <const> = messages.reader(record.engine())
+    for _, time in ipairs { "Feb 29 04:00:00", "Apr 31 04:00:00", "Jan  0 04:00:00", "Jan  1 24:00:00",
+      "Jan  1 04:60:00", "Jan  1 04:00:61" } do
+      local text <const> = ("<13>%s h a: m"):format(time)
+      assert.equal(text, messages.with_year(text, NOW))
+      assert.matches(('"time":"%s","host":"h","app":"a","message":"m"'):format(time),
+        reader:lines(frames.new(100):lines(text .. "\n", NOW), ""), 1, true)
+    end
+    local leap <const>, text <const> = { year = 2028, month = 3, zone = "Z" }, "<13>Feb 29 23:59:60 m"
+    assert.equal("<13>2028-02-29T23:59:60Z m", messages.with_year(text, leap))
+    assert.equal("<13>2028-02-29T23:59:60Z m\n", frames.new(100):lines(text .. "\n", leap))
+  end)
+
   it("without a year is of the nearest one", function()
     local now = { year = 2026, month = 1, zone = "+01:00" }
     assert.equal("<1>2025-12-31T23:59:59+01:00 host su: x", messages.with_year("<1>Dec 31 23:59:59 host su: x", now))

@@ -13,6 +13,7 @@ for i, code in ipairs {
 } do
   LETTERS[0x7F + i] = code
 end
+local DAYS <const> = { 31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31 }
 local MONTHS <const> = {}
 for i, name in ipairs { "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec" } do
   MONTHS[name] = i
@@ -55,7 +56,13 @@ function M.now(seconds)
   return { year = math.tointeger(year), month = math.tointeger(month), zone = (zone:gsub("^(...)", "%1:")) }
 end
 
---- A time without a year gets the one that is nearest.
+local function exists(year, month, day, time)
+  local is_leap <const> = year % 4 == 0 and (year % 100 ~= 0 or year % 400 == 0)
+  local days <const> = month == 2 and is_leap and 29 or DAYS[month]
+  return day >= 1 and day <= days and time < "24" and time:sub(4, 5) < "60" and time:sub(7) <= "60"
+end
+
+--- A time without a year gets the one that is nearest. A time that does not exist in that year is left as it is.
 ---@param text string
 ---@param now connectors.syslog.now
 ---@return string
@@ -64,6 +71,7 @@ function M.with_year(text, now)
   local month = MONTHS[name]
   if not month then return text end
   local year = now.year + (month - now.month > 6 and -1 or now.month - month > 6 and 1 or 0)
+  if not exists(year, month, tonumber(day), time) then return text end
   return ("%s%d-%02d-%02dT%s%s%s"):format(priority, year, month, tonumber(day), time, now.zone, text:sub(at))
 end
 

@@ -14,6 +14,10 @@ local ALIVE <const> = 60             -- quiet seconds after which the system ask
 local SAID_EVERY_MS <const> = 60000
 local GREETING <const> = "10s"       -- for the handshake of TLS
 local FAREWELL <const> = "2s"        -- in which what has come is kept when the source is closed
+local DRAIN_MS <const> = 3000        -- How long a closing source reads what its senders have already sent.
+local ACCEPT_MS <const> = 500        -- How long it first accepts connections that are queued in the kernel.
+local TICK <const> = "10ms"
+local QUIET_TICKS <const> = 20       -- After this many ticks without data, nothing is in flight any more.
 
 --- What a source says of its connections.
 M.options = {
@@ -39,6 +43,9 @@ M.options = {
 ---@field private connection myco.io.stream|myco.io.secured
 ---@field private stream myco.io.stream below it
 ---@field private quiet_since number? while it is waited for
+---@field private is_attended boolean? The TLS handshake, if any, is complete.
+---@field private has_read boolean? Data has arrived since the last tick of the drain.
+---@field private is_finished boolean? Our side of the connection is shut down.
 
 ---@class myco.workflow.callers
 ---@field address string as bound
@@ -49,6 +56,7 @@ M.options = {
 ---@field private listener myco.listener
 ---@field private open table<myco.workflow.caller, true>
 ---@field private count integer
+---@field private has_accepted boolean?
 ---@field private looking myco.task?
 ---@field private said table<string, number> when something was last said
 local Callers <const>, Caller <const> = {}, {}
@@ -61,7 +69,7 @@ Callers.__index, Caller.__index = Callers, Caller
 function Caller:read()
   self.quiet_since = loop.now_ms()
   local bytes, message, code = self.connection:read()
-  self.quiet_since = nil
+  self.quiet_since, self.has_read = nil, true
   return bytes, message, code
 end
 
@@ -87,10 +95,12 @@ local function serve(self, caller)
     if not connection then return say(self, message, "%s: %s", caller.from, message) end
     caller.connection = connection
   end
+  caller.is_attended = true
   self.attend(caller)
 end
 
 local function welcome(self, connection)
+  self.has_accepted = true
   if self.count < self.options.connections then
     local caller = setmetatable({ from = connection.from, connection = connection, stream = connection }, Caller)
     self.open[caller], self.count = true, self.count + 1
@@ -159,9 +169,47 @@ function M.listen(options, context, attend)
   return self
 end
 
---- Closes all connections, and waits a moment for what has come of them.
+-- A connection that is still in the kernel's queue can already hold data, which closing the listener would discard.
+local function accept_queued(self)
+  local until_ms <const>, quiet = loop.now_ms() + ACCEPT_MS, 0
+  repeat
+    self.has_accepted = false
+    task.sleep(TICK)
+    quiet = self.has_accepted and 0 or quiet + 1
+  until quiet == 2 or loop.now_ms() >= until_ms
+end
+
+-- Reads until every sender has closed its connection or is quiet. Returns the connections that were still busy at the
+-- time limit. Ticks are counted instead of time, because nothing is read while the event loop is stalled.
+local function drain(self)
+  local until_ms <const>, quiet, busy = loop.now_ms() + DRAIN_MS, 0, {}
+  while self.count > 0 and quiet < QUIET_TICKS and (not busy[1] or loop.now_ms() < until_ms) do
+    task.sleep(TICK)
+    busy = {}
+    for caller in pairs(self.open) do
+      if caller.is_attended and not caller.is_finished then -- A sender such as rsyslog then queues its messages.
+        caller.is_finished = true
+        caller.stream:finish()
+      end
+      local is_storing <const> = caller.is_attended and not caller.quiet_since
+      if caller.has_read or is_storing or caller.stream:is_held() then busy[#busy + 1] = caller end
+      caller.has_read = false
+    end
+    quiet = busy[1] and 0 or quiet + 1
+  end
+  return busy
+end
+
+--- Stops listening, stores what the senders have already sent, and closes all connections.
 function Callers:close()
+  accept_queued(self)
   self.listener:close()
+  local busy <const> = drain(self)
+  if busy[1] then
+    self.context.lost(#busy)
+    self.context.log("warn", ("closed %d connections that still had data after %d s, including one from %s; their "
+      .. "unread records are lost, and each connection counts as one"):format(#busy, DRAIN_MS // 1000, busy[1].from))
+  end
   if self.looking then self.looking:cancel() end
   local tasks <const> = {}
   for caller in pairs(self.open) do

@@ -2,6 +2,7 @@
 -- drops: so nothing is lost unseen.
 
 local core <const> = require "mycorrizal.core"
+local loop <const> = require "mycorrizal.io.loop"
 local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
@@ -10,6 +11,7 @@ local M <const> = {}
 
 local UNREAD_MAX <const> = 1 << 20  -- bytes; then receiving pauses until somebody took them
 local BUFFER_SIZE <const> = 4 << 20 -- asked of the system, which gives what net.core.rmem_max allows
+local DRAIN_MS <const> = 1000
 
 ---@class myco.inbox
 ---@field address string as bound
@@ -17,6 +19,8 @@ local BUFFER_SIZE <const> = 4 << 20 -- asked of the system, which gives what net
 ---@field private texts string[]
 ---@field private senders string[]
 ---@field private size integer
+---@field private size_max integer
+---@field private has_received boolean?
 ---@field private table string of the system, in which this socket has a line
 ---@field private inode string
 ---@field private dropped integer what that line said last
@@ -35,7 +39,8 @@ local function on_datagram(self, data, from)
   if not data or not from then return end
   local count = #self.texts + 1
   self.texts[count], self.senders[count], self.size = data, from.ip, self.size + #data
-  if self.size >= UNREAD_MAX and not self.paused then
+  self.has_received = true
+  if self.size >= self.size_max and not self.paused then
     self.paused = true
     self.handle:recv_stop()
   end
@@ -57,7 +62,9 @@ function M.open(text)
     return nil, wrong or "a UDP address must be HOST:PORT, not a socket path", code or "EINVAL"
   end
   local handle = assert(uv.new_udp()) -- with `mmsgs`, what came along with the last one before a pause would be lost
-  local self = setmetatable({ handle = handle, texts = {}, senders = {}, size = 0, dropped = 0 }, Inbox)
+  local self = setmetatable({
+    handle = handle, texts = {}, senders = {}, size = 0, size_max = UNREAD_MAX, dropped = 0,
+  }, Inbox)
   local ok, message = handle:bind(address.host, address.port)
   if ok then ok, message = receive(self) end
   if not ok then
@@ -106,6 +113,21 @@ function Inbox:lost()
     end
   end
   return 0
+end
+
+--- Receives the datagrams that are queued in the kernel, which close() would discard. Takes at most about a second.
+function Inbox:drain()
+  self.size_max = UNREAD_MAX + 2 * BUFFER_SIZE -- Linux doubles the requested size.
+  if self.paused then
+    self.paused = false
+    receive(self)
+  end
+  local until_ms <const>, quiet = loop.now_ms() + DRAIN_MS, 0
+  repeat
+    self.has_received = false
+    task.sleep "1ms"
+    quiet = self.has_received and 0 or quiet + 1
+  until quiet == 2 or loop.now_ms() >= until_ms
 end
 
 --- Closes it. What has come can still be taken.

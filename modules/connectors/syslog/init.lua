@@ -38,7 +38,9 @@ local function take_datagrams(self)
   local texts, senders = self.inbox:take()
   while texts do
     local lines = self.reader:each(texts, function(i) return senders[i] end)
+    self.unstored = #texts
     if lines ~= "" and not self.keeper:keep(lines) then return end
+    self.unstored = 0
     if #texts < FEW then task.sleep(MOMENT) end
     texts, senders = self.inbox:take()
   end
@@ -76,19 +78,30 @@ local function attend(self, caller)
     if not self.keeper:keep(read(self, cut, bytes, caller.from)) then return end
     bytes = caller:read()
   end
-  if caller.is_cut then return end
+  if caller.is_cut then
+    if cut:last():find "%S" then self.context.lost(1) end
+    return
+  end
   self.keeper:keep(self.reader:each({ cut:last() }, function() return caller.from end))
 end
 
 -- ── Both ──
 
-local function close(self)
-  if self.callers then self.callers:close() end
-  if not self.inbox then return end
-  self.inbox:close()
-  if not self.tasks then return end
+-- Stores the datagrams that have arrived, and counts those that cannot be stored in time.
+local function close_datagrams(self)
+  self.inbox:drain()
   self.tasks[2]:cancel()
+  local lost = self.inbox:lost()
+  self.inbox:close()
   task.deadline(FAREWELL, self.tasks[1].join, self.tasks[1])
+  lost = lost + self.unstored + #(self.inbox:take() or {})
+  if lost > 0 then self.context.lost(lost) end
+end
+
+local function close(self)
+  local datagrams <const> = self.inbox and task.start(close_datagrams, self)
+  if self.callers then self.callers:close() end
+  if datagrams then datagrams:join() end
 end
 
 local function listen(given, context)
@@ -96,7 +109,7 @@ local function listen(given, context)
     return nil, 'TLS is not available over UDP: remove `certificate`, or set protocol = "tcp"', "EINVAL"
   end
   local self = {
-    options = given, context = context, keeper = keepers.new(context),
+    options = given, context = context, keeper = keepers.new(context), unstored = 0,
     reader = messages.reader(context.engine, given.sender),
   }
   local message, code

@@ -65,6 +65,24 @@ describe("the source http", function()
       brings("application/json", "[]", "")
     end)
 
+    it("text in the declared charset", function()
+      assert(listen {})
+      local wanted <const> = '{"city":"Plzeň"}\n'
+      brings("text/csv; charset=windows-1250", "id,city\n1,Plze\xf2\n", '{"id":"1","city":"Plzeň"}\n')
+      brings('text/plain; charset="CP1250"', "Plze\xf2\n", '{"line":"Plzeň"}\n')
+      brings("application/json; charset=windows-1250", '{"city":"Plze\xf2"}', wanted)
+      brings("application/json; charset=utf-16", "\xff\xfe{\0}\0", "{}\n")
+      brings("application/json; charset=iso-8859-1", '{"city":"Plzeň"}', wanted)
+      brings("application/x-www-form-urlencoded; charset=windows-1250", "city=Plze%F2", wanted)
+      brings("application/x-www-form-urlencoded; charset=windows-1250", "%F2=%22%F2%5C%0A", '{"ň":"\\"ň\\\\\\n"}\n')
+      brings("multipart/form-data; boundary=b", '--b\r\nContent-Disposition: form-data; name="city"\r\n'
+        .. "Content-Type: text/plain; charset=windows-1250\r\n\r\nPlze\xf2\r\n--b--\r\n", wanted)
+      brings("application/json; charset=shift_jis", '{"a":1}', '{"a":1}\n')
+      local status <const>, answer <const> = send("\x93\x8c", { ["Content-Type"] = "text/plain; charset=shift_jis" })
+      assert.equal(415, status)
+      assert.matches("the charset shift_jis is not supported", answer)
+    end)
+
     it("every value of a repeated form field or query parameter", function()
       assert(listen { methods = { "GET", "POST" } })
       brings("application/x-www-form-urlencoded", "item=tea&n=7&item=milk&item=",

@@ -1,5 +1,6 @@
 -- What a request brings, as JSON lines: JSON, tables, forms and lines, by what its headers say and its bytes show.
 
+local content_type <const> = require "mycorrizal.connector.content_type"
 local core <const> = require "mycorrizal.core"
 local forms <const> = require "connectors.http.forms"
 local record <const> = require "mycorrizal.record"
@@ -11,7 +12,6 @@ local FORM <const> = "application/x-www-form-urlencoded"
 local MULTIPART <const> = "multipart/form-data"
 local UNTYPED <const> = { [""] = true, ["text/plain"] = true, [FORM] = true } -- Senders use these for any format.
 local PACKED <const> = { gzip = "gzip", ["x-gzip"] = "gzip", zstd = "zstd", deflate = "zlib" }
-local CHARSETS <const> = { ["iso-8859-1"] = "windows-1252", ["us-ascii"] = "utf-8" }
 
 ---@class connectors.http.reader
 ---@field private said table what the user said of the format
@@ -72,17 +72,17 @@ end
 
 -- "json" and so on; false: its bytes show it; nil: nobody reads it.
 local function format_of(kind, body)
-  if kind:find("[/+]json$") or kind:find("jsonl") or kind:find("ndjson") then return "json" end
-  if kind == "text/csv" or kind == "application/csv" then return "csv" end
-  if kind == "text/tab-separated-values" then return "tsv" end
+  local declared <const> = content_type.format(kind)
+  if declared then return declared == "jsonl" and "json" or declared end
   if UNTYPED[kind] then return begins_as_json(body) and "json" end
   return nil
 end
 
 -- The parser, and where it begins.
-local function find_out(self, format, body)
+local function find_out(self, format, encoding, body)
   local said = { format = format or nil }
   for name, value in pairs(self.said) do said[name] = value end
+  said.encoding = encoding or nil
   local sniff, message = record.sniff { options = said, once = true }
   if not sniff then return nil, message end
   sniff:feed(body, true)
@@ -95,9 +95,10 @@ local function find_out(self, format, body)
 end
 
 -- JSON needs no finding out, and its parser is kept.
-local function choose(self, format, charset, body)
-  if format ~= "json" or self.said.format then return find_out(self, format, body) end
-  self.batch:encoding(CHARSETS[charset] or charset or "utf-8")
+local function choose(self, format, encoding, body)
+  local is_utf16 <const> = body:sub(1, 4):find "[\0\xfe\xff]"
+  if format ~= "json" or self.said.format or encoding or is_utf16 then return find_out(self, format, encoding, body) end
+  self.batch:encoding "utf-8"
   self.batch:seek(0, 0)
   self.parser = self.parser or assert(self.engine:parser("json", { path = self.said.path }))
   return self.parser, 0
@@ -113,9 +114,19 @@ local function refuse(failures)
   return nil, reasons[1], 400, reasons
 end
 
+-- The option `encoding` overrides the sender's charset. It does not apply to JSON or a form that is valid UTF-8.
+local function encoding_of(self, charset, text, is_utf8_by_default)
+  if not self.said.encoding then return content_type.encoding(charset, text) end
+  if is_utf8_by_default and utf8.len(text) and not text:find("\0", 1, true) then return false end
+  return self.said.encoding
+end
+
 local function parse(self, format, charset, body)
   self.batch:turn()
-  local parser, begin = choose(self, format, charset, body)
+  local encoding <const>, unsupported <const> =
+    encoding_of(self, charset, body, format == "json" and not self.said.format)
+  if encoding == nil then return nil, unsupported, 415 end
+  local parser, begin = choose(self, format, encoding, body)
   if not parser then return nil, begin, 400 end
   local records, message = self.batch:fill(begin > 0 and body:sub(begin + 1) or body)
   if records then records, message = parser:parse(self.batch, true) end
@@ -125,15 +136,36 @@ local function parse(self, format, charset, body)
   return self.batch:json(), records
 end
 
+-- Converts a name or value of a form to UTF-8.
+local function to_utf8(self, charset, text)
+  if type(text) ~= "string" then return text end
+  local encoding <const>, message = encoding_of(self, charset, text, true)
+  if encoding == nil then return nil, message end
+  if not encoding or encoding:lower():find "^utf" then return text end
+  self.batch:turn()
+  self.batch:encoding(encoding)
+  self.batch:seek(0, 0)
+  local quoted <const> = text:gsub('[\0-\31"\\]', function(byte) return ("\\u%04x"):format(byte:byte()) end)
+  local done, reason = self.batch:fill('{"text":"' .. quoted .. '"}')
+  if done then done, reason = assert(self.engine:parser("json", {})):parse(self.batch, true) end
+  return done and self.batch:column("text")[1], reason
+end
+
 -- A form is one record. If its only field contains JSON, as GitHub's `payload` does, the JSON is read instead.
 local function parse_form(self, fields, charset)
   if not fields[1] then return "", 0 end
+  for _, field in ipairs(fields) do
+    local name <const>, bad_name <const> = to_utf8(self, charset, field.name)
+    local value <const>, bad_value <const> = to_utf8(self, field.charset or charset, field.value)
+    if not name or not value then return nil, bad_name or bad_value, 415 end
+    field.name, field.value = name, value
+  end
   local only <const> = not fields[2] and fields[1].value
   if type(only) == "string" and begins_as_json(only) then
-    local lines, count, status, reasons = parse(self, "json", charset, only)
+    local lines, count, status, reasons = parse(self, "json", nil, only)
     if lines or not may_be_text(only) then return lines, count, status, reasons end
   end
-  return parse(self, "json", charset, forms.to_json(fields))
+  return parse(self, "json", nil, forms.to_json(fields))
 end
 
 -- Reads a body that begins with a bracket but is not JSON.
@@ -153,15 +185,14 @@ function Reader:read(request)
   local body, message, status = unpack_body(self, request)
   if not body then return nil, message, status end
   if not body:find "%S" then return "", 0 end
-  local content_type <const> = request.headers["content-type"] or ""
-  local kind, rest = content_type:lower():match("^%s*([^;%s]*)(.*)$")
-  local format, charset = format_of(kind, body), rest:match 'charset="?([%w_-]+)'
+  local kind <const>, charset <const> = content_type.parse(request.headers["content-type"])
+  local format <const> = format_of(kind, body)
   if self.said.format then return parse(self, format, charset, body) end
   if kind == FORM and not format then return parse_form(self, forms.urlencoded(body), charset) end
   if kind == MULTIPART then
-    local fields, reason = forms.multipart(body, content_type)
+    local fields, reason = forms.multipart(body, request.headers["content-type"])
     if not fields then return nil, "cannot read the multipart form: " .. reason, 400 end
-    return parse_form(self, fields)
+    return parse_form(self, fields, charset)
   end
   if format == nil then
     return nil, ("the content type %s is not supported: send JSON, CSV, form data or lines of text"):format(kind), 415

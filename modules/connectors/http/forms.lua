@@ -10,6 +10,7 @@ local HEAD_MAX <const> = 8192 -- Bytes in the headers of one part.
 ---@class connectors.http.form_field
 ---@field name string
 ---@field value string|table The text of the field, or a table that describes an uploaded file.
+---@field charset string? The charset that a part declares.
 
 local function from_hex(digits) return string.char(tonumber(digits, 16)) end
 
@@ -49,7 +50,10 @@ local function read_part(part)
   local disposition <const> = parameters_of(headers["content-disposition"] or "")
   if not disposition.name then return nil, "a part has no field name in its Content-Disposition header" end
   local content <const> = part:sub(head_end + 4)
-  if not disposition.filename then return { name = disposition.name, value = content } end
+  if not disposition.filename then
+    local charset <const> = parameters_of(headers["content-type"] or "").charset
+    return { name = disposition.name, value = content, charset = charset and charset:lower() }
+  end
   local file <const> = { filename = disposition.filename, type = headers["content-type"] }
   if utf8.len(content) then file.text = content else file.base64 = base64.encode(content) end
   return { name = disposition.name, value = file }

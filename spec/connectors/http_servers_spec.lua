@@ -107,7 +107,9 @@ describe("HTTP connectors", function()
   it("do not take an error for the last page", function()
     for i, body in ipairs { '{"error":"busy"}', "<html>busy</html>", '{"data":[{"id":3},' } do
       set { fails = 1, status = 200, body = body }
-      assert.equal("12", (poll("/url" .. i, 'next = "meta.url"', 1)))
+      local is_retried <const> = i > 1 -- An HTML page or incomplete JSON is usually a temporary fault.
+      local found <const> = poll("/url" .. i, 'next = "meta.url"', is_retried and 0 or 1)
+      assert.equal(is_retried and "12345" or "12", found)
     end
   end)
 

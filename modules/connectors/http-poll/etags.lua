@@ -16,18 +16,17 @@ local RECHECK_MS <const> = 3600 * 1000
 
 local function short_hash(value) return core.hash(value):sub(1, HASH_SIZE) end
 
---- Returns the ETag for a conditional request, and the next page that a 304 implies.
+--- Returns the ETag for a conditional request, together with what a 304 implies about the page.
 ---@param self connectors.http_poll
 ---@param url string
----@return string? etag
----@return string? following
+---@return connectors.http_poll.known|connectors.http_poll.single|nil
 function M.condition(self, url)
   local at <const>, known <const> = self.at, self.known[self.at.page or 1]
   if self.stops[1] or at.next and not at.page then return nil end
-  if known and known.url == url then return known.etag, known.following end
+  if known and known.url == url then return known end
   local single <const> = not at.next and at.single
   if single and single.url == short_hash(url) and math.abs(loop.wall_ms() - single.read_ms) < RECHECK_MS then
-    return single.etag
+    return single
   end
   return nil
 end
@@ -38,11 +37,12 @@ end
 ---@param url string
 ---@param response myco.io.http_client.response
 ---@param following string?
+---@param seen string? See shifts.lua.
 ---@return connectors.http_poll.single?
-function M.remember(self, url, response, following)
+function M.remember(self, url, response, following, seen)
   local etag <const>, page <const> = response.fields.etag, self.at.page or 1
-  self.known[page] = etag and following and page <= PAGES_MAX and { url = url, etag = etag, following = following }
-    or nil
+  self.known[page] = etag and following and page <= PAGES_MAX
+    and { url = url, etag = etag, following = following, seen = seen } or nil
   if not etag or following or self.at.next or response.fields.link then return nil end
   return { url = short_hash(url), etag = etag, read_ms = math.floor(loop.wall_ms()) }
 end

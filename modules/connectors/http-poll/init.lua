@@ -9,6 +9,7 @@
 -- count as no pages of their own (`again`); then all go on where it is.
 
 local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
+local bodies <const> = require "connectors.http-poll.body"
 local core <const> = require "mycorrizal.core"
 local endpoints <const> = require "mycorrizal.connector.http_endpoint"
 local etags <const> = require "connectors.http-poll.etags"
@@ -16,13 +17,14 @@ local form <const> = require "mycorrizal.connector.format_detection"
 local http_client <const> = require "mycorrizal.io.http_client"
 local loop <const> = require "mycorrizal.io.loop"
 local paging <const> = require "connectors.http-poll.paging"
-local record <const> = require "mycorrizal.record"
 local redact <const> = require "mycorrizal.redact"
+local shifts <const> = require "connectors.http-poll.shifts"
 local task <const> = require "mycorrizal.task"
 local watermark <const> = require "connectors.http-poll.watermark"
 
 local PART <const> = "answers"
 local VISITED_MAX <const> = 10000
+local SHIFT_RESTARTS_MAX <const> = 5
 local EXPIRED <const> = { [400] = true, [404] = true, [410] = true, [422] = true } -- Statuses for an expired cursor.
 
 local OPTIONS <const> = {
@@ -57,12 +59,17 @@ for name, option in pairs(form.options) do OPTIONS[name] = option end
 for name, option in pairs(endpoints.options) do OPTIONS[name] = option end
 
 ---@alias connectors.http_poll.single { url: string, etag: string, read_ms: integer }
+---@alias connectors.http_poll.known { url: string, etag: string, following: string, seen: string? }
 
 ---@class connectors.http_poll.at
 ---@field offset integer The number of pages read.
 ---@field again integer?
 ---@field next string? The URL of the next page, during a poll.
 ---@field page integer? The number of that page within the poll.
+---@field previous string? The URL of the page before it, if the pages can shift.
+---@field seen string? The fingerprint of that page. See shifts.lua.
+---@field shape string? What kind of content that page had. See body.lua.
+---@field header string?
 ---@field value string? The highest value of `by` in the completed polls. See watermark.lua.
 ---@field ties string?
 ---@field high string? The highest value of `by` so far, during a poll.
@@ -80,7 +87,9 @@ for name, option in pairs(endpoints.options) do OPTIONS[name] = option end
 ---@field stops connectors.http_poll.at[] where destinations are already
 ---@field due_ms number when to ask again
 ---@field batch myco.record.batch
----@field known table<integer, { url: string, etag: string, following: string }> Pages that have a next page.
+---@field spare myco.record.batch For the second request of the previous page.
+---@field known table<integer, connectors.http_poll.known> Pages that have a next page.
+---@field shift_restarts integer How often this poll was restarted because the pages had shifted.
 ---@field visited table<string, true> Hashes of this poll's pages, to detect a loop.
 ---@field is_link_fresh boolean? The link to the next page has just arrived, so it has not expired.
 ---@field restarted_at integer? The page at which this poll was restarted.
@@ -105,6 +114,7 @@ local function open(options, context)
   local self <const> = {
     options = options, context = context, endpoint = endpoint, at = copy_of(context.positions[PART] or {}), due_ms = 0,
     batch = context.engine:batch(), stops = ahead.stops(context, PART, is_before), known = {}, visited = {},
+    spare = context.engine:batch(), shift_restarts = 0,
   }
   if self.at.next and not paging.within_origin(self, self.at.next) then -- The option `url` has changed.
     self.at.next, self.at.page = nil, nil
@@ -112,54 +122,12 @@ local function open(options, context)
   return self
 end
 
--- ── Records ──
-
--- An unchanged record is written as it was read. Replacing its fields removes the server's spaces between them.
-local function compact(batch)
-  local rows <const>, copy <const> = {}, batch:copy()
-  for row in pairs(batch:sample(1, batch:count())) do rows[row] = row end
-  batch:take(copy, rows, true)
-  copy:shrink()
-end
-
-local function parse(self, body)
-  local said <const> = form.said(self.options)
-  if said.path then said.format = said.format or "json" end -- of one line it could be lines of JSON, too
-  local sniff, message, code = record.sniff { options = said, once = true }
-  if not sniff then return nil, message, code end
-  sniff:feed(body, true)
-  local found
-  found, message, code = sniff:found()
-  if not found then
-    return nil, "cannot detect the format of the response: " .. message, code
-  end
-  local batch <const> = self.batch
-  batch:turn()
-  batch:seek(0, 0)
-  if not found.format then return batch end
-  local parser
-  parser, message, code = self.context.engine:parser(found.format, found.options)
-  if not parser then return nil, message, code end
-  batch:encoding(found.encoding)
-  local done
-  done, message, code = batch:fill(body:sub(found.begin + 1))
-  if done then done, message, code = parser:parse(batch, true) end
-  if not done then return nil, message, code end
-  if found.format == "json" and body:find('": ', 1, true) then compact(batch) end
-  return batch
-end
-
 -- ── Pages ──
 
----@class connectors.http_poll.page
----@field batch myco.record.batch
+---@class connectors.http_poll.page: connectors.http_poll.body
+---@field seen string? See shifts.lua.
 ---@field following string? The URL of the next page.
 ---@field response myco.io.http_client.response? Absent if the status was 204 or 304.
-
-local function empty_batch(self)
-  self.batch:turn()
-  return self.batch
-end
 
 -- A server that ignores the page parameter, or whose links form a cycle, would be read without end.
 local function is_repeated(self, url, batch)
@@ -170,41 +138,44 @@ local function is_repeated(self, url, batch)
   return false
 end
 
-local function read_page(self, url, response)
+local function read_page(self, url, response, batch)
   local shown <const> = redact.text(url)
-  if self.at.next and self.options.records and not response.body:find "%S" then
-    return nil, shown .. " returned an empty body instead of a page", "EPROTO", true
-  end
-  local batch, message, code = parse(self, response.body)
-  if not batch then return nil, ("%s: %s"):format(shown, message), code, true end
+  local body, message, code = bodies.parse(self, response, batch)
+  if not body then return nil, ("%s: %s"):format(shown, message), code, true end
   local count <const> = batch:count() + #batch:failures()
   local following
-  following, message = paging.next_url(self, url, response, count)
+  following, message = paging.next_url(self, url, response, count, body.encoding)
   if message then return nil, ("%s: %s"):format(shown, message), "EINVAL" end
   if following == url and count == 0 then following = nil end -- Some APIs repeat the last cursor at the end.
-  if following and is_repeated(self, url, batch) then
-    return nil, shown .. " repeats an earlier page: check the options `next`, `page` and `paging`", "EINVAL"
-  end
-  return { batch = batch, following = following, response = response }
+  return {
+    batch = batch, following = following, response = response, shape = body.shape, header = body.header,
+    seen = shifts.fingerprint(self.options, batch, following),
+  }
 end
 
 ---@return connectors.http_poll.page?
 ---@return string? message
 ---@return string? code
 ---@return boolean? may_be_expired The error is one that an expired cursor causes.
-local function fetch(self, url)
-  local etag <const>, following <const> = etags.condition(self, url)
+local function fetch(self, url, batch, known)
+  local etag <const> = known and known.etag
   local response <const>, message, code = self.endpoint:request(
     { url = url, response_max = self.options.page_max, headers = { ["If-None-Match"] = etag } },
     { Accept = "application/json, */*;q=0.5" })
   if not response then return nil, code == "ETOOBIG" and message .. ": raise `page_max`" or message, code end
   local status <const> = response.status
-  if status == 200 or status == 203 then return read_page(self, url, response) end
-  if status == 204 then return { batch = empty_batch(self) } end
-  if status == 304 and etag then return { batch = empty_batch(self), following = following } end
+  if status == 200 or status == 203 then return read_page(self, url, response, batch) end
+  batch:turn()
+  if status == 204 then return { batch = batch } end
+  if status == 304 and etag then return { batch = batch, following = known.following, seen = known.seen } end
   self.due_ms = loop.now_ms() + (http_client.retry_after(response) or 0) * 1000
   return nil, ("%s returned status %s"):format(redact.text(url), message or status),
     endpoints.is_transient(status) and "EBUSY" or "EDENIED", EXPIRED[status]
+end
+
+local function return_to_first_page(self)
+  self.at = copy_of(self.at)
+  self.at.next, self.at.page, self.known, self.visited = nil, nil, {}, {}
 end
 
 -- Restarts the poll after an error that an expired cursor causes. If the poll then fails again without getting further,
@@ -215,9 +186,57 @@ local function restart(self, message)
     return false
   end
   self.context.log("warn", message .. "; the cursor may have expired, so the poll restarts at its first page")
-  self.at = copy_of(self.at)
-  self.at.next, self.at.page, self.restarted_at, self.known, self.visited = nil, nil, page, {}, {}
+  self.restarted_at = page
+  return_to_first_page(self)
   return true
+end
+
+local function restart_after_shift(self)
+  if self.shift_restarts == SHIFT_RESTARTS_MAX then
+    return nil, ("the pages of %s keep shifting while they are read, so records could be skipped: use larger pages or "
+      .. "a cursor, and set `unique` to a field that identifies a record"):format(redact.text(self.at.next)), "EINVAL"
+  end
+  self.context.log("warn", "the records have shifted by a page or more, so the poll restarts at its first page")
+  self.shift_restarts = self.shift_restarts + 1
+  return_to_first_page(self)
+  return false
+end
+
+-- Checks that no record has moved from `page` to the previous page. Returns `page` if none has. Otherwise it steps back
+-- and returns the previous page with only those records, or false if the poll has to restart.
+local function check_shift(self, page)
+  local at <const> = self.at
+  if not at.next or not at.seen or not self.options.by then return page end
+  if shifts.read_rows(self.options, page.batch, at.seen) then return page end
+  local known <const> = self.known[(at.page or 0) - 1]
+  local again <const>, message, code, may_be_expired =
+    fetch(self, at.previous, self.spare, known and known.seen == at.seen and known or nil)
+  if not again then return nil, message, code, may_be_expired end
+  if again.seen == at.seen then return page end
+  local rows <const> = shifts.read_rows(self.options, again.batch, at.seen)
+  if not rows then return restart_after_shift(self) end
+  if #rows == again.batch:count() then return page end
+  for _, row in ipairs(rows) do again.batch:drop(row) end
+  -- Nothing followed the previous page, so the poll ends with it. A steady flow of new records cannot prolong the poll.
+  if not page.following and page.batch:count() + #page.batch:failures() == 0 then again.following = nil end
+  self.at, self.visited = copy_of(at), {}
+  self.at.next, self.at.page = at.previous, at.page and at.page - 1
+  return again
+end
+
+local function next_url(self) return self.at.next or paging.first_url(self.options, self.at.value) end
+
+-- Returns the page at next_url(), false if the poll has restarted, or an error as fetch() does.
+local function next_page(self)
+  local url <const> = next_url(self)
+  local page <const>, message, code, may_be_expired = fetch(self, url, self.batch, etags.condition(self, url))
+  if not page then return nil, message, code, may_be_expired end
+  local checked
+  checked, message, code, may_be_expired = check_shift(self, page)
+  if checked == page and page.response and page.following and is_repeated(self, url, page.batch) then
+    return nil, redact.text(url) .. " repeats an earlier page: check the options `next`, `page` and `paging`", "EINVAL"
+  end
+  return checked, message, code, may_be_expired
 end
 
 -- Drops the page's records that were already delivered, and returns the position after the page.
@@ -226,8 +245,8 @@ local function position_after(self, url, page, limit)
   if page.response then
     local is_unchanged
     is_unchanged, to.pages, to.etag = etags.compare(self, page.response)
-    if is_unchanged then empty_batch(self) end
-    if not limit then to.single = etags.remember(self, url, page.response, page.following) end
+    if is_unchanged then page.batch:turn() end
+    if not limit then to.single = etags.remember(self, url, page.response, page.following, page.seen) end
   end
   to.high, to.high_ties = watermark.keep_new(page.batch, self.options, at, limit)
   if to.high_ties == watermark.ALL_TIES and (at.high_ties or at.ties) ~= watermark.ALL_TIES then
@@ -235,6 +254,11 @@ local function position_after(self, url, page, limit)
       .. "value are not delivered"):format(watermark.TIES_MAX, self.options.by))
   end
   to.next, to.page = page.following, page.following and (at.page or not at.next and 1) and (at.page or 1) + 1 or nil
+  to.seen = page.following and page.seen
+  to.previous = to.seen and paging.within_origin(self, url)
+  if page.shape or not page.following then
+    to.shape, to.header = page.following and page.shape, page.following and page.header
+  end
   return to
 end
 
@@ -258,7 +282,7 @@ local function advance(self, url, page)
     if self.options.by then to.value, to.ties = to.high, to.high_ties end
     to.high, to.high_ties, to.is_upgraded = nil, nil, to.etag and to.pages and true
     self.due_ms, self.is_done = loop.now_ms() + self.options.every * 1000, true
-    self.restarted_at, self.visited = nil, {}
+    self.restarted_at, self.shift_restarts, self.visited = nil, 0, {}
   end
   local has_changed <const> = to.next or at.next or to.ties ~= at.ties or to.pages ~= at.pages or to.single ~= at.single
   if has_changed or page.batch:count() > 0 or page.batch:failures()[1] then self.at = to end
@@ -268,11 +292,11 @@ end
 local function read(self)
   while not (self.context.once and self.is_done) do
     if loop.now_ms() < self.due_ms then task.sleep((self.due_ms - loop.now_ms()) / 1000) end
-    local url <const> = self.at.next or paging.first_url(self.options, self.at.value)
-    local page <const>, message, code, may_be_expired = fetch(self, url)
-    local is_restarted <const> = may_be_expired and restart(self, message)
+    local page <const>, message, code, may_be_expired = next_page(self)
+    local is_restarted <const> = page == false or may_be_expired and restart(self, message)
     self.is_link_fresh = page ~= nil
     if not page and not is_restarted then return nil, message, code end
+    local url <const> = next_url(self)
     if page and self.stops[1] then return catch_up(self, url, page) end
     if page and advance(self, url, page) then return page.batch, PART, self.at end
   end

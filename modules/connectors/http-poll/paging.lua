@@ -70,10 +70,11 @@ function M.next_link(header)
 end
 
 -- Reads the field `next` with the record parser, which accepts all of JSON and keeps every digit of a number.
-local function next_in_body(self, body)
+local function next_in_body(self, body, encoding)
   local field <const>, batch <const> = self.options.next, self.context.engine:batch()
   local _ <close> = setmetatable({}, { __close = function() batch:shrink() end })
   if body:find "^%s*%[%s*%]%s*$" then return nil end
+  batch:encoding(encoding or "utf-8")
   local done, message = batch:fill(body)
   if done then done, message = assert(self.context.engine:parser("json", {})):parse(batch, true) end
   local failure <const> = batch:failures()[1]
@@ -106,9 +107,10 @@ end
 ---@param url string The URL that was requested.
 ---@param response myco.io.http_client.response
 ---@param count integer The number of records on the page, including failed records.
+---@param encoding string? The encoding of the body.
 ---@return string? url
 ---@return string? message
-function M.next_url(self, url, response, count)
+function M.next_url(self, url, response, count, encoding)
   local options <const> = self.options
   if options.paging then
     if count == 0 then return nil end
@@ -118,7 +120,7 @@ function M.next_url(self, url, response, count)
   end
   local link, message
   if options.next then
-    link, message = next_in_body(self, response.body)
+    link, message = next_in_body(self, response.body, encoding)
     if link and options.page then return M.within_origin(self, M.with_parameter(url, options.page, link)) end
   else
     link = M.next_link(response.fields.link or "")

@@ -110,14 +110,33 @@ groups:
         annotations:
           summary: "The daemon {{ $labels.daemon }} is offline"
           description: "Check the daemon's machine and network. If it will not return, run `pulse daemon revoke`."
+      # increase() misses the failures that precede the first sample of a counter. The next two rules therefore also
+      # fire for a counter that is above zero and had no value, or another value, 15 minutes ago.
       - alert: MycorrizalFleetRecordsFail
-        expr: max by (job, workflow) (increase(mycorrizal_fleet_workflow_records_failed_total[15m])) > 0
+        expr: |
+          max by (job, workflow) (
+            increase(mycorrizal_fleet_workflow_records_failed_total[15m]) > 0
+            or (
+              last_over_time(mycorrizal_fleet_workflow_records_failed_total[15m]) > 0
+              unless on (job, workflow, daemon) (
+                max by (job, workflow, daemon) (last_over_time(mycorrizal_fleet_workflow_records_failed_total[15m]))
+                == max by (job, workflow, daemon) (
+                  last_over_time(mycorrizal_fleet_workflow_records_failed_total[1h] offset 15m))
+              )
+            )
+          )
         labels: { severity: warning }
         annotations:
           summary: "Records of {{ $labels.workflow }} failed on a daemon"
           description: "Run `pulse daemon list` to find the daemon, and `pulse failed reasons --daemon NAME`."
       - alert: MycorrizalRecordsFail
-        expr: increase(mycorrizal_workflow_records_failed_total[15m]) > 0
+        expr: |
+          increase(mycorrizal_workflow_records_failed_total[15m]) > 0
+          or (
+            last_over_time(mycorrizal_workflow_records_failed_total[15m]) > 0
+            unless last_over_time(mycorrizal_workflow_records_failed_total[15m])
+              == last_over_time(mycorrizal_workflow_records_failed_total[1h] offset 15m)
+          )
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} records of {{ $labels.workflow }} failed"

@@ -63,6 +63,31 @@ tests:
           - { labels: '{alertname="MycorrizalFleetWorkflowNotDelivering"}', value: 1 }
           - { labels: '{alertname="MycorrizalDaemonOffline"}', value: 1 }
           - { labels: '{alertname="MycorrizalFleetRecordsFail"}', value: 1 }
+  - name: failed records fire an alert for 15 minutes, however the counter begins
+    interval: 1m
+    input_series:
+      - { series: 'mycorrizal_workflow_records_failed_total{workflow="first"}', values: _x30 5x40 }
+      - { series: 'mycorrizal_workflow_records_failed_total{workflow="burst"}', values: 0x30 900x40 }
+      - { series: 'mycorrizal_workflow_records_failed_total{workflow="removed"}', values: _x30 5 stale }
+      - { series: 'mycorrizal_workflow_records_failed_total{workflow="gap"}', values: 2x5 _x25 7x40 }
+      - { series: 'mycorrizal_workflow_records_failed_total{workflow="old"}', values: 2x10 _x20 2x40 }
+      - { series: 'mycorrizal_workflow_records_failed_total{workflow="reset"}', values: 2x30 0x40 }
+      - series: 'mycorrizal_fleet_workflow_records_failed_total{instance="n1",workflow="first",daemon="d"}'
+        values: _x30 5x40
+      - series: 'mycorrizal_fleet_workflow_records_failed_total{instance="n1",workflow="failover",daemon="d"}'
+        values: 5x30 stale
+      - series: 'mycorrizal_fleet_workflow_records_failed_total{instance="n2",workflow="failover",daemon="d"}'
+        values: _x30 5x40
+    promql_expr_test:
+      - expr: count by (alertname, workflow) (ALERTS{alertstate="firing"})
+        eval_time: 38m
+        exp_samples:
+          - { labels: '{alertname="MycorrizalRecordsFail",workflow="first"}', value: 1 }
+          - { labels: '{alertname="MycorrizalRecordsFail",workflow="burst"}', value: 1 }
+          - { labels: '{alertname="MycorrizalRecordsFail",workflow="removed"}', value: 1 }
+          - { labels: '{alertname="MycorrizalRecordsFail",workflow="gap"}', value: 1 }
+          - { labels: '{alertname="MycorrizalFleetRecordsFail",workflow="first"}', value: 1 }
+      - { expr: ALERTS, eval_time: 50m, exp_samples: [] }
   - name: each fault of a node fires its alert
     interval: 1m
     input_series:

@@ -49,7 +49,7 @@ M.OPTIONS = {
 ---@class myco.workflow.fit.target
 ---@field table string
 ---@field key? string[]
----@field columns { name: string, kind: string, size: integer?, key: boolean? }[]
+---@field columns { name: string, kind: string, size: integer?, key: boolean?, empty: string? }[]
 ---@field id string? by which others name it as one of
 ---@field parents string[]? tables that its foreign keys refer to
 

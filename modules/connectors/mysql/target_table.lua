@@ -12,6 +12,7 @@ local M <const> = {}
 ---@field kind string as the module in C writes values
 ---@field size integer?
 ---@field key boolean?
+---@field empty "missing"|"reject"|nil what becomes of an empty string: see sql/rows_private.h
 ---@field type string as the server calls it
 ---@field whole string with its size
 ---@field collation string?
@@ -30,6 +31,13 @@ local BYTES <const> = {
   varbinary = true, tinyblob = true, blob = true, mediumblob = true, longblob = true, vector = true, geometry = true,
   point = true, linestring = true, polygon = true, multipoint = true, multilinestring = true, multipolygon = true,
   geometrycollection = true, geomcollection = true,
+}
+
+-- By kind or type. The server would store an empty string as 0 in some of these columns, such as BIT.
+local EMPTY <const> = {
+  integer = "reject", decimal = "reject", float = "reject", year = "reject", date = "reject", time = "reject",
+  datetime = "reject", timestamp = "reject", uuid = "reject", inet4 = "reject", inet6 = "reject",
+  json = "missing",
 }
 
 -- Types of new columns, by what values are. Texts are compared to the letter.
@@ -189,7 +197,7 @@ function M.find(session, name, keys)
     local kind, size = kind_of(type, row[3], number(row[4]), number(row[5]), number(row[6]))
     target.columns[i] = {
       name = row[1], kind = kind, size = size, type = type, whole = row[3], modified = modified(row),
-      collation = row[10],
+      collation = row[10], empty = EMPTY[kind] or EMPTY[type],
     }
   end
   return set_keys(target, found[3], keys)

@@ -13,6 +13,7 @@ local M <const> = {}
 ---@field type string as the server spells it
 ---@field base string the same without modifiers
 ---@field key boolean?
+---@field empty "missing"|"reject"|nil what becomes of an empty string: see sql/rows_private.h
 ---@field identity boolean? numbers that the server gives, unless it is told otherwise
 
 ---@class connectors.postgres.target
@@ -30,6 +31,12 @@ local KINDS <const> = {
   int2 = { "integer", 2 }, int4 = { "integer", 4 }, int8 = { "integer", 8 }, numeric = { "numeric" },
   float4 = { "float", 4 }, float8 = { "float", 8 }, bytea = { "bytes" }, json = { "json" }, jsonb = { "json" },
   date = { "date" }, time = { "time" }, timestamp = { "timestamp" }, timestamptz = { "timestamp_zone" },
+}
+-- The categories (pg_type.typcategory) and other types that have no empty value: arrays, booleans, composites, dates,
+-- shapes, network addresses, numbers, ranges and intervals.
+local NO_EMPTY_CATEGORY <const> = "[ABCDGINRT]"
+local EMPTY <const> = {
+  uuid = "reject", macaddr = "reject", macaddr8 = "reject", bit = "reject", json = "missing", jsonb = "missing",
 }
 local FRACTIONS <const> = { time = true, timestamp = true, timestamptz = true }
 
@@ -106,6 +113,7 @@ function M.find(session, name, keys)
     target.columns[i] = {
       name = row[1], kind = row[3] == "A" and "array" or (KINDS[type] or { "text" })[1], size = size_of(type, modifier),
       type = row[6], base = type, identity = row[5] == "a",
+      empty = row[3]:find(NO_EMPTY_CATEGORY) and "reject" or EMPTY[type],
     }
     by_name[row[1]] = target.columns[i]
   end

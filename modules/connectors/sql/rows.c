@@ -58,6 +58,7 @@ void *rows_room(lua_State *L, void *items, uint32_t count, uint32_t *capacity, s
 
 static void read_column(lua_State *L, struct rows *rows)
 {
+    static const char *const empty_rules[] = {"keep", "missing", "reject", NULL};
     struct column *column = &rows->columns[rows->column_count++];
     luaL_checktype(L, -1, LUA_TTABLE);
     lua_getfield(L, -1, "name");
@@ -70,10 +71,12 @@ static void read_column(lua_State *L, struct rows *rows)
     column->is_key = lua_toboolean(L, -1);
     column->key_place = rows->key_count;
     rows->key_count += column->is_key;
-    lua_pop(L, 4);
+    lua_getfield(L, -5, "empty");
+    column->empty = (enum empty_rule)luaL_checkoption(L, -1, "keep", empty_rules);
+    lua_pop(L, 5);
 }
 
-/* rows({{name =, kind =, size =, key =}, …}) */
+/* rows({{name =, kind =, size =, key =, empty =}, …}) */
 static int new_rows(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
@@ -364,6 +367,27 @@ static const struct rec_cell *cell_of(const struct rows *rows, const struct rec_
     return &batch->cells[rows->cell_of[column]];
 }
 
+/* Databases turn an empty string into 0 or false for some types, so it never reaches such a column.
+ * A key does not become NULL, because the database might generate a value for it. */
+static enum rows_verdict write_cell(struct rows *rows, struct rec_batch *batch,
+    const struct rec_cell *cell, const struct column *column)
+{
+    static const struct rec_cell null = {.type = REC_NULL};
+    if (cell->type == REC_STRING && cell->size == 0 && column->empty != EMPTY_KEEP) {
+        bool is_untyped = cell->flags & REC_UNTYPED;
+        if (is_untyped && !column->is_key) {
+            cell = &null;
+        } else if (is_untyped || column->empty == EMPTY_REJECT) {
+            myco_buf_printf(&rows->reason,
+                "an empty string is not a value of the column's type; %s",
+                column->is_key ? "give the record a key"
+                               : "to store NULL, add a `clean` step with empty = \"null\"");
+            return ROWS_REFUSED;
+        }
+    }
+    return rows->format->write(&rows->text, batch, cell, &column->as, &rows->reason);
+}
+
 static bool write_row(lua_State *L, struct rows *rows, struct rec_batch *batch,
     const struct sent *sent, uint32_t number, int refused)
 {
@@ -379,8 +403,8 @@ static bool write_row(lua_State *L, struct rows *rows, struct rec_batch *batch,
             struct column *column = &rows->columns[i];
             if (!first) myco_buf_bytes(&rows->text, format->between, strlen(format->between));
             first = false;
-            enum rows_verdict verdict = format->write(
-                &rows->text, batch, cell_of(rows, batch, sent, i), &column->as, &rows->reason);
+            enum rows_verdict verdict =
+                write_cell(rows, batch, cell_of(rows, batch, sent, i), column);
             if (verdict == ROWS_WRITTEN) continue;
             rows->text.size = begin;
             rows_refuse(L, rows, refused, sent->row, column, verdict == ROWS_TOO_WIDE);

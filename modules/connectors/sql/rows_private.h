@@ -36,8 +36,17 @@ struct sent {
     bool may_miss; /* a row that is not there is no failure */
 };
 
+/* What becomes of an empty string. A CSV field has no type, so its "" is a missing value in a column
+ * that is not for strings. */
+enum empty_rule {
+    EMPTY_KEEP,    /* The column stores it. */
+    EMPTY_MISSING, /* It is NULL if it has no type. Otherwise the column stores it. */
+    EMPTY_REJECT,  /* It is NULL if it has no type. Otherwise the record is rejected. */
+};
+
 struct column {
     struct rows_column as;
+    enum empty_rule empty;
     struct myco_slice name; /* the userdata keeps it */
     bool is_key;
     uint32_t key_place; /* among the keys */

@@ -18,6 +18,13 @@ local function kind_of(type)
   return "numeric"
 end
 
+-- SQLite stores an empty string unchanged in any column, but a query reads it as false in a BOOLEAN column. See
+-- sql/rows_private.h for the rules.
+local function empty_rule(type, kind)
+  if type:upper():find "^BOOL" then return "reject" end
+  return kind ~= "text" and kind ~= "blob" and type:upper() ~= "STRING" and "missing" or nil
+end
+
 local function missing(session, name)
   local names = {}
   for i, row in ipairs(session:ask("select name from sqlite_schema where type in ('table', 'view') limit 255") or {}) do
@@ -39,7 +46,8 @@ function M.find(session, name, keys)
   if #rows == 0 then return missing(session, name) end
   local target, by_name, primary = { table = name, columns = {} }, {}, {}
   for i, row in ipairs(rows) do
-    target.columns[i] = { name = row[1], kind = kind_of(row[2]) }
+    local kind <const> = kind_of(row[2])
+    target.columns[i] = { name = row[1], kind = kind, empty = empty_rule(row[2], kind) }
     by_name[row[1]] = target.columns[i]
     if row[3] > 0 then primary[row[3]] = row[1] end
   end

@@ -85,7 +85,7 @@ end
 
 -- ── The first one ──
 
---- Before there are users: a token that is good for one sign-in at this node.
+--- Before there are users: a token that is good for one sign-in at any control node.
 ---@return string?
 ---@return string? message
 ---@return string? code
@@ -102,9 +102,14 @@ end
 
 local function take_first(self, credential)
   if self.node.access:is_secured() then return nil end
-  local septum, key = open(self), "first/" .. self.node.name
-  if not septum or septum:get(key) ~= core.digest(credential) then return nil end
-  return septum:take(key) and { name = "admin", is_first = true }
+  local septum <const>, digest <const> = open(self), core.digest(credential)
+  if not septum then return nil end
+  for _, member in ipairs(self.node:inspect "members" or {}) do
+    local key <const> = "first/" .. member.name
+    if septum:get(key) == digest then
+      return septum:take(key) == digest and { name = "admin", is_first = true } or nil
+    end
+  end
 end
 
 -- ── Sessions ──

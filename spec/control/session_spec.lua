@@ -16,6 +16,9 @@ describe("a new credential", function()
   teardown(function() cluster:close() end)
 
   it("ends the sessions of the old one, and itself, on each node", function()
+    local first <const> = one.said "with the token (%x+)" -- Before there are users, any control node accepts it once.
+    assert.equal(200, (other:ask("POST", "/session", { token = first })))
+    assert.equal(401, (one:ask("POST", "/session", { token = first })))
     local old = cluster:pulse("n1", "user", "set", "ada", "--role", "reader").out:match "%S+"
     assert.equal(200, (one:ask("POST", "/session", { token = old })))
     local function asked(credential)

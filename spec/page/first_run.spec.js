@@ -73,6 +73,9 @@ test("a first-time user moves records from a CSV file into a database", async ()
     await field("Connection name").last().fill(name);
     await click("Create the command");
     await dialog.getByText(`Enter the path of the connection ${name}.`).waitFor();
+    await field("path").last().fill("https://example.com/orders.csv");
+    await click("Create the command");
+    await dialog.getByText(`The path of the connection ${name} is a URL.`).waitFor();
     await field("path").last().fill(path);
   }
   await page.getByLabel("CA certificate file").fill("web.pem");

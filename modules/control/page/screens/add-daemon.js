@@ -9,7 +9,7 @@ import { button, field, link, state } from "../parts/controls.js";
 import { command, dialog } from "../parts/dialog.js";
 import { address } from "../routes.js";
 import { may } from "../session.js";
-import { connectionsForm } from "./connections-form.js";
+import { checkFile, connectionsForm } from "./connections-form.js";
 
 const NAME = /^\w[\w.-]{0,62}$/;
 const LOOPBACK = /^https?:\/\/(localhost|127\.[\d.]+|\[::1\])([:/]|$)/;
@@ -52,6 +52,7 @@ export function addDaemon() {
   const connections = connectionsForm();
   const caField = field("CA certificate file", ca, {
     note: "optional",
+    check: checkFile,
     doc: "Required if the control plane’s certificate is self-signed or from a private CA. Copy the CA’s PEM file to the daemon’s machine, and enter its path there.",
   });
   const reach = h("span");

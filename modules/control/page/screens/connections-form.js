@@ -10,6 +10,14 @@ import { may } from "../session.js";
 /** @typedef {{ use: string, title: string, options: Option[] }} Connector */
 
 const NAME = /^[A-Za-z_][\w-]{0,62}$/;
+const FILE_OPTIONS = new Set(["path", "directory", "folder", "ca", "certificate", "key"]);
+
+/**
+ * Returns an error message if the text is a URL, and otherwise an empty string.
+ * @param {string} typed
+ */
+export const checkFile = (typed) =>
+  /(^|,)\s*[a-z][a-z\d+.-]*:\/\//i.test(typed) ? "Enter a path on the daemon’s machine, not a URL." : "";
 
 /**
  * One entry for each kind of connection. A connection serves a connector's source and its destination.
@@ -94,6 +102,8 @@ function connectionForm({ use, title, options }, suggested, remove) {
     const entries = fields.flatMap(({ option, control }) => {
       const typed = control.value.trim();
       if (!typed && option.required) throw new Error(`Enter the ${option.name} of the connection ${name.value}.`);
+      const wrong = (option.secret || FILE_OPTIONS.has(option.name)) && checkFile(typed);
+      if (wrong) throw new Error(`The ${option.name} of the connection ${name.value} is a URL. ${wrong}`);
       return typed ? [`${option.name} = ${toLua(option, typed)}`] : [];
     });
     return `[${write(name.value, false)}] = { ${[write(use, false), ...entries].join(", ")} }`;

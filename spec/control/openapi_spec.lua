@@ -137,6 +137,8 @@ describe("the API's schemas", function()
       { 400, "GET", "/septa/a%00" }, { 400, "GET", "/values/a%00/key" }, { 400, "GET", "/services?name=%00" },
       { 400, "POST", "/streams", { name = "a\0" } }, { 200, "POST", "/messages", { subject = "a", data = "\0" } },
       { 400, "PUT", "/roles/odd", { right = { a = 1 } } }, { 200, "GET", "/audit?limit=" .. math.maxinteger },
+      { 400, "GET", "/backups?store=nonsense" }, { 400, "GET", "/backups?store=ftp://127.0.0.1/a" },
+      { 400, "GET", "/backups?store-key=/no/such/key" },
       { 400, "POST", "/policies/eviction/rollback", { to = math.mininteger } },
       { 400, "POST", "/jobs/mail", { data = "a", priority = HUGE } },
       { 400, "POST", "/jobs/mail", { data = "a", retries = HUGE } },

@@ -98,6 +98,14 @@ local function show(context, out, flags)
   return { items = true }
 end
 
+-- The program exits with status 1 for any store that it cannot open. If its error names the caller's own argument, the
+-- request is invalid.
+local function failure_code(message, flags)
+  local is_bad_store <const> = flags.store and message:find(("store %s: "):format(flags.store), 1, true) == 1
+  local is_bad_key <const> = flags["store-key"] and message:find(flags["store-key"], 1, true)
+  return (is_bad_store or is_bad_key) and "EINVAL" or "EIO"
+end
+
 local function look(word)
   return function(context, _, flags)
     local store, message, code = choose(context, flags)
@@ -105,7 +113,10 @@ local function look(word)
     local status, out, complaints = run_beside(
       command_line({ "backup", word }, store, flags, { "at", "all", "septum", "json" }))
     if not status then return nil, out, complaints end
-    if status ~= 0 and (word == "list" or out == "") then return nil, table.concat(complaints, "\n"), "EIO" end
+    if status ~= 0 and (word == "list" or out == "") then
+      local reason <const> = table.concat(complaints, "\n")
+      return nil, reason, failure_code(reason, flags)
+    end
     for _, complaint in ipairs(complaints) do context.emit({ note = complaint }) end
     if status ~= 0 and store.own then
       local checked, why, failure = context.node.mycel:backup_check { everything = true, timeout = "1s" }

@@ -25,6 +25,7 @@ local TOPICS <const> = {
 ---@field advice string
 ---@field workflow string?
 ---@field daemon string?
+---@field outbox string? the stream or septum to which the daemon cannot forward records
 
 ---@class pulse.examined
 ---@field member table an entry of the topic `members`
@@ -48,6 +49,7 @@ local TOPICS <const> = {
 ---@field daemons table[]?
 ---@field rollouts table[]?
 ---@field published table[]?
+---@field is_incomplete boolean? the workflows, daemons, rollouts or published definitions could not be read
 ---@field unread table<string, string>? the error of each topic that could not be read
 ---@field alive table<string, boolean>? by node id; set by findings()
 ---@field living table<string, boolean>? by node name, which a former node may share; set by findings()

@@ -65,19 +65,21 @@ local function inspect(client, topic, unread)
 end
 
 -- What is known of daemons lies in a septum that looking does not make. None, too, where who asks may not see them.
+-- Returns nil if the request fails.
 local function ask_fleet(client, septa, command, name)
   for _, septum in ipairs(septa) do
     if septum.name == (name or "_fleet") then
       local reply = client:request { op = "command", name = command, args = {}, flags = {} }
-      return reply and reply.result.value or {}
+      return reply and (reply.result.value or {})
     end
   end
   return {}
 end
 
 local function workflows_of(to)
-  local found = {}
-  for _, each in ipairs(there.find_all(to) or {}) do found[#found + 1] = each.item end
+  local all <const>, found <const> = there.find_all(to), {}
+  if not all then return nil end
+  for _, each in ipairs(all) do found[#found + 1] = each.item end
   return found
 end
 
@@ -107,14 +109,17 @@ local function gather(context)
   local unread = {}
   local septa = inspect(client, "septa", unread) or {}
   local workflows, daemons = workflows_of(to), ask_fleet(client, septa, "daemon list")
+  local rollouts <const> = ask_fleet(client, septa, "workflow rollouts")
+  local published <const> = ask_fleet(client, septa, "workflow published", "definitions")
   local now_ms, offset_ms = loop.wall_ms(), median(nodes)
   for _, node in ipairs(nodes) do node.clock_ms = node.offset_ms and now_ms + node.offset_ms end
   return {
     nodes = nodes, clock_ms = now_ms + offset_ms, voters = inspect(client, "voters", unread),
     hyphae = inspect(client, "hyphae", unread) or {}, septa = septa, workflows = workflows, daemons = daemons,
-    rollouts = ask_fleet(client, septa, "workflow rollouts"), policies = inspect(client, "policies", unread) or {},
+    rollouts = rollouts, policies = inspect(client, "policies", unread) or {},
     holdings = inspect(client, "holdings", unread), unread = unread,
-    published = ask_fleet(client, septa, "workflow published", "definitions"),
+    published = published,
+    is_incomplete = unread.septa ~= nil or not (workflows and daemons and rollouts and published),
   }
 end
 
@@ -159,7 +164,7 @@ function M.run(context)
   end
   if #lines == 0 then lines[1] = healthy_line(facts.nodes) end
   lines[#lines + 1] = latency_line(facts.nodes)
-  return { value = findings, text = table.concat(lines), status = #findings > 0 and 1 or 0 }
+  return { value = findings, text = table.concat(lines), status = #findings > 0 and 1 or 0, facts = facts }
 end
 
 return M

@@ -15,6 +15,7 @@ local inside <const> = require "mycorrizal.admin.local_client"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local native <const> = require "mycorrizal.native_module"
+local recovery <const> = require "control.finding_recovery"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -40,7 +41,8 @@ Findings.__index = Findings
 
 -- Numbers in a sentence change while it is the same finding. For a workflow, the whole reason can change.
 local function id_of(finding)
-  local sentence = finding.workflow and ("%s %s"):format(finding.code, finding.workflow)
+  local subject <const> = finding.workflow or finding.outbox
+  local sentence = subject and ("%s %s"):format(finding.code, subject)
     or finding.finding:gsub("%d[%w.]*", "#")
   return core.digest(("%s\n%s"):format(finding.node or "", sentence)):sub(1, 32)
 end
@@ -51,6 +53,11 @@ local function look(self)
   if not result then return nil, message, code end
   local found = {}
   for _, finding in ipairs(result.value) do found[id_of(finding)] = finding end
+  for id, one in self.septum:scan() do
+    if not found[id] and not one.ended_ms and not recovery.has_ended(one.finding, result.facts) then
+      found[id] = one.finding
+    end
+  end
   return found
 end
 
@@ -116,7 +123,7 @@ local function send(self, id, what, one)
     data = {
       cluster = (self.node:inspect "status" or {}).cluster, level = one.finding.level, node = one.finding.node,
       code = one.finding.code, workflow = one.finding.workflow, daemon = one.finding.daemon,
-      finding = one.finding.finding, advice = one.finding.advice, began_ms = one.began_ms,
+      outbox = one.finding.outbox, finding = one.finding.finding, advice = one.finding.advice, began_ms = one.began_ms,
       ended_ms = what == "ended" and one.ended_ms or nil,
     },
   }

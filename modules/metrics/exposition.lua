@@ -164,7 +164,7 @@ local function write_workflows(out, workflows)
   for _, row in ipairs {
     { "read", "records", "Records read since the workflow started." },
     { "written", "written", "Records written to all destinations since the workflow started." },
-    { "failed", "failed", "Records that failed since the workflow started." },
+    { "failed", "failed_total", "Records that failed in all runs of the workflow since the node started." },
   } do
     write_family(out, ("mycorrizal_workflow_records_%s_total"):format(row[1]), "counter", row[3],
       by_workflow(function(workflow) return workflow[row[2]] end))

@@ -102,7 +102,8 @@ local function write_runs(out, runs)
   write_family(out, "mycorrizal_fleet_workflow_records_written_total", "counter",
     "Records written to all destinations since the workflow started on the daemon.", field "written")
   write_family(out, "mycorrizal_fleet_workflow_records_failed_total", "counter",
-    "Records that failed since the workflow started on the daemon.", field "failed")
+    "Records that failed in all runs of the workflow since the daemon started.",
+    by_run(function(run) return run.status.failed_total or run.status.failed end))
   write_family(out, "mycorrizal_fleet_workflow_lag", "gauge",
     "Unread input of the workflow on the daemon, in bytes or records, depending on the source.", field "lag")
 end

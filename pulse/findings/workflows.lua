@@ -48,6 +48,26 @@ function M.cluster.workflow_failed(report, facts)
   end)
 end
 
+local function stalls_a_workflow(daemon, outbox)
+  for _, item in ipairs(daemon.workflows) do
+    if item.stall and item.stall.outbox == outbox.into then return true end
+  end
+  return false
+end
+
+-- An outbox outlives the version of the workflow that filled it. The stall then continues without a stalled workflow.
+local function report_outboxes(report, daemon)
+  for _, outbox in ipairs(daemon.forwards or {}) do
+    if outbox.is_blocked and not stalls_a_workflow(daemon, outbox) then
+      report("problem", ("the daemon's outbox has %s that cannot be forwarded to %s: %s"):format(
+        outbox.records == 1 and "1 record" or outbox.records .. " records", outbox.into, outbox.message),
+        ("fix the cause, and the daemon forwards the records automatically. If access is denied, publish a workflow "
+          .. "for this daemon that writes to %s. See pulse daemon show %s"):format(outbox.into, daemon.name),
+        { node = daemon.name, daemon = daemon.name, workflow = outbox.workflow, outbox = outbox.into })
+    end
+  end
+end
+
 function M.cluster.workflow_stalled(report, facts)
   each_workflow(facts, function(item, where)
     if item.state ~= "stalled" then return end
@@ -55,8 +75,12 @@ function M.cluster.workflow_stalled(report, facts)
     if (item.failed or 0) > 0 then
       advice = advice .. ". Records that already failed are not retried automatically: see pulse failed list"
     end
+    where.outbox = item.stall and item.stall.outbox
     report("problem", ("the workflow %s is stalled: %s"):format(item.name, item.message), advice, where)
   end)
+  for _, daemon in ipairs(facts.daemons or {}) do
+    if daemon.state == "connected" then report_outboxes(report, daemon) end
+  end
 end
 
 function M.cluster.workflow_permissions(report, facts)

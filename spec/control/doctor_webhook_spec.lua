@@ -72,3 +72,41 @@ describe("a webhook", function()
     end
   end)
 end)
+
+describe("a stall on a node", function()
+  it("is announced as ended only when records are delivered, even after a failover", function()
+    local server <const>, heard, is_broken = assert(http.serve { listen = "127.0.0.1:0" }), {}, true
+    local cluster <const> = clusters.new({ "n1", "n2", "n3" }, { expect = 3 })
+    finally(function()
+      cluster:close()
+      server:close()
+    end)
+    server:route("POST", "/out", function() return { status = is_broken and 401 or 200 } end)
+    server:route("POST", "/hook", function(request)
+      local body <const> = json.decode(request.body)
+      if body.data.code == "workflow_stalled" then heard[body.type .. " " .. body.data.node] = true end
+      return {}
+    end)
+    local config <const> = ([[return {
+      modules = { { "control", listen = "127.0.0.1:0", webhook = "http://%s/hook", webhook_every = "100ms" } },
+      workflows = { published = "connections", stalled_after = "1s" },
+      connections = { out = { "http-send", url = "http://%s/out" } },
+    }]]):format(server.address, server.address)
+    cluster.options.args = { "--config", helper.write(cluster.folder .. "/node.lua", config) }
+    cluster:start { "n1", "n2", "n3" }
+    local applied <const> = cluster:pulse("n1", "workflow", "apply", helper.write(cluster.folder .. "/stuck.lua",
+      'return { { "generate", rate = 20 }, { "http-send", connection = "out" } }'))
+    assert.equal(0, applied.status, applied.err)
+
+    local first <const> = helper.wait_until("the stall", 60, function() return next(heard) end):match "%S+$"
+    cluster:stop(first, "sigterm")
+    helper.wait_until("the stall on another node", 60, function()
+      for notification in pairs(heard) do
+        if notification:find "began" and not notification:find(first) then return true end
+      end
+    end)
+    assert.is_nil(heard["finding.ended " .. first])
+    is_broken = false
+    helper.wait_until("the end of the stall", 60, function() return heard["finding.ended " .. first] end)
+  end)
+end)

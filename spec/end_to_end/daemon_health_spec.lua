@@ -54,6 +54,13 @@ describe("the health of a workflow on a daemon", function()
     end)
   end
 
+  local function notification_of(workflow, has_ended)
+    for _, data in ipairs(notifications) do
+      local is_stall <const> = data.code == "workflow_stalled" and data.workflow == workflow
+      if is_stall and (data.ended_ms ~= nil) == has_ended then return data end
+    end
+  end
+
   local function try(source)
     local ran <const> = helper.pulse(fleet.control,
       { "workflow", "try", helper.write(fleet.folder .. "/try.lua", source), "--json" })
@@ -121,6 +128,39 @@ describe("the health of a workflow on a daemon", function()
     fleet:apply("rejected", definition "picky")
     local row <const> = wait_listed("rejected", function(row) return row.state == "stalled" end)
     assert.matches("^http%-send: every record fails: .* with HTTP status 400", row.message)
+    assert.matches("with HTTP status 400", fleet:pulse("failed", "reasons", "rejected", "--daemon", "d1"))
+
+    local function failed_total()
+      local text <const> = assert(client.request("GET", fleet:says("api-1", "metrics: listening on (%S+)"))).body
+      return prometheus.value(prometheus.parse(text), "mycorrizal_fleet_workflow_records_failed_total",
+        { workflow = "rejected" })
+    end
+    local before <const> = helper.wait_until("the counter", 60, function()
+      local count <const> = failed_total()
+      return count and count > 0 and count
+    end)
+    fleet:apply("rejected", definition "good", "--at-once")
+    wait_listed("rejected", function(found) return found.written > 0 end)
+    assert.is_true(failed_total() >= before)
+  end)
+
+  it("does not announce the end of a stall when the daemon restarts", function()
+    fleet:apply("lasting", definition("bad", "d"))
+    local function start(token)
+      fleet:start_daemon("d3", token, 'workflows = { stalled_after = "500ms" },',
+        ('bad = { "http-send", url = "http://%s/bad" },'):format(server.address))
+    end
+    start(fleet:pulse("daemon", "invite", "--labels", "site=d"):match "%x+")
+    local since_ms <const> = wait_listed("lasting", function(row) return row.state == "stalled" end).stall.since_ms
+    helper.wait_until("the webhook", 60, function() return notification_of("lasting", false) end)
+    fleet.daemons.d3:kill "sigterm"
+    fleet.daemons.d3:wait_end()
+    start()
+    fleet:says("d3", "stalled: http%-send")
+    assert.equal(since_ms, wait_listed("lasting", function(row) return row.state == "stalled" end).stall.since_ms)
+    assert.is_nil(notification_of("lasting", true))
+    fleet:pulse("workflow", "remove", "lasting")
+    helper.wait_until("the end of the stall", 60, function() return notification_of("lasting", true) end)
   end)
 
   it("rolls back a version that stalls, whatever its source and destination are", function()
@@ -156,6 +196,19 @@ describe("the health of a workflow on a daemon", function()
         if data.code == "rollout_rolled_back" and data.workflow == "orders" then return true end
       end
     end)
+
+    -- The records that the bad version left in the outbox are reported until the stream has them.
+    local row <const> = wait_listed("buffered", function(found) return found.message end)
+    assert.same({ "running", "earlier records for streams/full cannot be forwarded; run pulse doctor" },
+      { row.state, row.message })
+    assert.matches("d2: the daemon's outbox has %d+ records that cannot be forwarded to streams/full",
+      helper.pulse(fleet.control, { "doctor" }).out)
+    helper.wait_until("the webhook", 60, function() return notification_of("buffered", false) end)
+    assert.is_nil(notification_of("buffered", true))
+    fleet:pulse("septum", "alter", "full", "entries=100000")
+    assert.equal("streams/full",
+      helper.wait_until("the end of the stall", 60, function() return notification_of("buffered", true) end).outbox)
+    assert.equal(1, wait_listed("buffered", function(found) return not found.message end).version)
   end)
 
   it("does not call a healthy single node unresponsive or under-replicated, even for a narrow role", function()

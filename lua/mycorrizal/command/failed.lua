@@ -29,8 +29,16 @@ local function none(message, code)
 end
 
 -- What a reason says of one record alone (its numbers, and what stands in quotes) does not tell reasons apart.
+-- An HTTP status does. It follows "status", "HTTP" or "answers", or is followed by its text at the start of the reason.
 local function in_general(reason)
-  return (reason:gsub('"[^"\n]*"', '"…"'):gsub("'[^'\n]*'", "'…'"):gsub("%f[%w]%-?%d[%d.]*%f[%W]", "…"))
+  local unquoted <const> = reason:gsub('"[^"\n]*"', '"…"'):gsub("'[^'\n]*'", "'…'")
+  return (unquoted:gsub("()%f[%w](%-?%d[%d.]*)%f[%W]()", function(from, number, to)
+    if not number:find "^[1-5]%d%d%.?$" then return "…" end
+    local word <const> = unquoted:sub(math.max(1, from - 8), from - 1):match "(%a+) $"
+    local is_status <const> = word == "status" or word == "HTTP" or word == "answers"
+      or from == 1 and (unquoted:find("^:", to) or unquoted:find("^ %u", to))
+    return is_status and number or "…"
+  end))
 end
 
 -- Whether it is one of those that --step and --reason speak of.

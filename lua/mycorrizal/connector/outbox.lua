@@ -55,7 +55,7 @@ local function name_here(where)
 end
 
 -- The stream, made as large as somebody wants it.
-local function open_stream(node, where, limit)
+local function open_stream(node, where, limit, workflow)
   local name, options = name_here(where), { size = limit, keep = "unread" }
   local status, message, code = node:inspect "status"
   if not status then return nil, message, code end
@@ -69,14 +69,16 @@ local function open_stream(node, where, limit)
   local registry
   registry, message, code = M.registry(node)
   if not registry then return nil, message, code end
-  if registry:get(PREFIX .. where) then return stream end
-  done, message, code = registry:put(PREFIX .. where, { stream = name, limit = limit })
+  local known <const> = registry:get(PREFIX .. where)
+  if known and known.workflow == workflow and known.limit == limit then return stream end
+  done, message, code = registry:put(PREFIX .. where, { stream = name, limit = limit, workflow = workflow })
   if not done then return nil, message, code end
   return stream
 end
 
 local function open(side, options, context)
-  local stream, message, code = open_stream(context.node, side.into(options), options.buffer)
+  local workflow <const> = context.name:match "^[^@]*"
+  local stream, message, code = open_stream(context.node, side.into(options), options.buffer, workflow)
   if not stream then return nil, message, code end
   local place = context.place or {}
   local self = setmetatable({
@@ -173,7 +175,7 @@ end
 
 --- Calls back with each outbox of a node, and with those that are made later.
 ---@param node myco.node
----@param found fun(where: string, outbox: { stream: string, limit: integer })
+---@param found fun(where: string, outbox: { stream: string, limit: integer, workflow: string? })
 ---@return true?
 ---@return string? message
 ---@return string? code

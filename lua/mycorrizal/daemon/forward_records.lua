@@ -33,6 +33,7 @@ local SENT <const>, SAFE <const> = "sent", "safe" -- readers of the outbox
 ---@class myco.daemon.way to one part of the cluster
 ---@field into string "streams/orders"
 ---@field limit integer bytes that may wait
+---@field workflow string? the workflow that last opened the outbox
 ---@field message string? why it does not go on
 ---@field failing_since_ms integer? Unix time of the first of the current series of errors
 ---@field private link myco.daemon.link
@@ -261,7 +262,7 @@ end
 
 --- What waits: how many records and bytes, since when the oldest does; how fast they go, and how much room is left.
 ---@return { into: string, records: integer, bytes: integer, oldest_ms: integer?, rate: number, room: integer,
----  message: string? }?
+---  message: string?, workflow: string? }?
 function Way:status()
   local parts = self.stream:look()
   if not parts then return nil end
@@ -272,7 +273,7 @@ function Way:status()
   return {
     into = self.into, records = records, bytes = records > 0 and held * records // (part.last - part.first + 1) or 0,
     oldest_ms = oldest and oldest[1] and oldest[1].time_ms or nil, rate = rate_of(self),
-    room = math.max(0, self.limit - held), message = self.message,
+    room = math.max(0, self.limit - held), message = self.message, workflow = self.workflow,
   }
 end
 
@@ -300,12 +301,12 @@ Forwarder.__index = Forwarder
 local function open_way(self, into, outbox)
   local way = self.ways[into]
   if way then
-    way.limit = outbox.limit
+    way.limit, way.workflow = outbox.limit, outbox.workflow
     return
   end
   way = setmetatable({
     into = into, limit = outbox.limit, link = self.link, mark = 0, safe = 0, before = 0, credit = 0, count = 0,
-    counted = { count = 0, at_ms = loop.now_ms(), rate = 0 }, settled_ms = 0, goals = {},
+    counted = { count = 0, at_ms = loop.now_ms(), rate = 0 }, settled_ms = 0, goals = {}, workflow = outbox.workflow,
   }, Way)
   self.ways[into] = way
   way.task = task.start(live, way, outbox.stream)

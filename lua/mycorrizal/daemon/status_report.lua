@@ -24,13 +24,31 @@ local function add_forwarding(node, forwarder, item, row)
         outbox.step, outbox.into, reason)
       if loop.wall_ms() - since_ms >= node.workflows:stalled_after_ms() then
         row.state, row.message = "stalled", remotes.veil(node.remote, message)
-        row.stall, row.is_retrying, row.waiting_for = { step = outbox.step, since_ms = since_ms }, nil, nil
+        row.stall = { step = outbox.step, since_ms = since_ms, outbox = outbox.into }
+        row.is_retrying, row.waiting_for = nil, nil
         return
       end
       row.is_retrying = true
       if not has_ended then row.message = remotes.veil(node.remote, message .. "; retrying") end
     end
   end
+end
+
+-- An outbox outlives the destination that filled it, for example after a rollback. Its workflow then runs normally, so
+-- the outbox has a state of its own, and the workflow's message mentions it.
+local function outboxes_of(node, forwarder, workflows)
+  local outboxes <const> = forwarder:status()
+  for _, outbox in ipairs(outboxes) do
+    local _, since_ms = forwarder:failure(outbox.into)
+    local limit_ms <const> = node.workflows and node.workflows:stalled_after_ms() or 0
+    outbox.is_blocked = since_ms and outbox.records > 0 and loop.wall_ms() - since_ms >= limit_ms or nil
+    for _, row in ipairs(outbox.is_blocked and workflows or {}) do
+      if row.name == outbox.workflow and not row.message then
+        row.message = ("earlier records for %s cannot be forwarded; run pulse doctor"):format(outbox.into)
+      end
+    end
+  end
+  return outboxes
 end
 
 --- How a daemon is, with its workflows.
@@ -45,6 +63,7 @@ function M.of(node, forwarder)
       version = item.version, records = item.records, written = item.written, failed = item.failed, lag = item.lag,
       of_version = item.of_version, refused = item.refused, given = item.given, rate = item.rate,
       stall = item.stall, is_retrying = item.is_retrying, is_busy = item.is_busy, waiting_for = item.waiting_for,
+      is_opening = item.is_opening, failed_total = item.failed_total,
     }
     if forwarder then add_forwarding(node, forwarder, item, workflows[i]) end
   end
@@ -52,7 +71,7 @@ function M.of(node, forwarder)
     version = require("mycorrizal").version, workflows = workflows, memory = loop.memory(),
     connections = node.workflows and node.workflows:connected(),
     failed = count_failed(node), disk_free = (files.space(node.data)),
-    forwards = forwarder and forwarder:status() or nil, answers = true,
+    forwards = forwarder and outboxes_of(node, forwarder, workflows) or nil, answers = true,
     takes_failed = true,
   }
 end

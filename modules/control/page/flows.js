@@ -16,7 +16,7 @@ import { clock } from "./numbers.js";
  * @property {number} failed
  * @property {number} [lag] records to come
  * @property {number} [rate] records a second
- * @property {number} [version] of what was published
+ * @property {number} [version] the newest version that runs, or the published version if none runs
  */
 
 /** Those that need somebody come first. */

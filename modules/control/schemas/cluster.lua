@@ -40,6 +40,7 @@ return {
       finding = "string: A description of the problem that the health check found.",
       advice = "string?: Advice on how to fix the problem.", node = "string?", workflow = "string?",
       daemon = "string?", septum = "string?",
+      outbox = "string?: The stream or septum to which a daemon cannot forward records.",
     },
     Node = member("A member of the cluster.", {}),
     Member = member("A member of the cluster, with the number of elections and shards that it is responsible for.", {

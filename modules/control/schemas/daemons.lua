@@ -25,6 +25,9 @@ return {
       bytes = "integer", oldest_ms = "integer?",
       rate = "number", room = "integer: How many more bytes the daemon can queue for forwarding.",
       message = "Text?: The last error that occurred while forwarding the records.",
+      workflow = "string?: The workflow that most recently started to write to the outbox.",
+      is_blocked = "boolean?: True if the outbox has records, and forwarding has failed for longer than "
+        .. "`stalled_after`.",
     },
     Invitation = {
       "An invitation that a new daemon can still use to enroll in the cluster.",

@@ -22,6 +22,8 @@ return {
       nodes = "string[]?: The nodes that run the workflow. Present if the request has the parameter `all`.",
       daemons = "string[]?: The daemons that run the workflow. Present if the request has the parameter `all`.",
       stall = "Stall?", is_retrying = "boolean?", is_busy = "boolean?",
+      is_opening = "boolean?: True while the workflow opens its sources and destinations.",
+      failed_total = "integer?: The number of records that have failed in all runs since the process started.",
       waiting_for = "string?: What the workflow needs before it can run: `schedule` (its next run time), "
         .. "`daemon` or `node`.",
       urgency = "number?: How urgently the workflow needs attention, from 1 (done) to 9 (failed). "
@@ -29,7 +31,7 @@ return {
     },
     Stall = {
       "The step at which a workflow is stalled, and the time at which it stalled.", step = "string?",
-      since_ms = "number",
+      since_ms = "number", outbox = "string?: The stream or septum to which a daemon cannot forward the records.",
     },
     VersionCounters = {
       "A workflow's record counts since its current version started running.", records = "integer",

@@ -35,7 +35,7 @@ URGENCY.stalled = URGENCY.away + 0.5 -- API clients know the numbers of the othe
 ---@field waiting_for "schedule"|"daemon"|"node"|nil while it is waiting
 ---@field nodes string[] that run it
 ---@field daemons string[] that do
----@field version integer? of what was published
+---@field version integer? the newest version that runs, or the published version if none runs
 ---@field records integer
 ---@field written integer
 ---@field failed integer
@@ -71,6 +71,9 @@ local function add(row, run, places, place, is_away)
     row.stall, row.waiting_for = state == "stalled" and run.stall or nil, run.waiting_for
   end
   row.message = row.message or run.message
+  if run.version then
+    row.version = (row.nodes[1] or row.daemons[1]) and math.max(row.version or 0, run.version) or run.version
+  end
   places[#places + 1] = place
   row.records, row.written = row.records + (run.records or 0), row.written + (run.written or 0)
   row.failed = row.failed + (run.failed or 0)

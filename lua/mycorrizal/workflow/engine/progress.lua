@@ -5,6 +5,9 @@
 -- nothing to send.
 --
 -- A step is also stalled when its calls return, but it has rejected every record for the time limit.
+--
+-- A run can inherit the stall of the previous run. That stall lasts until the step accepts a record, or until the run
+-- has had nothing to deliver for the time limit.
 
 local text <const> = require "mycorrizal.text"
 
@@ -61,6 +64,7 @@ end
 ---@field for_ms number time without progress
 ---@field is_stalled boolean false while the step is only retrying
 ---@field has_error boolean? the reason is an error of the step
+---@field is_rejecting boolean? the step rejects every record
 
 ---@return myco.workflow.obstacle?
 local function obstacle_of(call, now_ms, limit_ms)
@@ -85,6 +89,8 @@ end
 ---@field calls table<myco.workflow.call, true>
 ---@field rejections table<string, myco.workflow.rejections> by step
 ---@field reasons table<string, string> by step: why it last rejected a record
+---@field inherited myco.workflow.stored_stall? the stall of the previous run, while it lasts
+---@field busy_ms number? when a run with an inherited stall was last seen with work to do
 local Progress <const> = {}
 Progress.__index = Progress
 
@@ -109,7 +115,13 @@ function Progress:advance(step, now_ms)
   for call in pairs(self.calls) do
     if call.step == step then call.since_ms, call.reason, call.failures = now_ms, nil, 0 end
   end
+  if self.inherited and self.inherited.step == step and not self.inherited.is_rejecting then self.inherited = nil end
 end
+
+--- Continues the stall of the previous run.
+---@param stall myco.workflow.stored_stall
+---@param now_ms number
+function Progress:inherit(stall, now_ms) self.inherited, self.busy_ms = stall, now_ms end
 
 --- Records why a step rejected a record.
 ---@param step string
@@ -136,6 +148,22 @@ local function is_worse(a, b)
   return a.for_ms > b.for_ms
 end
 
+---@return myco.workflow.obstacle?
+local function inherited_obstacle(self, now_ms, limit_ms)
+  local stall <const> = self.inherited
+  if not stall then return nil end
+  for call in pairs(self.calls) do
+    if is_failing(call, now_ms) or not call.is_read and call.step == stall.step then self.busy_ms = now_ms end
+  end
+  local series <const> = self.rejections[stall.step]
+  local is_idle <const> = not stall.is_rejecting and now_ms - self.busy_ms >= limit_ms
+  if is_idle or series and series.accepted > 0 then
+    self.inherited = nil
+    return nil
+  end
+  return { step = stall.step, reason = stall.reason, for_ms = 0, is_stalled = true, is_rejecting = stall.is_rejecting }
+end
+
 --- Returns the most serious obstacle, or nil if no call is failing or overdue.
 ---@param now_ms number
 ---@param limit_ms number how long a call may fail before it is stalled
@@ -150,12 +178,15 @@ function Progress:obstacle(now_ms, limit_ms)
     if series.count >= REJECTIONS_MIN and now_ms - series.since_ms >= limit_ms then
       local found <const> = {
         step = step, reason = "every record fails: " .. (self.reasons[step] or "see `pulse failed reasons`"),
-        for_ms = now_ms - series.since_ms, is_stalled = true, has_error = true,
+        for_ms = now_ms - series.since_ms, is_stalled = true, has_error = true, is_rejecting = true,
       }
       if not worst or is_worse(found, worst) then worst = found end
     end
   end
-  return worst
+  local inherited <const> = inherited_obstacle(self, now_ms, limit_ms)
+  if not inherited or worst and worst.is_stalled then return worst end
+  if worst and worst.step == inherited.step then inherited.reason = worst.reason end
+  return inherited
 end
 
 ---@return myco.workflow.progress

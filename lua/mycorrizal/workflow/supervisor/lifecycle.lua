@@ -15,6 +15,7 @@ local origins <const> = require "mycorrizal.workflow.definition.origin"
 local plans <const> = require "mycorrizal.workflow.definition.plan"
 local redact <const> = require "mycorrizal.redact"
 local runs <const> = require "mycorrizal.workflow.engine.run"
+local stall_memory <const> = require "mycorrizal.workflow.supervisor.stall_memory"
 local statuses <const> = require "mycorrizal.workflow.supervisor.status"
 local stores <const> = require "mycorrizal.workflow.engine.state_store"
 local taps <const> = require "mycorrizal.workflow.engine.live_samples"
@@ -67,6 +68,8 @@ local LEAVING <const> = "the workflow has moved to another daemon; this daemon s
 ---@field private drains boolean? this run only lets arrive what senders brought
 ---@field private is_drained boolean? that was done
 ---@field private ended_counts { records: integer, failed: integer, written: integer } of earlier runs of this version
+---@field private ended_failed integer records that failed in earlier runs of any version
+---@field private stall_memory myco.workflow.stall_memory? of the current or last run
 ---@field private unwatch fun()?
 ---@field private task myco.task?
 local Duty <const> = {}
@@ -208,6 +211,7 @@ local function start(self)
       self:log("warn", ("%s: in step %s, a record failed: %s"):format(part, failure.step, failure.reason))
     end,
   })
+  self.stall_memory = stall_memory.start(run, self.last and getmetatable(self.last.plan).__index ~= plan)
   self.run, self.drains = run, drains
   enter(self, "running", drains and LEAVING or nil)
   task.start(function()
@@ -225,7 +229,7 @@ local function start(self)
       counts.records, counts.failed = counts.records + run.counts.read, counts.failed + run.counts.failed
       counts.written = counts.written + run:written()
     end
-    self.last, self.run = run, nil
+    self.last, self.run, self.ended_failed = run, nil, self.ended_failed + run.counts.failed
     self:wake()
   end)
 end
@@ -374,7 +378,7 @@ function M.new(node, origin, connections, is_paused, on_change, stalled_after_ms
     node = node, origin = origin, connections = connections, name = origin.name,
     state = "stopped", lines = {}, tap = taps.new(), pace = paces.new(), is_paused = is_paused, on_change = on_change,
     ended_counts = { records = 0, failed = 0, written = 0 }, since_ms = math.floor(loop.wall_ms()),
-    stalled_after_ms = stalled_after_ms,
+    stalled_after_ms = stalled_after_ms, ended_failed = 0,
   }, Duty)
   look_at_origin(self)
   self.unwatch = origin.watch(function() look_at_origin(self) end)

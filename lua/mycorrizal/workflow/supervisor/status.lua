@@ -36,6 +36,13 @@ local function outboxes_of(plan)
   return found[1] and found
 end
 
+local function is_opening(duty, run)
+  for _, edge in ipairs(run.edges) do
+    if not edge.handle then return true end
+  end
+  return not duty.stall_memory.is_loaded or not run.sources[1] or nil
+end
+
 -- The start of a stall is remembered, so that the status does not change while nothing happens.
 local function add_progress(duty, status)
   ---@type myco.workflow.run?
@@ -50,14 +57,23 @@ local function add_progress(duty, status)
   local message <const> = obstacle and ("%s: %s"):format(obstacle.step, obstacle.reason:match "^[^\n]*")
   if obstacle and obstacle.is_stalled then
     if not duty.stalled_ms then
-      duty.stalled_ms = math.floor(loop.wall_ms() - obstacle.for_ms)
+      duty.stalled_ms = duty.stall_memory.since_ms or math.floor(loop.wall_ms() - obstacle.for_ms)
       duty:log("warn", "stalled: " .. message)
     end
     status.state, status.message, status.since_ms = "stalled", message, duty.stalled_ms
     status.stall = { step = obstacle.step, since_ms = duty.stalled_ms }
+    duty.stall_memory:set {
+      step = obstacle.step, reason = obstacle.reason, since_ms = duty.stalled_ms, is_rejecting = obstacle.is_rejecting,
+      version = status.version,
+    }
     return
   end
   duty.stalled_ms = nil
+  if duty.stall_memory and (run or duty.state == "done" or duty.state == "waiting") then
+    duty.stall_memory.since_ms = nil
+    duty.stall_memory:set(nil)
+  end
+  status.is_opening = run and is_opening(duty, run)
   if obstacle then
     status.is_retrying, status.message = true, message .. "; retrying"
   elseif run then
@@ -82,7 +98,7 @@ function M.of(duty)
     refused = duty.refused, given = running.epoch and { epoch = running.epoch, home = running.home },
     state = duty.state, message = duty.message, since_ms = duty.since_ms,
     waiting_for = duty.state == "waiting" and "schedule" or nil,
-    records = 0, written = 0, failed = 0, bytes = 0,
+    records = 0, written = 0, failed = 0, bytes = 0, failed_total = duty.ended_failed + counts.failed,
     node = duty.state == "elsewhere" and duty.duty and duty.duty.leader or duty.node.name,
     steps = plan and tally.of(plan, run) or {},
   }

@@ -1,0 +1,103 @@
+-- Stores a workflow's stall with its positions, so that the stall continues when the workflow restarts or moves to
+-- another node. The key is "@stall/NAME" in the septum `positions`.
+
+local loop <const> = require "mycorrizal.io.loop"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local RETRY_AFTER <const> = "1s"
+
+---@class myco.workflow.stored_stall
+---@field step string
+---@field reason string
+---@field since_ms integer Unix time
+---@field is_rejecting boolean? the step rejected every record
+---@field version integer? of the workflow
+
+---@class myco.workflow.stall_memory
+---@field is_loaded boolean
+---@field since_ms integer? Unix time at which the stall of an earlier run began
+---@field private run myco.workflow.run
+---@field private key string
+---@field private stored myco.workflow.stored_stall?
+---@field private wanted myco.workflow.stored_stall?
+---@field private is_writing boolean?
+---@field private has_warned boolean?
+local Memory <const> = {}
+Memory.__index = Memory
+
+local function warn(self, message)
+  if not self.has_warned then self.run.options.log("warn", "cannot access the stored stall: " .. message) end
+  self.has_warned = true
+end
+
+local function applies(stall, plan)
+  for _, step in ipairs(plan.steps) do
+    if step.name == stall.step then return stall.version == plan.version end
+  end
+  return false
+end
+
+local function load(self, is_changed)
+  local run <const> = self.run
+  while run.status == "running" do
+    local stall
+    local septum, message, code = run.node.mycel:septum "positions"
+    if septum then stall, message, code = septum:get(self.key) end
+    if stall or not code or code == "ENOTFOUND" then
+      self.stored = stall
+      if stall and not is_changed and applies(stall, run.plan) then
+        self.since_ms = stall.since_ms
+        run.trouble.progress:inherit(stall, loop.now_ms())
+      end
+      break
+    end
+    warn(self, message)
+    task.sleep(RETRY_AFTER)
+  end
+  self.is_loaded = true
+end
+
+local function is_stored(self)
+  local stored <const>, wanted <const> = self.stored, self.wanted
+  if not stored or not wanted then return stored == wanted end
+  return stored.step == wanted.step and stored.since_ms == wanted.since_ms
+    and stored.is_rejecting == wanted.is_rejecting
+end
+
+-- After an error, the next call of set() tries again.
+local function write(self)
+  while not is_stored(self) do
+    local wanted <const>, septum <const> = self.wanted, self.run.store.positions
+    local done, message
+    if wanted then done, message = septum:put(self.key, wanted) else done, message = septum:del(self.key) end
+    if done == nil then
+      warn(self, message)
+      break
+    end
+    self.stored = wanted
+  end
+  self.is_writing = false
+end
+
+--- Stores the current stall in the background. Pass nil if the workflow is not stalled.
+---@param stall myco.workflow.stored_stall?
+function Memory:set(stall)
+  self.wanted = stall
+  if not self.is_loaded or self.is_writing or not self.run.store or is_stored(self) then return end
+  self.is_writing = true
+  task.start(write, self)
+end
+
+--- Loads the stall of the previous run in the background, and passes it on to this run.
+---@param run myco.workflow.run
+---@param is_changed boolean? the definition has changed since the previous run, so its stall does not apply
+---@return myco.workflow.stall_memory
+function M.start(run, is_changed)
+  local self <const> = setmetatable({ run = run, key = "@stall/" .. run.name, is_loaded = false }, Memory)
+  task.start(load, self, is_changed)
+  return self
+end
+
+return M

@@ -1,0 +1,78 @@
+-- Decides whether a finding about a workflow or an outbox has really ended. Doctor also omits such a finding while the
+-- workflow moves, restarts or cannot be reached, and none of these means that records are delivered again.
+
+local M <const> = {}
+
+local UNSETTLED <const> = { stalled = true, elsewhere = true, stopping = true }
+
+local function may_be_stalled(status)
+  return UNSETTLED[status.state] or status.is_retrying or status.is_opening or false
+end
+
+-- Returns the workflow's status on each node and connected daemon, by the name of that machine.
+local function statuses_of(facts, workflow)
+  local found <const> = {}
+  for _, status in ipairs(facts.workflows or {}) do
+    if status.name == workflow then found[status.node] = status end
+  end
+  for _, daemon in ipairs(facts.daemons or {}) do
+    for _, status in ipairs(daemon.state == "connected" and daemon.workflows or {}) do
+      if status.name == workflow then found[daemon.name] = status end
+    end
+  end
+  return found
+end
+
+local function is_unreachable(facts, name)
+  for _, node in ipairs(facts.nodes) do
+    if node.member.name == name and node.member.state ~= "left" and not node.said then return true end
+  end
+  for _, daemon in ipairs(facts.daemons or {}) do
+    if daemon.name == name then return daemon.state == "away" end
+  end
+  return false
+end
+
+local function is_published(facts, workflow)
+  for _, publication in ipairs(facts.published or {}) do
+    if publication.name == workflow then return true end
+  end
+  return false
+end
+
+local function is_stall_over(finding, facts)
+  local statuses <const> = statuses_of(facts, finding.workflow)
+  local own <const> = statuses[finding.node]
+  if own and own.state ~= "stopped" and own.state ~= "left" then return not may_be_stalled(own) end
+  for _, status in pairs(statuses) do
+    -- Only a workflow that runs on one machine at a time has an epoch. It has moved to this machine.
+    local is_successor <const> = status.state ~= "stopped" and status.state ~= "left" and (status.epoch or status.given)
+    if is_successor or status.state == "elsewhere" then return not may_be_stalled(status) end
+  end
+  if own or is_unreachable(facts, finding.node) then return false end
+  return next(statuses) ~= nil or not is_published(facts, finding.workflow)
+end
+
+local function is_outbox_free(finding, facts)
+  for _, daemon in ipairs(facts.daemons or {}) do
+    for _, outbox in ipairs(daemon.name == finding.daemon and daemon.state ~= "revoked" and daemon.forwards or {}) do
+      if outbox.into == finding.outbox and outbox.records > 0 then
+        return daemon.state == "connected" and not outbox.message and outbox.rate > 0
+      end
+    end
+  end
+  return true
+end
+
+--- Returns whether a finding that doctor no longer reports has ended.
+---@param finding pulse.finding
+---@param facts pulse.facts
+---@return boolean
+function M.has_ended(finding, facts)
+  if facts.is_incomplete and (finding.workflow or finding.daemon) then return false end
+  if finding.code ~= "workflow_stalled" then return true end
+  if finding.outbox then return is_outbox_free(finding, facts) end
+  return is_stall_over(finding, facts)
+end
+
+return M

@@ -93,7 +93,7 @@ describe("the page about them", function()
     end
   end)
 
-  local given = assert(page:match("These are the values for the record `(.-)`:"))
+  local given = assert(page:match("each expression for the record `(.-)`:"))
   local count = 0
   for row in page:gsub("^.-\n| Expression | Value | Notes |", ""):match("^.-\n\n"):gmatch("\n| (`[^\n]+) |") do
     local expression, value = row:match("^`` (.-) `` | `(.-)` |")

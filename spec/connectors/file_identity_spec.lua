@@ -69,6 +69,55 @@ describe("the file source", function()
     assert.same({ 1, 2, 3 }, reader:once():once():field "n")
   end)
 
+  it("finds a copy of lines that were written and truncated before it had read any", function()
+    logs:run "mkdir old"
+    logs:empty "app.log"
+    local reader <const> = logs:reader("app.log"):open():at_hand(9)
+    logrotate.tick(logs.folder)
+    logs:append("app.log", lines(1, 2))
+    logs:copy("app.log", "old/app.log.1")
+    logrotate.tick(logs.folder)
+    helper.write(logs:path "app.log", lines(3, 3))
+    assert.same({ 1, 2, 3 }, reader:until_count(3):close():once():field "n")
+  end)
+
+  it("finds a generation that it had not listed yet when it stored a later position", function()
+    logs:append("app.log", lines(0, 0))
+    local reader <const> = logs:reader("app.log", { rotated_to = { "old" } }):open():until_count(1):at_hand(9)
+    logrotate.tick(logs.folder)
+    logs:run "mkdir old"
+    logs:append("old/app.log.1", lines(2, 2))
+    logrotate.tick(logs.folder)
+    logs:append("app.log", lines(1, 1))
+    local tail <const> = select(2, next(reader.handle.known.tails))
+    reader.handle.known:touch(tail) -- The source reads the log before any event has made it list the files.
+    local numbers_read <const> = reader:at_hand(1):close():once():field "n"
+    table.sort(numbers_read)
+    assert.same({ 0, 1, 2 }, numbers_read)
+  end)
+
+  it("stops watching directories that no longer contain its files", function()
+    logs:run "mkdir a b"
+    logs:append("a/app.log", lines(1, 1))
+    local reader <const> = logs:reader("*/app.log"):open():until_count(1)
+    logs:run "rm -r a"
+    logs:append("b/app.log", lines(2, 2))
+    reader:until_count(2)
+    helper.wait_until("the watch to close", 20, function()
+      return select(2, table.concat(helper.new_handles(handles)):gsub("fs_event", "")) == 2
+    end)
+    reader:close()
+  end)
+
+  it("fails only the line of a compressed file that exceeds record_max", function()
+    logs:append("a", lines(1, 2) .. ('{"n":"%s"}\n'):format(("x"):rep(500000)) .. lines(3, 4) .. ("y"):rep(300000))
+    logs:run "gzip a"
+    local reader <const> = logs:reader("a.gz", { record_max = 100000, format = "jsonl" }):open():until_count(3):close()
+    assert.same(numbers(1, 4), reader:once():once():field "n")
+    assert.equal(2, #reader.failures)
+    assert.matches("line 3 of .* has 500008 bytes", reader.failures[1].reason)
+  end)
+
   it("ends a batch at the position that one destination has stored for an empty file", function()
     logs:empty "app.log"
     local part <const>, stop = next(logs:reader("app.log"):once().positions)
@@ -186,15 +235,21 @@ describe("the file source", function()
   end)
 
   it("needs a number of instructions that is linear in the number of files", function()
+    -- Half of the files are unrelated, and half are generations of one log.
+    local function fill(count, first)
+      for n = first, first + count - 1 do
+        logs:append((n % 2 == 0 and "%d/part-%d.jsonl" or "%d/events.log.%d"):format(count, 9999 - n), lines(n, n))
+      end
+    end
     local function cost(count)
       logs:run(("mkdir %d"):format(count))
-      for n = 1, count do logs:append(("%d/part-%d.jsonl"):format(count, n), lines(n, n)) end
+      fill(count, count + 1)
       local reader <const>, thousands = logs:reader(count .. "/*"), 0
       task.spawn(function()
         debug.sethook(function() thousands = thousands + 1 end, "", 1000)
         reader:once():once()
         logs:run(("rm %d/*"):format(count))
-        for n = 1, count do logs:append(("%d/next-%d.jsonl"):format(count, n), lines(n, n)) end
+        fill(count, 1)
         reader:once()
         debug.sethook()
       end):join()

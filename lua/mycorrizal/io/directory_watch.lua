@@ -55,6 +55,17 @@ function Watch:add(folder)
   self.handles[folder] = handle
 end
 
+--- Stops watching all directories except these.
+---@param folders table<string, true>
+function Watch:retain(folders)
+  for folder, handle in pairs(self.handles) do
+    if not folders[folder] then
+      handle:close()
+      self.handles[folder] = nil
+    end
+  end
+end
+
 --- Waits until something happened since it was taken; at most a second, or so long.
 ---@param limit_ms number?
 function Watch:wait(limit_ms)

@@ -178,11 +178,22 @@ end
 ---@field touched number seconds since 1970: when its content, name or permissions last changed (ctime)
 ---@field born number? seconds since 1970: when it was created, if the file system records that
 
+local has_birth_times ---@type boolean?
+
+-- Where the system call statx is unavailable, libuv reports the ctime instead, even for /proc, which has no such time.
+local function birth_time(found)
+  if has_birth_times == nil then
+    local proc <const> = uv.fs_stat "/proc/self"
+    has_birth_times = not proc or proc.birthtime.sec == 0
+  end
+  return has_birth_times and found.birthtime.sec > 0 and found.birthtime.sec + found.birthtime.nsec / 1e9 or nil
+end
+
 local function as_stat(found)
   return {
     type = found.type, dev = found.dev, ino = found.ino, size = found.size, links = found.nlink,
     changed = found.mtime.sec + found.mtime.nsec / 1e9, touched = found.ctime.sec + found.ctime.nsec / 1e9,
-    born = found.birthtime.sec > 0 and found.birthtime.sec + found.birthtime.nsec / 1e9 or nil,
+    born = birth_time(found),
   }
 end
 

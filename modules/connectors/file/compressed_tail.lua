@@ -133,6 +133,24 @@ function Packed:refuse(is_last)
   if self.trouble and not self.is_read then return refuse(self, self.trouble[1], self.trouble[2], is_last) end
 end
 
+-- Skips a line that exceeds `record_max` and begins with `begin`. The position moves only once its end has been found.
+local function skip_line(self, before, begin, is_last)
+  local moved <const> = { offset = self.offset, digest = self.digest, head = self.head }
+  advance(moved, before, begin)
+  local bytes, line_end
+  repeat
+    local message, code
+    bytes, message, code = self.stream:read(PIECE)
+    if not bytes then return refuse(self, message, code, is_last) end
+    line_end = bytes:find("\n", 1, true)
+    advance(moved, moved.recent, bytes:sub(1, line_end), self.lines + 1)
+  until line_end or bytes == ""
+  local long <const> = self:too_long(moved.offset - self.offset - (line_end and 1 or 0), begin)
+  for name, value in pairs(moved) do self[name] = value end
+  self.rest, self.read_changed = line_end and bytes:sub(line_end + 1), self.changed
+  return "failed", long
+end
+
 function Packed:read(batch, parser, size, is_last, stop)
   if self.is_read then return "end" end
   batch:seek(self.offset, self.lines)
@@ -162,6 +180,9 @@ function Packed:read(batch, parser, size, is_last, stop)
       if select(2, self:look_open()) then return "emptied" end
       finish(self)
       return "end"
+    end
+    if stream.at - self.offset > self.settings.record_max and self.kind ~= "xlsx" then
+      return skip_line(self, before, table.concat(parts), is_last)
     end
   end
 end

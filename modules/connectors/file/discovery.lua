@@ -239,9 +239,11 @@ end
 local function look_at_family(self, survey, family)
   local current <const> = survey.listed[family.origin]
   family.path = current and current.path
-  local is_changed = has_open_lane(self, family)
+  local is_changed, is_beginning = has_open_lane(self, family), self.is_starting
   for _, tail in ipairs(family.tails) do
-    is_changed = is_changed or self.is_starting and tail.changed ~= tail.read_changed
+    if (self.is_starting or tail.offset == 0 and tail.is_queued) and tail.changed ~= tail.read_changed then
+      is_changed, is_beginning = true, true
+    end
   end
   is_changed = is_changed or family.strangers[1] ~= nil and family.tails[1] ~= nil
   if is_followed(survey, family) then look_for_generations(self, survey, family, is_changed) end
@@ -259,7 +261,8 @@ local function look_at_family(self, survey, family)
       family.strangers[#family.strangers + 1], has_news = tail, true
     end
   end
-  if (has_news or self.is_starting and family.tails[2]) and not lineage.resolve(self, family) then return false end
+  -- Before a file is first read, the older generations are read again: their writer may have moved on only now.
+  if (has_news or is_beginning and family.tails[2]) and not lineage.resolve(self, family) then return false end
   for _, tail in ipairs(family.tails) do
     if not self.held[family.origin] then tail.floor = tail.read_changed end
     tail.is_rotated = tail.is_away

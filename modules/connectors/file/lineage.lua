@@ -11,10 +11,13 @@ local file <const> = require "mycorrizal.io.file"
 local core <const> = require "mycorrizal.core"
 local identity <const> = require "connectors.file.identity"
 local names <const> = require "connectors.file.rotated_names"
+local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
 local WINDOW <const>, BLOCK <const> = identity.WINDOW, identity.BLOCK
+local YIELD_EVERY <const> = 500 -- files
+local INDEX_MIN <const> = 16 -- positions of one log; with fewer, each file is compared with all of them
 local COPY_SECONDS <const> = 60 -- the longest time that is expected between a copy and the truncation of its original
 
 ---@class connectors.file.family a log and its generations
@@ -86,8 +89,7 @@ local function find_original(family, tail, files, sources)
   if twin and copied_length(tail, twin, true) then return twin, false end
   for _, source in ipairs(sources) do
     if source ~= tail and may_be_copy(tail, source)
-      and names.may_become(names.base(source.file), names.base(tail.file), family.name)
-      and (source.file == family.origin or relation(family, tail.file) ~= "renamed") then
+      and names.may_become(names.base(source.file), names.base(tail.file), family.name) then
       local length <const> = copied_length(tail, source)
       if length then return source, length <= source.offset end
     end
@@ -123,8 +125,36 @@ local function may_continue(family, tail, lane, latest)
   return not identity.is_earlier(tail.changed + slack, position.changed)
 end
 
-local function recall_content(known, family, tail, latest)
-  for _, lane in ipairs(family.lanes) do
+-- The longest match wins.
+local function is_longer(a, b)
+  if a.position.offset ~= b.position.offset then return a.position.offset > b.position.offset end
+  return a.position.turn > b.position.turn
+end
+
+-- Returns a function that lists the lanes that a file may continue, judging by its first bytes, the best first.
+local function index_by_head(lanes)
+  table.sort(lanes, is_longer)
+  if #lanes < INDEX_MIN then return function() return lanes end end
+  local index <const> = {}
+  for _, lane in ipairs(lanes) do
+    local size <const>, head <const> = math.min(lane.position.offset, WINDOW), lane.position.head
+    index[size] = index[size] or {}
+    index[size][head] = index[size][head] or {}
+    table.insert(index[size][head], lane)
+  end
+  return function(tail)
+    local head <const>, found <const> = tail:bytes(WINDOW, 0) or "", {}
+    for size, by_hash in pairs(index) do
+      local alike <const> = size > 0 and size <= #head and by_hash[core.hash(head:sub(1, size))]
+      if alike then table.move(alike, 1, #alike, #found + 1, found) end
+    end
+    table.sort(found, is_longer)
+    return found
+  end
+end
+
+local function recall_content(known, family, tail, latest, lanes)
+  for _, lane in ipairs(lanes) do
     local digest <const> = known.lanes:is_free(lane) and may_continue(family, tail, lane, latest)
       and tail:holds(lane.position)
     if digest then
@@ -136,11 +166,10 @@ local function recall_content(known, family, tail, latest)
 end
 
 -- With copytruncate, the source can read lines that were written after the copy was made.
-local function is_short_copy(known, family, tail, current)
-  if not current or tail == current or not tail:open() then return false end
-  for _, lane in ipairs(family.lanes) do
+local function is_short_copy(known, family, tail, truncated)
+  for _, lane in ipairs(truncated) do
     local position <const> = lane.position
-    if known.lanes:is_free(lane) and not lane.from_start and position.offset > 0 and position.inode == current.inode
+    if known.lanes:is_free(lane) and not lane.from_start and position.offset > 0
       and not identity.is_earlier(position.changed, tail.changed)
       and not identity.is_earlier(tail.changed, position.born or 0) then
       local head <const> = tail:bytes(WINDOW, 0)
@@ -165,7 +194,7 @@ local function find_latest(known, family)
   for _, lane in ipairs(family.lanes) do
     local position <const> = lane.position
     if position.turn > turn then
-      latest, turn, floor, born = lane, position.turn, lane.floor or position.changed, position.born
+      latest, turn, floor, born = lane, position.turn, position.floor or position.changed, position.born
     end
     -- No content identifies a file of which nothing was read, so its successor counts as new.
     if position.offset == 0 and position.size > 0 and not lane.is_known and known.lanes:is_free(lane) then
@@ -190,7 +219,7 @@ end
 
 local function is_unseen_generation(family, tail, history)
   local kind <const> = relation(family, tail.file)
-  local is_ours <const> = kind == "generation" and family.folders[names.folder(tail.file)]
+  local is_ours <const> = kind == "generation" and (family.folders[names.folder(tail.file)] or history.is_unread)
     or kind and kind ~= "renamed" and history.schemes[names.scheme(tail.file)]
   if not is_ours or tail.born and identity.is_earlier(tail.born, history.born or 0) then return false end
   if not identity.is_same_time(tail.changed, history.floor) then return tail.changed > history.floor end
@@ -228,6 +257,7 @@ end
 -- Applies rules 2 and 3. Returns the remaining files, and the current file of the log.
 local function match(finder, family, latest)
   local known <const>, files <const>, sources <const>, deleted <const>, rest <const> = finder.known, {}, {}, {}, {}
+  local lanes_for <const>, at_origin <const> = index_by_head(family.lanes), {}
   local current
   for _, list in ipairs { family.tails, family.strangers } do
     for _, tail in ipairs(list) do
@@ -235,22 +265,27 @@ local function match(finder, family, latest)
       if is_deleted and tail.turn then deleted[#deleted + 1] = tail end
       if not is_deleted then files[tail.file] = tail end
       if tail.file == family.origin and not is_deleted and not (current and tail.is_away) then current = tail end
+      if tail.file == family.origin then at_origin[#at_origin + 1] = tail end
       if tail.file == family.origin or is_deleted or relation(family, tail.file) == "renamed" then
         sources[#sources + 1] = tail
       end
     end
   end
-  for _, tail in ipairs(family.strangers) do
+  for i, tail in ipairs(family.strangers) do
+    if i % YIELD_EVERY == 0 then task.yield() end
     local is_empty <const> = tail.size == 0 and tail ~= current
     local is_resumed = not is_empty and take_over(known, family, tail, deleted)
     local original, is_read
-    if not is_resumed and not is_empty then original, is_read = find_original(family, tail, files, sources) end
+    if not is_resumed and not is_empty then
+      local is_renamed <const> = relation(family, tail.file) == "renamed"
+      original, is_read = find_original(family, tail, files, is_renamed and at_origin or sources)
+    end
     if is_empty or original and is_read then
       finder:ignore(tail, original)
     elseif original then
       finder.held[family.origin] = true -- The copy is compared again at the next look.
     elseif not is_resumed then
-      is_resumed = recall_content(known, family, tail, latest)
+      is_resumed = recall_content(known, family, tail, latest, lanes_for(tail))
       if not is_resumed then rest[#rest + 1] = tail end
     end
     if is_resumed then family.tails[#family.tails + 1] = tail elseif tail ~= current then tail:close() end
@@ -276,12 +311,17 @@ end
 
 -- Applies rules 4 and 5.
 local function add_new(finder, family, rest, current, history)
-  local has_new_generation = false
+  local truncated <const>, has_new_generation = {}, false
+  for _, lane in ipairs(current and family.lanes or {}) do
+    if lane.position.inode == current.inode then truncated[#truncated + 1] = lane end
+  end
   for _, tail in ipairs(rest) do
     local verdict <const> = finder:verdict(tail)
-    local is_read <const> = verdict and verdict.original or is_short_copy(finder.known, family, tail, current)
+    local is_read <const> = verdict and verdict.original
+      or tail ~= current and is_short_copy(finder.known, family, tail, truncated)
     if tail.is_away and (is_read or not is_unseen_generation(family, tail, history)) then
       finder:ignore(tail)
+      tail:close()
     else
       if tail.is_away then
         finder.log("info", ("%s was rotated before the workflow read it; reading the rotated file now"):format(
@@ -301,16 +341,15 @@ end
 function M.resolve(finder, family)
   local known <const> = finder.known
   local latest <const>, floor, born = find_latest(known, family)
+  -- No content can confirm a generation of a log of which nothing was read, so its name must suffice.
+  local is_unread <const> = latest ~= nil and (latest.offset or latest.position.offset) == 0
   sort_by_age(family, family.strangers)
-  table.sort(family.lanes, function(a, b) -- The longest match wins.
-    if a.position.offset ~= b.position.offset then return a.position.offset > b.position.offset end
-    return a.position.turn > b.position.turn
-  end)
   local rest <const>, current = match(finder, family, latest)
   local is_done <const> = is_stable(family) and not (finder.listing.is_unstable and finder.retries == 0)
   if is_done then
     local schemes <const>, newest = find_schemes(family)
-    add_new(finder, family, rest, current, { floor = floor, born = born, schemes = schemes, newest = newest })
+    add_new(finder, family, rest, current,
+      { floor = floor, born = born, schemes = schemes, newest = newest, is_unread = is_unread })
   end
   for _, tail in ipairs(family.strangers) do
     if not tail.turn or tail.is_left then tail:close() end

@@ -87,20 +87,25 @@ end
 ---@return connectors.file.listed[]
 function Listing:matches()
   self.directories, self.earlier, self.is_unstable = {}, self.directories, false
-  local found <const>, seen <const>, folders <const> = {}, {}, {}
+  local found <const>, seen <const>, folders <const>, watched <const> = {}, {}, {}, {}
+  local function watch(folder)
+    watched[folder] = true
+    self.watch:add(folder)
+  end
   for _, pattern in ipairs(self.patterns) do
-    self.watch:add(glob.root(pattern))
+    watch(glob.root(pattern))
     for i, path in ipairs(glob.find(file, pattern)) do
       local each <const> = not is_excluded(self, path) and self:at(path)
       if each then each.file = M.real_path(path, folders) end
       if each and not seen[each.key] and not self.is_output(each.file) then
         seen[each.key], found[#found + 1] = true, each
-        self.watch:add(names.folder(path))
-        self.watch:add(names.folder(each.file))
+        watch(names.folder(path))
+        watch(names.folder(each.file))
       end
       if i % YIELD_EVERY == 0 then task.yield() end
     end
   end
+  self.watch:retain(watched)
   return found
 end
 

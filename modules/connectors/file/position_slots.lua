@@ -19,7 +19,6 @@ local REMEMBERED <const> = 64
 ---@field has_stops boolean? some destination is ahead of the others
 ---@field origin string? the real path of the log that the file is a generation of
 ---@field file string? the real path that the file had last
----@field floor number? see connectors.file.tail
 ---@field is_stale boolean? the file's content is known to have changed
 ---@field is_known boolean? nothing of it is left to be looked for
 

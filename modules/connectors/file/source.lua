@@ -21,6 +21,7 @@ local QUIET_SHARE <const> = 50    -- where nothing is known to have happened, th
 local TURN_MS <const> = 250       -- A file with a backlog lets the other files be read after this time.
 local PENDING_MS <const> = 50     -- between looks while a rotation or an upload is in progress
 local RETRY_MS <const> = 5000     -- between attempts to read a file that has failed
+local WAITS_MAX <const> = 3       -- looks for which the first read of a changing file can be put off
 local IDLE_MS <const> = 300000    -- A file that was written in one go is complete after this time.
 local LOG_SECONDS <const> = 60    -- A file that has grown for longer is a log, whose writer may pause within a line.
 
@@ -32,7 +33,7 @@ local LOG_SECONDS <const> = 60    -- A file that has grown for longer is a log, 
 ---@field private failures table<connectors.file.tail, { reason: string, retry_ms: number }>
 ---@field private unpacking connectors.file.tail? the compressed file that has been interrupted
 ---@field private reading connectors.file.tail? the file whose turn it is
----@field private has_stale boolean a file was replaced or truncated since the last look
+---@field private has_stale boolean a file waits for the next look
 ---@field private turn_ms number when that turn ends
 ---@field private said table options that say what the files are
 ---@field private before myco.record.found? what the last new file was
@@ -232,6 +233,20 @@ local function must_wait(self, tail)
   return true
 end
 
+-- Nothing reveals that an unread file was copied and truncated, except the copy. Its lines have to come first.
+local function needs_look(tail)
+  if tail.offset > 0 or tail.is_packed or tail.settings.is_whole or tail.waits == WAITS_MAX then return false end
+  if not tail:has_changed() then return false end
+  tail.waits = (tail.waits or 0) + 1
+  return true
+end
+
+-- Takes the first file out of the queue. Its newer generations continue to wait.
+local function wait_for_look(self)
+  self.is_listed, self.has_stale = true, true
+  self.known:rest(self.known:pop())
+end
+
 -- Takes one step with the first file of the queue. Returns a batch, nothing, or nil with a message and a code.
 local function step(self, tail)
   if tail.is_skipped then
@@ -241,6 +256,7 @@ local function step(self, tail)
   if must_wait(self, tail) then return self.known:requeue() end
   local is_open, message, code = true, nil, nil
   if not tail.is_read then is_open, message, code = tail:open() end
+  if is_open and not self.context.once and needs_look(tail) then return wait_for_look(self) end
   local got
   if is_open and not tail.is_stale then got, message, code = read_one(self, tail) end
   if got then self.failures[tail] = nil end
@@ -252,10 +268,8 @@ local function step(self, tail)
     self.known:done()
     return tail.is_unsaved and empty_batch(self, tail) or nil
   elseif got == "emptied" or tail.is_stale or not is_open and code == "ENOTFOUND" then
-    -- The next look finds out where the content is now. Until then, the newer generations continue to wait.
-    tail.is_stale, self.is_listed, self.has_stale = true, true, true
-    self.known:pop()
-    return nil
+    tail.is_stale = true -- The next look finds out where the content is now.
+    return wait_for_look(self)
   elseif code == "EBUSY" then -- The process has too many open files, which is not a fault of this file.
     return nil, message, code
   end

@@ -48,6 +48,7 @@ local HOLE <const> = ("\0"):rep(16) -- letters of UTF-16 have one zero
 ---@field read_size integer its size when the offset last moved
 ---@field read_changed number its modification time then
 ---@field floor number? `read_changed` when the source last listed the generations of its log
+---@field waits integer? how often its first read was put off until the next look
 ---@field private verified number? the modification time at which its digest was last compared
 ---@field private is_probed boolean? enough bytes were seen to know whether it is compressed
 ---@field descriptor integer?
@@ -108,6 +109,13 @@ end
 function Tail:look_open()
   local stat = self.descriptor and file.stat_open(self.descriptor)
   return stat ~= nil, stat ~= nil and self:look(stat)
+end
+
+--- Returns whether the open file has been modified since the last look.
+---@return boolean
+function Tail:has_changed()
+  local stat <const> = file.stat_open(self.descriptor)
+  return stat ~= nil and (stat.size ~= self.size or stat.changed ~= self.changed)
 end
 
 --- Whether it has no name any more, and is there only for those who have it open.
@@ -276,6 +284,18 @@ local function skip_hole(self)
   return true
 end
 
+--- Describes the line at the offset as a failed record, because it is longer than `record_max`.
+---@param size integer
+---@param begin string? its first bytes
+---@return table
+function Tail:too_long(size, begin)
+  return {
+    file = self.file, offset = self.offset, size = size, begin = begin and begin:sub(1, LONG_HEAD),
+    reason = ("line %d of %s has %d bytes, which exceeds record_max (%d bytes)"):format(
+      self.lines + 1, self.file, size, self.settings.record_max),
+  }
+end
+
 -- A line that is longer than a record may be, up to its end; nil: that has not come yet.
 local function long_line(self, at, is_last)
   at = math.max(at, self.searched or 0)
@@ -288,10 +308,8 @@ local function long_line(self, at, is_last)
       self.searched, self.has_rest = at, true
       if #bytes == 0 then return "end" end
     else
-      local long = { file = self.file, offset = self.offset, size = at + (line_end or 1) - 1 - self.offset }
-      long.begin = file.read(self.descriptor, LONG_HEAD, self.offset)
-      long.reason = ("line %d of %s has %d bytes, which exceeds record_max (%d bytes)"):format(
-        self.lines + 1, self.file, long.size, self.settings.record_max)
+      local begin <const> = file.read(self.descriptor, LONG_HEAD, self.offset)
+      local long <const> = self:too_long(at + (line_end or 1) - 1 - self.offset, begin)
       self.searched = nil
       return advance(self, at + (line_end or 0), self.lines + 1) and "failed" or "emptied", long
     end
@@ -367,6 +385,7 @@ function Tail:position()
     born = self.born, head = self.head, tail = self.last, digest = self.digest, offset = self.offset,
     lines = self.lines, size = self.read_size, changed = self.read_changed, since = self.since, turn = self.turn,
     found = self.found, content = self.content, touched = self.content and self.touched,
+    floor = not self.settings.is_whole and self.floor ~= self.read_changed and self.floor or nil,
   }
 end
 

@@ -81,7 +81,7 @@ end
 function Known:resume(tail, lane, digest)
   local position <const> = lane.position
   self.lanes:take(lane)
-  tail.part, tail.turn, tail.floor = lane.part, position.turn, lane.floor or position.changed
+  tail.part, tail.turn, tail.floor = lane.part, position.turn, position.floor or position.changed
   if not lane.from_start then tail:resume(position, digest) end
   tail.is_unsaved = position.inode ~= tail.inode or (position.file or position.path) ~= tail.file
     or position.digest ~= digest or not identity.is_same_time(position.touched, tail.touched)
@@ -109,7 +109,7 @@ function Known:leave(tail)
   strike(self, tail)
   release(self, tail)
   local lane <const> = self.lanes:leave(tail.part, tail:position())
-  lane.origin, lane.file, lane.floor, lane.is_stale = tail.origin, tail.file, tail.floor, tail.is_stale
+  lane.origin, lane.file, lane.is_stale = tail.origin, tail.file, tail.is_stale
   for _, stop in ipairs(self.stops[tail.part] or {}) do
     if stop.turn == tail.turn and stop.offset > tail.offset then lane.has_stops = true end
   end

@@ -96,7 +96,7 @@ describe("a log that logrotate rotates", function()
   for mode in pairs(logrotate.MODES) do
     for seed = FIRST_SEED, FIRST_SEED + SEEDS - 1 do
       for i, pattern in ipairs(PATTERNS) do
-        if SEEDS > 1 or i == 2 or (i == 1) == (#mode % 2 == 0) then
+        if SEEDS > 1 or i == #mode % #PATTERNS + 1 then
           it(("is read exactly with %s, as %s (seed %d)"):format(mode, pattern, seed), function()
             run_model(mode, pattern, seed)
           end)

@@ -57,6 +57,39 @@ check("file, as a source,", function()
   end)
 end)
 
+check("file, with multi-line events,", function()
+  return conformance.source(function()
+    local folder <const> = helper.new_folder()
+    append(folder .. "/in.log", "")
+    return {
+      side = require("connectors.file").source, id = "line", many = 40000,
+      options = { path = { folder .. "/in.log" }, multiline_start = "^\\d", multiline_timeout = 0.05 },
+      feed = function(first, last)
+        append(folder .. "/in.log", (lines(first, last):gsub('{"id":(%d+)[^\n]*', "%1\n          ")))
+      end,
+      close = function() helper.remove(folder) end,
+    }
+  end)
+end)
+
+check("kubelet", function()
+  return conformance.source(function()
+    local pods <const> = require("spec.support.pod_logs").new()
+    local log <const> = pods:container("shop", "web", "app")
+    return {
+      side = require "connectors.kubelet", options = { path = pods.directory }, id = "message", many = 40000,
+      has = { '"namespace":"shop"' },
+      feed = function(first, last)
+        local list <const> = {}
+        for id = first, last do list[#list + 1] = pods.cri("stdout", tostring(id), 2) end
+        log:write(table.concat(list))
+      end,
+      feed_wrong = function() log:write "not a container log\n" end,
+      close = function() pods:close() end,
+    }
+  end)
+end)
+
 check("journald", function()
   return conformance.source(function()
     local journal <const> = require("spec.support.journal").new()

@@ -3,6 +3,7 @@
 local confinement <const> = require "mycorrizal.connector.confinement"
 local encoding <const> = require "mycorrizal.connector.record_encoding"
 local form <const> = require "mycorrizal.connector.format_detection"
+local multiline <const> = require "mycorrizal.connector.multiline"
 local single <const> = require "connectors.file.destination"
 local source <const> = require "connectors.file.source"
 local templated <const> = require "connectors.file.templated_destination"
@@ -32,12 +33,17 @@ source.options = {
     type = "list", address = true,
     doc = "directories to which rotation moves files (olddir), other than a log's directory and its subdirectories",
   },
+  container = {
+    type = "boolean", default = false,
+    doc = "decode container logs in the CRI format or in Docker's json-file format, and join their partial lines",
+  },
   sheet = { type = "string", doc = "name of the Excel worksheet to read (default: the first visible sheet)" },
   record_max = {
     type = "size", default = 16 << 20, doc = "maximum line length; a longer line becomes a failed record",
   },
 }
 for name, option in pairs(form.options) do source.options[name] = option end
+for name, option in pairs(multiline.options) do source.options[name] = option end
 
 -- The option `template` selects one of two implementations.
 local destination <const> = { near = "machine", one_writer = true }
@@ -90,6 +96,6 @@ destination.batch, destination.returns = "512KiB", true
 return {
   name = "file", title = "Files", kind = "both",
   doc = "Reads records from files, following growth and rotation, or writes records to files.",
-  source = workbooks.wrap(source),
+  source = multiline.wrap(workbooks.wrap(source)),
   destination = destination,
 }

@@ -229,7 +229,7 @@ end
 local function sort_by_age(family, tails)
   table.sort(tails, function(a, b)
     if (a.file == family.origin) ~= (b.file == family.origin) then return b.file == family.origin end
-    if a.changed ~= b.changed then return a.changed < b.changed end
+    if a.changed ~= b.changed and not a.settings.has_dated_names then return a.changed < b.changed end
     local first <const>, second <const> = names.base(a.file), names.base(b.file)
     if names.is_older(first, second, family.name) then return true end
     return not names.is_older(second, first, family.name) and a.file < b.file

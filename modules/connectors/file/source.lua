@@ -84,6 +84,7 @@ function M.open(options, context)
   for _, folder in ipairs(rotated_to) do allowed[#allowed + 1] = folder .. "/*" end
   local settings <const> = {
     confinement = confinement.new(allowed, options.follow_links, context), record_max = options.record_max,
+    has_dated_names = options.has_dated_names,
     sheet = options.sheet, is_whole = options.mode == "whole", packed_class = packed,
   }
   local watching <const>, files <const> = watch.new(), known.new(context)
@@ -326,6 +327,8 @@ function M.place(self, part)
   local path, base = self.known:path_of(part) or part, self.context.base .. "/"
   return path:sub(1, #base) == base and path:sub(#base + 1) or path
 end
+
+function M.end_of(self, part) return self.known:end_of(part) end
 
 function M.before(a, b)
   if a.turn ~= b.turn then return a.turn < b.turn end

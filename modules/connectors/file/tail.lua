@@ -24,6 +24,7 @@ local HOLE <const> = ("\0"):rep(16) -- letters of UTF-16 have one zero
 ---@field record_max integer bytes
 ---@field sheet any the settings of the workbook reader
 ---@field is_whole boolean the option `mode` is "whole"
+---@field has_dated_names boolean? the names of generations give their order, and their modification times do not
 ---@field packed_class table the metatable of a compressed file
 
 ---@class connectors.file.tail

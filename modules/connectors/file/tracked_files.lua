@@ -130,6 +130,16 @@ function Known:lag()
   return bytes
 end
 
+--- Returns the offset up to which a part's file can be read now: math.huge if that is unknown, nil if the file is gone.
+---@param part string
+---@return number?
+function Known:end_of(part)
+  local tail <const>, lane <const> = self.parts[part], self.lanes.free[part]
+  if not tail then return lane and not lane.is_known and math.huge or nil end
+  if tail.is_stale or tail.is_packed and not tail.is_read then return math.huge end
+  return tail.offset + (tail.has_rest and not tail.is_queued and 0 or tail:lag())
+end
+
 function Known:close()
   for _, tail in pairs(self.tails) do tail:close() end
 end

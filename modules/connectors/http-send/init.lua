@@ -60,7 +60,7 @@ local function key_of(handle, batch, at, row)
     place = ("%d"):format(origin.offset) .. (siblings > 0 and "#" .. siblings or "")
     -- Sources of messages count offsets from the start of each batch, so equal messages can have equal offsets.
     if batch:begin() == 0 and (from.offset or 0) ~= 0 and from.turn == at.to.turn then
-      place = ("%s+%s"):format(from.offset, place)
+      place = ("%s+%s"):format(from.offset, place) .. (from.repeats and "_" .. from.repeats or "")
     end
   else
     place = ("%s %d"):format(from.offset or at.to.offset, row)

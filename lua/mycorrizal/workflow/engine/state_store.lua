@@ -36,7 +36,10 @@ Store.__index = Store
 function M.name_failed(workflow, at, row, edge)
   local place = ("%s.%s"):format(at.source, at.part)
   if at.to.turn then place = ("%s.%06d"):format(place, at.to.turn) end -- a part may have one file after the other
-  return ("%s/%s/%016d/%06d%s"):format(workflow, place, at.from.offset or 0, row, edge and "/" .. edge or "")
+  -- Several batches can start at one offset if the source joins lines.
+  local repeats <const> = at.from.repeats and ("_%06d"):format(at.from.repeats) or ""
+  return ("%s/%s/%016d%s/%06d%s"):format(workflow, place, at.from.offset or 0, repeats, row,
+    edge and "/" .. edge or "")
 end
 
 --- A septum for workflows: as it is, or a new one.

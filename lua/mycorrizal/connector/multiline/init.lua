@@ -1,0 +1,139 @@
+-- Adds multi-line events and container logs to a source that reads text files.
+
+local positions <const> = require "mycorrizal.connector.multiline.position"
+local reader <const> = require "mycorrizal.connector.multiline.reader"
+local rules <const> = require "mycorrizal.connector.multiline.rules"
+
+local M <const> = {}
+
+--- The options that join lines into events.
+M.options = {
+  multiline = { type = "list", doc = "join the lines of stack traces into one record: java, python, go, or a list" },
+  multiline_start = {
+    type = "string", doc = "regular expression that matches the first line of an event; other lines are joined to it",
+  },
+  multiline_continue = {
+    type = "string", doc = "regular expression that matches the lines that belong to the line before them",
+  },
+  multiline_timeout = {
+    type = "duration", default = "2s", doc = "how long an event waits for its next line before it is delivered",
+  },
+  multiline_max = {
+    type = "size", default = 1 << 20, min = 1024, max = 8 << 20,
+    doc = "maximum size of a joined event; a larger event is delivered as several records",
+  },
+}
+
+local function copy(original, changes)
+  local result <const> = {}
+  for name, value in pairs(original) do result[name] = value end
+  for name, value in pairs(changes) do result[name] = value end
+  return result
+end
+
+-- Returns the name of an invalid option, and the reason.
+local function check(options)
+  local compiled <const>, message, option = rules.compile(options)
+  if message then return option, message end
+  if not compiled and not options.container then return nil end
+  if options.pattern or options.format and options.format ~= "lines" then
+    return options.pattern and "pattern" or "format", "multi-line events and container logs are read as plain lines: "
+      .. "remove the options format and pattern, and add a `parse` transform after the source"
+  end
+end
+
+-- Converts the stored positions for the underlying source, whose batches must also end at each stored position.
+local function input_context(side, context, joins)
+  local starts <const>, stops <const> = {}, {}
+  local function add_stop(name, position)
+    -- The reader returns the stops that the input has already reached.
+    if joins and starts[name] and not side.before(starts[name], position) then return end
+    stops[name] = stops[name] or {}
+    table.insert(stops[name], positions.input(position))
+  end
+  for name, position in pairs(context.positions) do
+    starts[name] = positions.resume_at(position)
+    if position.held then add_stop(name, position) end
+  end
+  for name, list in pairs(context.stops) do
+    for _, position in ipairs(list) do add_stop(name, position) end
+  end
+  -- The workflow changes context.batch_size while it runs.
+  return setmetatable({ positions = starts, stops = stops }, { __index = context })
+end
+
+local function has_pending_event(context)
+  for _, position in pairs(context.positions) do
+    if position.held then return true end
+  end
+  for _, list in pairs(context.stops) do
+    for _, position in ipairs(list) do
+      if position.held then return true end
+    end
+  end
+  return false
+end
+
+local function open(side, options, context, fields_of)
+  local _, problem = check(options)
+  if problem then return nil, problem, "EINVAL" end
+  local compiled <const> = rules.compile(options)
+  local joins <const> = compiled ~= nil or options.container
+  if not joins and has_pending_event(context) then
+    return nil, "a multi-line event was pending when the workflow stopped. Restore the multiline and container "
+      .. "options, and run the workflow with --once before you remove them", "EINVAL"
+  end
+  local changes <const> = { format = "lines", encoding = options.container and "utf-8" or nil }
+  local input <const>, message, code = side.open(
+    joins and copy(options, changes) or options, input_context(side, context, joins))
+  if not input then return nil, message, code end
+  return { input = input, reader = joins and reader.new(side, input, context, options, compiled, fields_of) or nil }
+end
+
+--- Returns a source that joins lines if its options request that, and otherwise behaves like `side`.
+--- `side` is the file source, or a source with the same functions and positions.
+---@param side table
+---@param fields_of (fun(path: string): string)? Returns more JSON members for a file's records, each ending in a comma.
+---@return table
+function M.wrap(side, fields_of)
+  local source <const> = copy(side, {})
+  for _, name in ipairs { "waits_for", "lag", "place" } do
+    source[name] = side[name] and function(self, ...) return side[name](self.input, ...) end
+  end
+  for _, name in ipairs { "read", "at_hand" } do
+    source[name] = function(self)
+      if self.reader then return self.reader[name](self.reader) end
+      return side[name](self.input)
+    end
+  end
+
+  function source.open(options, context) return open(side, options, context, fields_of) end
+
+  function source.before(a, b) return positions.is_before(side.before, a, b) end
+
+  function source.check(step)
+    local option <const>, message = check(step.options)
+    if message or not side.check then return option, message end
+    return side.check(step)
+  end
+
+  function source.settled(self, part, position)
+    local safe <const> = positions.resume_at(position)
+    if safe then side.settled(self.input, part, safe) end
+  end
+
+  function source.gone(self)
+    local names <const> = side.gone(self.input)
+    if self.reader then self.reader:forget(names) end
+    return names
+  end
+
+  function source.close(self)
+    if self.reader then self.reader:close() end
+    side.close(self.input)
+  end
+
+  return source
+end
+
+return M

@@ -1,0 +1,131 @@
+-- Joins the lines of one stream of one file: first the fragments of a line, then the lines of an event.
+
+local M <const> = {}
+
+local LINES_MAX <const> = 10000 -- in an event, and fragments in a line
+local UNDECIDED_MAX <const> = 50 -- "maybe" lines in a row
+
+---@class myco.multiline.line A line, a fragment of a line, or a complete event.
+---@field text string
+---@field stream string "stdout" or "stderr"; "" for a plain file
+---@field number integer the number of its first line in the file
+---@field from table? an input position before that line; nil for the start of the file
+---@field read_ms number when it was read
+---@field time string? the container runtime's timestamp
+---@field attrs table? Docker's labels
+---@field is_partial boolean? The text continues in the next line or event.
+---@field failure string? why the line is invalid
+---@field json string? the failed record, if the input has already built one
+
+---@class myco.multiline.joiner
+---@field private rules myco.multiline.rules?
+---@field private size_max integer
+---@field private emit fun(event: myco.multiline.line)
+---@field private fragments myco.multiline.line[]
+---@field private fragments_size integer
+---@field private lines myco.multiline.line[] the pending event, followed by undecided lines
+---@field private decided integer how many of the lines belong to the event
+---@field private size integer
+---@field private state string
+local Joiner <const> = {}
+Joiner.__index = Joiner
+
+--- Creates a joiner that passes each complete event to `emit`.
+---@param rules myco.multiline.rules? Without rules, each line is an event.
+---@param size_max integer
+---@param emit fun(event: myco.multiline.line)
+---@return myco.multiline.joiner
+function M.new(rules, size_max, emit)
+  return setmetatable({
+    rules = rules, size_max = size_max, emit = emit, fragments = {}, fragments_size = 0, lines = {}, decided = 0,
+    size = 0, state = "none",
+  }, Joiner)
+end
+
+-- Merges the first `count` pieces into the first one.
+local function merge(pieces, count, separator)
+  local first <const>, last <const> = pieces[1], pieces[count]
+  if count == 1 then return first end
+  local texts <const> = {}
+  for i = 1, count do texts[i] = pieces[i].text end
+  first.text, first.is_partial = table.concat(texts, separator), last.is_partial
+  first.read_ms = last.read_ms
+  return first
+end
+
+local add_line
+
+-- Emits the pending event. The undecided lines turned out not to belong to it, so they are examined again.
+local function close_event(self, is_cut)
+  local lines <const>, decided <const> = self.lines, self.decided
+  self.lines, self.decided, self.size, self.state = {}, 0, 0, "none"
+  local event <const> = merge(lines, decided, "\n")
+  event.is_partial = event.is_partial or is_cut
+  self.emit(event)
+  for i = decided + 1, #lines do add_line(self, lines[i]) end
+end
+
+function add_line(self, line)
+  if not self.rules then return self.emit(line) end
+  local count <const> = #self.lines
+  local verdict, state = "maybe", self.state
+  if line.text:find "%S" then
+    verdict, state = self.rules(state, line.text)
+  elseif count == 0 then
+    return -- Blank lines between events are skipped.
+  end
+  if count > 0 then
+    local is_full <const> = self.size + #line.text > self.size_max or count >= LINES_MAX
+      or self.lines[count].is_partial
+    if verdict == "start" or is_full or verdict == "maybe" and count - self.decided >= UNDECIDED_MAX then
+      local is_cut <const> = verdict == "join"
+      if is_cut then self.decided = count end
+      close_event(self, is_cut)
+      if not is_cut then return add_line(self, line) end
+    end
+  end
+  self.lines[#self.lines + 1], self.size, self.state = line, self.size + #line.text + 1, state
+  if verdict ~= "maybe" or #self.lines == 1 then self.decided = #self.lines end
+end
+
+local function close_line(self)
+  local fragments <const> = self.fragments
+  self.fragments, self.fragments_size = {}, 0
+  add_line(self, merge(fragments, #fragments, ""))
+end
+
+--- Adds the next line or fragment.
+---@param line myco.multiline.line
+function Joiner:add(line)
+  if self.fragments[1] then
+    -- A runtime can split a line inside a character. Cutting there would make both pieces invalid UTF-8.
+    local slack <const> = line.text:find "^[\x80-\xbf]" and 2 or 1
+    if self.fragments_size + #line.text > slack * self.size_max or #self.fragments >= slack * LINES_MAX then
+      close_line(self)
+    end
+  elseif not line.is_partial then
+    return add_line(self, line)
+  end
+  self.fragments[#self.fragments + 1], self.fragments_size = line, self.fragments_size + #line.text
+  if not line.is_partial then close_line(self) end
+end
+
+--- Returns the oldest line that has not been emitted.
+---@return myco.multiline.line?
+function Joiner:oldest() return self.lines[1] or self.fragments[1] end
+
+--- Returns the line at which the timeout of the pending event starts.
+---@return myco.multiline.line?
+function Joiner:latest() return self.fragments[#self.fragments] or self.lines[self.decided] end
+
+--- Emits the pending events.
+---@param is_due (fun(latest: myco.multiline.line): boolean)? Selects the events. (default: all)
+function Joiner:flush(is_due)
+  local latest = self:latest()
+  while latest and (not is_due or is_due(latest)) do
+    if self.fragments[1] then close_line(self) else close_event(self) end
+    latest = self:latest()
+  end
+end
+
+return M

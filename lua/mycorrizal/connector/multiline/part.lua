@@ -1,0 +1,205 @@
+-- Joins the lines of one file, and computes positions from which pending events can be rebuilt after a crash.
+--
+-- A stop is a position that another destination has reached. The batches up to a stop must contain exactly the lines
+-- that this destination has, so all other lines are deferred until the stop has been returned.
+
+local joiner <const> = require "mycorrizal.connector.multiline.joiner"
+local positions <const> = require "mycorrizal.connector.multiline.position"
+
+local M <const> = {}
+
+---@class myco.multiline.settings
+---@field rules myco.multiline.rules?
+---@field size_max integer
+---@field before fun(a: table, b: table): boolean orders the positions of the underlying source
+---@field deliver fun(part: myco.multiline.part, events: myco.multiline.line[], position: myco.multiline.position)
+---@field log fun(level: string, sentence: string)
+
+---@class myco.multiline.part
+---@field name string
+---@field path string?
+---@field input table? the position after the last line that was read
+---@field next_offset integer? where the next batch starts, unless the file was replaced
+---@field read_until_ms number all lines that were written before this time have been read
+---@field private goal { offset: number, time_ms: number }? the end of the file at an earlier time
+---@field private last myco.multiline.position? of the last batch
+---@field private settings myco.multiline.settings
+---@field private resumed myco.multiline.position? the stored position, until the input has reached it again
+---@field private stops myco.multiline.position[]
+---@field private joiners table<string, myco.multiline.joiner>
+---@field private deferred myco.multiline.line[]
+---@field private events myco.multiline.line[]
+local Part <const> = {}
+Part.__index = Part
+
+--- Creates the state of a file.
+---@param name string
+---@param settings myco.multiline.settings
+---@param stored table? the position at which the workflow resumes
+---@param stops table[]?
+---@return myco.multiline.part
+function M.new(name, settings, stored, stops)
+  local sorted <const> = table.move(stops or {}, 1, #(stops or {}), 1, {})
+  table.sort(sorted, function(a, b) return positions.is_before(settings.before, a, b) end)
+  return setmetatable({
+    name = name, settings = settings, input = stored and positions.resume_at(stored), stops = sorted, joiners = {},
+    resumed = stored and stored.held and stored or nil, last = stored, deferred = {}, events = {}, read_until_ms = 0,
+  }, Part)
+end
+
+local function is_delivered(position, line)
+  local first_pending <const> = not line.failure and position.held and position.held[line.stream]
+  return not first_pending or line.number < first_pending
+end
+
+--- Adds the next line of the file.
+---@param line myco.multiline.line
+function Part:add(line)
+  local stop <const> = self.resumed or self.stops[1]
+  if stop and not is_delivered(stop, line) then
+    self.deferred[#self.deferred + 1] = line
+    return
+  end
+  if self.resumed then return end
+  local stream = self.joiners[line.stream]
+  if line.failure then
+    if stream then stream:flush() end
+    return table.insert(self.events, line)
+  end
+  if not stream then
+    stream = joiner.new(self.settings.rules, self.settings.size_max, function(event)
+      self.events[#self.events + 1] = event
+    end)
+    self.joiners[line.stream] = stream
+  end
+  stream:add(line)
+end
+
+--- Ends the pending events. publish() delivers them.
+---@param is_due (fun(latest: myco.multiline.line): boolean)? Selects the events. (default: all)
+---@return boolean has_events
+function Part:flush(is_due)
+  for _, stream in pairs(self.joiners) do stream:flush(is_due) end
+  return self.events[1] ~= nil
+end
+
+local function deliver(self, position)
+  local events <const> = self.events
+  self.events, self.last = {}, position
+  self.settings.deliver(self, events, position)
+end
+
+-- Delivers each stop whose input position satisfies `is_reached`, and continues with the lines that it deferred.
+local function pass_stops(self, is_reached)
+  while self:is_replaying() and is_reached(self.resumed or self.stops[1]) do
+    if self.resumed then
+      self.resumed = nil
+    else
+      self:flush()
+      deliver(self, table.remove(self.stops, 1))
+    end
+    local deferred <const> = self.deferred
+    self.deferred = {}
+    for _, line in ipairs(deferred) do self:add(line) end
+  end
+end
+
+local function report_loss(self)
+  self.settings.log("warn", ("cannot read the last event of %s again, because the file was deleted or truncated while "
+    .. "the workflow was stopped"):format(self.resumed.path or self.name))
+end
+
+--- Prepares for a batch that ends at `to`. A batch passes a stop only if the file of that stop no longer exists.
+---@param to table
+function Part:begin(to)
+  local before <const> = self.settings.before
+  if self.resumed and before(self.resumed, to) then report_loss(self) end
+  if self.input and self.input.turn ~= to.turn then self.goal = nil end
+  pass_stops(self, function(stop) return before(stop, to) end)
+end
+
+--- Gives up the replay, because the file no longer exists. Afterwards, the position has no pending event.
+function Part:abandon()
+  if self.resumed then report_loss(self) end
+  self.input = positions.input(self.stops[#self.stops] or self.resumed)
+  pass_stops(self, function() return true end)
+  self:flush()
+end
+
+--- Delivers a failed record that reports a read error. It does not interrupt a pending event.
+---@param line myco.multiline.line
+function Part:report(line)
+  local last <const> = self.last
+  if self.resumed and last then
+    self.events[1] = line
+    deliver(self, positions.new(positions.input(last), last, last.held, last.from))
+  else
+    table.insert(self.events, line)
+  end
+end
+
+--- Updates `read_until_ms`, so that an event does not time out while its next line is waiting to be read.
+---@param end_offset number where the complete lines of the file end now
+---@param now_ms number
+function Part:observe(end_offset, now_ms)
+  local offset <const>, goal <const> = self.input.offset, self.goal
+  if offset >= end_offset then
+    self.read_until_ms, self.goal = now_ms, nil
+  elseif not goal or offset >= goal.offset or end_offset < goal.offset then
+    if goal and offset >= goal.offset then self.read_until_ms = goal.time_ms end
+    self.goal = { offset = end_offset, time_ms = now_ms }
+  end
+end
+
+local function position_of(self)
+  local held, oldest
+  local function hold(line)
+    held = held or {}
+    held[line.stream] = math.min(held[line.stream] or line.number, line.number)
+    if not oldest or line.number < oldest.number then oldest = line end
+  end
+  for _, stream in pairs(self.joiners) do
+    if stream:oldest() then hold(stream:oldest()) end
+  end
+  for _, line in ipairs(self.deferred) do hold(line) end
+  return positions.new(self.input, self.last, held, oldest and oldest.from)
+end
+
+--- Delivers the stops that the input has reached.
+function Part:reach_stops()
+  pass_stops(self, function(stop) return self.input ~= nil and not self.settings.before(self.input, stop) end)
+end
+
+--- Delivers the complete events, with the current position.
+function Part:publish()
+  self:reach_stops()
+  if self.resumed then return end
+  local position <const>, last <const> = position_of(self), self.last
+  if self.events[1] or not last or not positions.is_same(position, last) then deliver(self, position) end
+end
+
+--- Returns whether the file is being read again up to a stored position. Timeouts do not apply meanwhile.
+---@return boolean
+function Part:is_replaying() return self.resumed ~= nil or self.stops[1] ~= nil end
+
+--- Returns whether a pending event has not grown since a time.
+---@param time_ms number
+---@return boolean
+function Part:has_waited_since(time_ms)
+  for _, stream in pairs(self.joiners) do
+    local latest <const> = stream:latest()
+    if latest and latest.read_ms <= time_ms then return true end
+  end
+  return false
+end
+
+--- Returns whether an event is pending, or the file is being read again.
+---@return boolean
+function Part:is_pending()
+  for _, stream in pairs(self.joiners) do
+    if stream:oldest() then return true end
+  end
+  return self:is_replaying()
+end
+
+return M

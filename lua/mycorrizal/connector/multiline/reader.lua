@@ -1,0 +1,282 @@
+-- Reads batches of lines from an underlying source, and returns batches of joined events.
+
+local container_lines <const> = require "mycorrizal.connector.multiline.container_lines"
+local json <const> = require "mycorrizal.json"
+local loop <const> = require "mycorrizal.io.loop"
+local parts <const> = require "mycorrizal.connector.multiline.part"
+local record <const> = require "mycorrizal.record"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local BATCH_MAX <const> = 256 << 20 -- JSON escapes can make the longest line six times as large.
+local CHECK_MS <const> = 50 -- between two searches for events that have timed out
+local GAP_MAX <const> = 1 << 20 -- lines between two events of a batch, up to which their numbers stay correct
+
+---@class myco.multiline.reader
+---@field input any the handle of the underlying source
+---@field private side table the underlying source
+---@field private context table
+---@field private settings myco.multiline.settings
+---@field private timeout_ms number
+---@field private decode fun(line: myco.multiline.line)?
+---@field private fields_of (fun(path: string): string)?
+---@field private parts table<string, myco.multiline.part>
+---@field private latest table<string, myco.multiline.part> the newest generation of each log
+---@field private current myco.multiline.part? whose lines were read last
+---@field private pending table<myco.multiline.part, true>
+---@field private ready table[] batches to return, in order; the input is read only while this list is empty
+---@field private next_ready integer
+---@field private check_ms number
+---@field private waiting myco.task? the underlying read() that is in progress
+---@field private has_ended boolean?
+---@field private batch myco.record.batch
+---@field private parser myco.record.parser
+---@field private line_batch myco.record.batch
+---@field private line_parser myco.record.parser
+local Reader <const> = {}
+Reader.__index = Reader
+
+local function part_of(self, name, stored, stops)
+  self.parts[name] = self.parts[name] or parts.new(name, self.settings, stored, stops)
+  return self.parts[name]
+end
+
+--- Creates a reader for a source that is open.
+---@param side table
+---@param input any its handle
+---@param context table
+---@param options table
+---@param rules myco.multiline.rules?
+---@param fields_of (fun(path: string): string)? Returns more members for the records of a file, each ending in a comma.
+---@return myco.multiline.reader
+function M.new(side, input, context, options, rules, fields_of)
+  local ready <const> = {}
+  local self <const> = setmetatable({
+    side = side, input = input, context = context, timeout_ms = options.multiline_timeout * 1000, fields_of = fields_of,
+    decode = options.container and container_lines.decoder(context.engine) or nil, parts = {},
+    pending = {}, ready = ready, next_ready = 1, check_ms = 0, latest = setmetatable({}, { __mode = "v" }),
+    batch = context.engine:batch(BATCH_MAX), parser = assert(context.engine:parser "jsonl"),
+    line_batch = context.engine:batch(BATCH_MAX), line_parser = assert(context.engine:parser "lines"),
+    settings = {
+      rules = rules, size_max = options.multiline_max, before = side.before, log = context.log,
+      deliver = function(part, events, to) ready[#ready + 1] = { part = part, events = events, to = to } end,
+    },
+  }, Reader)
+  for name, stored in pairs(context.positions) do part_of(self, name, stored, context.stops[name]) end
+  for name, stops in pairs(context.stops) do part_of(self, name, nil, stops):reach_stops() end
+  for _, part in pairs(self.parts) do self.pending[part] = part:is_pending() or nil end
+  return self
+end
+
+local function publish(self, part)
+  part:publish()
+  self.pending[part] = part:is_pending() or nil
+end
+
+-- Converts a line that is not UTF-8 in the same way as a source that does not join lines.
+local function convert(self, raw, encoding)
+  local batch <const> = self.line_batch
+  batch:turn()
+  batch:seek(0, 0)
+  batch:encoding(encoding)
+  local row <const> = batch:fill(raw .. "\n") and self.line_parser:parse(batch, true) and batch:rows()()
+  return row and row.line or raw
+end
+
+-- The batch's own records are not used: they omit blank lines, and reject a fragment that ends inside a character.
+local function add_lines(self, part, batch)
+  local text <const>, lines <const> = record.input(batch), {}
+  local is_terminated <const>, is_text <const> = text:byte(-1) == 10, self.decode or utf8.len(text)
+  for line in (is_terminated and text or text .. "\n"):gmatch "([^\n]*)\n" do lines[#lines + 1] = line end
+  local first <const>, now_ms <const> = batch:lines() - #lines + (is_terminated and 0 or 1), loop.now_ms()
+  for i, raw in ipairs(lines) do
+    local line <const> = { text = raw, stream = "", number = first + i, from = part.input, read_ms = now_ms }
+    if self.decode then self.decode(line) end
+    if not is_text and not utf8.len(raw) then line.text = convert(self, raw, batch:encoding()) end
+    if not line.is_partial and line.text:byte(-1) == 13 then line.text = line.text:sub(1, -2) end
+    if not line.failure or raw:find "%S" then part:add(line) end
+  end
+end
+
+-- Ends the last event of a file that has been read to its end, so that it precedes the events of the next file.
+local function close_file(self, part)
+  if not part or not self.pending[part] or part:is_replaying() then return end
+  if (self.side.end_of(self.input, part.name) or 0) <= part.input.offset and part:flush() then publish(self, part) end
+end
+
+local function accept_lines(self, part, batch, to)
+  local origin <const>, input <const> = to.origin or to.path, part.input
+  local older <const> = self.latest[origin]
+  if self.context.once and self.current ~= part then close_file(self, self.current) end
+  if older ~= part and not (older and older.input.turn > to.turn) then
+    if not input or input.offset == 0 or input.turn ~= to.turn then close_file(self, older) end
+    self.latest[origin] = part
+  end
+  if batch:begin() ~= part.next_offset then part:flush() end
+  self.current, part.path, part.next_offset = part, batch:name(), batch:begin() + batch:used()
+  add_lines(self, part, batch)
+end
+
+local function accept(self, batch, name, to)
+  local part <const> = part_of(self, name)
+  part:begin(to)
+  if batch:used() > 0 then
+    accept_lines(self, part, batch, to)
+  else -- The source may have rejected a line that is too long, or have failed to read the file.
+    local has_moved <const> = to.offset > (part.input and part.input.turn == to.turn and part.input.offset or 0)
+    for _, failure in ipairs(batch:failures()) do
+      local line <const> = {
+        text = "", stream = "", number = to.lines, read_ms = 0, failure = failure.reason, json = failure.line,
+      }
+      if has_moved then part:add(line) else part:report(line) end
+    end
+  end
+  part.input = to
+  publish(self, part)
+end
+
+-- Delivers the events that have timed out, and ends the replay of files that no longer exist.
+local function flush_due(self)
+  local now_ms <const> = loop.now_ms()
+  self.check_ms = now_ms + CHECK_MS
+  for part in pairs(self.pending) do
+    if part:is_replaying() then
+      if not self.side.end_of(self.input, part.name) then
+        part:abandon()
+        publish(self, part)
+      end
+    elseif not self.context.once and part:has_waited_since(now_ms - self.timeout_ms) then
+      part:observe(self.side.end_of(self.input, part.name) or 0, now_ms)
+      local due_ms <const> = part.read_until_ms - self.timeout_ms
+      if part:flush(function(line) return line.read_ms <= due_ms end) then publish(self, part) end
+    end
+  end
+end
+
+local function finish(self)
+  self.has_ended = true
+  flush_due(self)
+  for part in pairs(self.pending) do close_file(self, part) end
+end
+
+-- Returns an event as a line of JSON, and the reason if it is a failed record.
+local function encode(self, event, fields)
+  if event.json then return event.json .. "\n", event.failure end
+  local engine <const>, is_text <const> = self.context.engine, utf8.len(event.text)
+  local text <const> = is_text and record.quote(engine, event.text) or json.encode(event.text)
+  local failure <const> = event.failure or not is_text and "the text is not valid UTF-8, and is stored as base64" or nil
+  local partial <const> = event.is_partial and ',"partial":true' or ""
+  if not event.time then return "{" .. fields .. '"line":' .. text .. partial .. "}\n", failure end
+  local attrs <const> = event.attrs and ',"attrs":' .. json.encode(event.attrs) or ""
+  return '{"time":' .. record.quote(engine, event.time) .. "," .. fields .. '"stream":"' .. event.stream
+    .. '","message":' .. text .. attrs .. partial .. "}\n", failure
+end
+
+-- The streams of a container complete their events independently of each other.
+local function sort_by_line(events)
+  for i = 2, #events do
+    if events[i].number < events[i - 1].number then
+      local rank <const> = {}
+      for row, event in ipairs(events) do rank[event] = row end
+      return table.sort(events, function(a, b)
+        return a.number < b.number or a.number == b.number and rank[a] < rank[b]
+      end)
+    end
+  end
+end
+
+local function take_ready(self)
+  local ready <const> = self.ready[self.next_ready]
+  if not ready then return nil end
+  self.next_ready = self.next_ready + 1
+  if not self.ready[self.next_ready] then
+    for i = #self.ready, 1, -1 do self.ready[i] = nil end
+    self.next_ready = 1
+  end
+  local batch <const>, path <const>, lines, failures = self.batch, ready.part.path, {}, {}
+  local fields <const> = path and self.fields_of and self.fields_of(path) or ""
+  sort_by_line(ready.events)
+  local first <const> = math.max(1, ready.events[1] and ready.events[1].number or 1)
+  local number = first
+  for row, event in ipairs(ready.events) do
+    -- Blank lines give each record the line number that its event has in the file.
+    local gap <const> = math.max(0, math.min(event.number - number, GAP_MAX))
+    lines[row], failures[row] = encode(self, event, fields)
+    if gap > 0 then lines[row] = ("\n"):rep(gap) .. lines[row] end
+    number = number + gap + 1
+  end
+  batch:turn()
+  batch:seek(0, first - 1)
+  batch:name(path or "")
+  local done, message = batch:fill(table.concat(lines))
+  if done then done, message = self.parser:parse(batch, true) end
+  if not done then
+    return nil, ("cannot build the events of %s: %s. Lower record_max"):format(path, message), "EINVAL"
+  end
+  for row, reason in pairs(failures) do batch:fail(row, reason) end
+  return batch, ready.part.name, ready.to
+end
+
+-- Returns the next result of the underlying source, without waiting.
+local function poll_input(self)
+  local waiting <const> = self.waiting
+  if not waiting then return self.side.at_hand(self.input) end
+  if waiting.status == "running" then return nil end
+  self.waiting = nil
+  return waiting:join()
+end
+
+--- Returns the next batch, or nil if that would require waiting.
+---@return myco.record.batch?
+---@return string? part the part, or an error message
+---@return any position the position, or an error code
+function Reader:at_hand()
+  while not self.ready[1] and not self.has_ended do
+    local was_waiting <const> = self.waiting ~= nil
+    local batch <const>, name, to = poll_input(self)
+    if batch then
+      accept(self, batch, name, to)
+      if loop.now_ms() >= self.check_ms then flush_due(self) end
+      if not self.ready[1] then task.yield() end
+    elseif name then
+      return nil, name, to
+    elseif was_waiting and not self.waiting then
+      finish(self)
+    else
+      if loop.now_ms() >= self.check_ms then flush_due(self) end
+      break
+    end
+  end
+  return take_ready(self)
+end
+
+--- Waits for the next batch. Returns nil at the end of the input.
+---@return myco.record.batch?
+---@return string? part the part, or an error message
+---@return any position the position, or an error code
+function Reader:read()
+  while true do
+    local batch <const>, name, to = self:at_hand()
+    if batch or name or self.has_ended then return batch, name, to end
+    -- The underlying read outlives a timeout, because cancelling it could discard a batch.
+    local waiting <const> = self.waiting or task.start(self.side.read, self.input)
+    self.waiting = waiting
+    if next(self.pending) then task.deadline(CHECK_MS / 1000, waiting.join, waiting) else waiting:join() end
+  end
+end
+
+--- Drops the state of files that no longer exist.
+---@param names string[]
+function Reader:forget(names)
+  for _, name in ipairs(names) do
+    if not self.pending[self.parts[name]] then self.parts[name] = nil end
+  end
+end
+
+--- Cancels the underlying read. Pending events are read again at the next start.
+function Reader:close()
+  if self.waiting then self.waiting:cancel() end
+end
+
+return M

@@ -1,0 +1,126 @@
+-- Decides whether a line belongs to the event before it. The rules form a state machine that gives each line a verdict:
+--
+--     "start"  The line starts a new event.
+--     "join"   The line belongs to the event, and so do the "maybe" lines before it.
+--     "maybe"  The line belongs to the event only if a "join" line follows.
+
+local record <const> = require "mycorrizal.record"
+
+local M <const> = {}
+
+local JAVA_EXCEPTION <const> = [[^([\w$]+\.)+[\w$]*(Exception|Error|Throwable|Failure)(\$[\w$]+)?(:.*)?$]]
+local JAVA_CLASS <const> = [[^([\w$]+[.$])+[A-Z][\w$]*(: .*)?$]] -- An exception can have any name.
+local TRACEBACK <const> = [[^Traceback \(most recent call last\):$]]
+local GROUP_TRACEBACK <const> = [[^\s+\+ Exception Group Traceback \(most recent call last\):$]]
+local GOROUTINE <const> = [=[^(goroutine \d+ .*\]|runtime stack):$]=]
+
+-- A rule is { states in which it applies, regular expression, verdict, next state }. The first rule that matches wins.
+-- The rules for "*" apply in all states, after the others. A rule without an expression applies last. "text" is the
+-- state after an ordinary line, so a trace that joins in that state is attached to the log message before it.
+local PRESETS <const> = {
+  java = {
+    { "text", JAVA_EXCEPTION, "join", "java_message" },
+    { "text", JAVA_CLASS, "maybe", "java_message" },
+    { "*", [[^\s+at \S.*\(.*\)]], "join", "java_frames" },
+    { "*", [[^\s+\.\.\. \d+ (more|common frames omitted)]], "join", "java_frames" },
+    { "*", [[^\s*(Caused by|Suppressed): ]], "join", "java_message" },
+    { "*", JAVA_EXCEPTION, "start", "java_message" },
+    { "*", [[^Exception in thread "]], "start", "java_message" },
+    { "java_message", nil, "maybe", "java_message" },
+  },
+  python = {
+    { "text python_chain", TRACEBACK, "join", "python_frames" },
+    { "text python_chain", GROUP_TRACEBACK, "join", "python_group" },
+    { "python_frames", [[^\s]], "join", "python_frames" },
+    { "python_frames", [[^[\w.<>]+(:.*)?$]], "join", "python_end" },
+    { "python_group", [=[^\s+[|+]]=], "join", "python_group" },
+    {
+      "python_end python_group", "^(During handling of the above exception|The above exception was the direct cause)",
+      "join", "python_chain",
+    },
+    { "*", TRACEBACK, "start", "python_frames" },
+    { "*", GROUP_TRACEBACK, "start", "python_group" },
+    { "*", [[^  File ".*", line \d+]], "start", "python_frames" },
+    { "python_end", nil, "maybe", "python_end" },
+  },
+  go = {
+    { "text go_message go_frames", GOROUTINE, "join", "go_frames" },
+    { "go_message", [[^(\t|\[signal |PC=0x|runtime: |fatal error: )]], "join", "go_message" },
+    { "go_frames", [[^(\t.*:\d+( .*)?|\w+ +0x[0-9a-f]+|\.\.\..*frames elided\.\.\.)$]], "join", "go_frames" },
+    { "go_frames", [[^(\S+\(.*\)|created by .*|-----)$]], "maybe", "go_frames" },
+    { "*", "^(panic: |fatal error: |runtime: |SIG[A-Z]+: )", "start", "go_message" },
+    { "*", GOROUTINE, "start", "go_frames" },
+    { "go_message", nil, "maybe", "go_message" },
+  },
+}
+
+---@alias myco.multiline.verdict "start"|"join"|"maybe"
+---@alias myco.multiline.rules fun(state: string, line: string): myco.multiline.verdict, string
+
+local function applies(rule, state, pass)
+  if rule[1] == "*" then return pass == "general" end
+  return pass == (rule[2] and "specific" or "last") and (" " .. rule[1] .. " "):find(" " .. state .. " ", 1, true)
+end
+
+local function rules_for(names, state)
+  local list <const> = {}
+  for _, pass in ipairs { "specific", "general", "last" } do
+    for _, name in ipairs(names) do
+      for _, rule in ipairs(PRESETS[name]) do
+        if applies(rule, state, pass) then
+          list[#list + 1] = { regex = rule[2] and assert(record.regex(rule[2])), verdict = rule[3], state = rule[4] }
+        end
+      end
+    end
+  end
+  return list
+end
+
+local function from_presets(names)
+  local by_state <const> = {}
+  return function(state, line)
+    by_state[state] = by_state[state] or rules_for(names, state)
+    for _, rule in ipairs(by_state[state]) do
+      if not rule.regex or rule.regex:matches(line) then return rule.verdict, rule.state end
+    end
+    return "start", line:find "^{" and "json" or "text" -- A trace that is attached to JSON would make it invalid.
+  end
+end
+
+local function from_patterns(start, continuation)
+  return function(_, line)
+    if start and start:matches(line) then return "start", "text" end
+    return (not continuation or continuation:matches(line)) and "join" or "start", "text"
+  end
+end
+
+--- Compiles the rules that a source's options describe. Returns nothing if the options do not join lines.
+---@param options table
+---@return myco.multiline.rules?
+---@return string? message
+---@return string? option the name of the invalid option
+function M.compile(options)
+  local regexes <const> = {}
+  for _, name in ipairs { "multiline_start", "multiline_continue" } do
+    if options[name] then
+      local regex <const>, message = record.regex(options[name])
+      if not regex then return nil, ("%s is not a valid regular expression: %s"):format(name, message), name end
+      regexes[name] = regex
+    end
+  end
+  local names <const> = options.multiline or {}
+  for _, name in ipairs(names) do
+    if not PRESETS[name] then
+      return nil, ("multiline has no preset '%s': use java, python or go, or set multiline_start to a regular "
+        .. "expression"):format(tostring(name)), "multiline"
+    end
+  end
+  if names[1] and next(regexes) then
+    return nil, "multiline cannot be combined with multiline_start or multiline_continue: remove one of them",
+      "multiline"
+  end
+  if names[1] then return from_presets(names) end
+  return next(regexes) and from_patterns(regexes.multiline_start, regexes.multiline_continue) or nil
+end
+
+return M

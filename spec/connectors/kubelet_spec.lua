@@ -1,0 +1,102 @@
+-- The kubelet source, on a directory that has the kubelet's layout and rotation.
+
+package.path = package.path:find("./modules/?.lua", 1, true) and package.path
+  or "./modules/?.lua;./modules/?/init.lua;" .. package.path
+
+local driver <const> = require "spec.support.source_driver"
+local helper <const> = require "spec.support.helper"
+local pod_logs <const> = require "spec.support.pod_logs"
+local side <const> = require "connectors.kubelet"
+local task <const> = require "mycorrizal.task"
+local uv <const> = require "luv"
+
+local cri <const> = pod_logs.cri
+
+describe("the kubelet source", function()
+  local pods, reader
+
+  local function sorted(field)
+    local values <const> = reader:field(field)
+    table.sort(values)
+    return values
+  end
+
+  before_each(function()
+    pods = pod_logs.new()
+    reader = driver.new(side, { path = pods.directory, multiline_timeout = 3600 }, pods.directory)
+  end)
+  after_each(function()
+    reader:close()
+    pods:close()
+  end)
+
+  it("adds the namespace, the pod and the container, and joins partial lines", function()
+    local long <const> = "x" .. ("é"):rep(20000)
+    pods:container("shop", "web-7d4.a", "app"):write(cri("stderr", long) .. cri("stdout", ""))
+    assert.same({
+      time = pod_logs.TIME, namespace = "shop", pod = "web-7d4.a", pod_uid = "5f0c-11ee", container = "app",
+      stream = "stderr", message = long,
+    }, reader:once().rows[1])
+    assert.equal("", reader.rows[2].message)
+  end)
+
+  it("reads Docker's files through symbolic links", function()
+    local log <const> = pods:container("shop", "web", "app")
+    local target <const> = helper.write(pods.directory .. "/abc-json.log", pod_logs.docker("stdout", "hello", 2))
+    assert(uv.fs_unlink(log.path) and uv.fs_symlink(target, log.path))
+    reader:once()
+    local file <close> = assert(io.open(target, "ab"))
+    assert(file:write(pod_logs.docker("stdout", "late")):flush())
+    assert(uv.fs_rename(target, target .. ".1"))
+    helper.write(target, pod_logs.docker("stdout", "new"))
+    assert.same({ "hello", "late", "new" }, reader:once():field "message")
+    assert.same({ "web", "web", "web" }, reader:field "pod")
+  end)
+
+  it("reports binary output and foreign lines as failed records, and continues", function()
+    pods:container("shop", "web", "app"):write(cri("stdout", "\0\0\1\255") .. "foreign\n" .. cri("stdout", "text"))
+    assert.same({ "text" }, reader:once():field "message")
+    assert.equal(2, #reader.failures)
+  end)
+
+  it("finds new pods and restarted containers, and leaves out excluded pods", function()
+    reader.options.exclude = { "kube-*", "shop/shipper-*" }
+    pods:container("shop", "web", "app"):write(cri("stdout", "first"))
+    reader:open():until_count(1)
+    pods:container("kube-system", "dns", "dns"):write(cri("stdout", "excluded"))
+    pods:container("shop", "shipper-1", "app"):write(cri("stdout", "excluded"))
+    pods:container("shop", "web", "app", 1):write(cri("stdout", "restarted"))
+    pods:container("mail", "shipper-1", "app"):write(cri("stdout", "other"))
+    reader:until_count(3):close():once()
+    assert.same({ "first", "other", "restarted" }, sorted "message")
+    assert.equal("exclude", (side.check { options = { exclude = { "a/b/c" } } }))
+  end)
+
+  for name, pause in pairs {
+    ["before the first start"] = function() end,
+    ["while it runs"] = function()
+      if not reader.handle then reader:open() end
+      task.sleep "20ms" -- Any timing must work. This makes it likely that the source sees each step.
+      reader:at_hand(99)
+    end,
+    ["with a restart at each step"] = function() reader:open():at_hand(99):close() end,
+    ["while it is stopped"] = function()
+      if not next(reader.positions) then reader:open():at_hand(99):close() end
+    end,
+  } do
+    it("reads each event once and in order across rotation " .. name, function()
+      local log <const>, expected <const> = pods:container("shop", "web", "app"), {}
+      reader.options.multiline_start = "^\\d"
+      for id = 1, 12 do
+        log:write(cri("stdout", id .. " first", 4))
+        pause()
+        log:write(cri("stdout", " second"))
+        expected[id] = id .. " first\n second"
+        if id % 3 == 0 then log:rotate(pause) end
+      end
+      assert.same(expected, reader:close():once():field "message")
+      assert.same({}, reader.failures)
+      for _, row in ipairs(reader.rows) do assert.equal("web", row.pod) end
+    end)
+  end
+end)

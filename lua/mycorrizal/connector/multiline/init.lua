@@ -6,6 +6,8 @@ local rules <const> = require "mycorrizal.connector.multiline.rules"
 
 local M <const> = {}
 
+local readers <const> = setmetatable({}, { __mode = "k" }) -- by the handle of the underlying source
+
 --- The options that join lines into events.
 M.options = {
   multiline = { type = "list", doc = "join the lines of stack traces into one record: java, python, go, or a list" },
@@ -87,7 +89,8 @@ local function open(side, options, context, fields_of)
   local input <const>, message, code = side.open(
     joins and copy(options, changes) or options, input_context(side, context, joins))
   if not input then return nil, message, code end
-  return { input = input, reader = joins and reader.new(side, input, context, options, compiled, fields_of) or nil }
+  if joins then readers[input] = reader.new(side, input, context, options, compiled, fields_of) end
+  return input
 end
 
 --- Returns a source that joins lines if its options request that, and otherwise behaves like `side`.
@@ -97,13 +100,10 @@ end
 ---@return table
 function M.wrap(side, fields_of)
   local source <const> = copy(side, {})
-  for _, name in ipairs { "waits_for", "lag", "place" } do
-    source[name] = side[name] and function(self, ...) return side[name](self.input, ...) end
-  end
   for _, name in ipairs { "read", "at_hand" } do
     source[name] = function(self)
-      if self.reader then return self.reader[name](self.reader) end
-      return side[name](self.input)
+      if readers[self] then return readers[self][name](readers[self]) end
+      return side[name](self)
     end
   end
 
@@ -119,18 +119,18 @@ function M.wrap(side, fields_of)
 
   function source.settled(self, part, position)
     local safe <const> = positions.resume_at(position)
-    if safe then side.settled(self.input, part, safe) end
+    if safe then side.settled(self, part, safe) end
   end
 
   function source.gone(self)
-    local names <const> = side.gone(self.input)
-    if self.reader then self.reader:forget(names) end
+    local names <const> = side.gone(self)
+    if readers[self] then readers[self]:forget(names) end
     return names
   end
 
   function source.close(self)
-    if self.reader then self.reader:close() end
-    side.close(self.input)
+    if readers[self] then readers[self]:close() end
+    side.close(self)
   end
 
   return source

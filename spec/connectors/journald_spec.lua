@@ -161,6 +161,12 @@ describe("the journald source", function()
     assert.equal("1 2 3", ids(reader:until_count(3)))
   end)
 
+  it("finds a relative directory beside a workflow file that has a relative path", function()
+    journal:write_numbered(1, 2)
+    local base <const> = "spec/../" .. uv.cwd():gsub("/[^/]+", "../") .. journal.folder:sub(2)
+    assert.equal("1 2", ids(new_reader { directory = "journal" }:open { once = true, base = base }:to_end()))
+  end)
+
   it("reports a missing directory", function()
     local reader <const> = new_reader { directory = "missing" }:open { once = true }
     local _, message, code = side.read(reader.handle)

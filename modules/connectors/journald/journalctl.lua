@@ -47,7 +47,7 @@ end
 function Journalctl:start(arguments)
   local command <const> = table.move(self.base, 1, #self.base, 1, {})
   local program <const> = subprocess.new {
-    command = table.move(arguments, 1, #arguments, #command + 1, command), folder = "/", memory = MEMORY,
+    command = table.move(arguments, 1, #arguments, #command + 1, command), folder = ".", memory = MEMORY,
     environment = { SYSTEMD_COLORS = "0" }, log = function(_, line) warn(self, line) end,
   }
   local started <const>, message, code = program:start()

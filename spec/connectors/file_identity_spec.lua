@@ -96,6 +96,24 @@ describe("the file source", function()
     assert.same({ 0, 1, 2 }, numbers_read)
   end)
 
+  it("reads the late lines of a rotated file first, however often the new file changes before a look", function()
+    logs:run "mkdir old"
+    logs:append("app.log", lines(1, 1))
+    local reader <const> = logs:reader("app.log"):open():until_count(1):close()
+    logs:run "mv app.log old/app.log.1 && touch app.log"
+    local handle <const> = reader:open():at_hand(9).handle
+    handle.look_ms, handle.quiet_ms = math.huge, math.huge -- No look happens while the lines are written.
+    logrotate.tick(logs.folder)
+    logs:append("old/app.log.1", lines(2, 2))
+    for n = 3, 9 do
+      logs:append("app.log", lines(n, n))
+      handle.known:touch_path(logs:path "app.log")
+      reader:at_hand(9)
+    end
+    handle.look_ms, handle.quiet_ms = 0, 0
+    assert.same(numbers(1, 9), reader:until_count(9):close():field "n")
+  end)
+
   it("stops watching directories that no longer contain its files", function()
     logs:run "mkdir a b"
     logs:append("a/app.log", lines(1, 1))

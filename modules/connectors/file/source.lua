@@ -33,6 +33,7 @@ local LOG_SECONDS <const> = 60    -- A file that has grown for longer is a log, 
 ---@field private failures table<connectors.file.tail, { reason: string, retry_ms: number }>
 ---@field private unpacking connectors.file.tail? the compressed file that has been interrupted
 ---@field private reading connectors.file.tail? the file whose turn it is
+---@field private waiting table<connectors.file.tail, true> the files whose first read waits for the next look
 ---@field private has_stale boolean a file waits for the next look
 ---@field private turn_ms number when that turn ends
 ---@field private said table options that say what the files are
@@ -46,7 +47,7 @@ local LOG_SECONDS <const> = 60    -- A file that has grown for longer is a log, 
 
 local function look(self)
   local began = loop.now_ms()
-  self.has_stale = false
+  self.has_stale, self.waiting = false, {}
   self.finder:look()
   local now_ms = loop.now_ms()
   self.is_listed, self.look_ms = self.finder.is_pending, now_ms + math.min(LOOK_MS, LOOK_SHARE * (now_ms - began))
@@ -235,10 +236,11 @@ local function must_wait(self, tail)
 end
 
 -- Nothing reveals that an unread file was copied and truncated, except the copy. Its lines have to come first.
-local function needs_look(tail)
+local function needs_look(self, tail)
+  if self.waiting[tail] then return true end
   if tail.offset > 0 or tail.is_packed or tail.settings.is_whole or tail.waits == WAITS_MAX then return false end
   if not tail:has_changed() then return false end
-  tail.waits = (tail.waits or 0) + 1
+  tail.waits, self.waiting[tail] = (tail.waits or 0) + 1, true
   return true
 end
 
@@ -257,7 +259,7 @@ local function step(self, tail)
   if must_wait(self, tail) then return self.known:requeue() end
   local is_open, message, code = true, nil, nil
   if not tail.is_read then is_open, message, code = tail:open() end
-  if is_open and not self.context.once and needs_look(tail) then return wait_for_look(self) end
+  if is_open and not self.context.once and needs_look(self, tail) then return wait_for_look(self) end
   local got
   if is_open and not tail.is_stale then got, message, code = read_one(self, tail) end
   if got then self.failures[tail] = nil end

@@ -114,6 +114,19 @@ describe("the file source", function()
     assert.same(numbers(1, 9), reader:until_count(9):close():field "n")
   end)
 
+  it("finds a generation that was created before its predecessor was compressed", function()
+    logs:append("app.log", lines(1, 2))
+    local reader <const> = logs:reader("app.log"):once()
+    logrotate.tick(logs.folder)
+    logs:rename("app.log", "app.log.2")
+    logs:append("app.log.1", lines(3, 4))
+    logrotate.tick(logs.folder)
+    logs:run "gzip app.log.2"
+    logs:append("app.log", lines(5, 5))
+    reader:open():at_hand(1):close() -- This stores only the position of the compressed file.
+    assert.same(numbers(1, 5), reader:once():field "n")
+  end)
+
   it("stops watching directories that no longer contain its files", function()
     logs:run "mkdir a b"
     logs:append("a/app.log", lines(1, 1))

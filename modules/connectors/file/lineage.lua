@@ -187,21 +187,26 @@ end
 -- Returns the lane or file with the latest position, and the time after which generations have not been seen.
 local function find_latest(known, family)
   local latest, turn, floor, born = nil, 0, math.huge, nil
-  local unread = math.huge
+  local unread, changed = math.huge, 0
   for _, tail in ipairs(family.tails) do
-    if tail.turn > turn then latest, turn, floor, born = tail, tail.turn, tail.floor or tail.changed, tail.born end
+    if tail.turn > turn then
+      latest, turn, floor, born, changed = tail, tail.turn, tail.floor or tail.changed, tail.born, tail.changed
+    end
   end
   for _, lane in ipairs(family.lanes) do
     local position <const> = lane.position
     if position.turn > turn then
       latest, turn, floor, born = lane, position.turn, position.floor or position.changed, position.born
+      changed = position.changed
     end
     -- No content identifies a file of which nothing was read, so its successor counts as new.
     if position.offset == 0 and position.size > 0 and not lane.is_known and known.lanes:is_free(lane) then
       unread = math.min(unread, position.changed - 0.001)
     end
   end
-  return latest, math.min(floor, unread), unread == math.huge and born or nil
+  -- A compressed file is created after its last line was written, possibly even after the next generation.
+  local is_original <const> = born ~= nil and not identity.is_earlier(changed, born)
+  return latest, math.min(floor, unread), unread == math.huge and is_original and born or nil
 end
 
 -- Returns the naming schemes that this log is known to use, and the newest generation that has been identified.

@@ -19,7 +19,8 @@ describe("what operators look at", function()
     assert(node.mycel:septum("carts", { kind = "durable", hyphae = 1 }))
     local found = assert(facts.collector(node, "1s") { connections = 0, refused = 0, answered = {} })
     found.workflows = {
-      { name = "orders", state = "running", records = 1, written = 1, failed = 0, lag = 0, steps = {} },
+      { name = "orders", state = "running", records = 1, written = 1, failed = 0, failed_total = 0,
+        lag = 0, steps = {} },
     }
     found.consumer_lag = { { stream = "s", group = "g", partition = 0, lag = 0, in_flight = 0 } }
     found.fleet = { rollouts = {}, daemons = {
@@ -62,7 +63,9 @@ describe("what operators look at", function()
 
   it("is there, for each alert", function()
     local expressions = {}
-    for expression in read("alerts.yml"):gmatch "\n +expr: ([^\n]+)" do expressions[#expressions + 1] = expression end
+    for expression in read("alerts.yml"):gmatch "\n +expr: (.-)\n +%l+: " do
+      expressions[#expressions + 1] = expression
+    end
     check(expressions)
   end)
 end)

@@ -88,7 +88,7 @@ end
 local function truncation(found, batch, body)
   local failures <const> = batch:failures()
   local reason <const> = failures[1] and failures[#failures].reason or ""
-  if found.format == "json" and reason:find "^line %d+, column %d+: expected" then return reason end
+  if found.format == "json" and reason:find "^line %d+, column %d+: .-expected" then return reason end
   return found.format == "jsonl" and body:byte(-1) ~= 10 and reason:find "found the end$" and reason or nil
 end
 

@@ -79,8 +79,8 @@ end
 --- as with publish(). Broadcasts arrive in the order in which they were sent. Messages that are addressed to one node
 --- also arrive in order. A node that is unreachable never receives the message. For data that must arrive, use a stream
 --- or a job instead.
----@param data any
----@param to string|string[]|nil
+---@param data any The value to send.
+---@param to string|string[]|nil A node name or a list of node names. (default: all other nodes in the channel)
 ---@return true?
 ---@return string? message
 ---@return string? code

@@ -90,7 +90,7 @@ end
 --- Marks the processing of the message as failed, as if the handler had raised an error. The message is redelivered
 --- later, to any member of the group.
 ---@param after number|string? Delay before redelivery. (default: the group's backoff)
----@param reason string?
+---@param reason string? Why the processing failed.
 function Kept:nack(after, reason)
   settle(self, "nack", after and math.tointeger(text.duration_ms(after)), reason)
   self.settled, self.failure = true, reason or ""
@@ -207,7 +207,7 @@ end
 --- message arrives within `wait`, the call returns an empty list. Call msg:ack() or msg:nack() on each message. With
 --- `bytes = true`, the data is returned as raw bytes. Fails if the next messages are in the object store and cannot be
 --- read.
----@param count integer?
+---@param count integer? The maximum number of messages to return.
 ---@param options { wait: any, bytes: boolean? }?
 ---@return myco.kept[]?
 ---@return string? message

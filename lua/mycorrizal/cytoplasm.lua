@@ -48,8 +48,8 @@ local Message <const> = {}
 Message.__index = Message
 
 --- Sends a reply to a request.
----@param item any
----@param options { headers: table<string, string>? }?
+---@param item any The value to send.
+---@param options { headers: table<string, string>? }? `headers` are sent with the reply.
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -92,9 +92,9 @@ end
 --- when the queue is full: "block" (publishers wait), "drop_oldest", "drop_newest" or "disconnect". If you omit `slow`,
 --- the cluster's slow_subscriber policy decides what happens. If messages were dropped, the callback in the option
 --- `on_gap` is called before the next message is handled.
----@param subject string
----@param handler fun(msg: myco.message): any
----@param options myco.subscription.options?
+---@param subject string The subject to subscribe to. It can contain the wildcards `*` and `>`.
+---@param handler fun(msg: myco.message): any The function to call with each message.
+---@param options myco.subscription.options? Options of the subscription: see `subscription.options`.
 ---@return myco.subscription?
 ---@return string? message
 ---@return string? code
@@ -121,9 +121,9 @@ end
 --- recognises the repeated `id`, and delivers the message only once. `headers` maps names to strings, such as { trace =
 --- "7f3a" }. If a stream stores messages on this subject, the call waits until the message is stored, and returns its
 --- offset.
----@param subject string
----@param item any
----@param options myco.publish.options?
+---@param subject string The message's subject, such as "orders.7.created".
+---@param item any The value to send.
+---@param options myco.publish.options? Options of the message: see `publish.options`.
 ---@return true|integer|string? done true, the offset in a stream, or the ID of a delayed message
 ---@return string? message
 ---@return string? code
@@ -157,8 +157,8 @@ end
 --- `count` replies, or at the timeout. Fails immediately with ENORESPONDERS if there are no subscribers. Fails with
 --- ETIMEDOUT if no subscriber replies in time. If no subscriber replies and a subscriber's handler failed, the call
 --- fails with that handler's error message and code (default: ELUA).
----@param subject string
----@param item any
+---@param subject string The message's subject, such as "orders.7.created".
+---@param item any The value to send.
 ---@param options { count: integer?, timeout: number|string?, headers: table<string, string>? }?
 ---@return myco.message[]? answers
 ---@return string? message
@@ -182,8 +182,8 @@ end
 
 --- Sends a request and returns the first reply. The call fails with the same errors as cytoplasm:gather(). To get the
 --- reply's headers too, call gather() with `count` set to 1 instead.
----@param subject string
----@param item any
+---@param subject string The message's subject, such as "orders.7.created".
+---@param item any The value to send.
 ---@param options { timeout: number|string?, headers: table<string, string>? }?
 ---@return any answer
 ---@return string? message
@@ -197,7 +197,7 @@ function Cytoplasm:request(subject, item, options)
 end
 
 --- Waits until all connected nodes have been informed of this node's subscriptions.
----@param options { timeout: number|string? }?
+---@param options { timeout: number|string? }? `timeout` is the time limit, in seconds or as a string such as "5s".
 ---@return true?
 ---@return string? message
 ---@return string? code

@@ -102,7 +102,7 @@ local function decode(value)
 end
 
 --- Parses a URL query string or URL-encoded form data into a table.
----@param query string?
+---@param query string? The URL-encoded text, such as "a=1&b=2".
 ---@return table<string, string>
 function M.parse_query(query)
   local fields = {}
@@ -327,7 +327,7 @@ local function settle(given)
 end
 
 --- Starts an HTTP server and returns immediately. The server has no routes until you add them.
----@param given myco.http.options
+---@param given myco.http.options The server's options.
 ---@return myco.http.server?
 ---@return string? message
 ---@return string? code
@@ -353,7 +353,7 @@ end
 ---@param method string HTTP method, such as "GET".
 ---@param path string Pattern such as "/hooks/:name". ":name" matches one segment; a final "*name" matches the rest.
 ---@param options myco.http.route_options|fun(request: myco.http.request): myco.http.answer? Optional limits.
----@param handler (fun(request: myco.http.request): myco.http.answer?)?
+---@param handler (fun(request: myco.http.request): myco.http.answer?)? The function that handles each request.
 ---@return true?
 ---@return string? message
 ---@return string? code EEXISTS if the route already exists

@@ -102,7 +102,7 @@ end
 -- ── Services ──
 
 --- Advertises a service, so that all nodes can look it up. To stop advertising it, close the returned object.
----@param name string
+---@param name string The name of the service.
 ---@param options table?
 ---@return myco.service?
 ---@return string? message
@@ -113,7 +113,7 @@ end
 
 --- Returns one available instance of a service. Successive calls rotate through the instances. Returns nil, with no
 --- error message, if there is no instance.
----@param name string
+---@param name string The name of the service.
 ---@param options { tag: string?, timeout: number|string? }?
 ---@return myco.offer?
 ---@return string? message
@@ -125,7 +125,7 @@ function Hypha:lookup(name, options)
 end
 
 --- Returns all instances of a service, or of all services if `name` is nil.
----@param name string?
+---@param name string? The name of the service.
 ---@param options { tag: string?, timeout: number|string? }?
 ---@return myco.offer[]?
 ---@return string? message
@@ -137,8 +137,8 @@ end
 --- Calls the handler with the list of a service's instances. The handler runs once at the start, and then after every
 --- change until the watch is closed. Example: hypha:watch_services("http", function(offers) … end, { tag = "eu" }).
 ---@param name string? Name of the service, or nil for all services.
----@param handler fun(offers: myco.offer[])
----@param options { tag: string? }?
+---@param handler fun(offers: myco.offer[]) The function to call with the list of instances.
+---@param options { tag: string? }? `tag` selects the instances that have this tag.
 ---@return myco.service_watch?
 ---@return string? message
 ---@return string? code
@@ -149,8 +149,8 @@ end
 --- Joins an application channel, as in hypha:channel("shop", function(data, from) … end). On the returned channel,
 --- :send(data) sends to all other nodes, and :send(data, "n2") or :send(data, { "n2", "n3" }) sends to specific
 --- nodes.
----@param name string
----@param handler fun(data: any, from: string)
+---@param name string The name of the channel.
+---@param handler fun(data: any, from: string) The function to call with each message and its sender.
 ---@return myco.channel?
 ---@return string? message
 ---@return string? code
@@ -223,8 +223,8 @@ function Hypha:events(options)
 end
 
 --- Calls a function that the host program has registered.
----@param name string
----@param ... any
+---@param name string The name under which the function is registered.
+---@param ... any The arguments to pass to the function.
 ---@return any result
 ---@return string? message
 ---@return string? code
@@ -244,8 +244,8 @@ function Hypha:functions()
 end
 
 --- Registers a function that C code, Lua code and pulse can call by name on this node. The function must not wait.
----@param name string
----@param fn fun(...): any
+---@param name string The name under which to register the function.
+---@param fn fun(...): any The function to register.
 ---@return myco.exposed?
 ---@return string? message
 ---@return string? code

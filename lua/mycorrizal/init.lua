@@ -21,7 +21,7 @@ M.version = core.version()
 
 --- Starts a node on this program's event loop, or on a separate thread if `thread` is set. By the time the call
 --- returns, the node is listening on its addresses. When you close the node, it leaves the cluster.
----@param given myco.options
+---@param given myco.options The node's options.
 ---@return myco.node? node
 ---@return string? message
 ---@return string? code
@@ -45,7 +45,7 @@ end
 --- Runs fn(…) as a task on this program's event loop. When fn finishes, myco.run() closes any nodes that fn left open.
 --- If it is called inside a task, myco.run() simply calls fn. You can therefore run a program that uses myco.run() with
 --- either `lua5.4` or `mycorrizal lua`.
----@param fn fun(...): any
+---@param fn fun(...): any The function to run.
 ---@return any ... the results of fn; an error in fn is raised again
 function M.run(fn, ...)
   if task.current() then return fn(...) end

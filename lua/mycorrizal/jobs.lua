@@ -39,9 +39,9 @@ end
 --- handlers to finish. The option `drain` limits this wait (default: "5s"). Handlers that are still running at the end
 --- of the wait are cancelled, and their jobs return to the queue. The cancelled attempts do not count against the jobs'
 --- retries.
----@param queue string
+---@param queue string The name of the job queue.
 ---@param options { concurrency: integer?, limit: any, drain: any }|(fun(job: myco.job): any, string?)|nil Settings.
----@param handler (fun(job: myco.job): any, string?)?
+---@param handler (fun(job: myco.job): any, string?)? The function that runs each job.
 ---@return myco.worker?
 ---@return string? message
 ---@return string? code
@@ -74,9 +74,9 @@ end
 --- Adds a job to a queue, and returns the job's ID once the job is stored durably. If a job with this ID is
 --- waiting or running, no job is added, and the second result is false. If a job with this ID has failed permanently (a
 --- dead job), the new job replaces the dead job and its data, and the cluster logs a warning.
----@param queue string
----@param data any
----@param options myco.job.options?
+---@param queue string The name of the job queue.
+---@param data any The job's data, which the worker receives.
+---@param options myco.job.options? Options of the job: see `job.options`.
 ---@return string? id
 ---@return string|boolean|nil pushed or message
 ---@return string? code
@@ -96,8 +96,8 @@ end
 --- the cluster runs each job. The job's ID is "NAME@INSTANT", with INSTANT in milliseconds since 1970. For the options
 --- `data` and `missed`, see cytoplasm:cron(). For the other options, see jobs:push().
 ---@param name string At most 80 bytes.
----@param line string
----@param queue string
+---@param line string A cron expression, such as "30 3 * * mon-fri".
+---@param queue string The name of the job queue.
 ---@param options { data: any, missed: "once"|"skip"|"all"?, priority: integer?, retries: integer?,
 ---  timeout: number|string?, backoff: number|string?, fence: any }?
 ---@return myco.schedule?
@@ -111,8 +111,8 @@ function Jobs:cron(name, line, queue, options)
 end
 
 --- Cancels a job. If the job is running, its handler is cancelled.
----@param queue string
----@param id string
+---@param queue string The name of the job queue.
+---@param id string The job's ID.
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -121,8 +121,8 @@ function Jobs:cancel(queue, id)
 end
 
 --- Restarts a dead job (one that has failed permanently), or runs a delayed job immediately.
----@param queue string
----@param id string
+---@param queue string The name of the job queue.
+---@param id string The job's ID.
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -134,8 +134,8 @@ local STATES <const> = { waiting = 1, running = 2, dead = 4 }
 
 --- Returns up to 1,000 jobs of a queue, or of all queues if `queue` is nil. If you pass `state`, only jobs in that
 --- state are returned. For the fields of a job, see MYCO_LATER_LIST in the C API reference.
----@param queue string?
----@param state "waiting"|"running"|"dead"|nil
+---@param queue string? The name of the job queue. (default: all queues)
+---@param state "waiting"|"running"|"dead"|nil The state of the jobs to list. (default: all states)
 ---@return table[]?
 ---@return string? message
 ---@return string? code

@@ -29,7 +29,7 @@ local function write_number(value)
 end
 
 --- Returns true if a table would be encoded as a JSON array, that is, if its keys are 1 … n.
----@param value table
+---@param value table The table to check.
 ---@return boolean
 function M.is_array(value)
   local count = 0
@@ -88,7 +88,7 @@ end
 --- Encodes a value as one line of JSON. Raises an error if a table contains itself. Functions and other values that
 --- JSON cannot represent become null. If a table has both the number 1 and the string "1" as keys, the numeric key is
 --- written as "[1]" to keep the two apart.
----@param value any
+---@param value any The value to encode.
 ---@return string
 function M.encode(value)
   return write(value, 0)
@@ -202,7 +202,7 @@ end
 --- Decodes a JSON string. JSON null becomes nil, so the result omits object members whose value is null. Fails with
 --- ERANGE if a number is too large, with EINVAL if an array contains null, and with EPROTO if the input is not valid
 --- JSON.
----@param source string
+---@param source string The JSON text.
 ---@return any value
 ---@return string? message
 ---@return string? code
@@ -220,7 +220,7 @@ end
 
 --- Restores the binary strings in a value that json.decode() returned. json.encode() writes a binary string as the
 --- object {"base64": "…"}, and this function converts each such object back to a string.
----@param value any
+---@param value any A value that json.decode() returned.
 ---@return any
 function M.restore(value)
   if type(value) ~= "table" then return value end

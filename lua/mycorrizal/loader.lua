@@ -41,7 +41,7 @@ end
 --- Returns the value of a key, loading and storing it first if it is missing. Concurrent callers wait for the same load
 --- and share its result. If the load fails, all waiting callers on this node receive the error. If the load function
 --- returns nil, nothing is stored, and the call returns nil, with no error message.
----@param key string
+---@param key string The key to read.
 ---@return any value
 ---@return integer|string|nil version or message
 ---@return string? code

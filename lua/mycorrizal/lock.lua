@@ -110,7 +110,7 @@ end
 
 --- Waits until all parties have entered the barrier. Returns an epoch number, and all parties that pass the barrier
 --- together get the same number.
----@param options { wait: number|string? }?
+---@param options { wait: number|string? }? `wait` is the maximum time to wait, in seconds or as a string such as "5s".
 ---@return integer? epoch
 ---@return string? message
 ---@return string? code
@@ -120,7 +120,7 @@ end
 
 --- Waits until all parties have left the barrier. Use it after enter() when all parties must both start and finish
 --- their work together.
----@param options { wait: number|string? }?
+---@param options { wait: number|string? }? `wait` is the maximum time to wait, in seconds or as a string such as "5s".
 ---@return integer? epoch
 ---@return string? message
 ---@return string? code

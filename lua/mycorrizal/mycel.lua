@@ -59,8 +59,8 @@ M.spec = spec
 
 --- Opens a septum. If the septum does not exist and you pass options (kind, ttl, replicas, idle, size …), the call
 --- creates it. `pulse septum NAME` shows all options. `mycel.NAME` is a shorthand for opening an existing septum.
----@param name string
----@param options table|string?
+---@param name string The name of the septum (key-value bucket).
+---@param options table|string? The options with which to create the septum if it does not exist.
 ---@return myco.septum?
 ---@return string? message
 ---@return string? code
@@ -76,8 +76,8 @@ function Mycel.septum(self, name, options)
 end
 
 --- Changes the given options of a septum, and leaves the others unchanged: mycel:alter("carts", { ttl = "1d" })
----@param name string
----@param options table|string
+---@param name string The name of the septum (key-value bucket).
+---@param options table|string The options to change, with their new values.
 ---@param if_version integer? Fail with ECONFLICT unless the septum's options have this version.
 ---@return integer? version of the options, which counts their changes
 ---@return string? message
@@ -88,7 +88,7 @@ end
 
 --- Starts to redistribute a septum's keys across shards, according to the active sharding policy. The septum stays
 --- available while the cluster moves the keys. `node:inspect("septa/NAME").reshard` shows the progress.
----@param name string
+---@param name string The name of the septum (key-value bucket).
 ---@param hyphae integer? The new number of shards. By default, the number stays the same.
 ---@return integer? layout The value that `reshard.layout` will have once the new shards are in use
 ---@return string? message
@@ -98,7 +98,7 @@ function Mycel.reshard(self, name, hyphae)
 end
 
 --- Cancels the resharding of a septum. You can cancel only until the new shards start to serve requests.
----@param name string
+---@param name string The name of the septum (key-value bucket).
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -109,8 +109,8 @@ function Mycel.cancel_reshard(self, name)
 end
 
 --- Deletes a septum and all its data on all nodes. A new septum with the same name starts empty.
----@param name string
----@param options { timeout: number|string? }?
+---@param name string The name of the septum (key-value bucket).
+---@param options { timeout: number|string? }? `timeout` is the time limit, in seconds or as a string such as "5s".
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -209,7 +209,7 @@ local META <const> = { __index = index, __names = names, __methods = Mycel, __to
 --- see `change.options`. Fails with EFENCED if the septum has seen a newer epoch for the fencing token in `fence`.
 ---@param key string
 ---@param item any A string, number or boolean, or a table of such values.
----@param options myco.change.options?
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return integer? version
 ---@return string? message
 ---@return string? code
@@ -220,8 +220,8 @@ function Septum:put(key, item, options)
 end
 
 --- Stores raw bytes without encoding them, for example for another program to read.
----@param key string
----@param bytes string
+---@param key string The key within the septum.
+---@param bytes string The bytes to store.
 ---@param options table?
 ---@return integer? version
 ---@return string? message
@@ -241,7 +241,7 @@ end
 --- token with the read, the septum afterwards rejects operations whose token has an older epoch. If the septum has the
 --- option read=local or read=near, a read can miss a recent write that was made through another node. To be sure that
 --- the read sees a particular write, pass that write's version as the option `version_min`.
----@param key string
+---@param key string The key within the septum.
 ---@param options { timeout: number|string?, fence: any, version_min: integer? }?
 ---@return any value
 ---@return integer|string? version or message
@@ -253,7 +253,7 @@ function Septum:get(key, options)
 end
 
 --- Returns the stored bytes of a value without decoding them.
----@param key string
+---@param key string The key within the septum.
 ---@param options { timeout: number|string?, fence: any, version_min: integer? }?
 ---@return string? bytes
 ---@return integer|string? version or message
@@ -274,7 +274,7 @@ function Septum:get_bytes(key, options)
 end
 
 --- Deletes a key. Returns true if the key was deleted, and false if it did not exist.
----@param key string
+---@param key string The key within the septum.
 ---@param options { if_version: integer?, timeout: number|string?, fence: any }?
 ---@return boolean?
 ---@return string? message
@@ -298,15 +298,15 @@ require("mycorrizal.containers")(Septum)
 --- Returns the number of the hypha (shard) that contains a key. You can use the shard number to check whether a write
 --- is backed up. node:inspect("hyphae") reports each shard's newest backed-up version in the field `persisted`. Compare
 --- that field with the write's version.
----@param key string
+---@param key string The key within the septum.
 ---@return integer
 function Septum:hypha_of(key) return core.hypha_of(self.handle, key) end
 
 -- ── Many keys ──
 
 --- Returns the number of keys, or the number of keys that start with `prefix` if it is given.
----@param prefix string?
----@param options { timeout: number|string? }?
+---@param prefix string? Selects the keys that start with this string. (default: all keys)
+---@param options { timeout: number|string? }? `timeout` is the time limit, in seconds or as a string such as "5s".
 ---@return integer?
 ---@return string? message
 ---@return string? code
@@ -326,9 +326,9 @@ end
 --- and version. The second result is the cursor of the next page, or "" after the last page. The third result maps keys
 --- to their remaining TTLs in milliseconds. The fourth result gives the type of each key that holds a hash, list, set
 --- or sorted set.
----@param prefix string?
----@param cursor string?
----@param options myco.scan.options?
+---@param prefix string? Selects the keys that start with this string. (default: all keys)
+---@param cursor string? The cursor that the previous page returned, or nil for the first page.
+---@param options myco.scan.options? Options of the scan: see `scan.options`.
 ---@return table? page
 ---@return string cursor or message
 ---@return table<string, integer>|string|nil expires_ms by key, or code
@@ -342,8 +342,8 @@ end
 
 --- Iterates over the keys with a prefix: for key, value, version in septum:scan("u:") do … end. Entries are ordered by
 --- shard, and then by key. Raises an error if a page cannot be read.
----@param prefix string?
----@param options myco.scan.options?
+---@param prefix string? Selects the keys that start with this string. (default: all keys)
+---@param options myco.scan.options? Options of the scan: see `scan.options`.
 ---@return fun(): string?, any, integer?
 function Septum:scan(prefix, options)
   check_scan(options)

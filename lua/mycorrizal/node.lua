@@ -74,7 +74,7 @@ end
 
 --- Returns a status document about the node or the cluster. The available documents include members, leaders, septa,
 --- hyphae, policies, status and metrics.
----@param topic string
+---@param topic string The name of the status document, such as "members" or "status".
 ---@return table? document
 ---@return string? message
 ---@return string? code

@@ -87,7 +87,7 @@ end
 --- with a higher `priority` are preferred (default: 0). The option `labels` overrides the node's labels for this
 --- election. The option `cooldown` sets how long a node that has lost the leadership waits before it becomes a
 --- candidate again (default: no wait).
----@param name string
+---@param name string The name of the election.
 ---@param handlers table<"on_gained"|"on_lost"|"on_change", fun(duty: myco.duty)>?
 ---@param options { priority: integer?, labels: table<string, any>?, cooldown: number|string? }?
 ---@return myco.election?
@@ -132,8 +132,8 @@ Observer.__tostring = function(self) return ("observer of %s"):format(self.name)
 --- Calls handler(leadership) in a task, first with the current leader and then after every change. The argument is a
 --- table with the election's `name`, its `leader`, the leader's `epoch`, and the `reason` for the change. The parameter
 --- `name` is the name of one election, or a prefix pattern such as "jobs.*".
----@param name string
----@param handler fun(leadership: table)
+---@param name string The name of the election.
+---@param handler fun(leadership: table) The function to call with each leader.
 ---@return myco.observer?
 ---@return string? message
 ---@return string? code
@@ -155,9 +155,9 @@ end
 Observer.__close = Observer.close
 
 --- Transfers the leadership of the election `name` to the candidate on the node `to`.
----@param name string
----@param to string
----@param options { timeout: number|string? }?
+---@param name string The name of the election.
+---@param to string The node that becomes the leader.
+---@param options { timeout: number|string? }? `timeout` is the time limit, in seconds or as a string such as "5s".
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -172,7 +172,7 @@ end
 --- With wait = 0, the call fails immediately if the lock is taken. on_lost(lock) runs if the node's lease expires.
 --- Locks are not re-entrant: a task that already holds the lock gets EBUSY. Pass the lock as a fencing token to the
 --- operations that it protects: septum:put(key, value, { fence = lock }).
----@param name string
+---@param name string The name of the lock.
 ---@param options { wait: number|string?, on_lost: fun(lock: myco.lock)? }?
 ---@return myco.lock?
 ---@return string? message
@@ -183,8 +183,8 @@ end
 
 --- Acquires one permit of a semaphore. `permits` is the total number of permits. In all other respects, it works like
 --- lock(). All callers that use the same name must pass the same number of permits.
----@param name string
----@param permits integer
+---@param name string The name of the semaphore.
+---@param permits integer The maximum number of concurrent holders.
 ---@param options { wait: number|string?, on_lost: fun(lock: myco.lock)? }?
 ---@return myco.lock?
 ---@return string? message
@@ -195,8 +195,8 @@ end
 
 --- Returns a barrier for `parties` participants. For example, nodosum:barrier("start", 3):enter { wait = "1m" }
 --- returns once three participants have entered. The barrier's leave() method waits until all participants have left.
----@param name string
----@param parties integer
+---@param name string The name of the barrier.
+---@param parties integer The number of participants that must enter the barrier.
 ---@return myco.barrier
 function Nodosum:barrier(name, parties)
   return lock.barrier(self.node, name, parties)
@@ -217,7 +217,7 @@ end
 --- Waits until this node has applied all Raft log entries that were committed before the call. Subsequent reads of
 --- cluster state are therefore linearizable. The call writes a barrier entry to the Raft log, and does not depend on
 --- clocks.
----@param options { timeout: number|string? }?
+---@param options { timeout: number|string? }? `timeout` is the time limit, in seconds or as a string such as "5s".
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -228,7 +228,7 @@ end
 
 --- Sets the minimum length of node leases for the whole cluster, from 50ms to 60s.
 ---@param lease number|string Lease duration.
----@param options { timeout: number|string? }?
+---@param options { timeout: number|string? }? `timeout` is the time limit, in seconds or as a string such as "5s".
 ---@return integer? ms the effective lease, which is longer if round-trip times require it
 ---@return string? message
 ---@return string? code
@@ -239,7 +239,7 @@ end
 
 --- Permanently removes a member, given by name or ID. Unless you set the option `force`, the member must be down and
 --- must not hold the last replica of any data.
----@param member string
+---@param member string The member's name or ID.
 ---@param options { force: boolean?, timeout: number|string? }?
 ---@return true?
 ---@return string? message
@@ -323,8 +323,8 @@ end
 
 --- Changes the gossip keys on all nodes, and returns once the change has started. To rotate keys, "install" the new
 --- key, "use" it by its ID, and then "remove" the old key by its ID.
----@param verb "install"|"use"|"remove"
----@param key string
+---@param verb "install"|"use"|"remove" The step of the key rotation.
+---@param key string The new key for "install", and otherwise the ID of a key.
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -346,9 +346,9 @@ function Nodosum:policies()
 end
 
 --- Validates a policy, runs its examples, and then applies it to the cluster.
----@param kind string
----@param name string
----@param source string
+---@param kind string The kind of policy, such as "placement".
+---@param name string The name of the policy.
+---@param source string The policy's Lua source code.
 ---@param options { author: string?, reason: string?, if_version: integer?, timeout: number|string? }?
 --- With `if_version`, the call fails with ECONFLICT unless that version is active (0: the built-in policy).
 ---@return integer? version
@@ -365,7 +365,7 @@ end
 --- rollback happens only if that version is active. If you roll back because a policy failed, pass the failed version's
 --- number as the option `failed`. If you pass the option `failed`, the rollback happens only if that version is still
 --- active. The policy history then also records that the version failed.
----@param kind string
+---@param kind string The kind of policy, such as "placement".
 ---@param options { author: string?, reason: string?, to: integer?, failed: integer?, if_version: integer?,
 --- timeout: number|string? }?
 ---@return integer? version

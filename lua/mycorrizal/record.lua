@@ -40,7 +40,7 @@ function record.input(batch) end
 local regex = {}
 
 --- Returns whether the expression matches anywhere in the text.
----@param text string
+---@param text string The text to search.
 ---@return boolean
 function regex:matches(text) end
 
@@ -49,14 +49,14 @@ function regex:matches(text) end
 local engine = {}
 
 --- Creates a parser for a format, such as "jsonl".
----@param format string
----@param options? table
+---@param format string The name of the format, such as "jsonl" or "csv".
+---@param options? table The options of the format.
 ---@return myco.record.parser?, string? message, string? code (EINVAL for an invalid option)
 function engine:parser(format, options) end
 
 --- Creates a writer for a format, such as "jsonl".
----@param format string
----@param options? table
+---@param format string The name of the format, such as "jsonl" or "csv".
+---@param options? table The options of the format.
 ---@return myco.record.writer?, string? message, string? code
 function engine:writer(format, options) end
 
@@ -66,7 +66,7 @@ function engine:writer(format, options) end
 function engine:batch(size_max) end
 
 --- Creates a batch with one record for each table. Use this method in source connectors that are written in Lua.
----@param rows table[]
+---@param rows table[] One table of fields for each record.
 ---@return myco.record.batch
 function engine:rows(rows) end
 
@@ -74,7 +74,7 @@ function engine:rows(rows) end
 --- which is valid only during the call. If the function returns `false`, the record is dropped. If the function raises
 --- an error, the record is marked as failed. The functions run in a separate Lua state that has no I/O. Each function
 --- gets its own copy of the outer local variables (upvalues) that it uses.
----@param list (table|fun(record: myco.record): boolean?)[]
+---@param list (table|fun(record: myco.record): boolean?)[] The steps, in the order in which they run.
 ---@return myco.record.steps?, string? message, string? code
 function engine:steps(list) end
 
@@ -138,9 +138,9 @@ function sniff:found() end
 local steps = {}
 
 --- Runs all steps on a batch, or only the steps from `first` to `last`.
----@param batch myco.record.batch
----@param first? integer
----@param last? integer
+---@param batch myco.record.batch The records to transform.
+---@param first? integer The number of the first step to run.
+---@param last? integer The number of the last step to run.
 function steps:run(batch, first, last) end
 
 --- Returns the cumulative counters of each step, in the order of the steps.
@@ -161,7 +161,7 @@ local parser = {}
 
 --- Parses the complete records in the batch's input. An incomplete record at the end stays in the batch until more
 --- input arrives.
----@param batch myco.record.batch
+---@param batch myco.record.batch The batch that holds the input.
 ---@param is_end? boolean True if this is the end of the input.
 ---@return integer? records the number of records, including failed ones
 ---@return string? message if the whole input is rejected
@@ -184,7 +184,7 @@ function batch:shrink() end
 function batch:lend(spare) end
 
 --- Reuses the memory that other batches have moved to `spare` with lend(). Call it before adding input.
----@param spare myco.record.batch
+---@param spare myco.record.batch The batch that holds the reusable memory.
 function batch:borrow(spare) end
 
 --- Sets the byte offset and line number at which the next input starts.
@@ -201,28 +201,28 @@ function batch:encoding(name) end
 
 --- Sets the name of the input, such as a file path, which the `tag` transform can add to records. Without an argument,
 --- returns the name.
----@param name? string
+---@param name? string The name of the input.
 ---@return string
 function batch:name(name) end
 
 --- Appends input bytes to the batch, for a parser to read.
----@param bytes string
+---@param bytes string The input to append.
 ---@return true?, string? message, string? code (ENOMEM if the batch's size limit is exceeded)
 function batch:fill(bytes) end
 
 --- Reads input bytes from a file directly into the batch.
----@param fd integer
+---@param fd integer An open file descriptor.
 ---@param offset integer File offset, or -1 for the current file position.
----@param size integer
+---@param size integer The maximum number of bytes to read.
 ---@param callback fun(count?: integer, message?: string, code?: string) Receives the number of bytes read, which is 0
 --- at the end of the file.
 ---@return true?, string? message, string? code
 function batch:read(fd, offset, size, callback) end
 
 --- Synchronous form of read(), for bytes that are in the page cache. If the read would block, returns nil.
----@param fd integer
----@param offset integer
----@param size integer
+---@param fd integer An open file descriptor.
+---@param offset integer The position in the file, in bytes.
+---@param size integer The maximum number of bytes to read.
 ---@return integer? count the bytes read, which can be fewer than requested; 0 at the end of the file
 function batch:read_now(fd, offset, size) end
 
@@ -264,8 +264,8 @@ function batch:rows() end
 
 --- Returns up to `most` records as JSON strings, starting at row `first`. The result is indexed by row, and omits
 --- dropped and failed records. Use it for previews.
----@param first integer
----@param most integer
+---@param first integer The row at which to start.
+---@param most integer The maximum number of records to return.
 ---@return table<integer, string>
 ---@return integer last the number of the last row
 function batch:sample(first, most) end
@@ -285,7 +285,7 @@ function batch:json() end
 function batch:write(writer, options) end
 
 --- Encodes the records, and writes them to a file asynchronously.
----@param fd integer
+---@param fd integer An open file descriptor.
 ---@param writer? myco.record.writer|string A writer or a format name. (default: JSON Lines)
 ---@param callback fun(size?: integer, message?: string, code?: string)
 ---@return true?, string? message, string? code
@@ -293,13 +293,13 @@ function batch:write_fd(fd, writer, callback) end
 
 --- Encodes the records, and writes them to a file synchronously. The call is usually fast, because it only copies the
 --- data to the page cache.
----@param fd integer
+---@param fd integer An open file descriptor.
 ---@param writer? myco.record.writer|string
 ---@return integer? size, string? message, string? code
 function batch:write_now(fd, writer) end
 
 --- Starts to write the records with a bulk writer. Call it only when bulk:is_ready() is true.
----@param bulk myco.record.bulk
+---@param bulk myco.record.bulk The bulk writer.
 ---@param writer? myco.record.writer|string
 ---@return integer size
 function batch:write_bulk(bulk, writer) end
@@ -340,14 +340,14 @@ function batch:failures() end
 --- record that one destination rejected. The method does not mark the record as failed, so other destinations still
 --- receive it. In the result, `line` is the text, `offset` is its byte offset in the input, and `number` is its line
 --- number. If the record was not parsed from text, `line` is the record as JSON, and `offset` and `number` are nil.
----@param row integer
+---@param row integer The record's row number in the batch.
 ---@return { row: integer, line: string, offset: integer?, number: integer? }
 function batch:origin(row) end
 
 --- Builds a key string from the given fields of each record, and returns the keys indexed by row. Dropped and failed
 --- records are omitted. Equal field values produce equal keys, even if the values are written differently in the input.
 --- No key is returned for a record that lacks one of the fields.
----@param fields string[]
+---@param fields string[] The names of the fields that form the key.
 ---@param wanted? table<string, any> A set of key strings. If you pass it, the result includes only the records whose
 --- key string is in the set.
 ---@return table<integer, string>
@@ -355,7 +355,7 @@ function batch:keyed(fields, wanted) end
 
 --- Returns one field of each record as a string, indexed by row. Dropped and failed records are omitted. If a record
 --- lacks the field, the result has false for that row.
----@param field string
+---@param field string The name of the field.
 ---@param as_json? boolean Return each value as JSON, so that strings are quoted.
 ---@return table<integer, string|false>
 function batch:column(field, as_json) end
@@ -371,19 +371,19 @@ function batch:summarize(plan) end
 
 --- Copies fields from the records of `other` into this batch's records, and overwrites fields that have the same name.
 --- Both batches must belong to the same engine.
----@param other myco.record.batch
+---@param other myco.record.batch The batch from which to copy the fields.
 ---@param rows table<integer, integer> A table that maps row numbers in this batch to the matching row numbers in
 --- `other`.
 ---@param anew? boolean Replace all fields of each record, instead of merging the fields of both records.
 function batch:take(other, rows, anew) end
 
 --- Drops a record from the batch.
----@param row integer
+---@param row integer The record's row number in the batch.
 function batch:drop(row) end
 
 --- Marks a record as failed because a destination rejected it.
----@param row integer
----@param reason string
+---@param row integer The record's row number in the batch.
+---@param reason string Why the record failed.
 function batch:fail(row, reason) end
 
 return record

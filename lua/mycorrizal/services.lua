@@ -93,7 +93,7 @@ function M.advertise(node, name, options)
 end
 
 --- Sets the health of this instance. Lookups do not return unhealthy instances.
----@param well boolean
+---@param well boolean True if the instance is healthy.
 function Service:health(well)
   if not self.held then return end
   self.well = well
@@ -171,7 +171,7 @@ Watch.__close = Watch.close
 ---@param node myco.node
 ---@param name string? Name of the service, or nil for all services.
 ---@param handler fun(offers: myco.offer[])
----@param options { tag: string? }?
+---@param options { tag: string? }? `tag` selects the instances that have this tag.
 ---@return myco.service_watch?
 ---@return string? message
 ---@return string? code

@@ -42,8 +42,8 @@ Stream.__tostring = function(self) return ("stream %s"):format(self.name) end
 --- ECONFLICT. If you set the option `bytes`, `item` must be a string, and is stored without encoding. The option
 --- `timeout` limits the duration of the call. `fence` is a fencing token: a lock, an election's `duty` object, { name
 --- =, epoch = } or "NAME:EPOCH". Fails with EFENCED if the partition has seen a newer epoch for that fencing token.
----@param subject string
----@param item any
+---@param subject string The message's subject.
+---@param item any The value to store in the message.
 ---@param options { key: string?, id: string?, headers: table?, if_next: integer?, bytes: boolean?,
 ---  timeout: any, fence: any }?
 ---@return integer? offset
@@ -98,7 +98,7 @@ end
 --- recorded so far. The argument `after` states that the producer has already sent all its messages up to that sequence
 --- number. The call fails with ECONFLICT if the stream lacks some of those earlier messages, for example after a
 --- restore from a backup.
----@param producer string
+---@param producer string The name that identifies the producer.
 ---@param after integer
 ---@param messages { number: integer, subject: string, data: any, key: string?, headers: table? }[] Up to 1,023
 --- messages, with increasing sequence numbers.
@@ -130,7 +130,7 @@ end
 --- was stored. To resume, the producer should resend every message whose sequence number is above the lowest `number`
 --- in the list. To check whether the messages up to `number` are backed up, compare `version` with the backed-up log
 --- position, which node:inspect("hyphae") reports as `persisted`.
----@param producer string
+---@param producer string The name that identifies the producer.
 ---@return { partition: integer, number: integer, version: integer }[]?
 ---@return string? message
 ---@return string? code
@@ -142,7 +142,7 @@ end
 
 --- Deletes the sequence numbers that `stream:carry()` recorded for a producer. Call it when the producer is no longer
 --- used.
----@param producer string
+---@param producer string The name that identifies the producer.
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -173,7 +173,7 @@ function Stream:read(options)
 end
 
 --- Permanently deletes one message. The offsets of other messages do not change.
----@param offset integer
+---@param offset integer The message's offset in its partition.
 ---@param partition integer? Partition number. (default: 0)
 ---@return true?
 ---@return string? message
@@ -197,8 +197,8 @@ end
 --- lists the reader among the consumer groups, and reports the reader's position as `floor`. If you use stream:read()
 --- on a stream with keep = "unread", call this method to report how far you have read. The stream retains every message
 --- that this reader has not processed yet.
----@param reader string
----@param offset integer
+---@param reader string The name of the reader.
+---@param offset integer The offset up to which the reader has processed the partition.
 ---@param partition integer? Partition number. (default: 0)
 ---@return true?
 ---@return string? message
@@ -209,9 +209,9 @@ end
 
 --- Acknowledges or rejects a message on behalf of a consumer group, and waits until that is committed. You can call
 --- this method for a message that any consumer in the group received.
----@param group string
----@param offset integer
----@param verdict "ack"|"nack"|"working"|"put back"
+---@param group string The name of the consumer group.
+---@param offset integer The message's offset in its partition.
+---@param verdict "ack"|"nack"|"working"|"put back" The outcome of processing the message.
 ---@param options { partition: integer?, after: any }? `after` is the retry delay for the verdict "nack". (default: the
 --- group's backoff)
 ---@return true?
@@ -225,7 +225,7 @@ function Stream:settle(group, offset, verdict, options)
 end
 
 --- Deletes a reader or a consumer group, so that the stream no longer retains messages for it.
----@param reader string
+---@param reader string The name of the reader or consumer group.
 ---@return true?
 ---@return string? message ENOTFOUND if the reader or group does not exist
 ---@return string? code
@@ -290,9 +290,9 @@ end
 --- 1,024). If you set the option `idle`, the group is deleted after it has been unused for that long. The options
 --- `parallel` and `in_flight` apply only to this consumer, not to its whole group. All other options apply to the whole
 --- group. If consumers pass different values, the group uses those of the consumer that joined most recently.
----@param name string?
+---@param name string? The name of the consumer group.
 ---@param options table?
----@param handler fun(msg: myco.kept)?
+---@param handler fun(msg: myco.kept)? The function to call with each message.
 ---@return myco.consumer?
 ---@return string? message
 ---@return string? code

@@ -116,8 +116,8 @@ end
 --- Calls start(…, callback), waits for the callback, and returns the callback's arguments. If `start` returns nil or
 --- false, task.await() does not wait for the callback. In that case, task.await() immediately returns nil with the
 --- error message and code from `start`.
----@param start fun(...): any, string?, string?
----@param ... any
+---@param start fun(...): any, string?, string? Starts the operation. Returns a true value, or nil, message and code.
+---@param ... any The arguments to pass to `start`, before the callback.
 ---@return any ...
 function M.await(start, ...)
   local task = running_task()
@@ -264,7 +264,7 @@ end
 
 --- Starts a child of the running task. If the child task raises an error and no task waits for it with join(), the
 --- error also terminates the parent task.
----@param fn fun(...): ...
+---@param fn fun(...): ... The function to run.
 ---@return myco.task
 function M.spawn(fn, ...)
   local parent = running_task()
@@ -275,7 +275,7 @@ end
 --- Runs fn(…) immediately as a child task, waits until it and its own children have finished, and returns that task.
 --- Unlike pcall(), task.try() also catches errors in tasks that `fn` spawns. If the calling task is cancelled,
 --- task.try() does not catch the cancellation.
----@param fn fun(...): ...
+---@param fn fun(...): ... The function to run.
 ---@return myco.task
 function M.try(fn, ...)
   local parent = running_task()
@@ -290,7 +290,7 @@ function M.try(fn, ...)
 end
 
 --- Starts a task without a parent. It can be called outside a task.
----@param fn fun(...): ...
+---@param fn fun(...): ... The function to run.
 ---@return myco.task
 function M.start(fn, ...)
   return belongings.add(new(nil, nil, fn, ...))
@@ -299,9 +299,9 @@ end
 --- Calls work(owner) repeatedly for as long as has_work(owner) returns true. The calls run in tasks that have no
 --- parent. Call task.serve() whenever new work arrives. The number of running tasks is stored in `owner.working`.
 ---@generic T: { working: integer }
----@param owner T
----@param has_work fun(owner: T): boolean
----@param work fun(owner: T)
+---@param owner T The value to pass to `has_work` and `work`.
+---@param has_work fun(owner: T): boolean Returns true while work remains.
+---@param work fun(owner: T) Does the next piece of work.
 ---@param parallel integer? Maximum number of concurrent tasks. (default: 1)
 function M.serve(owner, has_work, work, parallel)
   if owner.working >= (parallel or 1) or not has_work(owner) then return end
@@ -318,7 +318,7 @@ end
 --- long-running code, such as REPL input. The task is suspended after every 10 ms of execution. If the task runs for
 --- longer than `limit`, it is stopped with an error. Such a task runs more slowly, because its time is checked.
 ---@param limit number|string
----@param fn fun(...): ...
+---@param fn fun(...): ... The function to run.
 ---@return myco.task
 function M.start_guarded(limit, fn, ...)
   local ms = text.duration_ms(limit)
@@ -330,7 +330,7 @@ end
 
 --- Cancels the task and its children. A waiting task stops immediately, and a running task stops the next time that it
 --- waits.
----@param reason string?
+---@param reason string? Why the task is cancelled.
 function Task:cancel(reason)
   if self.status ~= "running" or self.cancelled then return end
   self.cancelled = reason or "ECANCELED"
@@ -370,8 +370,8 @@ function Task:join()
 end
 
 --- Runs fn(…) with a time limit. If `limit` expires, the call returns nil, "timed out", "ETIMEDOUT".
----@param limit number|string
----@param fn fun(...): ...
+---@param limit number|string The time limit, in seconds or as a string such as "5s".
+---@param fn fun(...): ... The function to run.
 ---@return any ...
 function M.deadline(limit, fn, ...)
   local child = M.spawn(fn, ...)
@@ -380,7 +380,7 @@ function M.deadline(limit, fn, ...)
 end
 
 --- Runs fn(…) to completion, even if the task is cancelled meanwhile. Use it for cleanup code that needs to wait.
----@param fn fun(...): ...
+---@param fn fun(...): ... The function to run.
 ---@return any ...
 function M.shield(fn, ...)
   local task = running_task()

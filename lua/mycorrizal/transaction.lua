@@ -142,7 +142,7 @@ end
 
 --- Returns the value of a key, taking this transaction's own writes into account. Reading the same key again in this
 --- transaction returns the same value.
----@param key string
+---@param key string The key within the septum.
 ---@return any value
 ---@return string? message
 ---@return string? code
@@ -161,9 +161,9 @@ end
 
 --- Stores a value. The write takes effect only if the transaction commits. A condition such as `if_version` is checked
 --- against the key as it was before the transaction. If the condition does not hold, the transaction fails.
----@param key string
----@param item any
----@param options myco.change.options?
+---@param key string The key within the septum.
+---@param item any The value to store.
+---@param options myco.change.options? Options of the write: see `change.options`.
 function Transaction:put(key, item, options)
   local bytes, message = value.encode(item)
   if not bytes then error(("'%s': %s"):format(key, message), 2) end
@@ -171,7 +171,7 @@ function Transaction:put(key, item, options)
 end
 
 --- Deletes a key. The deletion takes effect only if the transaction commits.
----@param key string
+---@param key string The key within the septum.
 ---@param options myco.change.options? Conditions, as for `put`.
 function Transaction:del(key, options)
   add_write(self, key, { kind = "del" }, options)

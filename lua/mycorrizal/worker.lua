@@ -69,8 +69,8 @@ end
 --- Reports the job's progress. The call fails with ENOTFOUND or EFENCED if the job was cancelled, or if this attempt
 --- expired because its node was unreachable for too long. After either error, the job's handler will be cancelled
 --- shortly.
----@param percent integer
----@param note string?
+---@param percent integer How much of the job is complete, in percent.
+---@param note string? A description of the progress.
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -82,8 +82,8 @@ end
 
 --- Marks the attempt as failed. If `retry` is false, the job is not retried. If `retry` is a duration, the job is
 --- retried after that delay.
----@param reason string
----@param retry (number|string|false)?
+---@param reason string Why the attempt failed.
+---@param retry (number|string|false)? The delay before the next attempt, or false for no retry.
 function Job:fail(reason, retry)
   local delay_ms <const> = retry and text.duration_ms(retry) or nil
   self.ended = true

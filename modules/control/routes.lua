@@ -67,8 +67,8 @@ local function for_users(node, who_asks, calls)
         .. "header Last-Event-ID." },
     },
     {
-      "GET", "/watch", "Watches other GET routes. Streams the current response of each watched route, and then every "
-        .. "change to that response.",
+      "GET", "/watch", "Streams the responses of up to 16 GET routes as server-sent events. Sends each route's "
+        .. "current response first, and then every change to that response.",
       function(who, request) return watch.answer(node, who, calls, request) end,
       who = "user", gives = STREAM, query = { calls = "1 to 16 paths separated by spaces, such as: /nodes /workflows" },
     },

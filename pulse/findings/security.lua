@@ -33,7 +33,7 @@ M.node.certificate_expiry = expiry_rule(
 M.node.ca_expiry = expiry_rule("mycorrizal_ca_expires_seconds", "the node's CA certificate", "new connections fail",
   "rotate the CA: run `mycorrizal ca prepare` on the machine that has ca.key, and follow its instructions")
 M.node.admin_token_expiry = expiry_rule("mycorrizal_admin_token_expires_seconds", "the node's admin.token",
-  "logins with it fail",
+  "logins with that token fail",
   "run `mycorrizal renew --only admin-token` on the machine that has ca.key, and replace all copies of the token")
 
 function M.node.revocation_list_expiry(report, node, facts)

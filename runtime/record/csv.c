@@ -226,9 +226,9 @@ static void reject_above_table(const struct csv *csv, struct rec_batch *batch, u
     struct rec_row *row = add_row(batch, from, csv->row.end);
     if (row)
         rec_fail(batch, row,
-            "this row is above the table that starts in row %u, and may belong to another table; "
-            "set "
-            "header = %u to skip the rows above it, or save each table in its own file",
+            "this row is above the table that starts in row %u, and may belong to another table. "
+            "If this row is a title or a note, set header = %u to skip the rows above the table. "
+            "If the file has several tables, save each table in its own file",
             start, start);
 }
 

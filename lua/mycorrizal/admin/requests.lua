@@ -216,7 +216,8 @@ local function print_late_failure(session)
   running.on_end[#running.on_end + 1] = function()
     if running.status ~= "failed" then return end
     task.start_guarded("1s", function() -- The error's __tostring is the user's code.
-      session.given.print("a task that an earlier input started has failed: " .. sessions.error_text(running.error))
+      session.given.print("background error in this REPL session: a task that an earlier input started has failed: "
+        .. sessions.error_text(running.error))
     end)
   end
 end

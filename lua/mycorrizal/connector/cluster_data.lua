@@ -87,8 +87,8 @@ function M.check_for_daemons(steps, wrong)
   for _, reader in ipairs(readers(steps)) do
     if reader.side and reader.side.is_followed and not (reader.options or {}).here then
       local sentence <const> = "%s: a workflow on a daemon cannot watch a septum (bucket) in the cluster. Look up the "
-        .. "values with an `enrich` step, or read them from a stream. To watch a septum on the daemon itself, set here "
-        .. "= true"
+        .. "values with an `enrich` step, or read them from a stream. If you meant a septum that is stored on the "
+        .. "daemon itself, set here = true in this source"
       wrong(reader.step, sentence:format(reader.step.name))
     end
   end

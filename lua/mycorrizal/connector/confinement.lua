@@ -8,8 +8,8 @@ local M <const> = {}
 --- The option `follow_links`. A step that uses a connection has false, unless the connection sets it.
 M.OPTION = {
   type = "boolean", address = true,
-  doc = "follow symbolic links that lead out of the directory of `path` (default: false in a connection, and for the "
-    .. "documents destination; otherwise true)",
+  doc = "follow symbolic links that lead out of the directory of `path` (default: false for a step that uses a "
+    .. "named connection, and for the documents destination; true for all other steps)",
 }
 
 ---@class myco.confinement

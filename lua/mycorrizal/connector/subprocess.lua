@@ -212,7 +212,7 @@ end
 
 -- `is_late` means that shifted replies may have been returned to the caller already.
 local function extra_line(self, line, is_late)
-  return out_of_step(self, ("it printed more lines than it received, such as '%s'%s"):format(line:sub(1, 100),
+  return out_of_step(self, ("the program printed more lines than it received, such as '%s'%s"):format(line:sub(1, 100),
     is_late and ", so records that were already delivered may be wrong or missing and must be read again" or ""))
 end
 
@@ -277,7 +277,7 @@ local function confirm(self, lines, first, answers, had_served)
       return extra_line(self, answers[first], true)
     end
     if #replies < count and ending == "0" then
-      return out_of_step(self, ("it printed %d lines for %d records"):format(#replies, count))
+      return out_of_step(self, ("the program printed %d lines for %d records"):format(#replies, count))
     end
     if #replies == count and is_usual(self, ending) then
       confirmed = replies

@@ -208,7 +208,8 @@ function Callers:close()
   if busy[1] then
     self.context.lost(#busy)
     self.context.log("warn", ("closed %d connections that still had data after %d s, including one from %s; their "
-      .. "unread records are lost, and each connection counts as one"):format(#busy, DRAIN_MS // 1000, busy[1].from))
+      .. "unread records are lost, and each connection counts as one lost record")
+      :format(#busy, DRAIN_MS // 1000, busy[1].from))
   end
   if self.looking then self.looking:cancel() end
   local tasks <const> = {}

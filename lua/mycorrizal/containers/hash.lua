@@ -13,9 +13,9 @@ local ATTEMPTS_MAX <const> = 100
 local Hash <const> = setmetatable({}, { __index = shared.Container })
 
 --- Sets a field. Returns true if the field is new.
----@param field string
----@param item any
----@param options myco.change.options?
+---@param field string The name of the field.
+---@param item any The value to store.
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return boolean? new
 ---@return string? message
 ---@return string? code
@@ -26,8 +26,8 @@ function Hash:put(field, item, options)
 end
 
 --- Sets several fields atomically. Returns the number of new fields.
----@param fields table<string, any>
----@param options myco.change.options?
+---@param fields table<string, any> The values to store, by field name.
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return integer? new
 ---@return string? message
 ---@return string? code
@@ -44,7 +44,7 @@ function Hash:put_all(fields, options)
 end
 
 --- Returns the value of a field, or nil (with no error message) if the field does not exist.
----@param field string
+---@param field string The name of the field.
 ---@param options table?
 ---@return any
 ---@return string? message
@@ -57,7 +57,7 @@ function Hash:get(field, options)
 end
 
 --- Returns the values of the given fields, omitting fields that do not exist.
----@param fields string[]
+---@param fields string[] The names of the fields to read.
 ---@param options table?
 ---@return table<string, any>?
 ---@return string? message
@@ -71,8 +71,8 @@ function Hash:get_many(fields, options)
 end
 
 --- Deletes a field or a list of fields. Returns the number of fields that were deleted.
----@param fields string|string[]
----@param options myco.change.options?
+---@param fields string|string[] The name of a field, or a list of names.
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return integer?
 ---@return string? message
 ---@return string? code
@@ -92,9 +92,9 @@ function Hash:all(options)
 end
 
 --- Adds `delta` to a numeric field, and returns the new value. A missing field starts at 0.
----@param field string
+---@param field string The name of the field.
 ---@param delta number? Amount to add. (default: 1)
----@param options myco.change.options?
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return number? sum
 ---@return string? message
 ---@return string? code

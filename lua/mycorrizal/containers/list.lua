@@ -21,33 +21,33 @@ local function insert_all(self, items, place, options)
 end
 
 --- Appends a value to the list. Returns the new length.
----@param item any
----@param options myco.change.options?
+---@param item any The value to store.
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return integer?
 ---@return string? message
 ---@return string? code
 function List:push(item, options) return insert_all(self, { item }, -1, options) end
 
 --- Appends several values atomically. Returns the new length.
----@param items any[]
----@param options myco.change.options?
+---@param items any[] The values to append, in order.
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return integer?
 ---@return string? message
 ---@return string? code
 function List:push_all(items, options) return insert_all(self, lists.check("push_all", items), -1, options) end
 
 --- Prepends a value to the list.
----@param item any
----@param options myco.change.options?
+---@param item any The value to store.
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return integer?
 ---@return string? message
 ---@return string? code
 function List:push_first(item, options) return insert_all(self, { item }, 0, options) end
 
 --- Inserts a value at the given position. Position 1 is the first, and -1 is the last.
----@param place integer
----@param item any
----@param options myco.change.options?
+---@param place integer A position in the list. 1 is the first, and -1 is the last.
+---@param item any The value to store.
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return integer?
 ---@return string? message
 ---@return string? code
@@ -67,14 +67,14 @@ local function take_one(self, place, options)
 end
 
 --- Removes and returns the last value. Returns nil, with no error message, if the list is empty.
----@param options myco.change.options?
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return any
 ---@return string? message
 ---@return string? code
 function List:pop(options) return take_one(self, -1, options) end
 
 --- Removes and returns the first value. Returns nil, with no error message, if the list is empty.
----@param options myco.change.options?
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return any
 ---@return string? message
 ---@return string? code
@@ -82,18 +82,18 @@ function List:pop_first(options) return take_one(self, 0, options) end
 
 --- Removes `count` values, starting at a position. A negative position counts from the end of the list. With a negative
 --- position, the removed range ends at that position instead of starting there.
----@param place integer
+---@param place integer A position in the list. 1 is the first, and -1 is the last.
 ---@param count integer? Number of values to remove. (default: 1)
----@param options myco.change.options?
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return any[]?
 ---@return string? message
 ---@return string? code
 function List:remove(place, count, options) return take(self, shared.place_of(place), count or 1, options) end
 
 --- Replaces the value at a position. Returns false if the position is out of range.
----@param place integer
----@param item any
----@param options myco.change.options?
+---@param place integer A position in the list. 1 is the first, and -1 is the last.
+---@param item any The value to store.
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return boolean?
 ---@return string? message
 ---@return string? code
@@ -107,7 +107,7 @@ function List:set(place, item, options)
 end
 
 --- Returns the value at a position, or nil (with no error message) if the position is out of range.
----@param place integer
+---@param place integer A position in the list. 1 is the first, and -1 is the last.
 ---@param options table?
 ---@return any
 ---@return string? message
@@ -120,8 +120,8 @@ function List:get(place, options)
 end
 
 --- Returns the values at positions `first` to `last`, or all values by default.
----@param first integer?
----@param last integer?
+---@param first integer? The position of the first element to return.
+---@param last integer? The position of the last element to return.
 ---@param options table?
 ---@return any[]?
 ---@return string? message

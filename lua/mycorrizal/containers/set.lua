@@ -7,8 +7,8 @@ local shared <const> = require "mycorrizal.containers.shared"
 local Set <const> = setmetatable({}, { __index = shared.Container })
 
 --- Adds a member or a list of members. Returns the number of new members.
----@param members string|string[]
----@param options myco.change.options?
+---@param members string|string[] One member, or a list of members.
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return integer?
 ---@return string? message
 ---@return string? code
@@ -21,15 +21,15 @@ function Set:add(members, options)
 end
 
 --- Deletes a member or a list of members. Returns the number of members that were deleted.
----@param members string|string[]
----@param options myco.change.options?
+---@param members string|string[] One member, or a list of members.
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return integer?
 ---@return string? message
 ---@return string? code
 function Set:del(members, options) return shared.del(self, members, options) end
 
 --- Returns whether the set contains a member.
----@param member string
+---@param member string The member to look for.
 ---@param options table?
 ---@return boolean?
 ---@return string? message

@@ -7,9 +7,9 @@ local shared <const> = require "mycorrizal.containers.shared"
 local Sorted <const> = setmetatable({}, { __index = shared.Container })
 
 --- Sets the score of a member. Returns true if the member is new.
----@param member string
----@param score number
----@param options myco.change.options?
+---@param member string The member of the sorted set.
+---@param score number The number by which the member is sorted.
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return boolean? new
 ---@return string? message
 ---@return string? code
@@ -20,8 +20,8 @@ function Sorted:put(member, score, options)
 end
 
 --- Sets the scores of several members atomically. Returns the number of new members.
----@param scores table<string, number>
----@param options myco.change.options?
+---@param scores table<string, number> The score of each member.
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return integer? new
 ---@return string? message
 ---@return string? code
@@ -34,15 +34,15 @@ function Sorted:put_all(scores, options)
 end
 
 --- Deletes a member or a list of members. Returns the number of members that were deleted.
----@param members string|string[]
----@param options myco.change.options?
+---@param members string|string[] One member, or a list of members.
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return integer?
 ---@return string? message
 ---@return string? code
 function Sorted:del(members, options) return shared.del(self, members, options) end
 
 --- Returns the score and the position of a member, or nil (with no error message) if the member does not exist.
----@param member string
+---@param member string The member of the sorted set.
 ---@param options table?
 ---@return number?
 ---@return integer|string? place or message
@@ -56,8 +56,8 @@ end
 
 --- Returns two lists: the members at positions `first` to `last` (default: all), and their scores. The members are in
 --- ascending order of score.
----@param first integer?
----@param last integer?
+---@param first integer? The position of the first element to return.
+---@param last integer? The position of the last element to return.
 ---@param options table?
 ---@return string[]?
 ---@return number[]|string scores or message
@@ -68,8 +68,8 @@ function Sorted:range(first, last, options) return shared.range(self, first or 1
 Sorted.all = function(self, options) return self:range(1, -1, options) end
 
 --- Returns the members with scores from `low` to `high`, and a list of their scores.
----@param low number
----@param high number
+---@param low number The lower bound of the scores.
+---@param high number The upper bound of the scores.
 ---@param limit integer? Maximum number of members to return.
 ---@param options table?
 ---@return string[]?
@@ -88,7 +88,7 @@ function Sorted:between(low, high, limit, options)
 end
 
 --- Removes and returns the member with the lowest score. Returns nil, with no error message, if the set is empty.
----@param options myco.change.options?
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return string? member
 ---@return number|string? score or message
 ---@return string? code
@@ -99,7 +99,7 @@ function Sorted:pop_first(options)
 end
 
 --- Removes and returns the member with the highest score. Returns nil, with no error message, if the set is empty.
----@param options myco.change.options?
+---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return string? member
 ---@return number|string? score or message
 ---@return string? code

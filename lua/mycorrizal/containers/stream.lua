@@ -91,8 +91,8 @@ function Entries:count(options)
 end
 
 --- Returns the entries at positions `first` to `last`. Position 1 is the oldest entry, and -1 is the newest.
----@param first integer
----@param last integer
+---@param first integer The position of the first element to return.
+---@param last integer The position of the last element to return.
 ---@param options table?
 ---@return myco.entries.entry[]?
 ---@return string? message

@@ -32,8 +32,8 @@ function M.new(exchange, server, key)
 end
 
 --- Passes a message that arrived from the client to this socket object. The server calls this method.
----@param bytes string
----@param is_text boolean
+---@param bytes string The content of the message.
+---@param is_text boolean True for a text message, and false for a binary message.
 function Socket:put(bytes, is_text)
   if self.listener then
     self.exchange:took(#bytes)
@@ -57,7 +57,7 @@ function Socket:finish()
 end
 
 --- Sets the listener that receives messages until the socket closes. The server calls this method.
----@param listener myco.http.listener
+---@param listener myco.http.listener The object that receives the messages.
 function Socket:listen(listener) self.listener = listener end
 
 --- Waits for the next message and returns it.
@@ -80,7 +80,7 @@ function Socket:receive()
 end
 
 --- Sends a message. Waits if the client is not reading fast enough.
----@param bytes string
+---@param bytes string The content of the message.
 ---@param is_text boolean? Send a text message instead of a binary message.
 ---@return true?
 ---@return string? message

@@ -37,8 +37,8 @@ local Policy <const> = {}
 Policy.__index = Policy
 
 --- Loads a policy from its source code.
----@param name string
----@param source string
+---@param name string The name of the policy.
+---@param source string The policy's Lua source code.
 ---@param options table<string, string|number|boolean>? Values that override the policy's default options.
 ---@return myco.policy.tested?
 ---@return string? message
@@ -54,7 +54,7 @@ function M.from(name, source, options)
 end
 
 --- Loads a policy from a file.
----@param path string
+---@param path string The path of the policy file.
 ---@param options table<string, string|number|boolean>? Values of the policy's options, such as { hours = "7-19" }.
 ---@return myco.policy.tested?
 ---@return string? message
@@ -78,7 +78,7 @@ end
 
 --- Evaluates the policy as a cluster would. Returns the policy's result. If the policy fails in a way that would make a
 --- real cluster roll it back, the call returns nil and the reason.
----@param world table
+---@param world table The test input, such as one that kit.world() built.
 ---@return any
 ---@return string? message
 ---@return string? code
@@ -88,7 +88,7 @@ end
 
 --- Returns the number of Lua instructions and the bytes of memory that one evaluation of the policy uses. An evaluation
 --- may use up to 2,000,000 instructions, plus 500 for each member and each shard copy. The memory limit is 16 MiB.
----@param world table
+---@param world table The test input, such as one that kit.world() built.
 ---@return { instructions: integer, bytes: integer }?
 ---@return string? message
 ---@return string? code
@@ -177,8 +177,8 @@ local WORLDS <const> = {
 --- `given` is copied into the test input, and overrides the default. Node names are used as node IDs. For a placement
 --- policy, you can pass per-shard statistics as `given.shards`. Each node in the test input then gets the totals of the
 --- statistics of the shards that it holds.
----@param kind string
----@param given table?
+---@param kind string The kind of policy, such as "placement".
+---@param given table? The properties of the imaginary cluster.
 ---@return table
 function M.world(kind, given)
   if not WORLDS[kind] then error(("the policy kit has no sample input for policies of kind '%s'"):format(kind), 2) end
@@ -193,8 +193,8 @@ function M.world(kind, given)
 end
 
 --- Returns a copy of the test input `world` from which the named node is removed.
----@param world table
----@param name string
+---@param world table The test input, such as one that kit.world() built.
+---@param name string The name of the node to remove.
 ---@return table
 function M.without(world, name)
   local less = {}
@@ -215,8 +215,8 @@ end
 
 --- Compares two placements. Returns three counts: `hyphae` (shards whose nodes change), `copies` (replicas that must be
 --- transferred) and `primaries` (shards whose primary changes).
----@param before string[][]
----@param after string[][]
+---@param before string[][] The old placement: the nodes of each shard.
+---@param after string[][] The new placement: the nodes of each shard.
 ---@return { hyphae: integer, copies: integer, primaries: integer }
 function M.moves(before, after)
   local change = placement.compare("", before, after, function() return 1 end)
@@ -225,8 +225,8 @@ end
 
 --- Measures how evenly a placement spreads the replicas. The result is the highest replica count of any member, divided
 --- by the mean count. 1.0 means a perfectly even distribution.
----@param world table
----@param map string[][]
+---@param world table The test input, such as one that kit.world() built.
+---@param map string[][] The placement: the nodes of each shard.
 ---@return number
 function M.spread(world, map)
   local held, sum, most = {}, 0, 0
@@ -241,9 +241,9 @@ end
 
 --- Counts the hyphae (shards) that have two replicas on nodes with the same value of `label`. For example, with the
 --- label "zone", it counts the shards that have two replicas in one zone.
----@param world table
----@param map string[][]
----@param label string
+---@param world table The test input, such as one that kit.world() built.
+---@param map string[][] The placement: the nodes of each shard.
+---@param label string The name of a node label, such as "zone".
 ---@return integer
 function M.alike(world, map, label)
   local value_of, count = {}, 0

@@ -37,7 +37,7 @@ end
 
 --- Calls `condition` every 10 ms until it returns a true value, and returns that value. If `condition` raises an error,
 --- it is called again. If the time limit expires first, raises an error that shows the last result of `condition`.
----@param condition fun(): any, any
+---@param condition fun(): any, any The function to poll.
 ---@param timeout number|string? Time limit. (default: "10s")
 ---@return any
 function M.eventually(condition, timeout)

@@ -120,15 +120,15 @@ end
 local function age_ns(self) return math.floor((loop.now_ms() - self.began_ms) * 1e6) end
 
 --- Sets an attribute of the span. A list is exported as an array, and any other table as JSON text.
----@param name string
----@param value string|number|boolean|table|nil
+---@param name string The name of the attribute.
+---@param value string|number|boolean|table|nil The attribute's value.
 function Span:set(name, value)
   if self.attributes then self.attributes[name] = value end
 end
 
 --- Adds an event with the current time to the span.
----@param name string
----@param attributes table<string, string|number|boolean|table>?
+---@param name string The name of the event.
+---@param attributes table<string, string|number|boolean|table>? The event's attributes, by name.
 function Span:event(name, attributes)
   if not self.attributes then return end
   self.events = self.events or {}
@@ -143,7 +143,7 @@ end
 
 --- Marks the span as failed. A span that is declared as `local span <close>` is marked as failed automatically if its
 --- block exits with an error.
----@param message string?
+---@param message string? The error message to record.
 ---@param code string? Error code, which is stored in the attribute `error.type`.
 function Span:fail(message, code)
   if not self.attributes then return end
@@ -153,7 +153,7 @@ end
 
 --- Returns a copy of the given headers, with a `traceparent` header added. Send these headers with a request to make
 --- the receiver's spans children of this span.
----@param given table<string, string>?
+---@param given table<string, string>? The headers to copy.
 ---@return table<string, string>
 function Span:headers(given)
   return contexts.write(self, given)

@@ -379,8 +379,8 @@ static enum rows_verdict write_cell(struct rows *rows, struct rec_batch *batch,
             cell = &null;
         } else if (is_untyped || column->empty == EMPTY_REJECT) {
             myco_buf_printf(&rows->reason,
-                "an empty string is not a value of the column's type; %s",
-                column->is_key ? "give the record a key"
+                "the field is empty, and an empty string is not a value of the column's type; %s",
+                column->is_key ? "this is a key column, so give the record a key"
                                : "to store NULL, add a `clean` step with empty = \"null\"");
             return ROWS_REFUSED;
         }

@@ -21,7 +21,7 @@ local OPTIONS <const> = {
   margin = {
     type = "duration", default = "5s",
     doc = "how long to wait for rows that are written late, with a lower value in the `by` column than rows already "
-      .. "read. No margin is needed if `by` is the rowid, which always increases",
+      .. "read. No wait is needed if `by` is the rowid, which always increases",
   },
 }
 for name, option in pairs(rows.OPTIONS) do OPTIONS[name] = option end

@@ -41,7 +41,7 @@ local function fetch(self, url, headers, body)
     return nil, "the identity provider rejected the authorization code as expired or used: sign in again", "EDENIED"
   end
   return nil, ("the identity provider responded at %s with status %d (%s): check the control module's oidc_ options")
-    :format(url, response.status, name or "not the expected JSON"), "EUNAVAILABLE"
+    :format(url, response.status, name or "the response is not the expected JSON"), "EUNAVAILABLE"
 end
 
 local function discover(self)

@@ -60,7 +60,8 @@ static int unpack_into(lua_State *L)
     size_t size = (size_t)size_max, taken = 0;
     uint8_t *room = rec_batch_room(batch, (uint32_t)size);
     int rc = room ? (*unpack)->next(*unpack, packed, &taken, room, &size, &err)
-                  : myco_err(&err, MYCO_ENOMEM, "the batch has no room for the decompressed data");
+                  : myco_err(&err, MYCO_ENOMEM,
+                        "cannot allocate memory: the batch has no room for the decompressed data");
     if (rc == 0 && (taken < packed.size || !rec_unpack_is_whole(*unpack)))
         rc = myco_err(&err, MYCO_ECORRUPT, "the compressed data is truncated or too large");
     (*unpack)->is_broken = rc != 0;

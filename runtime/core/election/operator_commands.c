@@ -57,8 +57,9 @@ static void leave_for(struct myco_core *core, const struct myco_member_record *r
         rc == MYCO_ENOTLEADER ? "remove: a member runs an older version, so this command must run "
                                 "on the consensus leader: connect to %s"
                               : "remove: %s",
-        rc == MYCO_ENOTLEADER ? leads ? leads->name : "the consensus leader, once one is elected"
-                              : err.message);
+        rc == MYCO_ENOTLEADER
+            ? leads ? leads->name : "the consensus leader after the cluster has elected one"
+            : err.message);
     refuse(rc, message, cb, data);
 }
 

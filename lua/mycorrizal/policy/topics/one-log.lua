@@ -7,7 +7,7 @@ return {
   options = {
     stream = { type = "string", default = "log", doc = "name of the stream" },
     areas = { type = "string", default = "orders invoices", doc = "space-separated subject prefixes, such as orders, "
-      .. "whose messages are stored in streams" },
+      .. "whose messages are all stored in the stream named by `stream`" },
     retain = { type = "string", default = "90d", doc = "retention time of messages" },
     size = { type = "string", default = "8GiB", doc = "maximum retained size of the stream" },
     replicas = { type = "integer", default = 2, doc = "number of replicas in addition to the primary" },

@@ -77,7 +77,7 @@ export function addDaemon() {
       }),
     ),
     connections.element,
-    field("Allow dry runs and viewing records on this page", shareRecords, {
+    field("Let users run dry runs on this daemon and view its records", shareRecords, {
       doc: "Users with the permission can then see sample records and failed records from this machine.",
     }),
     field("Control plane URL", url, { doc: reach, check: checkUrl }),

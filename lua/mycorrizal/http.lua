@@ -270,7 +270,7 @@ local function serve_one(self, key, exchange)
   local route = self.routes[asked.route]
   asked.params, asked.route = params_of(route, asked.path), nil
   asked.query_string = asked.query
-  asked.query = M.parse_query(asked.query_string)
+  asked.query = M.parse_query(asked.query_string --[[@as string?]])
   local _ <close> = setmetatable({}, {
     __close = function()
       if self.handled[key] == asked then self.handled[key] = nil end

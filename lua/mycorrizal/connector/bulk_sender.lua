@@ -181,10 +181,11 @@ local function open(protocol, options, context)
   local headers <const> = request_headers(protocol, options)
   local secrets <const> = http.secrets_of(options.url, headers)
   secrets[#secrets + 1] = options.password
-  return setmetatable({
+  local sender <const> = setmetatable({
     protocol = protocol, state = state, options = options, client = client, url = url, shown_url = shown_url,
     headers = headers, secrets = secrets, log = context.log,
   }, Sender)
+  return sender
 end
 
 function Sender:gzip(body)

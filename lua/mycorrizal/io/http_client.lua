@@ -61,7 +61,8 @@ function M.new(options)
   end
   local curl <const>, message, code = native.load "curl"
   if not curl then return nil, message, code end
-  return setmetatable({ options = options, curl = curl, idle = {} }, Client)
+  local client <const> = setmetatable({ options = options, curl = curl, idle = {} }, Client)
+  return client
 end
 
 local function percent_encode(char) return ("%%%02X"):format(char:byte()) end

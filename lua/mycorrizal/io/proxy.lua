@@ -45,7 +45,7 @@ local function matches(entry, host, port)
   name = (name or entry):gsub("[%[%]]", "")
   local prefix <const>, bits <const> = name:match "^(.*)/(%d+)$"
   local address <const>, network <const> = ip_bytes(host), ip_bytes(prefix or name)
-  if address and network then return is_in_network(address, network, tonumber(bits) or 8 * #network) end
+  if address and network then return is_in_network(address, network, tonumber(bits) or (8 * #network)) end
   name = name:gsub("^%*?%.", "")
   return name == "*" or host == name or host:sub(-#name - 1) == "." .. name
 end

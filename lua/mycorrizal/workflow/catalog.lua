@@ -70,6 +70,7 @@ local M <const> = {}
 ---@field stops fun(handle: any): table<string, table>? where batches have to end after a restart
 ---@field reached fun(handle: any): table<string, table>? positions that are safe there, though none was stored
 ---@field due fun(handle: any): boolean? whether flush() has something to do though nothing was written
+---@field urgent (fun(handle: any): boolean)? Whether the position must be stored now, before the usual interval ends.
 ---@field into (fun(options: table): string)? the part of the cluster where its records go: "streams/orders"
 ---@field address (fun(options: table, fields: table): string?, string?)? subject and key there; or nil, and why not
 ---@field stored fun(handle: any, place: table): any, string?, string? the place that flush() gave is kept

@@ -165,7 +165,7 @@ end
 --- Returns the layout of a file that has content, and its columns if it is a CSV file. The code is EINVAL if appending
 --- would mix formats or encodings.
 ---@param path string
----@param options { format: ("jsonl"|"csv"|"xlsx")?, separator: string?, guard_formulas: boolean? }
+---@param options table The destination's options.
 ---@return connectors.file.layout?
 ---@return string[]|string|nil columns_or_message
 ---@return string? code

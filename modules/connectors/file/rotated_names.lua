@@ -64,7 +64,8 @@ function M.originals(name)
     end
   end
   for at in plain:gmatch "()[-._~]" do
-    if at > 1 then add(plain:sub(1, at - 1), plain:sub(at):find(STAMP) and "generation" or "renamed") end
+    local suffix <const> = plain:sub(at --[[@as integer]])
+    if at > 1 then add(plain:sub(1, at - 1), suffix:find(STAMP) and "generation" or "renamed") end
   end
   table.sort(found, function(a, b) return #a > #b or #a == #b and a < b end)
   return found, relations

@@ -240,6 +240,7 @@ function M.write(self, batch, at)
   return true, pending.failures
 end
 
+---@param self table
 function M.flush(self, is_end)
   local open <const>, closed <const> = {}, {}
   for _, target in pairs(self.open) do
@@ -254,6 +255,7 @@ function M.flush(self, is_end)
   return { open = open, closed = closed, last_number = self.last_number, sequence = self.sequence }
 end
 
+---@param self table
 function M.due(self)
   for _, target in pairs(self.open) do
     if single.due(target.handle) then return true end
@@ -275,6 +277,7 @@ local function save_latest(self, place)
   return file.rename(path .. ".new", path)
 end
 
+---@param self table
 function M.stored(self, place)
   local ok, message, code = save_latest(self, place)
   if ok then ok, message, code = show_closed(self, self.closed) end
@@ -288,6 +291,7 @@ function M.stored(self, place)
   return true
 end
 
+---@param self table
 function M.close(self)
   for _, target in pairs(self.open) do single.close(target.handle) end
 end

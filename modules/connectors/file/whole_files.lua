@@ -65,7 +65,7 @@ end
 local function find_lane(self, tail, latest)
   local own = self.known.lanes:of_file(tail.key)
   if own and not identity.is_same_time(own.position.born, tail.born) then own = nil end
-  local position <const> = own and own.position --[[@as connectors.file.position]]
+  local position <const> = own and own.position ---@type connectors.file.position?
   local is_unchanged <const> = position and identity.is_same_time(position.changed, tail.changed)
     and identity.is_same_time(position.touched, tail.touched)
   tail.content = is_unchanged and position.content or hash_of(tail)

@@ -32,7 +32,6 @@ local M <const> = {}
 ---@field after myco.workflow.step[]
 ---@field next myco.workflow.step[]
 ---@field origin myco.workflow.step? see engine/aggregating_step.lua
----@field shared myco.workflow.shared? The destination that this step shares with the steps of other sources.
 
 ---@class myco.workflow.plan
 ---@field name string

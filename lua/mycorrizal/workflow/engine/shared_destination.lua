@@ -10,6 +10,9 @@ local M <const> = {}
 
 ---@alias myco.workflow.edge_positions table<string, table<string, table>> Positions by edge and part.
 
+---@class myco.workflow.step
+---@field shared myco.workflow.shared? The destination that this step shares with the steps of other sources.
+
 ---@class myco.workflow.shared
 ---@field step myco.workflow.step
 ---@field run table

@@ -6,6 +6,7 @@ local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 local lag <const> = require "spec.support.lag"
 local record <const> = require "mycorrizal.record"
+local task <const> = require "mycorrizal.task"
 
 describe("in this cluster", function()
   local folder, node
@@ -53,6 +54,63 @@ describe("in this cluster", function()
   it("stream, as a source, holds to the contract of connectors", function() check(conformance.source(new_stream)) end)
 
   it("stream, as a source, says how much is still to come", function() lag(new_stream()) end)
+
+  describe("stream, as a source that is read again after an error,", function()
+    local place, handle
+
+    before_each(function()
+      place = new_stream()
+      handle = assert(place.side.open(place.options, {
+        node = node, engine = record.engine(), positions = {}, stops = {}, batch_size = 65536, name = "w", step = "in",
+        log = function() end,
+      }))
+    end)
+    after_each(function() place.side.close(handle) end)
+
+    -- Makes one call of a method of handle[field] fail. All other calls reach the real object.
+    local function fail_call(field, method, failing)
+      local real <const>, calls = handle[field], 0
+      handle[field] = setmetatable({}, { __index = function(_, name)
+        return function(_, ...)
+          if name == method then calls = calls + 1 end
+          if name == method and calls == failing then return nil, "injected failure", "ENOTCONN" end
+          return real[name](real, ...)
+        end
+      end })
+    end
+
+    for _, fault in ipairs { { "stream", "read", 2 }, { "parser", "parse", 1 } } do
+      it(("skips no message when %s:%s() fails"):format(fault[1], fault[2]), function()
+        fail_call(table.unpack(fault))
+        local ids <const> = {}
+        for id = 1, 2 do
+          place.feed(id, id)
+          local batch <const>, message = place.side.read(handle)
+          if batch then
+            for row in batch:rows() do ids[#ids + 1] = row.id end
+          else
+            assert.equal("injected failure", message)
+          end
+        end
+        assert.same({ 1, 2 }, ids)
+      end)
+    end
+
+    it("repeats a failed report of its position without waiting for another message", function()
+      fail_call("stream", "reached", 1)
+      place.feed(1, 1)
+      local _, part, position = assert(place.side.read(handle))
+      place.side.settled(handle, part, position)
+      helper.wait_until("the report has failed", 20, function() return not handle.telling end)
+      local reading <const> = task.start(place.side.read, handle)
+      local _ <close> = setmetatable({}, { __close = function() reading:cancel() end })
+      local stream <const> = assert(node.cytoplasm:stream(place.options.stream))
+      helper.wait_until("the stream has the position", 20, function()
+        local reader <const> = assert(stream:look())[1].groups[1]
+        return reader and reader.floor == 1
+      end)
+    end)
+  end)
 
   it("septum, as a source, holds to the contract of connectors", function()
     check(conformance.source(function()

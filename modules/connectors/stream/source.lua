@@ -68,6 +68,21 @@ function M.open(options, context)
   }
 end
 
+-- Reports the positions in `floors` to the stream. Those that cannot be reported stay there for the next attempt.
+local function tell(self)
+  local unreported <const> = {}
+  while next(self.floors) do
+    local number, offset = next(self.floors)
+    self.floors[number] = nil
+    local done, message = self.stream:reached(self.reader, offset - 1, number)
+    unreported[number] = not done and offset or nil
+    if not done then
+      self.context.log("warn", "cannot report the workflow's read position to the stream: " .. message)
+    end
+  end
+  self.floors, self.telling = unreported, nil
+end
+
 -- ── Reading ──
 
 local function more_of(self, message)
@@ -103,11 +118,13 @@ local function next_message(self, part)
 end
 
 -- What is there of one partition, as far as a batch goes; false: nothing.
+-- The workflow reads again after an error, so an error must not leave `part.at` past a message that was not returned.
 local function read_part(self, part)
-  local lines, size, stop = {}, 0, stop_of(self, part)
+  local lines, size, stop, from = {}, 0, stop_of(self, part), part.at
   while part.at < stop and size < self.context.batch_size do
     local found, message, code = next_message(self, part)
-    if found == nil then return nil, message, code end
+    -- Messages that were already taken are returned first. If the error persists, the next read reports it.
+    if found == nil and not lines[1] then return nil, message, code end
     if not found or found.offset >= stop then break end
     lines[#lines + 1] = items.line(found.data, more_of(self, found)) .. "\n"
     size, part.at, part.taken = size + #lines[#lines], found.offset + 1, part.taken + 1
@@ -117,8 +134,9 @@ local function read_part(self, part)
   self.batch:seek(0, 0)
   local done, message, code = self.batch:fill(table.concat(lines))
   if done then done, message, code = self.parser:parse(self.batch, true) end
-  if not done then return nil, message, code end
-  return self.batch
+  if done then return self.batch end
+  part.at, part.page, part.taken = from, {}, 0
+  return nil, message, code
 end
 
 -- Until some partition has a message.
@@ -161,6 +179,7 @@ function M.read(self)
       if batch then return batch, tostring(part.number), { offset = part.at } end
     end
     if self.context.once then return nil end
+    if next(self.floors) then self.telling = self.telling or task.start(tell, self) end
     wait(self)
   end
 end
@@ -171,18 +190,6 @@ function M.lag(self)
   local count = 0
   for i, part in ipairs(self.parts) do count = count + math.max(0, self.found[i].last + 1 - part.at) end
   return count
-end
-
-local function tell(self)
-  while next(self.floors) do
-    local number, offset = next(self.floors)
-    self.floors[number] = nil
-    local done, message = self.stream:reached(self.reader, offset - 1, number)
-    if not done then
-      self.context.log("warn", "cannot report the workflow's read position to the stream: " .. message)
-    end
-  end
-  self.telling = nil
 end
 
 function M.settled(self, part, position)

@@ -15,7 +15,10 @@ function keysTo(wanted) {
   const stops = [.../** @type {NodeListOf<HTMLElement>} */ (document.querySelectorAll("*"))].filter(
     (one) => one === at || (one.tabIndex >= 0 && one.getClientRects().length && !one.matches(":disabled")),
   );
-  const [from, to] = [stops.indexOf(/** @type {HTMLElement} */ (at)), stops.indexOf(/** @type {HTMLElement} */ (wanted))];
+  const [from, to] = [
+    stops.indexOf(/** @type {HTMLElement} */ (at)),
+    stops.indexOf(/** @type {HTMLElement} */ (wanted)),
+  ];
   if (isBefore) return stops.slice(to, from).map(() => "Shift+Tab");
   // In a program Tab indents, until one says Escape.
   return stops.slice(from, to).flatMap((one) => (one.closest(".code") ? ["Escape", "Tab"] : ["Tab"]));

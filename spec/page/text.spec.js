@@ -33,7 +33,8 @@ test("a table that is typed letter by letter is in the text once it is whole", (
     if (text.isWhole(source)) changed = text.setOption(changed, 1, "fields", source);
   }
   assert.equal(changed, text.setOption(LUA, 1, "fields", typed));
-  for (const open of ["{", "}", `"a`, "1, 2", "{ 1 } -- why", "function(r) return r", ""]) assert.ok(!text.isWhole(open));
+  for (const open of ["{", "}", `"a`, "1, 2", "{ 1 } -- why", "function(r) return r", ""])
+    assert.ok(!text.isWhole(open));
   for (const whole of ["1", `{ "a", 1 }`, "function(r) if r then return r end end", "{ -- why\n}", "[1, 2]"])
     assert.ok(text.isWhole(whole), whole);
 });

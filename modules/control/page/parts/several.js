@@ -58,7 +58,9 @@ async function each(rows, act, { told = () => {}, goesOn = () => true } = {}) {
         const { message, code, status } = /** @type {import("../api.js").Problem} */ (error);
         if (status === 429) {
           left.push(row);
-          await new Promise((resolve) => setTimeout(resolve, RESTING_MS));
+          await new Promise((resolve) => {
+            setTimeout(resolve, RESTING_MS);
+          });
           continue;
         }
         result.refusals.push(`${row.name}: ${message}`);

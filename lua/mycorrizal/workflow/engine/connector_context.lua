@@ -23,6 +23,7 @@ end
 ---@param step myco.workflow.step
 ---@return myco.workflow.step[]
 function M.linked(step)
+  if step.role == "transform" then return {} end -- A transform can open a source for lookups, which cannot loop.
   local direction <const>, found, seen = step.role == "source" and "next" or "after", {}, {}
   local function visit(from)
     for _, other in ipairs(from[direction]) do

@@ -11,8 +11,8 @@
 static inline struct rec_batch *connector_batch(lua_State *L, int index)
 {
     struct record_batch *owned = *(struct record_batch **)luaL_checkudata(L, index, MYCO_LUA_BATCH);
-    luaL_argcheck(
-        L, !owned->is_busy, index, "the batch cannot be used while it is being filled by a read");
+    luaL_argcheck(L, !owned->is_busy, index,
+        "cannot use the batch of records while a read is still filling it");
     return &owned->batch;
 }
 

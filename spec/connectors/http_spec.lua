@@ -14,6 +14,8 @@ local post <const> = require("spec.support.webhook_sender").post
 local signatures <const> = require "connectors.http.signature"
 local text <const> = require "mycorrizal.text"
 
+local WRONG_SIGNATURE <const> = "the request's webhook signature is wrong: check that the sender uses the same secret"
+
 describe("the source http", function()
   local kept, said, refusal, server -- what it kept; what it logged; what is said instead of keeping
 
@@ -244,8 +246,9 @@ sys.stdout.buffer.write(z.compress(b'{"a":') + z.flush(zlib.Z_FULL_FLUSH) + z.co
       assert.equal(200, (with(right)))
       for _, wrong in ipairs { right:sub(8), right:gsub("7$", "8"), "sha256=" } do assert.equal(401, (with(wrong))) end
       local status, answer = with(right, "Hello, World")
-      assert.same({ 401, "the signature is wrong" }, { status, json.decode(answer).detail })
-      assert.same({ 401, "the signature is missing" }, { (send "x"), json.decode(select(2, send "x")).detail })
+      assert.same({ 401, WRONG_SIGNATURE }, { status, json.decode(answer).detail })
+      assert.same({ 401, "the request's webhook signature is missing" },
+        { (send "x"), json.decode(select(2, send "x")).detail })
       assert.not_matches("Secret", table.concat(said))
     end)
   end)
@@ -274,12 +277,12 @@ sys.stdout.buffer.write(z.compress(b'{"a":') + z.flush(zlib.Z_FULL_FLUSH) + z.co
       local right = sign("whsec", NOW .. "." .. BODY)
       local headers = { ["Stripe-Signature"] = ("t=%d,v1=%s,v1=%s,v0=x"):format(NOW, ("0"):rep(64), right) }
       assert.is_nil(check("stripe", "whsec", headers, NOW + 299))
-      assert.equal("the signature is too old, or the sender's clock differs from this server's",
+      assert.equal("the request's webhook signature is too old, or the sender's clock differs from this server's",
         check("stripe", "whsec", headers, NOW + 301))
-      assert.equal("the signature is too old, or the sender's clock differs from this server's",
+      assert.equal("the request's webhook signature is too old, or the sender's clock differs from this server's",
         check("stripe", "whsec", headers, NOW - 301))
       headers["Stripe-Signature"] = headers["Stripe-Signature"]:gsub(NOW, NOW + 1)
-      assert.equal("the signature is wrong", check("stripe", "whsec", headers))
+      assert.equal(WRONG_SIGNATURE, check("stripe", "whsec", headers))
     end)
 
     it("Shopify and Slack", function()

@@ -17,7 +17,8 @@ describe("packets of MQTT", function()
     assert.same({ 3, 2, 3, 3 + 127 }, look(0x32, 127))
     assert.same({ 3, 0, 6, 6 + 268435455 }, look(0x30, 0xff, 0xff, 0xff, 0x7f))
     assert.same({ nil, 0, 0, 0 }, look(0x30, 0xff, 0xff))
-    assert.has_error(function() look(0x30, 0xff, 0xff, 0xff, 0xff) end, "a length field is malformed")
+    assert.has_error(function() look(0x30, 0xff, 0xff, 0xff, 0xff) end,
+      "a length field in the MQTT packet is malformed")
   end)
 
   it("say nothing of themselves that a sender could fake", function()

@@ -41,7 +41,9 @@ local function seek(self, offset)
     local bytes
     bytes, message, code = self.stream:read(math.min(PIECE, offset - self.stream.at))
     if not bytes then return nil, message, code end
-    if bytes == "" then return nil, "the file is shorter than expected", "ERANGE" end
+    if bytes == "" then
+      return nil, "the compressed file is shorter than expected: its content ends before the position to read", "ERANGE"
+    end
   end
   return self.stream
 end

@@ -239,7 +239,7 @@ function M.check_records(path, options, context, batch)
   local layout <const>, problem = formats.choose(path, options)
   if not layout then return nil, problem end
   if layout.format == "xlsx" then
-    context.log("info", "the dry run does not check whether the records fit an Excel sheet")
+    context.log("info", "the dry run does not check whether the records fit within the limits of an Excel sheet")
     return {}
   end
   local stat <const> = not options.whole and file.stat(path)

@@ -31,11 +31,13 @@ source.options = {
   },
   rotated_to = {
     type = "list", address = true,
-    doc = "directories to which rotation moves files (olddir), other than a log's directory and its subdirectories",
+    doc = "directories to which log rotation moves old files (logrotate's olddir); not needed for the log's own "
+      .. "directory or its subdirectories",
   },
   container = {
     type = "boolean", default = false,
-    doc = "decode container logs in the CRI format or in Docker's json-file format, and join their partial lines",
+    doc = "read the files as container logs (Kubernetes CRI or Docker json-file format), and rejoin lines that the "
+      .. "container runtime split",
   },
   sheet = { type = "string", doc = "name of the Excel worksheet to read (default: the first visible sheet)" },
   record_max = {
@@ -69,7 +71,8 @@ destination.options = {
   template = templates.OPTION,
   max_open = {
     type = "integer", default = 64, min = 1, max = 512,
-    doc = "with `template`, maximum number of open files; the least recently used file is closed first",
+    doc = "maximum number of output files that are open at once when `template` is set; the least recently used file "
+      .. "is closed first",
   },
   guard_formulas = encoding.GUARD_OPTION,
   columns = {
@@ -77,17 +80,20 @@ destination.options = {
   },
   separator = {
     type = "string",
-    doc = "column separator for CSV output (default: that of an existing file, a tab for .tsv, otherwise a comma)",
+    doc = "column separator for CSV output (default: the separator that the existing file uses; for a new file, a tab "
+      .. "for .tsv, otherwise a comma)",
   },
   size = {
     type = "size", default = 0,
     doc = "size at which the file is rotated (renamed with a timestamp, and replaced by a new file); 0 disables "
       .. "rotation by size",
   },
-  every = { type = "duration", default = 0, doc = "interval at which the file is rotated; 0 disables this" },
+  every = {
+    type = "duration", default = 0, doc = "interval at which the output file is rotated; 0 disables rotation by time",
+  },
   whole = {
     type = "boolean", default = false,
-    doc = "make a file visible only when it is complete; Excel files are always written this way",
+    doc = "make each output file visible only once it is completely written; Excel files are always written this way",
   },
 }
 

@@ -36,8 +36,8 @@ function M.of_name(path, options)
   local format <const> = options.format or path:find "%.xlsx$" and "xlsx" or FORMATS[extension] or "jsonl"
   if format == "xlsx" then return { format = "xlsx" } end
   if not options.format and UNSUPPORTED[extension] then
-    return { format = "jsonl" }, ("cannot write the format that the name %s suggests. Use a name that ends in .jsonl, "
-      .. ".csv or .tsv (optionally followed by .gz or .zst) or in .xlsx, or set `format`"):format(path)
+    return { format = "jsonl" }, ("cannot write the format that the file name %s suggests. Use a name that ends in "
+      .. ".jsonl, .csv or .tsv (optionally followed by .gz or .zst) or in .xlsx, or set `format`"):format(path)
   end
   return { format = format, packing = packing, separator = extension == "tsv" and "\t" or nil }
 end
@@ -51,8 +51,8 @@ function M.name_problem(path, options)
   local wanted <const> = M.of_name(path, options)
   local named <const>, problem <const> = M.of_name(path, {})
   if problem or named.format ~= wanted.format or named.packing ~= wanted.packing then
-    return ("the name %s suggests another format than the destination writes. End `path` with an extension such as "
-      .. ".jsonl, or set `format`"):format(path)
+    return ("the file name %s suggests another format than the destination writes. End `path` with an extension such "
+      .. "as .jsonl, or set `format`"):format(path)
   end
 end
 
@@ -130,11 +130,13 @@ local function check_encoding(path, found)
     or found.encoding == "utf-8" then
     return true
   end
-  return cannot_append(path, "it is in " .. found.encoding:gsub("^utf%-8/", ""), "Convert it to UTF-8")
+  return cannot_append(path,
+    "the file's encoding is " .. found.encoding:gsub("^utf%-8/", ""), "Convert the file to UTF-8")
 end
 
 local function reject_document(path)
-  return cannot_append(path, "it contains a JSON document, and records are written as lines", "Change `path`")
+  return cannot_append(path,
+    "the file contains a single JSON document, but this destination writes one record per line", "Change `path`")
 end
 
 -- Checks a file that is going to receive JSON Lines, and that does not start with a JSON object.
@@ -144,7 +146,7 @@ local function check_other_text(path, head)
   local found <const>, message = detect(head, {})
   if not found then return cannot_append(path, message, "Change `path`") end
   if found.format == "json" then return reject_document(path) end
-  if found.format == "csv" then return cannot_append(path, "it contains a CSV table", 'Set format = "csv"') end
+  if found.format == "csv" then return cannot_append(path, "the file contains a CSV table", 'Set format = "csv"') end
   return check_encoding(path, found)
 end
 
@@ -153,7 +155,7 @@ local function table_layout(path, head, packing, options)
   local found, message = find(head)
   -- Detection needs a row below the header.
   if found and not found.format and #head < HEAD_MAX // 2 then found, message = find(head .. "\n" .. head) end
-  if not found then return cannot_append(path, message, "Convert it to CSV in UTF-8") end
+  if not found then return cannot_append(path, message, "Convert the file to CSV in UTF-8") end
   local ok <const>, reason, kind = check_encoding(path, found)
   if not ok then return nil, reason, kind end
   local columns <const> = found.options.columns
@@ -174,7 +176,9 @@ function M.of_content(path, options)
   if not head then return nil, packing, failure end
   local kind <const> = json_kind(head)
   if kind == "json" then return reject_document(path) end
-  if kind and options.format == "csv" then return cannot_append(path, "it contains JSON Lines", "Remove `format`") end
+  if kind and options.format == "csv" then
+    return cannot_append(path, "the file contains JSON Lines", "Remove `format`")
+  end
   if not kind and M.of_name(path, options).format == "csv" then return table_layout(path, head, packing, options) end
   if not kind then
     local ok <const>, message, code = check_other_text(path, head)
@@ -206,7 +210,7 @@ function M.check_whole_table(path)
   file.close(descriptor)
   if not bytes then return nil, message, code end
   if bytes ~= "" and not utf8.len(bytes, 1, 1) then
-    return cannot_append(path, "it is not in UTF-8", "Convert it to UTF-8")
+    return cannot_append(path, "the file is not in UTF-8", "Convert the file to UTF-8")
   end
   if checked_count >= CHECKED_MAX then checked, checked_count = {}, 0 end
   checked_count = checked_count + (checked[path] and 0 or 1)

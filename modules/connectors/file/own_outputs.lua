@@ -112,8 +112,8 @@ function M.for_template(options, context)
     local dated <const> = is_rotated and resolve(paths.dated(path, os.time()))
     for _, input in ipairs(inputs) do
       if input.matches(real) or dated and input.matches(dated) then
-        return ("step %s would read the output %s again, forever. Write to another directory, or set `exclude` in "
-          .. "that step"):format(input.step, path)
+        return ("step %s would read the output %s of its own workflow, in an endless loop. Write to another directory, "
+          .. "or set `exclude` in that step"):format(input.step, path)
       end
     end
   end

@@ -102,8 +102,8 @@ return {
     rate = { type = "number", default = 0, doc = "records per second; 0 means as fast as the workflow accepts them" },
     fields = {
       type = "table", default = { id = "number", at = "time", name = "word", value = "integer" },
-      doc = "fields to generate, as name = kind; the kinds are number (1, 2, …), integer, float, boolean, word, text, "
-        .. "time and uuid",
+      doc = "fields to generate, as a map from field name to kind of value: number (counts 1, 2, …), integer, float, "
+        .. "boolean, word, text, time or uuid",
     },
     seed = { type = "integer", default = 1, doc = "random seed; a different seed produces different records" },
   },

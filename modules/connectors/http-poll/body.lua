@@ -76,10 +76,11 @@ local function mismatch(self, found, page, declared)
     return "the response is declared as JSON, but does not contain JSON records"
   end
   if before and before ~= TEXT and page.shape ~= before then
-    return ("the response is %s, but the previous page was %s"):format(page.shape, before)
+    return ("the format changed between pages: the response is %s, but the previous page was %s")
+      :format(page.shape, before)
   end
   if before == CSV and not found.format and page.header ~= self.at.header then
-    return "the response has neither rows nor the header of the previous page"
+    return "expected another page of CSV, but the response has neither rows nor the header of the previous page"
   end
   return nil
 end
@@ -120,7 +121,7 @@ function M.parse(self, response, batch)
   batch:seek(0, 0)
   if head == "" and #body <= HEAD_SIZE or not body:find "%S" then
     if may_be_empty(self, media_type) then return { batch = batch } end
-    return nil, "the response has an empty body instead of a page", "EPROTO"
+    return nil, "the response has an empty body instead of a page of records", "EPROTO"
   end
   if is_html(media_type, head) and options.format ~= "lines" and not options.pattern then
     return nil, 'the response is an HTML page instead of records; to read HTML as text, set format = "lines"', "EPROTO"

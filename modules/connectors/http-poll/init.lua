@@ -31,8 +31,11 @@ local OPTIONS <const> = {
   url = { type = "string", required = true, address = true, doc = "URL to poll, starting with http:// or https://" },
   every = { type = "duration", default = "1m", min = 0.1, doc = "polling interval" },
   by = { type = "string", doc = "field whose value increases with each new record, such as an ID or a timestamp" },
-  since = { type = "string", doc = "query parameter that tells the API where to resume; it is set to the highest value "
-    .. "read so far in the `by` field" },
+  since = {
+    type = "string",
+    doc = "name of the query parameter that tells the API where to resume; each poll sets it to the highest value read "
+    .. "so far in the field that `by` names",
+  },
   next = {
     type = "string",
     doc = "response field, such as meta.next, that holds the URL or the cursor of the next page (default: use the Link "
@@ -40,18 +43,18 @@ local OPTIONS <const> = {
   },
   page = {
     type = "string",
-    doc = "name of the query parameter in which to send the next page's cursor (see `next`), or its number or offset "
-      .. "(see `paging`)",
+    doc = "name of the query parameter that selects the next page; it carries the cursor (see `next`), or the page "
+      .. "number or offset (see `paging`)",
   },
   paging = {
     type = "string", choices = { "number", "offset" },
-    doc = "page numbering: 'number' sends a page number and 'offset' sends a record offset, in the query "
-      .. "parameter that `page` names. The poll ends at an empty page",
+    doc = "how pages are requested: 'number' sends a page number, and 'offset' sends a record offset, in the query "
+      .. "parameter that `page` names. The poll ends at the first empty page",
   },
   unique = {
     type = "string",
-    doc = "field that distinguishes records with the same value in the `by` field (default: the whole record is "
-      .. "compared, unless `by` is id)",
+    doc = "field that uniquely identifies a record, used to tell apart records that have the same value in the `by` "
+      .. 'field (default: whole records are compared, unless `by` is "id")',
   },
   page_max = { type = "size", default = "16MiB", max = 48 << 20, doc = "maximum size of one response page" },
 }
@@ -107,7 +110,8 @@ end
 
 local function open(options, context)
   if options.paging and (options.next or not options.page) then
-    return nil, "`paging` needs the name of a query parameter in `page`, and cannot be combined with `next`", "EINVAL"
+    return nil, "the option `paging` needs the name of a query parameter in the option `page`, and cannot be combined "
+      .. "with the option `next`", "EINVAL"
   end
   local endpoint <const>, message, code = endpoints.new(options, context)
   if not endpoint then return nil, message, code end
@@ -196,7 +200,8 @@ local function restart_after_shift(self)
     return nil, ("the pages of %s keep shifting while they are read, so records could be skipped: use larger pages or "
       .. "a cursor, and set `unique` to a field that identifies a record"):format(redact.text(self.at.next)), "EINVAL"
   end
-  self.context.log("warn", "the records have shifted by a page or more, so the poll restarts at its first page")
+  self.context.log("warn",
+    "the API's records have shifted by a page or more while they were read, so the poll restarts at its first page")
   self.shift_restarts = self.shift_restarts + 1
   return_to_first_page(self)
   return false

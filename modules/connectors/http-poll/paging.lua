@@ -85,7 +85,8 @@ local function next_in_body(self, body, encoding)
   local as_json <const> = batch:column(field, true)[1]
   if not as_json or as_json == "false" or as_json == '""' then return nil end
   if as_json == "true" or as_json:find "^[%[{]" then
-    return nil, ("the field %s is not a URL or a cursor: set `next` to a field with a string or a number"):format(field)
+    return nil, ("the field %s is not a URL or a cursor for the next page: set `next` to a response field that holds a "
+      .. "string or a number"):format(field)
   end
   return batch:column(field)[1]
 end

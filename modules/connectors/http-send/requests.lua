@@ -51,7 +51,8 @@ function Requests:send(target, body, key)
   if not response then return nil, message, code end
   local status <const> = response.status
   if status < 300 then return true end
-  local refusal <const> = ("the endpoint %s answers %s"):format(redact.text(target.url), message)
+  local refusal <const> = ("cannot deliver the records: the endpoint %s answers %s")
+    :format(redact.text(target.url), message)
   if endpoints.is_transient(status) then
     self.until_ms, self.refusal = loop.now_ms() + (http_client.retry_after(response) or 0) * 1000, refusal
     return nil, refusal, "EBUSY"

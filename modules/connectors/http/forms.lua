@@ -44,11 +44,11 @@ end
 -- A part begins with the line break that ends its boundary.
 local function read_part(part)
   local head_end <const> = part:find("\r\n\r\n", 1, true)
-  if not head_end or head_end > HEAD_MAX then return nil, "the headers of a part are incomplete or too long" end
+  if not head_end or head_end > HEAD_MAX then return nil, "the headers of a form part are incomplete or too long" end
   local headers <const> = {}
   for name, value in part:sub(1, head_end):gmatch "\n([^:\r\n]+):[ \t]*([^\r\n]*)" do headers[name:lower()] = value end
   local disposition <const> = parameters_of(headers["content-disposition"] or "")
-  if not disposition.name then return nil, "a part has no field name in its Content-Disposition header" end
+  if not disposition.name then return nil, "a form part has no field name in its Content-Disposition header" end
   local content <const> = part:sub(head_end + 4)
   if not disposition.filename then
     local charset <const> = parameters_of(headers["content-type"] or "").charset
@@ -66,7 +66,7 @@ end
 ---@return string? reason
 function M.multipart(body, content_type)
   local boundary <const> = parameters_of(content_type).boundary
-  if not boundary or boundary == "" then return nil, "the Content-Type header has no boundary" end
+  if not boundary or boundary == "" then return nil, "the Content-Type header has no multipart `boundary` parameter" end
   local text <const>, delimiter <const>, fields <const> = "\r\n" .. body, "\r\n--" .. boundary, {}
   local at = text:find(delimiter, 1, true)
   while at do
@@ -79,7 +79,7 @@ function M.multipart(body, content_type)
       fields[#fields + 1] = field
     end
   end
-  return nil, "the closing boundary is missing"
+  return nil, "the closing boundary of the multipart body is missing"
 end
 
 --- Encodes a form as one JSON object. The values of a repeated name become a list.

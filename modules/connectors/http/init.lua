@@ -58,8 +58,9 @@ local OPTIONS <const> = {
   number = { type = "string", doc = "field in which to store each record's position in its request (1, 2, …)" },
   challenge = {
     type = "string",
-    doc = "name of the challenge field that a webhook sender uses to verify this endpoint. The connector echoes the "
-      .. "field's value. It stores the request only if the request is authenticated and has other data",
+    doc = "field or query parameter in which a webhook provider sends a challenge to verify this endpoint. The "
+      .. "connector replies with the challenge's value. Such a request is stored only if it is authenticated and also "
+      .. "contains other data",
   },
   body = {
     type = "size", default = "10MiB", min = 1, doc = "maximum size of a request body, before and after decompression",
@@ -104,7 +105,8 @@ end
 local function refusal(self, request)
   local options = self.options
   if options.token and not signatures.has_token(self.library, options.token, request.headers[self.token_header]) then
-    return problem(401, "the token is missing or wrong", nil, { ["WWW-Authenticate"] = "Bearer" })
+    return problem(401,
+      "the request's authentication token is missing or wrong", nil, { ["WWW-Authenticate"] = "Bearer" })
   end
   local wrong = self.signature and signatures.check(self.signature, request, loop.wall_ms() / 1000)
   return wrong and problem(401, wrong) or nil

@@ -130,16 +130,16 @@ end
 ---@return string?
 function M.check(signature, request, now)
   local header = request.headers[signature.header]
-  if not header then return "the signature is missing" end
+  if not header then return "the request's webhook signature is missing" end
   local given, is_right = candidates(signature, header), false
   for _, key in ipairs(signature.keys) do
     local signed = fill(signature.signed, request, header)
     local wanted = signature.encode(signature.library.hmac(signature.algorithm, key, signed))
     for _, value in ipairs(given) do is_right = signature.library.same(value, wanted) or is_right end
   end
-  if not is_right then return "the signature is wrong" end
+  if not is_right then return "the request's webhook signature is wrong: check that the sender uses the same secret" end
   if not is_in_time(signature, request, header, now) then
-    return "the signature is too old, or the sender's clock differs from this server's"
+    return "the request's webhook signature is too old, or the sender's clock differs from this server's"
   end
 end
 

@@ -15,7 +15,8 @@ source.options = {
   },
   match = {
     type = "list",
-    doc = "conditions of the form FIELD=value; an entry must satisfy one condition for each field that is named",
+    doc = "journal filters of the form FIELD=value; an entry must match all named fields, and any one of the values "
+      .. "given for the same field",
   },
   record_max = {
     type = "size", default = 16 << 20, min = 1024, max = 64 << 20,

@@ -34,8 +34,8 @@ local BATCH_MAX <const> = 256 << 20
 local function check(options)
   for _, unit in ipairs(options.units or {}) do
     if type(unit) ~= "string" or not unit:find "^[^*?[%z]+$" then
-      return "units", ("'%s' is not the name of a unit. List each unit by its name: a pattern would miss the units "
-        .. "that start later"):format(tostring(unit))
+      return "units", ("'%s' is not the name of a unit. List each systemd unit by its name: patterns are not "
+        .. "supported, because they would miss units that start later"):format(tostring(unit))
     end
   end
   for _, match in ipairs(options.match or {}) do

@@ -125,7 +125,7 @@ function M.connect(self)
   end
   if not found then return nil, message, code end
   if self.is_known and not found.epoch then
-    return nil, ("the topic %s no longer contains this workflow's positions: restart the workflow")
+    return nil, ("the topic %s no longer contains this workflow's saved positions: restart the workflow")
       :format(self.options.positions), "EIO"
   end
   self.epoch, self.parts = found.epoch or 0, found.parts
@@ -174,7 +174,7 @@ end
 local function draft(self, batch)
   local failures <const> = {}
   for i, refused in ipairs(self.client.handle:draft(batch, self.options, self.options.largest)) do
-    local sentence <const> = "the message has %d bytes, which exceeds the `largest` option (%d bytes)"
+    local sentence <const> = "the message has %d bytes, which exceeds the size limit in the `largest` option (%d bytes)"
     failures[i] = { row = refused[1], reason = sentence:format(refused[2], self.options.largest) }
   end
   return failures
@@ -186,7 +186,7 @@ function M.write(self, batch, at)
   local verdict <const> = kept.judge(self.parts[at.part], at)
   if verdict == "done" then return true end
   if verdict == "elsewhere" then
-    return false, "the workflow's position in Kafka has changed unexpectedly: another writer changed it, or the "
+    return false, "the workflow's saved position in Kafka has changed unexpectedly: another writer changed it, or the "
       .. "brokers lost data"
   end
   local failures <const> = draft(self, batch)

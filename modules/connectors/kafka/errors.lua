@@ -7,7 +7,7 @@ local AWAY <const> = { "the server is unreachable: %s", "ENOTCONN" }
 local NOT_ALLOWED <const> = { "permission denied: %s", "EDENIED" }
 local NO_TOPIC <const> = { "the topic does not exist: %s", "ENOTFOUND" }
 local REPLACED <const> = { "another producer is writing with this workflow's transactional ID: %s", "ECONFLICT" }
-local BUSY <const> = { "too few replicas are available: %s", "EUNAVAILABLE" }
+local BUSY <const> = { "too few replicas of the Kafka partition are available: %s", "EUNAVAILABLE" }
 local TOO_LARGE <const> = {
   "the message batch is too large for the topic (%s): set `largest` to at most the topic's max.message.bytes",
   "ERANGE",

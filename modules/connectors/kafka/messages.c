@@ -261,7 +261,8 @@ int ka_draft(lua_State *L)
     lua_Integer most = luaL_checkinteger(L, 4), refused = 0;
     struct form form = {name_of(L, 3, "topic"), name_of(L, 3, "key"), name_of(L, 3, "value"),
         name_of(L, 3, "headers"), rec_declare(batch->keys, slice_of("_op"))};
-    luaL_argcheck(L, form.topic.data, 3, "the topic is missing from the options");
+    luaL_argcheck(
+        L, form.topic.data, 3, "cannot encode the Kafka messages: the option `topic` is missing");
     myco_buf_clear(&bound->draft);
     lua_newtable(L);
     for (uint32_t i = 0; i < batch->row_count; i++) {

@@ -10,7 +10,7 @@ MYCO_API int luaopen_kafka(lua_State *L);
 struct ka_bound *ka_check(lua_State *L)
 {
     struct ka_bound *bound = luaL_checkudata(L, 1, KA_CLIENT);
-    luaL_argcheck(L, bound->client, 1, "the client is closed");
+    luaL_argcheck(L, bound->client, 1, "the Kafka client is closed");
     return bound;
 }
 
@@ -35,7 +35,8 @@ static rd_kafka_conf_t *read_settings(lua_State *L, int table)
         if (value && !rd_kafka_conf_set(conf, name, value, why, sizeof why)) continue;
         rd_kafka_conf_destroy(conf);
         lua_pushnil(L);
-        lua_pushstring(L, value ? why : "each value must be a string or a number");
+        lua_pushstring(
+            L, value ? why : "each value of a Kafka client setting must be a string or a number");
         return NULL;
     }
     return conf;

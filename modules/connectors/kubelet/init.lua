@@ -59,7 +59,7 @@ source.options = {
     type = "string", default = "/var/log/pods", address = true, essential = true,
     doc = "directory in which the kubelet stores the logs of pods",
   },
-  exclude = { type = "list", doc = "glob patterns of the pods to leave out, as NAMESPACE or NAMESPACE/POD" },
+  exclude = { type = "list", doc = "glob patterns of the pods whose logs are not read, as NAMESPACE or NAMESPACE/POD" },
   follow_links = confinement.OPTION,
 }
 for name, option in pairs(multiline.options) do source.options[name] = option end

@@ -7,10 +7,11 @@ local log_fields <const> = require "mycorrizal.connector.log_fields"
 local OPTIONS <const> = {
   labels = {
     type = "table", essential = true,
-    doc = 'labels of every entry, such as { site = "berlin" }; the label job defaults to the name of the workflow',
+    doc = 'Loki labels to add to every log entry, such as { site = "berlin" }; the label `job` defaults to the name of '
+      .. "the workflow",
   },
   label_fields = {
-    type = "table", doc = 'fields that become labels, such as { "host", app = "kubernetes.app" }',
+    type = "table", doc = 'record fields to send as Loki labels, such as { "host", app = "kubernetes.app" }',
   },
   line_field = { type = "string", doc = "field that holds the log line (default: the line is the record as JSON)" },
   time_field = log_fields.TIME_OPTION,

@@ -67,7 +67,7 @@ local function read_welcome(self)
     packet, next_at = next_packet(self, 1)
   until packet
   if packet.kind ~= packets.CONNACK then
-    return nil, "the broker sent another packet before acknowledging the connection", "EPROTO"
+    return nil, "MQTT protocol error: the broker sent another packet before acknowledging the connection", "EPROTO"
   end
   local is_known, refusal, reason, keep_alive = packets.read_connack(self.rest, packet.from, packet.to)
   self.rest = self.rest:sub(next_at)

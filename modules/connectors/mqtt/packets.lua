@@ -36,7 +36,7 @@ local function read_size(bytes, at)
     size = size | (byte & 127) << 7 * i
     if byte < 128 then return size, at + i + 1 end
   end
-  return error("a length field is malformed", 0)
+  return error("a length field in the MQTT packet is malformed", 0)
 end
 
 -- ── Properties (version 5) ──

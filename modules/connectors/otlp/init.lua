@@ -11,13 +11,17 @@ local bytes_field <const> = protobuf.bytes_field
 local OPTIONS <const> = {
   resource = {
     type = "table", essential = true,
-    doc = 'resource attributes of every record, such as { ["service.name"] = "shop" }; service.name defaults to the '
-      .. "name of the workflow",
+    doc = 'OpenTelemetry resource attributes to add to every record, such as { ["service.name"] = "shop" }; '
+      .. "service.name defaults to the name of the workflow",
   },
   resource_fields = {
-    type = "table", doc = 'fields that become resource attributes, such as { ["k8s.pod.name"] = "pod" }',
+    type = "table",
+    doc = 'record fields to send as OpenTelemetry resource attributes, such as { ["k8s.pod.name"] = "pod" }',
   },
-  body_field = { type = "string", doc = "top-level field that holds the body (default: message, msg or line)" },
+  body_field = {
+    type = "string",
+    doc = "top-level field that holds the text (body) of the log record (default: message, msg or line)",
+  },
   severity_field = { type = "string", doc = "field that holds the severity (default: severity or level)" },
   time_field = log_fields.TIME_OPTION,
 }
@@ -108,7 +112,7 @@ local function read(response, count)
   local rejected <const>, message <const> = read_partial_success(response)
   if not rejected then return nil end
   if rejected == 0 then return {}, message ~= "" and message or nil end
-  local summary <const> = rejected >= count and "the receiver rejected the record"
+  local summary <const> = rejected >= count and "the OTLP receiver rejected the record"
     or ("the receiver rejected %d of the %d records in the request without identifying them, so this record may have "
       .. "been stored"):format(rejected, count)
   local result <const>, results <const> = { reason = summary .. ": " .. (message ~= "" and message or "no reason") }, {}

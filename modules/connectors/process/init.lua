@@ -19,8 +19,8 @@ source.options = {
   },
   position = {
     type = "string",
-    doc = "record field that holds the program's progress. When the program restarts, it receives the field's last "
-      .. "value in the environment variable POSITION",
+    doc = "record field in which the program reports its progress. When the program restarts, it receives the field's "
+      .. "last value in the environment variable POSITION, so that it can resume",
   },
 }
 for name, option in pairs(form.options) do source.options[name] = option end
@@ -31,12 +31,13 @@ destination.options = {
   memory = MEMORY,
   answers = {
     type = "boolean", default = false,
-    doc = "keep the program running, and wait for one line of reply to each record. The program rejects a record by "
-      .. "replying with the reason as a JSON string",
+    doc = "keep the program running, and wait for it to reply with one line for each record. To reject a record, the "
+      .. "program replies with the reason as a JSON string",
   },
   timeout = {
     type = "duration", default = "10s",
-    doc = "maximum time to wait for a reply when `answers` is set; after that, the program is restarted",
+    doc = "maximum time to wait for the program's reply when `answers` is set; after that time, the program is "
+      .. "restarted",
   },
 }
 

@@ -8,8 +8,8 @@ local M <const> = {}
 M.options = {
   url = {
     type = "string",
-    doc = "bucket URL, as s3://BUCKET/PREFIX with optional parameters such as endpoint= and region= after a '?' (the "
-      .. "syntax of `mycorrizal run --store`)",
+    doc = "bucket URL, as s3://BUCKET/PREFIX; it can end with parameters, as in "
+      .. "s3://BUCKET/PREFIX?endpoint=URL&region=REGION",
   },
   bucket = { type = "string", doc = "bucket name, as an alternative to `url`" },
   endpoint = {
@@ -23,7 +23,8 @@ M.options = {
   ca = { type = "string", doc = "file of CA certificates to trust (default: the system's CA certificates)" },
   profile = {
     type = "string",
-    doc = "profile in ~/.aws/credentials (default: the standard AWS credential lookup, unless access_key is set)",
+    doc = "name of the profile to use from ~/.aws/credentials (default: the standard AWS credential lookup, unless "
+      .. "access_key is set)",
   },
   access_key = { type = "string", doc = "access key ID" },
   secret_key = {

@@ -20,8 +20,8 @@ source.options = {
   every = { type = "duration", default = "1m", doc = "interval between checks for new objects" },
   late = {
     type = "duration", default = "24h",
-    doc = "how far back to check for objects that appear late because their upload was slow. Each object in this "
-      .. "period adds 16 bytes to the workflow's stored position",
+    doc = "how far back in time to look for objects that appear late because their upload was slow. The workflow "
+      .. "remembers each object from this period, which takes 16 bytes per object",
   },
   sheet = { type = "string", doc = "name of the Excel worksheet to read (default: the first visible sheet)" },
   record_max = {
@@ -43,15 +43,18 @@ destination.options = {
   },
   template = {
     type = "boolean",
-    doc = "replace any other {name} in `path` with the record's field of that name, and {name:%Y-%m-%d} with a time "
-      .. "field in UTC (default: false)",
+    doc = "allow record fields in `path`: {name} is replaced with the field of that name, and {name:%Y-%m-%d} with a "
+      .. "time field formatted in UTC (default: false)",
   },
   max_open = {
     type = "integer", default = 256, min = 1, max = 10000,
-    doc = "with `template`, number of unfinished objects above which they are all completed",
+    doc = "maximum number of objects that are written at the same time when `template` is set; above this number, all "
+      .. "open objects are completed",
   },
   guard_formulas = encoding.GUARD_OPTION,
-  columns = { type = "list", doc = "columns of CSV output (default: the fields of each object's first record)" },
+  columns = {
+    type = "list", doc = "columns to write in CSV output (default: the fields of the first record in each object)",
+  },
   separator = { type = "string", default = ",", doc = "column separator for CSV output" },
   size = {
     type = "size", default = 64 << 20, doc = "size at which the current object is completed and a new one starts",

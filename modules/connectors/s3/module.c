@@ -108,7 +108,8 @@ static int add_to_body(lua_State *L)
     size_t size, room = body->bytes.size_max - body->bytes.size;
     const char *text = luaL_checklstring(L, 2, &size);
     lua_Integer from = luaL_checkinteger(L, 3);
-    luaL_argcheck(L, from >= 1 && (size_t)from <= size + 1, 3, "position out of range");
+    luaL_argcheck(L, from >= 1 && (size_t)from <= size + 1, 3,
+        "the start position is outside the string to upload");
     size_t more = size - (size_t)from + 1;
     if (more > room) more = room;
     myco_buf_bytes(&body->bytes, text + from - 1, more);

@@ -8,9 +8,11 @@ local outboxes <const> = require "mycorrizal.connector.outbox"
 local OPTIONS <const> = {
   septum = {
     type = "string", required = true,
-    doc = "name of the septum (key-value bucket) to write to; a missing septum is created as a durable one",
+    doc = "name of the septum (key-value bucket) to write to; if it does not exist, it is created as a durable septum",
   },
-  key = { type = "string", required = true, doc = "field that contains the key" },
+  key = {
+    type = "string", required = true, doc = "record field that contains the key under which the record is stored",
+  },
   prefix = { type = "string", default = "", doc = "prefix to add to each key" },
   as = items.OPTION,
   here = outboxes.HERE,

@@ -58,8 +58,8 @@ function M.before(a, b) return a.number < b.number end
 
 local function on_event(self, event)
   if event.kind == "resync" then
-    self.context.log("warn", "the workflow fell too far behind to follow the septum's changes; reading all values "
-      .. "again")
+    self.context.log("warn", "the workflow fell too far behind to follow the changes of the septum (key-value bucket); "
+      .. "reading all values again")
     self.is_behind = true
   elseif event.kind == "end" then
     self.trouble = { message = event.message, code = event.code }
@@ -86,7 +86,8 @@ function M.open(options, context)
   if not septum then return nil, message, code end
   -- The stream may have been created after the publisher's permissions were checked for a septum of this name.
   if listing.is_stream(context.node, options.septum) then
-    return nil, ("%s is a stream, not a septum: read it with the connector `stream`"):format(options.septum), "EINVAL"
+    return nil, ("%s is a stream, not a septum (key-value bucket): read it with the connector `stream`")
+      :format(options.septum), "EINVAL"
   end
   local before <const> = context.positions[PART] or {}
   local self = {

@@ -36,7 +36,7 @@ end
 
 return {
   name = "stdin", title = "Standard input", kind = "source", near = "program",
-  doc = "Reads records from standard input, as in: … | mycorrizal workflow run FILE.",
+  doc = "Reads records from standard input, as in: cat data.jsonl | mycorrizal workflow run FILE.",
   options = form.options,
   forgets = "standard input cannot be read again",
   open = open,

@@ -198,7 +198,8 @@ function M.settled(self, part, position)
 end
 
 function M.leaves(self)
-  local sentence = "the workflow's read position in the stream %s. To remove it, run: pulse stream forget %s '%s'"
+  local sentence = "the workflow's read position remains stored in the stream %s. To remove it, run: pulse stream "
+    .. "forget %s '%s'"
   return sentence:format(self.options.stream, self.options.stream, self.reader)
 end
 

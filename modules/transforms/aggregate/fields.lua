@@ -13,7 +13,9 @@ end
 
 local function read_summand(value)
   local summand = decimal.read(digits_of(value))
-  if not summand then return nil, ("%s is not a number that can be summed"):format(value) end
+  if not summand then
+    return nil, ("cannot add the value %s to the sum: it is not a number that can be summed"):format(value)
+  end
   return { summand[1], summand[2], 1 }
 end
 

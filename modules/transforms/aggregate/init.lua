@@ -157,16 +157,17 @@ return {
     by = { type = "list", doc = "fields to group by" },
     every = {
       type = "duration", default = 0,
-      doc = "length of each time window; with 0, the whole input is one window, so the input must be finite",
+      doc = "length of each time window; 0 aggregates the whole input as one window, which requires an input that ends",
     },
     time = { type = "string", doc = "field that contains the record's timestamp (default: the time of arrival)" },
     late = {
       type = "duration", default = "5s",
-      doc = "how long a window stays open for late records, measured by the records' timestamps",
+      doc = "how long a time window stays open after its end to accept late records, measured by the records' "
+        .. "timestamps",
     },
     groups = {
       type = "integer", min = 1, max = 50000, default = 10000,
-      doc = "maximum number of groups that can be open at the same time",
+      doc = "maximum number of groups that are aggregated in memory at the same time",
     },
   },
   check = function(options) return select(2, fields.read(options.fields)) end,

@@ -67,7 +67,8 @@ end
 local function add(self, time, by, values)
   local start = self.every_ms > 0 and time // self.every_ms * self.every_ms or 0
   if self.every_ms > 0 and start + self.every_ms <= self.closed_ms then
-    return ("the record arrived after the window starting at %s was closed: increase `late` to wait longer")
+    return ("the record arrived after the window starting at %s was closed: increase `late` to wait longer for delayed "
+      .. "records")
       :format(text.show_time(start))
   end
   local partials = {}
@@ -98,7 +99,7 @@ function Windows:add_rows(batch, now_ms, first)
   for _, row in ipairs(rows) do
     local time = now_ms ---@type integer|false|nil
     if options.time then time = times[row] and text.read_time(times[row]) end
-    local reason = ("%s: %s is not a valid time"):format(options.time, times[row] or "null")
+    local reason = ("field %s: %s is not a valid time"):format(options.time, times[row] or "null")
     if time then
       local by, values = {}, {}
       for i, column in ipairs(columns) do by[i] = column[row] or "null" end

@@ -5,7 +5,8 @@ return {
   options = {
     reads = { type = "list", required = true, doc = "fields to pass to the function, in argument order" },
     writes = {
-      type = "list", required = true, doc = "fields that receive the return values, in order; nil removes a field",
+      type = "list", required = true,
+      doc = "fields in which to store the function's return values, in order; a nil return value removes its field",
     },
     call = {
       type = "function", required = true,

@@ -5,7 +5,7 @@ return {
     by = { type = "list", required = true, doc = "fields to compare" },
     within = {
       type = "integer", min = 1, max = 10000000, default = 10000,
-      doc = "number of distinct recent records to remember; each uses 32 bytes of memory",
+      doc = "number of recent distinct records to remember for detecting duplicates; each uses 32 bytes of memory",
     },
   },
   examples = {

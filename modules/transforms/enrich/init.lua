@@ -64,16 +64,19 @@ end
 
 return {
   name = "enrich",
-  doc = "Adds fields by looking up a value in a file, a septum or a database. Results are cached.",
+  doc = "Adds fields by looking up a value in a file, a septum (key-value bucket) or a database. Results are cached.",
   options = {
     by = { type = "string", required = true, doc = "field whose value is looked up" },
     from = {
       type = "table", is_source = true, required = true,
-      doc = 'lookup source, written like a source step, such as { "file", path = "users.csv" } or { "septum", septum '
-        .. '= "users" }',
+      doc = "where to look up values, written like a workflow's source step, such as { \"file\", path = \"users.csv\" "
+        .. '} or { "septum", septum = "users" }',
     },
-    key = { type = "string", doc = "field in the lookup table that must match the value (default: the field with the "
-      .. "name given in `by`)" },
+    key = {
+      type = "string",
+      doc = "field of the lookup source that is compared with the record's value (default: the same field name as in "
+      .. "`by`)",
+    },
     fields = { type = "list", doc = "fields to copy from the record that the lookup finds (default: all fields)" },
     into = {
       type = "string",

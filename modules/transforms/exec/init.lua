@@ -29,7 +29,8 @@ local function check_arrays(handle, wrong)
   local texts <const> = elements:sample(1, elements:count())
   for row, text in pairs(texts) do
     if text:find '^{"\\u0001records":' then
-      wrong[elements:origin(row).number] = "the reply is an array with an element that is not a JSON object"
+      wrong[elements:origin(row).number] = "the reply is an array with an element that is not a JSON object; the "
+        .. "program must reply with records"
     end
   end
 end
@@ -98,7 +99,7 @@ return {
     },
     timeout = {
       type = "duration", default = "10s",
-      doc = "maximum time to wait for a reply; after that, the program is restarted",
+      doc = "maximum time to wait for the program's reply; after that time, the program is restarted",
     },
     memory = { type = "size", default = "512MiB", min = 1 << 20, doc = "memory limit for the program" },
   },

@@ -8,8 +8,8 @@ return {
         .. "for two decimal places",
     },
     zone = {
-      type = "string", doc = "UTC offset in which to format times, such as +01:00 (default: the offset that each value "
-        .. "already has)",
+      type = "string",
+      doc = "UTC offset (time zone) in which to format times, such as +01:00 (default: each time keeps its own offset)",
     },
   },
   examples = {

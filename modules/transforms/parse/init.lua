@@ -14,13 +14,15 @@ return {
     keep = { type = "boolean", default = false, doc = "keep the original string in its field" },
     pattern = {
       type = "string",
-      doc = 'for as = "pattern", a regular expression with named groups, (?<name>…); for as = "time", a strftime() '
-        .. 'format such as %d/%m/%Y',
+      doc = 'pattern to parse with: a regular expression with named groups, (?<name>…), if as = "pattern", or a '
+        .. 'strftime() format such as %d/%m/%Y if as = "time"',
     },
-    columns = { type = "list", doc = 'for as = "csv", the column names, in order' },
-    separator = { type = "string", doc = 'for as = "csv", the separator between values (default: a comma)' },
-    zone = { type = "string", doc = 'for as = "time", the time zone to assume if the string does not include one, '
-      .. "such as +01:00 or UTC" },
+    columns = { type = "list", doc = 'column names, in order; used only if as = "csv"' },
+    separator = { type = "string", doc = 'separator between values; used only if as = "csv" (default: a comma)' },
+    zone = {
+      type = "string",
+      doc = 'time zone to assume if the string does not include one, such as +01:00 or UTC; used only if as = "time"',
+    },
     otherwise = {
       type = "string", choices = { "fail", "null", "keep" }, default = "fail",
       doc = "what to do with a string that cannot be parsed: fail the record, set the value to null, or keep it",

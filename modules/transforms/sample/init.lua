@@ -4,7 +4,11 @@ return {
     .. "after a restart.",
   options = {
     one_in = { type = "integer", min = 1, required = true, doc = "sampling ratio N: keep one in every N records" },
-    by = { type = "string", doc = "field to sample by; records with the same value are all kept or all dropped" },
+    by = {
+      type = "string",
+      doc = "field whose value decides whether a record is sampled; records with the same value are all kept or all "
+        .. "dropped",
+    },
   },
   examples = {
     {

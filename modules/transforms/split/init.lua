@@ -7,7 +7,8 @@ return {
     },
     into = { type = "string", doc = "field in which to store each element (default: the list's field)" },
     spread = {
-      type = "boolean", default = false, doc = "if an element is a map, add its entries as fields of the record",
+      type = "boolean", default = false,
+      doc = "if a list element is a map, add the map's entries as fields of the new record",
     },
   },
   examples = {

@@ -28,12 +28,14 @@ M.OPTION = {
 ---@field drains boolean it only writes what lies on its machine: nobody else has these parts
 
 -- As all databases read it that don't take backslashes for more than that.
-local function quote(text) return "'" .. text:gsub("'", "''") .. "'" end
+local function standard_literal(text) return "'" .. text:gsub("'", "''") .. "'" end
 
 ---@param context table
 ---@param home string? of the options
+---@param quote_text (fun(text: string): string)? Returns a string as an SQL literal (default: standard SQL).
 ---@return myco.workflow.kept.owner
-function M.owner(context, home)
+function M.owner(context, home, quote_text)
+  local quote <const> = quote_text or standard_literal
   local own = { quote(home or context.home or ""), quote(context.name), quote(context.edge or context.step) }
   return {
     epoch = context.epoch or 0, named = home ~= nil, drains = context.drains == true, key = table.concat(own, ", "),

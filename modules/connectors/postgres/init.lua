@@ -67,11 +67,16 @@ local function new_tables(handle)
   end)
 end
 
+-- This form does not depend on standard_conforming_strings, which a pooled session sets only after the server has
+-- parsed the first statements of a transaction.
+local function literal(text) return "E'" .. text:gsub("['\\]", "%0%0") .. "'" end
+
 local function open(options, context)
   local parameters, message, code = server.read(options, context)
   if not parameters then return nil, message, code end
   local handle = {
-    options = options, context = context, parameters = parameters, owner = kept.owner(context, options.home),
+    options = options, context = context, parameters = parameters,
+    owner = kept.owner(context, options.home, literal),
   }
   handle.tables = new_tables(handle)
   local done

@@ -45,7 +45,7 @@ local function connect(handle, wanted)
   local message, code
   handle.session, message, code = sessions.open(handle.parameters, handle.options.patience)
   if not handle.session then return nil, message, code end
-  local done, failed = handle.session:ask "set default_transaction_read_only = on"
+  local done, failed = handle.session:forbid_writes()
   if not done then return nil, trouble.explain(failed) end
   done, message, code = prepare(handle, wanted)
   if not done then close(handle) end

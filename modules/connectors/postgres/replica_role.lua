@@ -22,7 +22,7 @@ local ALLOW <const> = "the destination's triggers and foreign key checks run for
 function M.begin(session, options, log)
   if options.triggers then return "" end
   if session.is_replica == nil then
-    local rows = session:ask("set session_replication_role = replica; reset session_replication_role")
+    local rows = session:ask("set local session_replication_role = replica; select")
     session.is_replica = rows ~= nil
     if not rows and not session.closed then
       rows = session:ask("select quote_ident(current_user)")

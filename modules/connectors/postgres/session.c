@@ -318,6 +318,20 @@ static int server_version(lua_State *L)
     return 1;
 }
 
+/* pid(): the process ID that the server, or a pooler in front of it, announced at login. */
+static int backend_pid(lua_State *L)
+{
+    lua_pushinteger(L, PQbackendPID(check_session(L)->conn));
+    return 1;
+}
+
+/* is_idle(): whether the next statement starts a new transaction. */
+static int is_idle(lua_State *L)
+{
+    lua_pushboolean(L, PQtransactionStatus(check_session(L)->conn) == PQTRANS_IDLE);
+    return 1;
+}
+
 /* parse(text): the parameters that a URL, or "host=… dbname=…", has; nil, message. */
 static int parse(lua_State *L)
 {
@@ -360,8 +374,8 @@ void pg_open_session(lua_State *L)
         {"send", send_query}, {"flush", flush}, {"read", consume}, {"take", take},
         {"columns", describe_columns}, {"put", put}, {"put_end", put_end}, {"tell", tell},
         {"name", quote_name}, {"text", quote_text}, {"version", server_version},
-        {"close", close_session}, {"__gc", close_session}, {"__close", close_session},
-        {NULL, NULL}};
+        {"pid", backend_pid}, {"is_idle", is_idle}, {"close", close_session},
+        {"__gc", close_session}, {"__close", close_session}, {NULL, NULL}};
     luaL_newmetatable(L, SESSION);
     luaL_setfuncs(L, methods, 0);
     lua_pushvalue(L, -1);

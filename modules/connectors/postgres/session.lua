@@ -9,6 +9,9 @@
 --
 -- A call that was cut off (its task was cancelled, the server is silent) leaves a session that nobody can use: it is
 -- closed, and the server takes back what was not committed.
+--
+-- Behind a pooler such as PgBouncer, each transaction may run on another server connection, which other clients use
+-- too. A pooled session therefore sets nothing permanently: send() starts each transaction with SET LOCAL statements.
 
 local dns <const> = require "mycorrizal.io.dns"
 local loop <const> = require "mycorrizal.io.loop"
@@ -22,6 +25,9 @@ local M <const> = {}
 ---@field closed boolean
 ---@field lost boolean? the server went away, or was silent for too long
 ---@field is_replica boolean? the user may do changes as replicas do: replica_role.lua; nil: not known yet
+---@field is_pooled boolean? No state may outlive a transaction.
+---@field private local_settings string[] The SET LOCAL statements that start each transaction of a pooled session.
+---@field private unread integer The number of responses to those statements that answer() has yet to skip.
 ---@field private pq any
 ---@field private poll myco.io.poll
 ---@field private patience_ms number
@@ -36,8 +42,11 @@ local HOST_MS <const> = 10000 -- for each host of a URL to be reached
 -- the lock on its position until the server notices.
 local SETTINGS <const> = {
   TimeZone = "UTC", DateStyle = "ISO, YMD", IntervalStyle = "postgres", standard_conforming_strings = "on",
-  bytea_output = "hex", extra_float_digits = "1",
-  idle_in_transaction_session_timeout = "60s", lock_timeout = "30s", client_connection_check_interval = "5s",
+  bytea_output = "hex", extra_float_digits = "1", idle_in_transaction_session_timeout = "60s", lock_timeout = "30s",
+}
+-- These settings concern the server's socket. Behind a pooler, that socket is not connected to this client.
+local SOCKET_SETTINGS <const> = {
+  client_connection_check_interval = "5s",
   tcp_keepalives_idle = "10", tcp_keepalives_interval = "5", tcp_keepalives_count = "3", tcp_user_timeout = "30s",
 }
 
@@ -95,11 +104,21 @@ local function step_until_ready(self, ends_ms)
   return can, message
 end
 
-local function set_up(self, others)
+-- A pooler announces a process ID of its own, because the client has no fixed server process. A replication connection
+-- is never shared.
+local function set_up(self, others, is_replication)
+  local backend, unknown = self:ask "select pg_backend_pid()"
+  if not backend then return nil, trouble.explain(unknown) end
+  self.is_pooled = not is_replication and tonumber(backend[1][1]) ~= self.pq:pid()
+  if self.is_pooled then
+    for name, value in pairs(SETTINGS) do self:set(name, others and others[name] or value) end
+    return true
+  end
   local settings = {}
-  for name, value in pairs(SETTINGS) do
-    value = others and others[name] or value
-    settings[#settings + 1] = ("('%s', '%s')"):format(name, value)
+  for _, group in ipairs { SETTINGS, SOCKET_SETTINGS } do
+    for name, value in pairs(group) do
+      settings[#settings + 1] = ("('%s', '%s')"):format(name, others and others[name] or value)
+    end
   end
   local done, failed = self:ask(("select set_config(s.name, v.value, false) from (values %s) v(name, value) "
     .. "join pg_settings s on s.name = v.name"):format(table.concat(settings, ", ")))
@@ -125,15 +144,17 @@ function M.open(parameters, patience, settings)
   local pq
   pq, message = library.connect(given)
   if not pq then return nil, trouble.connecting(message) end
-  local self = setmetatable(
-    { pq = pq, poll = poll.open(pq:watch()), patience_ms = patience * 1000, closed = false }, Session)
+  local self = setmetatable({
+    pq = pq, poll = poll.open(pq:watch()), patience_ms = patience * 1000, closed = false, local_settings = {},
+    unread = 0,
+  }, Session)
   local done, is_open
   local _ <close> = setmetatable({}, { __close = function() -- also when the task is cancelled
     if not is_open then self:close() end
   end })
   done, message = step_until_ready(self, loop.now_ms() + HOST_MS * hosts + 1000)
   if not done then return nil, trouble.connecting(message) end
-  is_open, message, code = set_up(self, settings)
+  is_open, message, code = set_up(self, settings, parameters.replication ~= nil)
   if not is_open then return nil, message, code end
   return self
 end
@@ -177,6 +198,9 @@ end
 ---@return boolean sent false: the session is lost, and answer() says why
 function Session:send(sql)
   if not enter(self) then return false end
+  if self.is_pooled and self.pq:is_idle() then
+    sql, self.unread = table.concat(self.local_settings) .. sql, #self.local_settings
+  end
   local done, message = self.pq:send(sql)
   if done then done, message = flush(self) end
   self.busy = false
@@ -192,8 +216,12 @@ function Session:answer(keep)
   if self.why or not enter(self) then return lose(self, self.why) end
   while true do
     local kind, value = self.pq:take(keep)
+    while kind == "done" and self.unread > 0 do
+      self.unread = self.unread - 1
+      kind, value = self.pq:take(keep)
+    end
     if kind ~= false then
-      self.busy = false
+      self.busy, self.unread = false, 0
       if kind == "error" and not value.state then return lose(self, value.message) end
       return kind, value
     end
@@ -277,6 +305,25 @@ function Session:ask(sql)
   end
   if failed then return nil, failed end
   return rows
+end
+
+--- Changes a setting for all later transactions of this session, without affecting other clients of a pooler.
+---@param name string
+---@param value string
+---@return table|true|nil done
+---@return table? error
+function Session:set(name, value)
+  local assignment <const> = ("%s = %s; "):format(name, self:text(value))
+  if not self.is_pooled then return self:ask("set " .. assignment) end
+  table.insert(self.local_settings, "set local " .. assignment)
+  return true
+end
+
+--- Makes all later transactions of this session read-only.
+---@return table|true|nil done
+---@return table? error
+function Session:forbid_writes()
+  return self:set(self.is_pooled and "transaction_read_only" or "default_transaction_read_only", "on")
 end
 
 --- Whether the server is still there, as far as we heard.

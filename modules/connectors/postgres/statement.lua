@@ -26,15 +26,16 @@ local function names(session, group, prefix)
   return out
 end
 
---- Makes the table where rows of this target wait.
+--- Makes the table where rows of this target wait. In a pooled session, the table lasts for one transaction.
 ---@param session connectors.postgres.session
 ---@param target connectors.postgres.target
 ---@return string sql
 function M.prepare(session, target)
   local columns = {}
   for i, column in ipairs(target.columns) do columns[i] = session:name(column.name) end
-  return ([[drop table if exists %s; create temporary table %s on commit delete rows as select 0 as %s, %s from %s
-    with no data]]):format(target.waiting, target.waiting, NUMBER, table.concat(columns, ", "), target.sql)
+  return ([[drop table if exists %s; create temporary table %s on commit %s as select 0 as %s, %s from %s
+    with no data;]]):format(target.waiting, target.waiting, session.is_pooled and "drop" or "delete rows", NUMBER,
+    table.concat(columns, ", "), target.sql)
 end
 
 --- The COPY for the rows; nil: it takes none.

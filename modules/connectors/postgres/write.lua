@@ -22,6 +22,7 @@ local M <const> = {}
 ---@field batch myco.record.batch
 ---@field stops boolean? a row that fails ends it: a later one with its key would overtake it
 ---@field has_changes boolean?
+---@field staging string? The SQL that creates the temporary tables of a pooled session.
 ---@field replica fun(): string what a transaction begins with that has some
 ---@field keep (fun(failures: table[], key: string[]?): true?, string?, string?)? makes them durable
 
@@ -32,10 +33,21 @@ local M <const> = {}
 ---@return string? message
 ---@return string? code
 function M.prepare(session, target)
-  if #target.keys == 0 then return true end
+  if #target.keys == 0 or session.is_pooled then return true end
   local done, failed = session:ask(statements.prepare(session, target))
   if done then return true end
   return nil, trouble.explain(failed)
+end
+
+local function staging_sql(session, groups)
+  local parts, seen = {}, {}
+  for _, group in ipairs(session.is_pooled and groups or {}) do
+    local target <const> = group.part.target
+    if #target.keys > 0 and not seen[target.waiting] then
+      parts[#parts + 1], seen[target.waiting] = statements.prepare(session, target), true
+    end
+  end
+  return table.concat(parts)
 end
 
 -- ── At once ──
@@ -60,8 +72,9 @@ end
 -- begin, and who may write: then true, else what write() returns.
 local function begin(writer, at, more)
   local session = writer.session
-  session:send(("begin isolation level read committed; %s%s; %s"):format(
-    writer.has_changes and writer.replica() or "", positions.lock(session, writer.owner, at.part), more or ""))
+  session:send(("begin isolation level read committed; %s%s; %s%s"):format(
+    writer.has_changes and writer.replica() or "", positions.lock(session, writer.owner, at.part), writer.staging,
+    more or ""))
   local locked, failed = expect(session, "rows")
   if not locked then return nil, failed end
   core.fault "postgres.locked"
@@ -101,7 +114,10 @@ local function send_rows(writer, at, group, before, is_first)
   local done, failed, result = true, nil, nil
   if is_first then
     done, failed, result = begin(writer, at, copy)
-    if done and not copy then session:rest() end
+    if done and not copy then
+      failed = session:rest()
+      done = not failed
+    end
   elseif copy then
     session:send(before .. copy)
   end
@@ -187,7 +203,8 @@ end
 local function in_pieces(writer, at, groups, failures)
   local done, failed, result = begin(writer, at, "set constraints all immediate")
   if not done then return nil, failed, result end
-  writer.session:rest()
+  failed = writer.session:rest()
+  if failed then return nil, failed end
   local before = "savepoint piece; "
   for _, group in ipairs(groups) do
     before, failed = search(writer, group, failures, before)
@@ -203,6 +220,7 @@ local function try(writer, way, at, failures, in_order)
   if not groups then return nil, nil, { nil, refused, code } end
   table.move(refused, 1, #refused, 1, failures)
   writer.stops, writer.has_changes = groups.waits, groups.has_changes
+  writer.staging = staging_sql(writer.session, groups)
   return way(writer, at, groups, failures)
 end
 

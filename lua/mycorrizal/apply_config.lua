@@ -94,7 +94,7 @@ local function apply_policy(node, kind, declared)
   local present, failures = in_force(node, kind)
   if present and present.source == source then return true end
   if failures[source] then
-    return nil, "the policy was rolled back earlier and is not applied again. It failed "
+    return nil, "the policy was rolled back earlier and is not applied again. The policy failed "
       .. "with: " .. failures[source], "EPOLICY"
   end
   local ok, message, failed = policies.check(kind, found, source)

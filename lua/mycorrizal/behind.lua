@@ -73,7 +73,9 @@ function Behind:close()
   core.release(self.held)
   local refused = running.refused
   running.refused = nil
-  if refused then core.written(node.handle, refused, "the write-behind writer was closed") end
+  if refused then
+    core.written(node.handle, refused, "the write-behind writer was closed before the changes were written")
+  end
 end
 
 Behind.__close = Behind.close

@@ -133,7 +133,8 @@ function Cytoplasm:publish(subject, item, options)
   if not bytes then return nil, message, code end
   if options and (options.delay or options.at) then
     if options.reply or options.headers and next(options.headers) then
-      error("a delayed message does not support the option `reply` or `headers`; put that data into the message", 2)
+      error("a delayed message does not support the option `reply` or `headers`; put that information into the message "
+        .. "body instead", 2)
     end
     return self:publish_later(subject, bytes, options)
   end

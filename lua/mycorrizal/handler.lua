@@ -20,7 +20,7 @@ end
 local function describe(reason)
   local ok <const>, message <const> = pcall(format_reason, reason)
   if not ok or not message then
-    return ("the handler failed with a %s as its error value, instead of a message"):format(type(reason))
+    return ("the handler failed with a %s as its error value, instead of a message string"):format(type(reason))
   end
   return (message:gsub("\0", "\\0"))
 end

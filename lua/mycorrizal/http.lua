@@ -316,7 +316,7 @@ local function settle(given)
   if not address then return nil, "listen: " .. message, code end
   if address.path then return nil, "listen: the address must be HOST:PORT, not a socket path", "EINVAL" end
   if not options.certificate ~= not options.key or options.clients and not options.key then
-    return nil, "TLS needs both a certificate and its key", "EINVAL"
+    return nil, "TLS needs both a certificate and its key: set both, or neither", "EINVAL"
   end
   return {
     host = address.host, port = address.port, certificate = options.certificate, key = options.key,

@@ -229,7 +229,7 @@ end
 ---@return string? message
 ---@return string? code
 function Hypha:call(name, ...)
-  return core.call(self.node.handle, name, lists.check("the arguments of call", { ... }))
+  return core.call(self.node.handle, name, lists.check("the arguments of hypha:call", { ... }))
 end
 
 --- Returns the names of the functions that the host program has registered.

@@ -162,7 +162,9 @@ function M.install(methods)
     for _, item in ipairs(list) do
       if item.id == id then return item.queue or item.subject end
     end
-    if #list >= LIST_MAX then return nil, "cannot look up the ID, because too many IDs start with " .. id, "EFULL" end
+    if #list >= LIST_MAX then
+      return nil, "cannot look up the delayed message by its ID, because too many IDs start with " .. id, "EFULL"
+    end
   end
 
   --- Creates a schedule that publishes on `subject` according to a cron expression: minute, hour, day, month, weekday

@@ -14,7 +14,8 @@ function M.problem(list)
     if math.type(key) == "integer" and key > 0 then
       count, last = count + 1, math.max(last, key)
     elseif key ~= "n" then
-      return ("the list has the key '%s'; use only the positions 1, 2, 3 and so on"):format(tostring(key))
+      return ("the list has the key '%s', but a list cannot have named keys; use only the positions 1, 2, 3 and so on")
+        :format(tostring(key))
     end
   end
   if last > count then

@@ -152,7 +152,7 @@ end
 
 -- What is wrong with what init.lua returned.
 local function check_module(module, name)
-  if type(module) ~= "table" then return "the file does not return a table" end
+  if type(module) ~= "table" then return "the module's file does not return a table" end
   for field in pairs(module) do
     if not FIELDS[field] then
       return ("unknown field '%s' (known: name, doc, options, start)"):format(tostring(field))
@@ -163,7 +163,7 @@ local function check_module(module, name)
   end
   if not is_text(module.doc) then return "the field 'doc' is missing" end
   if type(module.start) ~= "function" then return "the function 'start' is missing" end
-  if type(module.options or {}) ~= "table" then return "the field 'options' must be a table" end
+  if type(module.options or {}) ~= "table" then return "the module's field 'options' must be a table" end
   for option, described in pairs(module.options or {}) do
     local wrong = check_described(option, described)
     if wrong then return wrong end

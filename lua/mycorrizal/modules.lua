@@ -87,7 +87,9 @@ local function stop_handle(running)
   if not handle then return nil end
   local ok, stopped, _, code = pcall(task.deadline, STOP_LIMIT, handle.stop, handle)
   if not ok then core.report(("module %s failed to stop: %s"):format(running.name, stopped)) end
-  if code == "ETIMEDOUT" then core.report(("module %s did not stop in time"):format(running.name)) end
+  if code == "ETIMEDOUT" then
+    core.report(("module %s did not stop in time during its shutdown"):format(running.name))
+  end
   return ok and stopped or nil
 end
 

@@ -65,7 +65,9 @@ end
 function Node:ready(timeout)
   local left_ms = text.duration_ms(timeout or 30)
   while not core.ready(self.handle) do
-    if left_ms <= 0 then return nil, "the node is not ready", "ETIMEDOUT" end
+    if left_ms <= 0 then
+      return nil, "the node is not ready: it did not finish joining its cluster before the timeout", "ETIMEDOUT"
+    end
     task.sleep(READY_EVERY)
     left_ms = left_ms - READY_EVERY * 1000
   end

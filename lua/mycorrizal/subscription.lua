@@ -101,7 +101,8 @@ function M.new(node, subject, handler, options, wrap)
   check(options)
   local slow = options.slow and SLOW[options.slow]
   if options.slow and not slow then
-    error(("invalid value '%s' for slow: use block, drop_oldest, drop_newest or disconnect"):format(options.slow), 3)
+    error(("invalid value '%s' for the option `slow`: use block, drop_oldest, drop_newest or disconnect")
+      :format(options.slow), 3)
   end
   local subscription = setmetatable({
     subject = subject, handler = handler, on_gap = options.on_gap, queue = {}, first = 1, last = 0, missed = 0,

@@ -83,7 +83,7 @@ function M.parse_time(value, now_ms)
     if os.date("!%Y-%m-%d %H:%M:%S", ms // 1000) == ("%s-%s-%s %s:%s:%s"):format(year, month, day, hour, minute, second)
     then
       if ms < now_ms + 1000 then return ms end
-      return nil, ("%s is in the future"):format(value), "EINVAL"
+      return nil, ("the time %s is in the future"):format(value), "EINVAL"
     end
   end
   return nil, ("'%s' is not a valid time: use a UTC time such as 2026-12-24T10:00:00Z, or an age such as 90m")

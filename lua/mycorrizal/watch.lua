@@ -111,7 +111,7 @@ function Watch:version()
   local token, message, code = self:token()
   if not token then return nil, message, code end
   if #token ~= TOKEN:packsize() then
-    return nil, "watch:version() requires a septum with only one hypha (shard)", "EINVAL"
+    return nil, "watch:version() requires a septum (key-value bucket) with only one hypha (shard)", "EINVAL"
   end
   return (select(5, TOKEN:unpack(token)))
 end

@@ -165,7 +165,7 @@ local function conclude(job, ok, reason)
   local _, message, code
   if ok then _, message, code = report(job, "done", {}) else _, message, code = job:fail(reason) end
   if code and code ~= "ENOTFOUND" and code ~= "EFENCED" then
-    core.report(("%s: cannot record the result, so the job will run again: %s"):format(job, message))
+    core.report(("%s: cannot record the job's result, so the job will run again: %s"):format(job, message))
   end
 end
 

@@ -12,8 +12,8 @@ local BYTES <const>, EVENTS <const> = "application/octet-stream", "text/event-st
 local READING <const> = { body = "4KiB", patience = "70s" } -- it may wait for a change
 local WRITING <const> = { body = "8MiB", patience = "70s" }
 
-local WAIT <const> = "Long polling: waits up to this duration, such as 30s, until the data no longer matches the ETag "
-  .. "in If-None-Match."
+local WAIT <const> = "Long polling: waits up to this duration, such as 30s, for the data to change. A change means "
+  .. "that the data no longer has the ETag given in If-None-Match."
 local KNOWN <const> = "The ETag of an earlier response. The status is 304 if the data has not changed."
 local ONLY <const> = "The ETag of an earlier response. The request fails with 412 if the value has changed."
 local LAST <const> = "The ID of the last event received. The stream resumes after that event."
@@ -46,7 +46,8 @@ local function for_values(node)
       who = "user", limits = READING, headers = { ["If-None-Match"] = KNOWN }, query = {
         prefix = "The key prefix (default: all keys).",
         limit = "The maximum number of keys to return, up to 1000 (default: 100).",
-        after = "The `next` cursor of the previous page.", keys = "Set to true to return keys without their values.",
+        after = "The cursor at which this page starts: the value of `next` in the previous response.",
+          keys = "Set to true to return keys without their values.",
         wait = WAIT,
       },
     },
@@ -65,7 +66,10 @@ function M.routes(node)
         return changes.answer(node, listeners, who, request)
       end,
       who = "user", gives = EVENTS, headers = { ["Last-Event-ID"] = LAST },
-      query = { prefix = "The key prefix (default: all keys).", after = "An alternative to the Last-Event-ID header." },
+      query = {
+        prefix = "The key prefix (default: all keys).", after = "The ID of the last event received, after which the "
+          .. "stream resumes. It is an alternative to the Last-Event-ID header.",
+      },
     },
     {
       "POST", "/subjects/*subject", "Publishes the request body as a message.", function(who, request)
@@ -86,7 +90,8 @@ function M.routes(node)
       query = { queue = "The queue group to join. Each message goes to one member of the group." },
     },
     {
-      "GET", "/streams/:stream/follow", "Streams the stored and new messages of a stream as server-sent events.",
+      "GET", "/streams/:stream/follow",
+        "Sends a stream's stored messages, and then its new messages, as server-sent events.",
       function(who, request)
         return follow.answer(node, listeners, who, request)
       end,

@@ -12,8 +12,8 @@ local M <const> = {}
 
 local DIGITS <const> = 32
 local ATTEMPTS_MAX <const> = 16
-local NO_MATCH <const> = "no ETag in If-Match is that of the current version: read the resource again and retry. A "
-  .. "weak ETag, which begins with W/, never matches"
+local NO_MATCH <const> = "no ETag in If-Match matches the resource's current version: read the resource again and "
+  .. "retry. A weak ETag, which begins with W/, never matches"
 
 --- The tag of an answer.
 ---@param body string

@@ -30,7 +30,8 @@ function M.fields(call)
     if not call[2]:find("[:*]" .. argument[1] .. "%f[^%w_]") then
       local is_text = argument.file or argument.definition or call.is_text
       fields[argument[1]] = {
-        doc = is_text and "A file, as one string: its name on the first line, then its content." or argument[1],
+        doc = is_text and "The file to upload, as a single string: the first line is the file's name, and the "
+          .. "remaining lines are its content." or argument[1],
         needed = not argument.optional, list = argument.rest and true or nil, choices = argument.values,
       }
     end

@@ -118,8 +118,8 @@ return {
     },
     advertise = {
       type = "string", default = "",
-      doc = "URL at which daemons can reach this node when their control node fails, or \"none\". (default: "
-        .. "public_url, or else the listen address)",
+      doc = 'URL of this node that daemons use for failover if their current control node fails. Use "none" to exclude '
+        .. "this node. (default: public_url, or else the listen address)",
     },
     certificate = { type = "string", default = "", doc = "TLS certificate file (PEM). Without it, TLS is disabled." },
     key = { type = "string", default = "", doc = "TLS private key file (PEM)." },
@@ -137,16 +137,18 @@ return {
     },
     oidc_client_id = { type = "string", default = "", doc = "Client ID of the control plane at the provider." },
     oidc_client_secret = {
-      type = "string", default = "", doc = "File that contains the client secret. A public client has none.",
+      type = "string", default = "",
+      doc = "File that contains the client secret. Omit it for a public OpenID Connect client, which has no secret.",
     },
     oidc_roles = {
       type = "string", default = "",
-      doc = "GROUP=ROLE pairs, separated by commas. Only users who belong to one of these groups can use single "
-        .. "sign-on.",
+      doc = "Maps the identity provider's groups to roles, as comma-separated GROUP=ROLE pairs. Only users who belong "
+        .. "to one of these groups can use single sign-on.",
     },
     oidc_groups_claim = {
       type = "string", default = "groups",
-      doc = "Claim that lists a user's groups. Use dots for a nested claim, such as realm_access.roles.",
+      doc = "Name of the OpenID Connect claim that lists a user's groups. Use dots for a nested claim, such as "
+        .. "realm_access.roles.",
     },
     oidc_scopes = {
       type = "string", default = "openid profile email",

@@ -167,7 +167,7 @@ end
 function Values:del(who, request)
   return with(self, who, request, "del", function(septum, key)
     local done, message, code = write_if(request, septum, key, function(wanted)
-      if wanted == 0 then return nil, "If-None-Match: * cannot be used to delete a key", "EINVAL" end
+      if wanted == 0 then return nil, "the header If-None-Match: * cannot be used to delete a key", "EINVAL" end
       return septum:del(key, { if_version = wanted })
     end)
     if done == nil then return nil, message, code end

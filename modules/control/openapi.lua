@@ -11,7 +11,8 @@ local SAFE <const> = { GET = true }
 local BYTES <const> = "application/octet-stream"
 local BINARY <const> = { schema = { type = "string", format = "binary" } }
 local ETAG <const> = {
-  ETag = { description = "The ETag to send later in If-Match or If-None-Match.", schema = { type = "string" } },
+  ETag = { description = "The version identifier of this response. Send it in If-Match or If-None-Match to make a "
+    .. "later request conditional.", schema = { type = "string" } },
 }
 
 -- "/failed/records/*key" as OpenAPI writes it, and the names in it.
@@ -106,13 +107,14 @@ local function responses(route, has_etag)
   local found <const> = {
     ["200"] = success(route),
     default = {
-      description = "An error, in the problem details format.",
+      description = "An error, in the problem details format of RFC 9457.",
       content = { ["application/problem+json"] = { schema = { ["$ref"] = "#/components/schemas/Problem" } } },
     },
   }
   if has_etag then
     found["200"].headers = ETAG
-    found["304"] = { description = "The resource still has the ETag given in If-None-Match.", headers = ETAG }
+    found["304"] = { description = "Not modified: the resource still has the ETag given in If-None-Match.",
+      headers = ETAG }
   end
   return found
 end
@@ -203,7 +205,8 @@ function M.document(calls, routes, version)
     openapi = "3.1.0",
     info = {
       title = "Mycorrizal", version = version,
-      description = "The pulse commands, over HTTP. Each request runs with the permissions of the authenticated user.",
+      description = "This API provides the commands of the pulse command-line tool over HTTP. Each request runs with "
+        .. "the permissions of the authenticated user.",
     },
     servers = { { url = "/api/v1" } },
     security = { { token = {} }, { session = {} } },

@@ -19,14 +19,14 @@ local LIMIT <const>, LIMIT_MAX <const> = 100, 1000
 --- What each of them is, for the API's document.
 M.WORDS = {
   limit = "The maximum number of rows to return, from 1 to 1000 (default: 100).",
-  after = "The `next` cursor of the previous page.",
+  after = "The cursor at which this page starts: the value of `next` in the previous response.",
   q = "Selects the rows that contain all of these words.",
   only = "Selects the rows in which a field has one of the given values. Format: FIELD:VALUE,…",
   sort = "Sorts by this field. Use -FIELD for descending order.",
-  skip = "The number of rows to skip. With this parameter, the response also reports the total number of rows in "
-    .. "`found`.",
-  fields = "A comma-separated list of the fields to return.", count = "A field name. For each distinct value of that "
-    .. "field, the response gives the number of rows.",
+  skip = "The number of rows to skip. With this parameter, the response also has the field `found`, which is the total "
+    .. "number of matching rows.",
+  fields = "A comma-separated list of the fields to return.", count = "The name of a field to count rows by. The "
+    .. "response gives the number of rows for each distinct value of that field.",
   sum = "A comma-separated list of fields to sum over all matching rows.",
 }
 

@@ -126,7 +126,8 @@ local function for_daemons(node)
   }
   for _, kind in ipairs { "streams", "septa" } do
     routes[#routes + 1] = {
-      "POST", ("/daemons/:name/%s/*part"):format(kind), ("Writes a daemon's records to the cluster's %s."):format(kind),
+      "POST", ("/daemons/:name/%s/*part"):format(kind),
+        ("Accepts records that a daemon forwards, and writes them to one of the cluster's %s."):format(kind),
       function(request) return forward:serve(kind, request) end, who = "daemon", limits = { body = "5MiB" },
     }
   end

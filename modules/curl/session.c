@@ -121,7 +121,7 @@ static int fail(lua_State *L, const char *message, const char *code)
 static struct session *check_open(lua_State *L)
 {
     struct session *session = luaL_checkudata(L, 1, SESSION_TYPE);
-    luaL_argcheck(L, session->multi, 1, "the session is closed");
+    luaL_argcheck(L, session->multi, 1, "the libcurl session is closed");
     return session;
 }
 

@@ -17,10 +17,12 @@ return {
   options = {
     control = {
       type = "string", default = "",
-      doc = "comma-separated URLs, as https://HOST[:PORT], of nodes that run the control module",
+      doc = "comma-separated URLs of the control plane's nodes, each in the form https://HOST[:PORT]",
     },
     token = {
-      type = "string", default = "", doc = "invitation token from `pulse daemon invite`; it is needed only to join",
+      type = "string", default = "",
+      doc = "invitation token from `pulse daemon invite`; it is needed only the first time that the daemon joins the "
+        .. "control plane",
     },
     ca = {
       type = "string", default = "", doc = "file of CA certificates to trust (default: the system's CA certificates)",

@@ -22,7 +22,7 @@ static const char *check_signature(cjose_jws_t *token, const cjose_jwk_t *key)
         return "the provider's signing key is not a public key";
     if (type == CJOSE_JWK_KTY_RSA && cjose_jwk_get_keysize(key, &err) < RSA_BITS_MIN)
         return "the provider's RSA key is shorter than 2048 bits";
-    return cjose_jws_verify(token, key, &err) ? NULL : "the signature is wrong";
+    return cjose_jws_verify(token, key, &err) ? NULL : "the token's signature is wrong";
 }
 
 /* verify(compact JWS, JWK as JSON) returns true, or nil and the reason. */

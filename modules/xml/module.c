@@ -118,12 +118,12 @@ static int feed(lua_State *L)
     struct parser *parser = luaL_checkudata(L, 1, PARSER_TYPE);
     size_t size;
     const char *bytes = luaL_checklstring(L, 2, &size);
-    luaL_argcheck(L, parser->expat, 1, "the parser is closed");
+    luaL_argcheck(L, parser->expat, 1, "the XML parser is closed");
     luaL_argcheck(L, size <= INPUT_MAX, 2, "the XML parser accepts at most 1 MiB per call");
     myco_buf_clear(&parser->events);
     parser->bytes_since_tag += size;
     if (parser->bytes_since_tag > TOKEN_MAX)
-        parser->problem = "a tag or text is longer than 16 MiB";
+        parser->problem = "an XML tag or text is longer than 16 MiB";
     if (!parser->problem &&
         XML_Parse(parser->expat, bytes, (int)size, size == 0) != XML_STATUS_OK && !parser->problem)
         parser->problem = XML_ErrorString(XML_GetErrorCode(parser->expat));

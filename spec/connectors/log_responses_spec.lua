@@ -228,7 +228,7 @@ describe("the log destination", function()
   it("names the option that is wrong", function()
     for options, message in pairs {
       ['"loki", label_fields = { "k8s.app" }'] = 'as in label_fields = { app = "k8s.app" }',
-      ['"loki", labels = { "host" }'] = "To take values from the records, use label_fields",
+      ['"loki", labels = { "host" }'] = "from the records, use the option label_fields",
       ['"otlp", password = "x"'] = "user must be set too",
       ['"otlp", body_field = ""'] = "body_field must name a field",
       ['"elasticsearch", index = "a", token = "x", api_key = "y"'] = "several kinds of credentials",

@@ -77,7 +77,7 @@ describe("the workbook reader", function()
 
   it("names the cause if it cannot read a workbook", function()
     for name, cause in pairs {
-      doctype = "document type declaration", malformed = "not valid XML", ["missing-text"] = "text that is missing",
+      doctype = "document type declaration", malformed = "not valid XML", ["missing-text"] = "string that is missing",
       expanding = "limit of 200 times",
     } do
       assert.matches(cause, (select(2, read(name))))

@@ -75,7 +75,7 @@ describe("containers", function()
     assert.same({ "a", "b" }, line:remove(2, 9))
     assert.same({ "y" }, line:remove(-1, 9))
     assert.equal(0, line:count())
-    assert.matches("a list position must be 1, 2, … from the start", select(2, pcall(line.get, line, 0)), 1, true)
+    assert.matches("a list position must be an integer", select(2, pcall(line.get, line, 0)), 1, true)
   end)
 
   it("are sets", function()

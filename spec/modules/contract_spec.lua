@@ -80,7 +80,7 @@ describe("a module", function()
     end)
 
     for source, expected in pairs {
-      ["return 7"] = "the file does not return a table",
+      ["return 7"] = "the module's file does not return a table",
       ["return { name = 'other', doc = 'x', start = print }"] = "'other' does not match the directory name 'broken'",
       ["return { name = 'broken', start = print }"] = "the field 'doc' is missing",
       ["return { name = 'broken', doc = 'x' }"] = "the function 'start' is missing",

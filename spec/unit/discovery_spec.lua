@@ -30,7 +30,7 @@ describe("a discovery policy", function()
       ["os.exit()"] = "nil value",
       [policy_text("speed = 1")] = "unknown field 'speed'",
       [policy_text("options = { a = { type = 'integer', default = 1.5, doc = 'x' } }")] = "option 'a'",
-      [policy_text("serve = 1")] = "the field serve has the wrong type",
+      [policy_text("serve = 1")] = "field serve has the wrong type",
       ["return { kind = 'discovery', doc = 'd', discover = print or type }"] = "has no examples",
       [("-"):rep(70000)] = "longer than 64 KiB",
     }

@@ -48,7 +48,7 @@ describe("the kit for policies", function()
     assert.same({ "0 4 * * *", 1000, 1000000 }, { plan.cron, plan.bytes, plan.writes })
     local function why(options) return select(2, kit.load(path, options)) end
     assert.equal("persistence/scheduled has no option corn: did you mean cron?", why { corn = "" })
-    assert.matches("bytes=many is not a valid integer (upload before", why { bytes = "many" }, 1, true)
+    assert.matches("bytes=many is not a valid integer (back up before", why { bytes = "many" }, 1, true)
     local fixed = PATH:format("persistence", "every-second")
     assert.matches("has no options, so cron cannot be set", select(2, kit.load(fixed, { cron = "" })), 1, true)
   end)

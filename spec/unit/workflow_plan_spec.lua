@@ -123,8 +123,8 @@ return {
         { "drop", fields = { "_op" } },
         { "sqlite", path = "log.db", table = "log", failures = "keep" },
       }]]
-    local why <const> = "%s produces change records, which must be applied in order and cannot be skipped: remove the "
-      .. "`failures` option"
+    local why <const> = "%s produces change records (CDC), which must be applied in order and cannot be skipped: "
+      .. "remove the `failures` option"
     assert.same({
       "orders.lua:3: sqlite: " .. why:format "sqlite-changes", "orders.lua:5: sqlite-2: " .. why:format "filter",
     }, problems)

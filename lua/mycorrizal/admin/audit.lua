@@ -141,7 +141,7 @@ function Audit:add(who, request, allowed, outcome)
   local text = json.encode(entry)
   local hash = core.digest(text)
   if not self.file:add(hash .. " " .. text) then
-    return self.lost("audit entries arrive faster than the disk can write them")
+    return self.lost("audit entries arrive faster than the disk can write them, so some are lost")
   end
   self.chain:grew(entry.n, hash)
   self.node.cytoplasm:publish(M.SUBJECT, text)

@@ -187,7 +187,7 @@ function Chain:verify()
     count, last, ends = count + 1, hash, ends or hash == newest
   end)
   if not broken and not ends then
-    broken = ("the end of the audit log is missing: %d entries were written"):format(n)
+    broken = ("the end of the audit log is missing: %d entries were written, but the log has fewer"):format(n)
   end
   if broken then return nil, broken, "ECORRUPT" end
   return { entries = count, hash = last or FIRST }

@@ -125,7 +125,7 @@ function M.serve(context, request)
   local incoming <const>, reader <const> = intake.new(), frame.reader()
   context.on_feed(function(bytes)
     if incoming.size > frame.SIZE_MAX then
-      incoming:finish "the import client sent more than one frame without waiting for a reply"
+      incoming:finish "the import client sent more than one frame of data without waiting for a reply"
     end
     if not incoming.ended then incoming:put(bytes) end
   end)

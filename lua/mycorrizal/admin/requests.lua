@@ -142,7 +142,9 @@ end
 
 --- Hands an election over to the candidate `to`; answers once that is agreed on.
 function M.hand_over(context, request)
-  if type(request.name) ~= "string" then return nil, "invalid request: the name is missing", "EINVAL" end
+  if type(request.name) ~= "string" then
+    return nil, "invalid request: the name of the election or lock is missing", "EINVAL"
+  end
   local ok, message, code = context.node.nodosum:hand_over(
     request.name, tostring(request.to), { timeout = request.timeout })
   if not ok then return nil, message, code end
@@ -151,7 +153,9 @@ end
 
 --- Stands for an election until the request is cancelled or the client goes; {duty} at each change.
 function M.campaign(context, request)
-  if type(request.name) ~= "string" then return nil, "invalid request: the name is missing", "EINVAL" end
+  if type(request.name) ~= "string" then
+    return nil, "invalid request: the name of the election or lock is missing", "EINVAL"
+  end
   local options = request.priority and { priority = request.priority } or nil
   local election <close>, message, code = context.node.nodosum:campaign(request.name, {
     on_change = function(duty) context.tell({ duty = duty }) end,
@@ -163,7 +167,9 @@ end
 --- Takes a lock, or one of `permits`, and holds it until the request is cancelled or the client goes;
 --- {duty} once it is held.
 function M.lock(context, request)
-  if type(request.name) ~= "string" then return nil, "invalid request: the name is missing", "EINVAL" end
+  if type(request.name) ~= "string" then
+    return nil, "invalid request: the name of the election or lock is missing", "EINVAL"
+  end
   local lost
   local held <close>, message, code = context.node.nodosum:semaphore(
     request.name, math.tointeger(request.permits) or 1, { on_lost = function() if lost then lost() end end })

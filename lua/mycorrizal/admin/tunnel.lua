@@ -58,7 +58,7 @@ end
 local function receive(self, message)
   self.silent = 0
   if message.n ~= self.received + 1 then
-    return finish(self, "the admin connection that is relayed between the nodes lost a message")
+    return finish(self, "a message was lost on the admin connection that is relayed between two nodes")
   end
   self.received = message.n
   if type(message.bytes) == "string" then self.intake:put(message.bytes) end

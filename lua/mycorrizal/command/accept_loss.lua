@@ -59,17 +59,18 @@ local function accept_loss(context, args, flags)
   local seen
   seen, message, code = context.node.mycel:accept_loss(options)
   if not seen then return nil, message, code end
-  if #seen == 0 then return report(seen, "no hypha of " .. args.septum .. " is lost") end
+  if #seen == 0 then return report(seen, "no hypha (shard) of " .. args.septum .. " is lost") end
   if flags["dry-run"] then
     local unread = seen[1].store_error ~= "" and "; the backup cannot be read: " .. seen[1].store_error or ""
-    return report(seen, "nothing was changed. If you accept the loss, any writes that are missing on the node in the "
-      .. "NEW_PRIMARY column are discarded" .. unread)
+    return report(seen, "nothing was changed. If you accept the loss, the node in the NEW_PRIMARY column takes over "
+      .. "each shard, and writes that it does not have are discarded" .. unread)
   end
   options.look = false
   local done
   done, message, code = context.node.mycel:accept_loss(options)
   if not done then return nil, message, code end
-  return report(done, "any writes that were missing on the node in the NEW_PRIMARY column are now lost")
+  return report(done,
+    "the node in the NEW_PRIMARY column takes over each shard; any writes that it did not have are now lost")
 end
 
 ---@type myco.command[]
@@ -77,16 +78,17 @@ return {
   {
     name = "hypha accept-loss",
     summary = "Makes shards available again after their last replicas are lost.",
-    doc = "Use this command for hyphae (shards) whose in-sync replicas will never return. Of the shard's surviving "
-      .. "copies, the one with the newest data (the highest value in the column EPOCH/OFFSET) becomes the primary. If "
-      .. "the backup in the object store is more recent, the shard is loaded from the backup. If there is no remaining "
-      .. "copy and no backup, the shard starts empty. Run with --dry-run first.\nThe command is rejected while an "
-      .. "in-sync replica is running. If the replicas are unreachable but have not been removed or replaced, pass "
-      .. "--yes to confirm that they will not return. If the septum's durability level is 'object', --yes is not "
+    doc = "Use this command for hyphae (shards) whose up-to-date (in-sync) replicas are permanently lost. The "
+      .. "surviving copy with the newest data (the highest value in the column EPOCH/OFFSET) becomes the shard's "
+      .. "primary. If the backup in the object store is more recent, the shard is loaded from the backup. If there is "
+      .. "no remaining copy and no backup, the shard starts empty. Run with --dry-run first.\nThe command is rejected "
+      .. "while an in-sync replica is running. If the replicas are unreachable but have not been removed or replaced, "
+      .. "pass --yes to confirm that they will not return. If the septum's durability level is 'object', --yes is not "
       .. "needed, because the object store has every acknowledged write.",
     args = {
       { "septum" },
-      { "hypha", "Numbers of the hyphae (shards). Required unless you pass --all-lost.", optional = true, rest = true },
+      { "hypha", "Numbers of the hyphae (shards) to recover. Required unless you pass --all-lost.",
+        optional = true, rest = true },
     },
     run = accept_loss,
     flags = {

@@ -90,7 +90,8 @@ end
 local function remove(kind)
   return function(context, args, flags)
     if kind == "user" and not flags.yes and context.node.access:is_last(args.name) then
-      return nil, "this is the last user; without users, anyone on this machine has full access. Pass --yes to confirm",
+      return nil, "this is the last user; after it is removed, anyone on this machine has full access to the cluster. "
+        .. "Pass --yes to confirm",
         "EBUSY"
     end
     local version, message, code = context.node.access:set(kind, args.name, nil, nil, flags["if-version"])
@@ -169,7 +170,7 @@ return {
     flags = {
       json = JSON, ["if-version"] = IF_VERSION,
       role = { "ROLE,…", "Roles of the user. They replace the current roles.", names = "roles" },
-      secret = { false, "Issue a new credential, and end the sessions that used the old one." },
+      secret = { false, "Issue a new credential for the user, and end the sessions that used the old credential." },
       ["password-stdin"] = {
         false, "Read the user's password from standard input. The credential is then NAME:PASSWORD.",
         stdin = "password",
@@ -182,12 +183,15 @@ return {
     run = user_set,
   },
   { name = "user remove", summary = "Removes a user. The user's open sessions lose all permissions.",
-    doc = "Workflows that the removed user published stop if they use a stream or septum. Those workflows run "
-      .. "again once another user publishes them with `pulse workflow apply`.",
+    doc = "If a workflow that the removed user published uses a stream or septum (key-value bucket), the workflow "
+      .. "stops. It runs again once another user publishes it with `pulse workflow apply`.",
     args = { { "name", names = "users" } },
     flags = {
       json = JSON, ["if-version"] = IF_VERSION,
-      yes = { false, "Confirm removing the last user of a cluster that has no certificates." },
+      yes = {
+        false,
+          "Confirm the removal of the last user. In a cluster without certificates, this turns off access control.",
+      },
     },
     run = remove("user") },
   { name = "user open", summary = "Allows access without login. Use it after restoring a backup that has no users.",

@@ -153,7 +153,8 @@ end
 -- The backup of the septum is read once in full, so that a damaged backup never replaces live data.
 local function restore_septum(context, store, flags)
   if not store.own or flags.to or flags["to-key"] or flags["to-plain"] then
-    return nil, "restore: --septum reads the cluster's own store, and cannot be combined with --store or --to", "EINVAL"
+    return nil, "restore: --septum always restores from the cluster's own object store, and cannot be combined with "
+      .. "--store or --to", "EINVAL"
   end
   local status, out, complaints = run_beside(
     command_line({ "backup", "verify", "--json" }, store, flags, { "at", "septum" }))
@@ -182,7 +183,9 @@ local function restore(context, _, flags)
   local store, message, code = choose(context, flags)
   if not store then return nil, message, code end
   if flags.septum then return restore_septum(context, store, flags) end
-  if flags.as then return nil, "restore: --as needs --septum NAME", "EINVAL" end
+  if flags.as then
+    return nil, "restore: --as needs --septum NAME, which selects the septum to restore under the new name", "EINVAL"
+  end
   local safe, why, busy = is_safe(context, store, flags)
   if not safe then return nil, why, busy end
   local status, out, complaints = run_beside(
@@ -208,7 +211,8 @@ local function verify_claimed(context)
       :format(status and table.concat(complaints, "; ") or out), status and "EIO" or complaints
   end
   return nil, ("this cluster now owns the object store, but the backup in it is incomplete. Copy any missing objects "
-    .. "under t/ from the previous store, and keep that store until pulse backup verify succeeds:\n%s")
+    .. "under t/ (a key prefix) from the previous object store, and keep that store until pulse backup verify "
+    .. "succeeds:\n%s")
     :format(table.concat(complaints, "\n", 1, math.min(#complaints, LISTED_MAX))), "ECORRUPT"
 end
 
@@ -228,7 +232,7 @@ local function claim(context)
   end
   ok, message, code = verify_claimed(context)
   if not ok then return nil, message, code end
-  return { value = { claimed = true }, text = "this node's object store is now the cluster's store\n" }
+  return { value = { claimed = true }, text = "this node's object store is now the cluster's store for backups\n" }
 end
 
 local function release(context)
@@ -236,7 +240,7 @@ local function release(context)
   if not ok then return nil, message, code end
   return {
     value = { released = true },
-    text = "nodes may now join with any object store: restart them, then run pulse backup claim\n",
+    text = "nodes may now join with any object store: restart them with the new --store, then run pulse backup claim\n",
   }
 end
 
@@ -273,9 +277,9 @@ return {
     },
   },
   {
-    name = "backup claim", summary = "Makes the whole cluster back up to this node's object store.",
-    doc = "Use this command after another cluster has taken over the store, or to finish moving to a new store. This "
-      .. "cluster then uploads all its data again, and other clusters can no longer write to the store.",
+    name = "backup claim", summary = "Makes this node's object store the backup store of the whole cluster.",
+    doc = "Use this command to take the object store back from another cluster, or to finish moving to a new store. "
+      .. "This cluster then uploads all its data again, and other clusters can no longer write to the store.",
     args = {}, flags = { json = { false, "Print JSON." } }, limit = 0, run = claim,
   },
   {
@@ -302,10 +306,12 @@ return {
       ["to-key"] = { "FILE",
         "Encryption keys for the copy that --to creates. (default: the keys of the original store)" },
       ["to-plain"] = { false, "Write the copy without encryption." },
-      ["skip-missing"] = { false, "If a septum's backup data has expired or is lost, restore the septum empty instead "
-        .. "of failing." },
-      septum = { "NAME", "Restore only this septum, into the running cluster." },
-      as = { "NAME", "New name for the septum that --septum restores. (default: its original name)" },
+      ["skip-missing"] = { false, "If the backup data of a septum (key-value bucket) has expired or is lost, restore "
+        .. "that septum without data instead of failing." },
+      septum = { "NAME", "Restore only this septum (key-value bucket), into the running cluster." },
+      as = {
+        "NAME", "Restore the septum (key-value bucket) given by --septum under this name. (default: its original name)",
+      },
       force = {
         false,
         "Restore even if a cluster is using the store, and block that cluster's writes. With --septum, replace the "

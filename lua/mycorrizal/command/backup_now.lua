@@ -4,7 +4,7 @@ local function backup_now(context, _, flags)
   local done, message, code = context.node.mycel:backup_now { full = flags.full }
   if not done then return nil, "backup failed: " .. message, code end
   local lines = {
-    ("backed up the state of %s: %d hyphae, %d objects, %d bytes\n"):format(
+    ("backed up the state of %s: %d hyphae (shards), %d objects, %d bytes\n"):format(
       os.date("!%Y-%m-%dT%H:%M:%S", done.time_ms // 1000) .. (".%03dZ"):format(done.time_ms % 1000),
       done.hyphae, done.objects, done.bytes),
   }

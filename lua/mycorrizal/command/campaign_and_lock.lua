@@ -198,7 +198,10 @@ the lock is lost, pulse terminates the command and fails.]],
     missing = "the lock was not acquired within --timeout",
     flags = {
       json = { false, "Print one JSON object per line." },
-      permits = { "N", "Number of concurrent holders, which makes the lock a semaphore. (default: 1)", integer = true },
+      permits = {
+        "N", "Number of clients that can hold the lock at the same time. More than 1 makes it a semaphore. (default: "
+          .. "1)", integer = true,
+      },
       ["for"] = { "TIME", "Release the lock after this duration.", duration = true },
       timeout = { "TIME", "Give up if the lock is not acquired within this duration.", duration = true },
     },

@@ -135,7 +135,7 @@ return {
     args = {}, flags = { json = JSON }, run = locks,
   },
   {
-    name = "hyphae", summary = "Lists the hyphae (shards) of all septa and the nodes that hold them.",
+    name = "hyphae", summary = "Lists the hyphae (shards) of all septa (buckets) and the nodes that hold them.",
     doc = "The command queries all nodes. The columns KEYS and BYTES come from the shard's primary. IN_SYNC lists the "
       .. "up-to-date replicas, and JOINING lists the replicas that are catching up. MOVING shows the nodes that are "
       .. "receiving a full copy of the shard, and their progress.",
@@ -146,7 +146,7 @@ return {
     client = hyphae, run = inspect("hyphae"),
   },
   {
-    name = "features", summary = "Lists this version's features, and whether each one is active.",
+    name = "features", summary = "Lists the cluster features of this version, and which are active.",
     doc = "A feature (a capability added in a new version) becomes active once every node runs a version that supports "
       .. "it. UNSUPPORTED_BY lists the nodes that run an older version without the feature.",
     args = {}, flags = { json = JSON }, run = inspect("features", { "feature", "active", "lacking", "doc" }, {
@@ -155,13 +155,15 @@ return {
   },
   {
     name = "remove", summary = "Removes a member from the cluster permanently.",
-    doc = "First run `pulse drain MEMBER` to move the node's data and its Raft vote to other nodes, then stop the "
-      .. "node. The removal is rejected while the node is running or holds the last copy of durable data. A removed "
-      .. "node cannot rejoin with its old data directory; the cluster remembers the last 1,024 removed IDs.",
+    doc = "First run `pulse drain MEMBER` to move the node's data and its role as a Raft voter to other nodes, then "
+      .. "stop the node. The removal is rejected while the node is running or holds the last copy of durable data. A "
+      .. "removed node cannot rejoin with its old data directory; the cluster remembers the last 1,024 removed IDs.",
     args = { { "member" } }, run = remove,
     flags = {
       json = JSON,
-      force = { false, "Remove the member even if it is running or holds the last copy of data, which is then lost." },
+      force = {
+        false, "Remove the member even if it is running or holds the last copy of some data. That data is then lost.",
+      },
     },
   },
   { name = "status", summary = "Shows the status of this node.", args = {}, flags = { json = JSON }, run = status },

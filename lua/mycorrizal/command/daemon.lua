@@ -193,8 +193,8 @@ end
 local function move(fleet, args, flags)
   local owner, message, code = fleet:move(args.name, args.daemon, flags.force)
   if not owner then return nil, message, code end
-  local note = owner.to and ("workflow %s will move to daemon %s as soon as daemon %s reports the workflow's "
-    .. "position\n"):format(
+  local note = owner.to and ("workflow %s will move to daemon %s as soon as daemon %s, which runs it now, reports the "
+    .. "workflow's position\n"):format(
     args.name, owner.to, owner.daemon) or ""
   return { value = { name = args.name, daemon = args.daemon, has_moved = owner.daemon == args.daemon }, text = note }
 end
@@ -289,7 +289,10 @@ return {
         .. "daemons on which it runs." },
       uses = { "N", "Number of machines that can use the token. (default: 1)", integer = true },
       ttl = { "DURATION", "Time for which the token is valid. (default: 1d)", duration = true },
-      ephemeral = { false, "Remove each daemon that uses the token after it has been offline for 10 minutes." },
+      ephemeral = {
+        false, "Make daemons that enrol with this token temporary: each is removed after it has been offline for 10 "
+          .. "minutes.",
+      },
     },
     run = with(invite),
   },
@@ -310,7 +313,7 @@ return {
     args = { { "name", names = "daemons" } }, missing = MISSING, run = with(relabel),
     flags = {
       json = JSON, set = { "KEY=VALUE,…", "Labels to add or change." }, unset = { "KEY,…", "Labels to remove." },
-      replace = { false, "Remove all labels that --set does not name." },
+      replace = { false, "Replace the daemon's labels: remove all labels that are not given with --set." },
     },
   },
   {

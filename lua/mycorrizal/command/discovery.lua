@@ -8,7 +8,9 @@ local function add_sources(lines, sources)
       lines[#lines + 1] = ("  last queried %.1f s ago, next query in %.1f s"):format(source.asked_s, source.next_s or 0)
     end
     if #source.found > 0 then lines[#lines + 1] = "  found " .. table.concat(source.found, " ") end
-    if source.error then lines[#lines + 1] = ("  error: %s (%d in a row)"):format(source.error, source.failures) end
+    if source.error then
+      lines[#lines + 1] = ("  error: %s (%d failures in a row)"):format(source.error, source.failures)
+    end
   end
 end
 

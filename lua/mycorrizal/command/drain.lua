@@ -69,7 +69,7 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "drain", summary = "Moves a running node's data and Raft vote to other nodes.",
+    name = "drain", summary = "Moves a running node's data and Raft voter role to other nodes.",
     doc = "The command prints its progress and returns when the node can be stopped. The drain continues if the "
       .. "command is interrupted, and lasts across restarts of the node until you run it with --undo.",
     args = { { "member" } }, run = drain, limit = 0,

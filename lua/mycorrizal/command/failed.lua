@@ -223,7 +223,7 @@ local MANY <const> = {
   json = JSON,
   all = {
     false,
-    "Select all failed records. To limit this to one workflow, pass the workflow's name as the argument.",
+    "Select all failed records. To select only those of one workflow, pass the workflow's name as the argument.",
   },
   step = STEP,
   reason = REASON,
@@ -264,7 +264,8 @@ return {
     doc = "The edited record is not processed again until you run `pulse failed retry`.",
     args = {
       { "key", "Key of the failed record, as shown by `pulse failed list`." },
-      { "record", "New content of the record. It must be in the same format as the source's input." },
+      { "record",
+        "New content of the record. Write it in the format that the workflow's source reads, such as JSON or CSV." },
     },
     flags = { json = JSON, daemon = DAEMON },
     missing = "the failed record does not exist", run = at("failed edit", edit),
@@ -275,8 +276,8 @@ return {
       .. "`pulse failed edit` to save the correction.",
     args = { { "key", "Key of the failed record, as shown by `pulse failed list`." } },
     flags = {
-      json = JSON, edit = { "RECORD", "Use this text as the test input instead of the stored record. It must be in the "
-        .. "same format as the source's input." },
+      json = JSON, edit = { "RECORD", "Use this text as the test input instead of the stored record. Write it in the "
+        .. "format that the workflow's source reads, such as JSON or CSV." },
       daemon = DAEMON,
     },
     missing = "the failed record does not exist", limit = 75, client = there.run("failed try", nil, 75),

@@ -2,8 +2,8 @@
 return {
   json = { false, "Print JSON." },
   ["if-version"] = {
-    "N", "Make the change only if the current version is N. Use 0 to make the change only if the target does not exist "
-      .. "yet.",
+    "N", "Make the change only if the item's current version is N. Use 0 to make the change only if the item does not "
+      .. "exist yet.",
     integer = true,
   },
   fence = {

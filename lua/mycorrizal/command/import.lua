@@ -34,7 +34,7 @@ local function result_of(outcome, follows)
   end
   if not lines[1] then lines[1] = "no database was copied\n" end
   if outcome.not_taken[1] then
-    lines[#lines + 1] = ("not imported: %d (listed above)\n"):format(#outcome.not_taken)
+    lines[#lines + 1] = ("not imported: %d (the keys and other items are listed above)\n"):format(#outcome.not_taken)
   end
   if outcome.is_written_to then
     lines[#lines + 1] = ("the source server is still receiving writes, which will not be imported: %s\n"):format(
@@ -82,7 +82,9 @@ return {
         false, "Allow importing into septa (buckets) that already contain keys. Existing keys that are not on the "
           .. "source server are deleted from the septum.",
       },
-      into = { "SEPTUM", "Destination septum, if the URL specifies a single database.", names = "septa" },
+      into = {
+        "SEPTUM", "Septum (key-value bucket) to import into. The URL must specify a single database.", names = "septa",
+      },
       ["password-file"] = { "FILE", "Read the server's password from this file." },
       ca = { "FILE", "CA certificates to trust. (default: the system's certificates)" },
     },

@@ -61,7 +61,8 @@ end
 return {
   {
     name = "hot", summary = "Lists the most frequently accessed keys.",
-    doc = "PER_SECOND is estimated by sampling one in 16 accesses over about the last ten seconds.",
+    doc = "The column PER_SECOND shows each key's accesses per second. It is estimated by sampling one in 16 accesses "
+      .. "over about the last ten seconds.",
     args = { { "septum", optional = true } },
     flags = { json = JSON, limit = { "N", "Maximum number of keys to list. (default: 20)", integer = true } },
     client = hot,

@@ -220,7 +220,8 @@ return {
     flags = {
       json = JSON, fence = FENCE,
       version = {
-        false, 'Print the version and a tab before the value. With --json, print "value", "version" and "expires_ms".',
+        false, "Print the key's version and a tab before the value. With --json, print the fields \"value\", "
+          .. '"version" and "expires_ms".',
       },
     },
     missing = "the key does not exist", run = get,
@@ -239,7 +240,7 @@ return {
           .. "expiry.",
         duration = true,
       },
-      ["keep-ttl"] = { false, "Keep the TTL of the existing key." },
+      ["keep-ttl"] = { false, "Keep the key's existing TTL (expiry time) instead of replacing it." },
       ["if-absent"] = { false, "Store the value only if the key does not exist." },
       ["if-version"] = { "V", "Make the change only if the key has this version.", integer = true },
       file = { "FILE", "Read the value from this file, or from stdin if FILE is -.", file = "value" },
@@ -257,7 +258,7 @@ return {
   },
   {
     name = "process",
-    summary = "Updates a key's value by running a Lua function on its primary node.",
+    summary = "Updates a key's value with a Lua function, on the node that holds it.",
     doc = [[
 The function runs on the primary node of the key's shard, and the command prints its result. Example:
   pulse process carts u:7 add_item '{"name": "tea", "price": 3}']],

@@ -40,6 +40,6 @@ return {
     name = "lease set", summary = "Sets the minimum lease duration of the running cluster.",
     doc = "A longer lease tolerates longer pauses of a node, but makes failover slower. The cluster uses a lease "
       .. "longer than the minimum when its network round-trip times require it.",
-    args = { { "duration", "Minimum lease, from 50ms to 60s." } }, flags = { json = JSON }, run = set,
+    args = { { "duration", "Minimum lease duration, from 50ms to 60s." } }, flags = { json = JSON }, run = set,
   },
 }

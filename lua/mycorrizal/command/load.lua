@@ -21,7 +21,9 @@ local function name_it(line)
     return "expected one record per line, but found a JSON array; convert it with: jq -c '.[]' FILE"
   end
   if line:find("^%s*[/#]") then return "JSON does not allow comments; remove this line" end
-  if line:find("}%s*\r%s*{") then return "the lines end with CR; convert the file with: tr '\\r' '\\n' < FILE" end
+  if line:find("}%s*\r%s*{") then
+    return "the lines end with CR (carriage return) instead of a newline; convert the file with: tr '\\r' '\\n' < FILE"
+  end
   if line:find("^%s*{%s*$") then
     return "expected one record per line, but found indented JSON; convert it with: jq -c . FILE"
   end

@@ -117,8 +117,8 @@ return {
   },
   {
     name = "voters", summary = "Shows the Raft group's leader and each member's replication progress.",
-    doc = "MATCH is the last log entry that was replicated to the member. The columns MATCH, LAG and LAST_SEEN come "
-      .. "from the leader, or from this node if the leader is unreachable.",
+    doc = "The column MATCH is the index of the last Raft log entry that was replicated to the member. The columns "
+      .. "MATCH, LAG and LAST_SEEN come from the leader, or from this node if the leader is unreachable.",
     args = {}, flags = { json = JSON }, client = voters,
   },
 }

@@ -162,8 +162,8 @@ local function wanted(context, args)
     return source, source and args.what or kind, code or kind
   end
   if args.from then return ask_for(context, args.what, args.to) end
-  return nil, ("policy diff %s: nothing to compare. Add a version number, or pass a policy file instead of "
-    .. "%s"):format(args.what, args.what),
+  return nil, ("policy diff %s: nothing to compare. Add a version number, or pass a policy file instead of the policy "
+    .. "kind %s"):format(args.what, args.what),
     "EINVAL"
 end
 
@@ -327,8 +327,8 @@ return {
   },
   {
     name = "policy history", summary = "Lists the last 16 versions of a policy, with author and reason.",
-    doc = "The first row is the active version. The cluster automatically rolls back a version that fails when it is "
-      .. "evaluated.",
+    doc = "The first row is the active version. The cluster automatically rolls back a version that fails with an "
+      .. "error when it runs.",
     args = { { "kind" } }, flags = { json = JSON }, missing = "the policy kind is unknown", run = history,
   },
   {
@@ -339,7 +339,7 @@ return {
     args = {
       { "what", "Path of a policy file, or a policy kind such as placement." },
       { "from", "Version to compare from.", optional = true },
-      { "to", "Second policy version to compare. Used only when the first argument is a policy kind, such as "
+      { "to", "Policy version to compare to. It can be given only when the first argument is a policy kind, such as "
         .. "placement.", optional = true },
     },
     flags = { json = JSON },
@@ -384,8 +384,8 @@ return {
   },
   {
     name = "policy rollback", summary = "Rolls a policy back to the previous version, or to a given one.",
-    doc = "Each rollback goes one version further back, ending at the built-in policy. A rollback is recorded as a new "
-      .. "version in the history.",
+    doc = "Repeat the command to go back one more version each time, until the built-in policy is active. A rollback "
+      .. "is recorded as a new version in the history.",
     args = { { "kind" } }, run = rollback,
     flags = {
       json = JSON, author = AUTHOR, reason = REASON, ["if-version"] = IF_VERSION,

@@ -73,7 +73,8 @@ end
 -- Messages as they come, until `count` came or the time is over.
 local function collect(context, args, flags)
   if flags.where then
-    return nil, "sub: --where is evaluated by the pulse client, and cannot be sent to a node", "EINVAL"
+    return nil,
+      "sub: --where is evaluated by the pulse client, so it cannot be used in a request that runs on a node", "EINVAL"
   end
   local counter <close> = flags.rates and rates.start(context.emit, flags.every) or nil
   local seen, enough = 0, nil
@@ -196,7 +197,7 @@ return {
   {
     name = "topics", summary = "Lists the subscribed subjects and the nodes that subscribe to them.",
     doc = "The columns WAITING and DROPPED count the queued and dropped messages of this node's own subscriptions. "
-      .. "WAITING and DROPPED grow when a subscriber is too slow.",
+      .. "Both numbers grow when a subscriber is too slow.",
     args = {},
     flags = { json = JSON, all = { false, "Include internal subjects, such as those that receive replies." } },
     run = topics,

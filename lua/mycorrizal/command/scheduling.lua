@@ -188,7 +188,7 @@ return {
     args = SCHEDULE, flags = { json = JSON }, missing = "the schedule does not exist", run = change_cron("resume"),
   },
   {
-    name = "cron fire", summary = "Publishes a schedule's message now, in addition to its scheduled times.",
+    name = "cron fire", summary = "Runs a cron schedule once now, in addition to its scheduled times.",
     args = SCHEDULE, flags = { json = JSON }, missing = "the schedule does not exist", run = change_cron("fire"),
   },
   {
@@ -226,8 +226,9 @@ return {
     flags = { json = JSON }, missing = "the job does not exist", run = cancel_job,
   },
   {
-    name = "jobs retry", summary = "Retries one dead job, or all dead jobs of a queue.",
-    args = { { "queue" }, { "id", "ID of the job. (default: all dead jobs)", optional = true } },
+    name = "jobs retry", summary = "Retries one or all of a queue's dead (permanently failed) jobs.",
+    args = { { "queue" }, { "id",
+      "ID of the job to retry. (default: all permanently failed jobs of the queue)", optional = true } },
     flags = { json = JSON }, missing = "the job does not exist",
     run = retry,
   },

@@ -117,12 +117,15 @@ local FLAGS <const> = {
   replicas = { "N", "Number of replicas in addition to the primary.", integer = true },
   ttl = { "TIME", "Default TTL of entries, such as 30s, 10m or 30d. (default: no expiry)", duration = true },
   hyphae = { "N", "Number of hyphae (shards).", integer = true },
-  level = { "memory|replicated|disk|object", "Durability level that a write must reach before it is acknowledged." },
+  level = {
+    "memory|replicated|disk|object", "Durability level: where a write must be stored before it is acknowledged.",
+  },
   idle = { "TIME", "Expire entries that are not read or written for this duration. (default: never)", duration = true },
   size = { "BYTES", "Maximum total size of the entries, such as 64MiB or 2GiB. (default: no limit)" },
   entries = { "N", "Maximum number of entries. (default: no limit)", integer = true },
   ["min-in-sync"] = {
-    "N", "Minimum number of in-sync copies that a write requires, including the primary. (default: 1)", integer = true,
+    "N", "Minimum number of up-to-date (in-sync) copies, including the primary, that a shard needs to accept writes. "
+      .. "(default: 1)", integer = true,
   },
   ["value-size"] = { "BYTES", "Maximum size of one value. (default: the node option value_size_max)" },
   spread = {
@@ -140,7 +143,7 @@ local FLAGS <const> = {
   near = { "BYTES", "Maximum size of each node's local read cache, which `--read near` enables. (default: 16MiB)" },
   compression = { "none|zstd", "Compression of values in memory, on disk and in the object store. (default: none)" },
   ["compression-min"] = { "BYTES", "Minimum size of a value to compress, with --compression zstd. (default: 1KiB)" },
-  types = { "no|yes", "Whether values can also be hashes, lists, sets and sorted sets. (default: no)" },
+  types = { "no|yes", "Whether values can also be Redis-style hashes, lists, sets and sorted sets. (default: no)" },
 }
 
 local function create(context, args, flags)
@@ -236,8 +239,8 @@ return {
   {
     name = "septum create",
     summary = "Creates a septum (key-value bucket).",
-    doc = "If a septum with the same name and kind exists, it is left unchanged.",
-    args = { { "name", "Name of the new septum." } }, flags = with_json(FLAGS), run = create,
+    doc = "If a septum (key-value bucket) with the same name and kind already exists, the command leaves it unchanged.",
+    args = { { "name", "Name of the new septum (key-value bucket)." } }, flags = with_json(FLAGS), run = create,
   },
   {
     name = "septum alter",

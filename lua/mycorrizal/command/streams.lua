@@ -174,8 +174,8 @@ local FLAGS <const> = {
   },
   size = { "BYTES", "Maximum total size of the retained messages. (default: 1GiB)" },
   memory = {
-    "BYTES", "Maximum size of the recent messages that stay on the nodes. Beyond that limit, the oldest messages move "
-      .. "to the object store. (default: no limit)",
+    "BYTES", "Maximum total size of the messages that the nodes store themselves. Above this size, the oldest messages "
+      .. "move to the object store. (default: no limit)",
   },
   messages = { "N", "Maximum number of retained messages. (default: no limit)", integer = true },
   replicas = { "N", "Number of replicas in addition to the primary. (default: 1)", integer = true },
@@ -183,7 +183,8 @@ local FLAGS <const> = {
   keep = { "unread", "Retain each message until all readers have read it. With this option, a full stream rejects new "
     .. "messages." },
   level = {
-    "replicated|disk|object", "Durability level that a message must reach before it is acknowledged. (default: disk)",
+    "replicated|disk|object",
+      "Durability level: where a message must be stored before it is acknowledged. (default: disk)",
   },
 }
 
@@ -267,7 +268,8 @@ return {
   {
     name = "stream trim", summary = "Deletes the messages before an offset, and prints the new first offset.",
     args = { { "stream" }, { "offset", "Offset of the first message to retain." } },
-    flags = { json = JSON, partition = { "N", "Partition to trim. (default: 0)", integer = true } }, run = trim,
+    flags = { json = JSON, partition = { "N",
+      "Partition from which to delete messages. (default: 0)", integer = true } }, run = trim,
   },
   {
     name = "stream forget", summary = "Deletes a stream's reader or consumer group, and its saved offset.",
@@ -284,7 +286,7 @@ return {
     args = { { "stream", optional = true } },
     flags = {
       json = JSON, follow = { false, "Print the lag every second, with the rates of new and acknowledged messages." },
-      timeout = { "TIME", "Stop --follow after this duration.", duration = true },
+      timeout = { "TIME", "With --follow, stop after this duration.", duration = true },
     },
     limit = 0, run = lag,
   },

@@ -12,8 +12,8 @@ end
 return {
   {
     name = "topology", summary = "Shows how this node is connected to each of the other nodes.",
-    doc = "The column PATH is 'direct' for a direct connection, 'hubs' if the node in the column VIA relays the "
-      .. "traffic, or 'none' if the node is unreachable. To see the traffic counters, run `pulse metrics`.",
+    doc = "The column PATH is 'direct' for a direct connection, 'hubs' if another node (shown in the column VIA) "
+      .. "relays the traffic, or 'none' if the node is unreachable. To see the traffic counters, run `pulse metrics`.",
     args = {}, flags = { json = { false, "Print JSON." } }, run = show,
   },
 }

@@ -118,7 +118,8 @@ return {
       .. "no message is delivered. All times are measured on the connected node, so clock differences do not affect "
       .. "them.",
     args = {
-      { "name", "Septum that holds KEY. Without KEY, a message subject.", names = "septa" },
+      { "name", "Name of the septum (key-value bucket) that holds KEY. If you omit KEY, the message subject to trace.",
+        names = "septa" },
       { "key", optional = true },
     },
     flags = {

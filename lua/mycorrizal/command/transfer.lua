@@ -27,7 +27,7 @@ local function connect_leader(context)
   local group, message, code = inspect(context.client, "voters")
   if not group then return nil, message, code end
   if not group.leader then
-    return nil, "the consensus group currently has no leader; retry after one is elected", "EUNAVAILABLE"
+    return nil, "the Raft consensus group currently has no leader; retry after one is elected", "EUNAVAILABLE"
   end
   for _, member in ipairs(inspect(context.client, "members") or {}) do
     if member.name == group.leader and (member.state == "alive" or member.self) then
@@ -96,8 +96,8 @@ The transfer is not permanent: the election policy may choose another leader whe
     args = {
       { "name", "Name of the election. To transfer the Raft leadership, pass the name "
         .. "'nodosum'.", names = "elections" },
-      { "node", "Node that becomes the leader. The node must be a candidate in the election. To become the Raft leader "
-        .. "(NAME is nodosum), it must be a voter." },
+      { "node", "Node that becomes the leader. It must be a candidate in the election or, for the Raft leadership, a "
+        .. "Raft voter." },
     },
     flags = {
       json = { false, "Print JSON." },

@@ -94,8 +94,8 @@ To get a resume token for the current position without waiting for changes, use 
       },
       tokens = {
         false,
-        "Also print tokens from which a later watch can resume, as lines of the form `token TOKEN`. With --tokens, the "
-          .. "command may exceed the --count limit by a few changes.",
+        "Also print resume tokens, as lines of the form `token TOKEN`. Pass one to --from to continue the watch later. "
+          .. "With this option, the command may print a few more changes than --count.",
       },
       count = { "N", "Exit after this many changes.", integer = true },
       timeout = { "TIME", "Exit after this duration.", duration = true },

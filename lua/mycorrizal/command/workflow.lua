@@ -198,8 +198,9 @@ end
 return {
   {
     name = "workflow list", summary = "Lists the workflows, where they run, and their progress.",
-    doc = "A workflow that runs on cluster nodes has one row per node. Any other workflow has a single row. "
-      .. "LAG is the input that has not been delivered yet, in records or bytes, depending on the source.",
+    doc = "A workflow that runs on cluster nodes has one row per node. A workflow that runs elsewhere, or is not "
+      .. "running, has a single row. The column LAG is the input that has not been delivered yet, in records or bytes, "
+      .. "depending on the source.",
     args = {}, client = list, run = list_here,
     flags = {
       json = JSON,
@@ -221,8 +222,8 @@ return {
   {
     name = "workflow restart", summary = "Restarts a workflow, optionally from another position.",
     doc = "The workflow resumes from its saved position, unless you pass --from. If you choose an earlier position, "
-      .. "the records after that position are delivered again. With `--from now`, all unread records are skipped. "
-      .. "To see the times to which you can rewind exactly, run `pulse workflow positions`.",
+      .. "the records after that position are delivered again. With `--from now`, all unread records are skipped. To "
+      .. "list the times of the saved positions, to which you can rewind exactly, run `pulse workflow positions`.",
     args = NAME, missing = MISSING, client = restart_if_so, run = there.or_daemons("workflow restart", restart),
     flags = {
       json = JSON, from = {

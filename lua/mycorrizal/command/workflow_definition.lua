@@ -197,8 +197,9 @@ return {
     run = connectors,
   },
   {
-    name = "workflow connections", summary = "Lists the named connections that nodes and daemons provide.",
-    doc = "Addresses and passwords stay on the machines that define them, and are not shown.", args = {},
+    name = "workflow connections", summary = "Lists the connections to external systems that workflows can use.",
+    doc = "The list does not show the connections' addresses and passwords, which stay on the nodes and daemons that "
+      .. "define them.", args = {},
     flags = { json = JSON, daemons = { false, "List only the named connections that daemons "
       .. "provide." } }, client = connections,
     run = connections_here,

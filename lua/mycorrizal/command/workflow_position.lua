@@ -72,7 +72,7 @@ return {
   {
     name = "workflow positions", summary = "Lists the read positions that a workflow has saved, newest first.",
     doc = "Use `pulse workflow restart --from TIME` to rewind to one of these positions. The list has every position "
-      .. "that was saved in the last few minutes, but only a selection of the older ones.",
+      .. "that was saved in the last few minutes, but only some of the older positions.",
     args = { { "name", names = "workflows" } }, missing = "the workflow does not exist",
     flags = { json = require("mycorrizal.command.flags").json, daemon = there.DAEMON },
     client = there.run "workflow positions", run = there.or_daemon("workflow positions", list),

@@ -179,7 +179,8 @@ return {
       .. "other daemons once it has run successfully on that daemon. See `pulse workflow rollouts`.",
     args = { { "path", "Workflow definition file, or a directory of them." } },
     flags = {
-      json = JSON, note = NOTE, prune = { false, "Remove published workflows that are not in PATH." },
+      json = JSON, note = NOTE, prune = { false,
+        "Remove the published workflows that the file or directory PATH does not contain." },
       ["dry-run"] = { false, "Show what would change, without changing anything." },
       ["if-version"] = IF_VERSION, to = FLAGS.first, ["at-once"] = FLAGS.at_once,
     },

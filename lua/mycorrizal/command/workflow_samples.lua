@@ -152,8 +152,8 @@ return {
       json = JSON, records = { "N", "Number of records to read from each source. (default: 10)", integer = true },
       daemon = there.DAEMON,
       given = {
-        "FILE", "Test records to use instead of the workflow's sources. On the command line, name a "
-          .. "JSON Lines file. In the HTTP API, pass an array of records.", lines = true,
+        "FILE", "Records to use as the test input instead of reading the workflow's sources. On the command line, name "
+          .. "a JSON Lines file. In the HTTP API, pass an array of records.", lines = true,
       },
     },
     missing = "the workflow does not exist", limit = 75, client = try_somewhere, run = try_here_or_there,

@@ -8,8 +8,8 @@ local M <const> = {}
 --- Whether a source is the daemon's own.
 M.HERE = {
   type = "boolean", default = false,
-  doc = "if the workflow runs on a daemon, use the daemon's local stream or septum (bucket) instead of the one in the "
-    .. "cluster",
+  doc = "set to true to use a stream or septum (key-value bucket) that is stored on the daemon that runs the workflow, "
+    .. "instead of one in the cluster",
 }
 
 --- Each side by which a workflow reads: its sources, and what its steps look up.

@@ -8,8 +8,8 @@ local M <const> = {}
 --- The option `follow_links`. A step that uses a connection has false, unless the connection sets it.
 M.OPTION = {
   type = "boolean", address = true,
-  doc = "follow symbolic links that lead out of the directory of `path` (default: false for a step that uses a "
-    .. "named connection, and for the documents destination; true for all other steps)",
+  doc = "allow symbolic links that point outside the directory of `path` (default: true, except in the `documents` "
+    .. "destination and in steps that use a named connection)",
 }
 
 ---@class myco.confinement

@@ -9,8 +9,8 @@ local M <const> = {}
 --- The option `template`. It is part of the address, so a step cannot change the meaning of its connection's address.
 M.OPTION = {
   type = "boolean", address = true,
-  doc = "replace {name} in the destination's address with the record's field of that name, and {name:%Y-%m-%d} with a "
-    .. "time field in UTC; write {{ and }} for literal braces (default: false)",
+  doc = "allow record fields in the destination's path or URL: {name} is replaced with the field of that name, and "
+    .. "{name:%Y-%m-%d} with a time field formatted in UTC; write {{ and }} for literal braces (default: false)",
 }
 
 local NAME_MAX <const> = 220 -- File systems allow 255 bytes. The rest is for the suffixes of rotated and hidden files.
@@ -175,9 +175,10 @@ end
 -- Parses what stands between two braces. `before` is the literal text so far.
 local function parse_field(inside, before, kind, engine)
   local name <const>, pattern <const> = inside:match "^%.?([^:]*):?(.*)$"
-  if name == "" then return nil, ("{%s} does not name a field"):format(inside) end
+  if name == "" then return nil, ("the placeholder {%s} does not name a field"):format(inside) end
   if kind == "url" and not before:find "^%a[%w+.-]*://[^/?#]+[/?]" then
-    return nil, ("{%s} is part of the URL's host or port. Fields are allowed only in the path and the query")
+    return nil,
+      ("the placeholder {%s} is part of the URL's host or port. Fields are allowed only in the path and the query")
       :format(inside)
   end
   local field <const> = { name = name, is_in_query = before:find("?", 1, true) ~= nil }
@@ -203,7 +204,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.compile(text, kind, engine, reserved)
-  assert(ESCAPES[kind], "unknown kind of template passed to compile()")
+  assert(ESCAPES[kind], "internal error: an unknown kind of template was passed to compile()")
   local pieces <const>, fields <const> = { "" }, {}
   local at = 1
   while at <= #text do

@@ -26,12 +26,13 @@ M.options = {
   quote = { type = "string", doc = "character that encloses CSV values (default: detected automatically)" },
   escape = {
     type = "string",
-    doc = "character that escapes a quote inside a quoted CSV value, for files that do not double the quote",
+    doc = "character that escapes a quote inside a quoted CSV value, for files that do not escape a quote by writing "
+      .. "it twice",
   },
   header = {
     type = "any",
-    doc = "number of the row that contains the column names, counted from 1; false if the table has no header, or "
-      .. "true if it has one (default: detected automatically)",
+    doc = "header row of a table: the number of the row that contains the column names (counted from 1), true if there "
+      .. "is a header row, or false if there is none (default: detected automatically)",
   },
   types = {
     type = "table",

@@ -56,7 +56,9 @@ local function check_options(options)
   } do
     if options[name] and not options[needed] then return ("`%s` needs the option `%s`"):format(name, needed) end
   end
-  if options.user and options.user:find ":" then return "`user` cannot contain a colon: set `password` too" end
+  if options.user and options.user:find ":" then
+    return "`user` cannot contain a colon: put the password in the option `password`"
+  end
   return options.token_url and select(2, http.parse_url(options.token_url))
 end
 

@@ -12,8 +12,8 @@ local EPOCH_DIGITS <const> = { [10] = true, [13] = true, [16] = true, [19] = tru
 --- The option `time_field`.
 M.TIME_OPTION = {
   type = "string",
-  doc = 'field that holds the time of the event, or "" to use the time of sending '
-    .. "(default: time, timestamp or @timestamp)",
+  doc = 'field that holds the time of the event; set it to "" to use the time at which the record is sent (default: '
+    .. "time, timestamp or @timestamp)",
 }
 
 local function nanoseconds(seconds, fraction)
@@ -76,7 +76,7 @@ function M.times(batch, field)
       if time then return time end
       if column[row] and field then
         return nil, ("the field %s is not an ISO 8601 time or a Unix time between 1970 and 2262: convert it with the "
-          .. "transform cast"):format(field)
+          .. "`cast` transform"):format(field)
       end
     end
   end
@@ -100,8 +100,8 @@ function M.labels(options, constants_option, fields_option)
   for name, value in pairs(options[constants_option] or {}) do
     if type(name) ~= "string" or type(value) == "table" or type(value) == "function" or not utf8.len(name)
       or not utf8.len(tostring(value)) then
-      return nil, constants_option, ('%s must map names to strings, as in { site = "berlin" }. To take values from '
-        .. "the records, use %s"):format(constants_option, fields_option)
+      return nil, constants_option, ('%s must map names to strings, as in { site = "berlin" }. To take values from the '
+        .. "records, use the option %s"):format(constants_option, fields_option)
     end
     by_name[name] = { name = name, value = tostring(value) }
   end

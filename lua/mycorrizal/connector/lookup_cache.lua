@@ -129,7 +129,7 @@ local function add(self, records, batch, size)
   end
   if size <= self.options.memory then return size end
   local sentence = "%s has more than %sB of records: increase the `memory` option, or look the records up in a "
-    .. "database or a septum"
+    .. "database or a septum (key-value bucket)"
   return nil, sentence:format(self.kind, text.show_count(self.options.memory, 1024)), "EINVAL"
 end
 

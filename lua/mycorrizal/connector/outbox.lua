@@ -29,8 +29,8 @@ M.BUFFER = {
 --- Whether the destination is the daemon's own.
 M.HERE = {
   type = "boolean", default = false,
-  doc = "if the workflow runs on a daemon, use the daemon's local stream or septum (bucket) instead of the one in the "
-    .. "cluster",
+  doc = "set to true to use a stream or septum (key-value bucket) that is stored on the daemon that runs the workflow, "
+    .. "instead of one in the cluster",
 }
 
 ---@class myco.daemon.outbox

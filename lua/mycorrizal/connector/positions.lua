@@ -15,9 +15,9 @@ local M <const> = {}
 
 M.OPTION = {
   type = "string",
-  doc = "fixed name under which the destination stores the workflow's position, so that the workflow can resume after "
-    .. "losing its data directory. If several instances use the same name, only the newest can write (default: each "
-    .. "data directory has its own name)",
+  doc = "name under which the destination stores the workflow's read position. Set it so that the workflow can resume "
+    .. "even if its data directory is lost. If several instances of the workflow use the same name, only the newest "
+    .. "can write (default: a name that is unique to the data directory)",
 }
 
 ---@class myco.workflow.kept.owner

@@ -6,8 +6,8 @@ local M <const> = {}
 
 M.OPTION = {
   type = "string", choices = { "table", "json" }, default = "table",
-  doc = "format of the records: 'table' for a Lua table, or 'json' for the unchanged line of JSON. In a Lua table, "
-    .. "null becomes nil, and a number that Lua cannot represent exactly becomes a string",
+  doc = "how each record is stored: 'table' stores it as a Lua table, and 'json' stores its JSON text unchanged. In a "
+    .. "Lua table, null becomes nil, and a number that Lua cannot represent exactly becomes a string",
 }
 
 --- The option `guard_formulas` of destinations that write CSV.

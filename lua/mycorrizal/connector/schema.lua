@@ -14,13 +14,13 @@ local CHANGES_MAX <const> = 100 -- of a table for one batch
 M.OPTIONS = {
   table = {
     type = "string", essential = true,
-    doc = "destination table; required, except for change records, which by default go to the table with the same "
-      .. "name as their source table",
+    doc = "table to write to. It is optional only for change records (CDC), which by default go to a table named like "
+      .. "their source table",
   },
   tables = {
     type = "table",
-    doc = 'map from source table names to destination table names for change records, such as { ["public.orders"] = '
-      .. '"sales.orders" }',
+    doc = "map from source table names to destination table names for change records (CDC), such as { "
+      .. '["public.orders"] = "sales.orders" }',
   },
   key = {
     type = "list",
@@ -35,8 +35,8 @@ M.OPTIONS = {
   failures = {
     type = "string", choices = { "wait", "keep" },
     doc = "what to do with a record that the table rejects. 'wait' pauses the workflow until you fix the table. 'keep' "
-      .. "sets the record aside as failed, along with later records that have the same key. CDC records always use "
-      .. "'wait' (default: 'wait' if there is a key, otherwise 'keep')",
+      .. "stores the record as a failed record and continues; later records with the same key are stored as failed "
+      .. "too. Change records (CDC) always use 'wait' (default: 'wait' if there is a key, otherwise 'keep')",
   },
   create = { type = "boolean", default = false, essential = true, doc = "create the table if it does not exist" },
   columns = {
@@ -100,8 +100,8 @@ function M.check(step)
   if step.options.failures ~= "keep" or not step.options.changes then return nil end
   for _, before in ipairs(step.after) do
     if gives_changes(before) then
-      return "failures", ("%s produces change records, which must be applied in order and cannot be skipped: remove "
-        .. "the `failures` option"):format(before.name)
+      return "failures", ("%s produces change records (CDC), which must be applied in order and cannot be skipped: "
+        .. "remove the `failures` option"):format(before.name)
     end
   end
 end
@@ -289,7 +289,8 @@ function Fit:take(batch, ...)
     end
     self.target = nil
   end
-  return nil, ("the records still do not fit table %s, although its columns were altered repeatedly")
+  return nil, ("the records still do not fit table %s, although its columns were altered repeatedly: check the table's "
+    .. "column types")
     :format(self.options.table), "EIO"
 end
 

@@ -41,8 +41,8 @@ local function tell(self, now_ms)
   local first = self.seen[1]
   local is_long = first ~= nil and first.open ~= nil and now_ms - first.since_ms > self.margin_ms + LONG_MS
   if is_long and not self.is_told then
-    self.log("warn", "a long-running transaction is open in the source database; newer rows are held back so that its "
-      .. "rows are not skipped")
+    self.log("warn", "a long-running transaction is open in the source database; newer rows are held back until it "
+      .. "ends, so that the rows it writes are not skipped")
   end
   self.is_told = is_long
 end

@@ -60,8 +60,9 @@ function M.look(self, query, options)
 end
 
 function M.place_of(place)
-  if math.type(place) ~= "integer" or place == 0 then error("a list position must be 1, 2, … from the start, or -1, "
-    .. "-2, … from the end", 3) end
+  if math.type(place) ~= "integer" or place == 0 then
+    error("a list position must be an integer: 1, 2, … counts from the start, and -1, -2, … counts from the end", 3)
+  end
   return place > 0 and place - 1 or place
 end
 

@@ -160,7 +160,7 @@ local function enrolment_sender(self) return function(request) return ask(self, 
 local function enrol_again(self, refusal)
   local ticket, message = identities.enrol_again(self.own, self.options.token, enrolment_sender(self))
   if not ticket then return nil, message and ("%s; enrolling again failed: %s"):format(refusal, message) or refusal end
-  core.note("daemon", "enrolled again with the invitation token")
+  core.note("daemon", "this daemon enrolled again with the control plane, using its invitation token")
   hang_up(self) -- The rejected ticket could not open a WebSocket.
   return true
 end

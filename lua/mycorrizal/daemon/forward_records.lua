@@ -89,7 +89,8 @@ local function ask(self, body)
   end
   if response.status ~= 200 then return nil, answer.detail or answer.title, answer.code end
   if self.is_met and answer.producer ~= self.producer then
-    return nil, "the daemon has enrolled again, so its position must be determined again", "ECONFLICT"
+    return nil, "the daemon has enrolled again, so it must ask the cluster again which forwarded records have arrived",
+      "ECONFLICT"
   end
   take(self, answer)
   return answer

@@ -70,7 +70,9 @@ local function check_policy(policy)
         .. "examples)"):format(
         tostring(field))
     end
-    if type(value) ~= FIELDS[field] then return ("the field %s has the wrong type (%s)"):format(field, type(value)) end
+    if type(value) ~= FIELDS[field] then
+      return ("the discovery policy's field %s has the wrong type (%s)"):format(field, type(value))
+    end
   end
   if policy.kind ~= "discovery" then
     return ("the policy is of kind '%s', not 'discovery'"):format(tostring(policy.kind))
@@ -107,7 +109,7 @@ end
 ---@return string? code
 function M.load(name, source)
   local function refuse(why) return nil, ("policy discovery/%s: %s"):format(name, why), "EPOLICY" end
-  if #source > SOURCE_MAX then return refuse("the source code is longer than 64 KiB") end
+  if #source > SOURCE_MAX then return refuse("the discovery policy's source code is longer than 64 KiB") end
   local chunk, message = load(source, "=" .. name, "t", new_globals())
   if not chunk then return refuse(message) end
   local ok, policy = pcall(chunk)
@@ -298,7 +300,7 @@ function M.check_answer(answer, own)
     if type(item) == "table" then address, id = item.address, item.id end
     local parsed = type(address) == "string" and stream.parse_address(address)
     if not parsed or parsed.path or parsed.port == 0 then
-      return nil, ("the discovery policy's result %d is not ADDRESS:PORT: %s"):format(i, tostring(address))
+      return nil, ("item %d in the discovery policy's result is not ADDRESS:PORT: %s"):format(i, tostring(address))
     end
     if id ~= own.id and not mine[address] and #out < FOUND_MAX then
       out[#out + 1] = address

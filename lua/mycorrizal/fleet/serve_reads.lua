@@ -32,7 +32,7 @@ end
 local function reached(stream, asked)
   if type(asked.reader) ~= "string" or not asked.reader:find(READER) or not is_count(asked.offset)
     or not is_count(asked.partition) then
-    return nil, "invalid progress report: the reader, partition or offset is missing or invalid", "EPROTO"
+    return nil, "invalid progress report from a daemon: the reader, partition or offset is missing or invalid", "EPROTO"
   end
   return stream:reached(asked.reader, asked.offset, asked.partition)
 end

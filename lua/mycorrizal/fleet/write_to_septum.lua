@@ -56,7 +56,8 @@ local function keep(self, key, record)
   end)
   if is_ours and done then return true end
   self.held[key] = nil
-  return nil, code and tostring(message) or "another control node now handles this daemon's forwarded records",
+  return nil, code and tostring(message) or "cannot accept the records: another control node now handles this daemon's "
+    .. "forwarded records",
     code or "EBUSY"
 end
 

@@ -73,8 +73,8 @@ local function look_at_databases(self)
     if open[number] then
       open[number].fields_expire, total = facts.fields_expire, total + facts.count
     else
-      leave_out(self, "database " .. number, "the redis module's `databases` option does not map this database to a "
-        .. "septum")
+      leave_out(self, "database " .. number,
+        "the redis module's `databases` option does not map this database to a septum (key-value bucket)")
     end
   end
   table.sort(self.databases, function(a, b) return a.number < b.number end)
@@ -173,7 +173,8 @@ local function run(self)
   if not heard then self.context.note("writes made during the import may be missed: " .. message) end
   if (source:info "memory".number_of_libraries or "0") ~= "0" then
     leave_out(self, "libraries of functions",
-      "only keys are imported, not function libraries; export those with FUNCTION LIST WITHCODE")
+      "only keys are imported, not function libraries; export the libraries with the Redis command FUNCTION LIST "
+        .. "WITHCODE")
   end
   self.context.note(("%d keys read"):format(copy_all(self)))
   if not heard then return outcome(self, nil) end

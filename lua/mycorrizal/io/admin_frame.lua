@@ -63,8 +63,8 @@ function Reader:next()
   local body = bytes:sub(5, self.wanted)
   self.chunks, self.size, self.wanted = { bytes:sub(self.wanted + 1) }, self.size - self.wanted, nil
   local message, stop = msgpack.unpack(body)
-  if type(message) ~= "table" then return nil, "invalid frame: the content is not a map", "EPROTO" end
-  if stop ~= #body + 1 then return nil, "invalid frame: unexpected data follows the map", "EPROTO" end
+  if type(message) ~= "table" then return nil, "invalid admin protocol frame: the content is not a map", "EPROTO" end
+  if stop ~= #body + 1 then return nil, "invalid admin protocol frame: unexpected data follows the map", "EPROTO" end
   return message
 end
 

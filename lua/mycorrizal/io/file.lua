@@ -236,7 +236,7 @@ function M.link_target(path) return (uv.fs_readlink(path)) end
 ---@return string? code
 function M.stat_open(descriptor)
   local found, message = uv.fs_fstat(descriptor)
-  if not found then return failure("cannot stat a file", message) end
+  if not found then return failure("cannot read the metadata of a file (fstat)", message) end
   return as_stat(found)
 end
 

@@ -57,7 +57,7 @@ Client.__index = Client
 function M.new(options)
   options = options or {}
   if options.key and not options.certificate then
-    return nil, "`key` is the key of a client certificate: set `certificate` too", "EINVAL"
+    return nil, "the option `key` is the private key of a client certificate: set `certificate` too", "EINVAL"
   end
   local curl <const>, message, code = native.load "curl"
   if not curl then return nil, message, code end

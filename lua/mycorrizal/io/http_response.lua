@@ -97,7 +97,7 @@ local function read_fields(self)
     elseif last and line:find "^[ \t]" then -- The previous header continues.
       fields[last] = trim(fields[last] .. " " .. trim(line))
     else
-      return invalid "a header has no name"
+      return invalid "a header line has no name"
     end
   end
 end
@@ -136,7 +136,7 @@ local function read_chunks(self)
     local line, message, code = read_line(self, CHUNK_LINE_MAX)
     if not line then return nil, message, code end
     local digits <const> = (line .. ";"):match "^0*(%x+)[ \t]*;"
-    if not digits then return invalid "a chunk has no size line" end
+    if not digits then return invalid "a chunk of the body has no size line" end
     local size <const> = tonumber(digits, 16)
     if #digits > 15 or size > left then return nil, TOO_LARGE, "ETOOBIG" end
     if size == 0 then
@@ -147,7 +147,7 @@ local function read_chunks(self)
     local chunk
     chunk, message, code = read_bytes(self, size + 2)
     if not chunk then return nil, message, code end
-    if chunk:sub(-2) ~= "\r\n" then return invalid "a chunk does not have its declared size" end
+    if chunk:sub(-2) ~= "\r\n" then return invalid "a chunk of the body does not have its declared size" end
     parts[#parts + 1], left = chunk:sub(1, size), left - size
   end
 end

@@ -39,8 +39,8 @@ local function open_part(zip, name)
   local size <const>, packed = zip:size(name)
   if not size then return corrupt("the workbook is corrupt: its part %s is missing", name) end
   if size > EXPANSION_FREE and size > packed * EXPANSION_MAX then
-    return corrupt("the workbook's part %s expands from %d to %d bytes, which exceeds the limit of %d times. Save the "
-      .. "sheet as CSV", name, packed, size, EXPANSION_MAX)
+    return corrupt("the workbook's part %s expands from %d to %d bytes, which exceeds the limit of %d times its "
+      .. "compressed size. Save the sheet as CSV", name, packed, size, EXPANSION_MAX)
   end
   local xml <const>, missing = native.load "xml"
   if not xml then return nil, missing, "ENOTSUP" end

@@ -122,7 +122,8 @@ local function end_cell(self, row)
   end
   local value <const>, kind = value_of(self)
   if value == false then
-    return ("the workbook is corrupt: a cell in row %d refers to a text that is missing"):format(row.number)
+    return ("the workbook is corrupt: a cell in row %d refers to a shared string that is missing from the file")
+      :format(row.number)
   end
   if not value and self.has_formula and self.cell.t ~= "str" and not self.has_warned then
     self.has_warned = true

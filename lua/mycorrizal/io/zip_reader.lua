@@ -71,7 +71,7 @@ function M.open(descriptor)
   local begin, size, code = find_directory(descriptor, stat.size)
   if not begin then return nil, size, code end
   if size < 0 or begin < 0 or size > DIRECTORY_MAX or begin > stat.size - size then
-    return corrupt "the directory of the ZIP archive is corrupt"
+    return corrupt "the directory of the ZIP archive (its list of files) is corrupt"
   end
   local directory, message
   directory, message, code = file.read(descriptor, size, begin)

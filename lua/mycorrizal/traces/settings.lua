@@ -38,7 +38,7 @@ M.OPTIONS = {
     type = "integer", default = 2048, doc = "maximum number of spans queued for export; further spans are dropped",
   },
   batch = { type = "integer", default = 512, doc = "maximum number of spans per export request" },
-  every = { type = "string", default = "5s", doc = "maximum time that a span waits for its batch to fill" },
+  every = { type = "string", default = "5s", doc = "maximum time to collect spans for a batch before exporting it" },
   timeout = { type = "string", default = "10s", doc = "maximum time to wait for the collector's response" },
   patience = { type = "string", default = "5m", doc = "how long to retry a batch before dropping it" },
 }

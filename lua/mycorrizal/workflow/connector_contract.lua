@@ -55,8 +55,8 @@ end
 ---@return string?
 function M.position_problem(part, position)
   if part ~= nil and position ~= nil then return nil end
-  return "the connector's read() returned a batch without its part and position: return the batch, the name of its "
-    .. 'part and a table, such as batch, "all", { offset = 42 }'
+  return "the connector's read() returned a batch without its part and position. Return three values: the batch, the "
+    .. 'name of the input part (such as a file) and a position table, as in: return batch, "all", { offset = 42 }'
 end
 
 return M

@@ -62,13 +62,19 @@ local function check_claims(claims, expected)
   if claims.iss ~= expected.issuer then return "the token is from another issuer" end
   if not is_for(claims, expected.client_id) then return "the token was issued to another client" end
   if claims.nonce ~= expected.nonce then return "the token belongs to another sign-in attempt" end
-  if type(claims.sub) ~= "string" or claims.sub == "" then return "the token has no subject" end
+  if type(claims.sub) ~= "string" or claims.sub == "" then
+    return "the token has no subject (the claim `sub`, which identifies the user)"
+  end
   local not_before <const> = claims.nbf or claims.iat
   if type(claims.exp) ~= "number" or type(claims.iat) ~= "number" or type(not_before) ~= "number" then
-    return "the token has no period of validity"
+    return "the token has no period of validity (the claims `exp` and `iat`)"
   end
-  if claims.exp + CLOCK_SKEW_S < expected.now_s then return "the token has expired: check the clocks" end
-  if not_before - CLOCK_SKEW_S > expected.now_s then return "the token is not valid yet: check the clocks" end
+  if claims.exp + CLOCK_SKEW_S < expected.now_s then
+    return "the token has expired: check the clocks of this node and the identity provider"
+  end
+  if not_before - CLOCK_SKEW_S > expected.now_s then
+    return "the token is not valid yet: check the clocks of this node and the identity provider"
+  end
   return nil
 end
 

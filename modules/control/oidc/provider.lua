@@ -112,7 +112,7 @@ local function add_user_info(self, metadata, access_token, claims)
     { Authorization = "Bearer " .. access_token })
   if not info then return nil, message, code end
   if info.sub ~= claims.sub then
-    return nil, "the identity provider's UserInfo response describes another user than its ID token", "EDENIED"
+    return nil, "the identity provider's UserInfo response describes another user than its ID token does", "EDENIED"
   end
   for name, value in pairs(claims) do info[name] = value end
   return info

@@ -20,7 +20,8 @@ function M.routes(oidc)
       "GET", "/session/oidc/callback", "Completes single sign-on, sets a session cookie, and redirects to the page.",
       oidc and function(request) return oidc:finish(request) end or not_configured, redirects = true,
       query = {
-        code = "The provider's authorization code.", state = "The value that identifies the sign-in attempt.",
+        code = "The provider's authorization code.", state = "The OAuth 2 state value, which identifies the sign-in "
+          .. "attempt.",
         iss = "The provider's issuer URL.", error = "The provider's error code, if it did not grant the sign-in.",
       },
     },

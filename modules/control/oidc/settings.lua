@@ -44,7 +44,7 @@ local function read_secret(path)
     return nil, "oidc_client_secret must name a readable file: " .. tostring(message):sub(#path + 3)
   end
   local secret <const> = (file:read "a" or ""):match "^%s*(%S.-)%s*$"
-  return secret, "the file of oidc_client_secret is empty: write the client secret into it"
+  return secret, "the file that oidc_client_secret names is empty: write the client secret into it"
 end
 
 local function mistake_in(options, proxy)

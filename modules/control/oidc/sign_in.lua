@@ -106,7 +106,8 @@ end
 local function authenticate(self, request, attempt)
   local query <const>, settings = request.query, self.settings
   if query.iss and query.iss ~= settings.issuer then
-    return nil, "the response came from another identity provider than oidc_issuer", "EDENIED"
+    return nil,
+      "the sign-in response came from another identity provider than the one in the option oidc_issuer", "EDENIED"
   end
   if query.error or not query.code then
     return nil, ("the identity provider did not grant the sign-in (%s)"):format(

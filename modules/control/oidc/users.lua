@@ -103,7 +103,8 @@ function M.admit(node, settings, claims, client)
   end
   if roles[1] then return name end
   return nil, ("the account %s has no role in this cluster, because %s: ask an administrator for access"):format(
-    name:sub(#"sso." + 1), M.groups_of(claims, settings.groups_claim) and "oidc_roles lists none of the user's groups"
+    name:sub(#"sso." + 1), M.groups_of(claims, settings.groups_claim) and "the option oidc_roles lists none of the "
+      .. "user's groups"
       or ("the identity provider sent no claim '%s'"):format(settings.groups_claim)), "EDENIED"
 end
 

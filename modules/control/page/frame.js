@@ -68,7 +68,7 @@ onConnection(() => {
   fill(
     trouble,
     h("strong", null, `Some data cannot be loaded: ${live.trouble}.`),
-    h("span", null, "This affects only the display. The page retries automatically."),
+    h("span", null, "This problem affects only the display, not the cluster. The page retries automatically."),
   );
   asking.hidden = isLost || !live.isSlow;
   asking.textContent = asking.hidden ? "" : `Waiting for ${me.node}…`;

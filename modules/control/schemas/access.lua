@@ -29,7 +29,7 @@ return {
       unreachable = "string[]: The nodes whose audit logs are missing because the nodes did not respond.",
     },
     AuditVerification = {
-      "The audit log's hash chain is intact.", entries = "integer",
+      "The result of a successful audit log verification: no entry was modified or removed.", entries = "integer",
       hash = "string?: The hash of the last entry in the audit log.",
     },
   },
@@ -60,8 +60,8 @@ return {
       "The role was created or changed.", name = "string", rights = "Text[]", version = "integer",
     },
     ["DELETE /roles/:name"] = "Removed",
-    ["GET /audit"] = "AuditEntry[]|ClusterAudit|AuditVerification: The audit log entries of the responding node. "
-      .. "With the parameter `all`, the entries of all nodes. "
-      .. "With `verify`, the result of checking the log's hash chain.",
+    ["GET /audit"] = "AuditEntry[]|ClusterAudit|AuditVerification: The audit log entries of the responding node. With "
+      .. "the parameter `all`, the response has the entries of all nodes. With `verify`, it has the result of checking "
+      .. "the log for tampering.",
   },
 }

@@ -10,7 +10,7 @@ local function member(doc, more)
     self = "boolean: True if this is the node that answered the request.",
     since_ms = "integer?: When the node entered its current membership state, in Unix milliseconds.",
     version = "string?",
-    features = "string[]?: The cluster features (capabilities added in new versions) that the node supports.",
+    features = "string[]?: The names of the version-dependent cluster features that the node supports.",
     labels = "map<string>?",
   }
   for name, field in pairs(more) do fields[name] = field end
@@ -23,7 +23,8 @@ return {
       "The state of the responding node.",
       id = "string", name = "string", cluster = "string", cluster_id = "string?", version = "string",
       ready = "boolean", failed = "boolean", slow = "boolean",
-      lease = "boolean: Whether the node holds its lease, the time-limited permission to serve requests.",
+      lease = "boolean: Whether the node currently holds a lease, which is the cluster's time-limited permission for "
+        .. "the node to serve requests.",
       leader = "string?: The node that is the Raft leader.", term = "integer", commit_index = "integer",
       applied_index = "integer",
       generation = "integer",
@@ -43,7 +44,8 @@ return {
       outbox = "string?: The stream or septum to which a daemon cannot forward records.",
     },
     Node = member("A member of the cluster.", {}),
-    Member = member("A member of the cluster, with the number of elections and shards that it is responsible for.", {
+    Member = member("A member of the cluster, with the number of elections that it leads and the number of shards that "
+      .. "it holds.", {
       since = "string?: How long the node has been in its current membership state.", lag = "number?",
       leads = "integer?: The number of elections that the node leads.", primaries = "integer?",
       copies = "integer?: The number of shard replicas on the node.",
@@ -65,7 +67,7 @@ return {
       primary = "string?",
       in_sync = "string[]: The nodes that have an up-to-date replica of the shard.",
       joining = "string[]: The nodes whose replicas of the shard are still catching up.",
-      moving = "any[]?: The transfers of the whole shard to another node that are in progress.",
+      moving = "any[]?: The transfers in progress that copy the whole shard to another node.",
       keys = "integer?", bytes = "integer?", offset = "integer?: The offset of the last record in the shard's log.",
       persisted = "integer?: The offset up to which the shard's log is backed up in the object store.",
       loading = "boolean?",
@@ -73,7 +75,8 @@ return {
     },
     Election = {
       "An election and its leader.",
-      subsystem = "string: The election's name.", leader = "string?", epoch = "integer: The leader's fencing token.",
+      subsystem = "string: The election's name.", leader = "string?", epoch = "integer: The leader's fencing token: a "
+        .. "number that increases with each new leader.",
       held_here = "boolean", candidates = "integer",
       standing = "string[]?: The names of the nodes that are candidates in the election.",
       reason = "string?: The reason for the election's last change of leader.", since_ms = "integer", since = "string?",
@@ -87,7 +90,7 @@ return {
       waiters = "string[]?",
     },
     Peer = {
-      "How the responding node reaches another node.",
+      "The network route from the responding node to another node.",
       name = "string", id = "string?", role = "string?", hub = "string?", standby = "string?", via = "string?",
       path = "string: The route to the other node: `direct`, `hubs` (relayed by hub nodes) or `none`.",
       wanted = "boolean?", invited = "boolean?",
@@ -106,7 +109,7 @@ return {
     Option = {
       "A configuration option of the responding node.",
       option = "string", value = "string?", default = "string?",
-      source = "string: Where the option's current value was set.",
+      source = "string: Where the option's current value was set, such as the command line or the configuration file.",
       doc = "string",
     },
     Metric = {

@@ -15,8 +15,8 @@ return {
     Removed = { "The object was removed.", removed = "string: The name of the removed object." },
     Deleted = { "The object was deleted.", deleted = "string: The name of the deleted object." },
     Retried = {
-      "The items were queued for another attempt.",
-      retried = "integer: The number of items that were queued for another attempt.",
+      "The failed jobs, messages or records were queued for another attempt.",
+      retried = "integer: The number of failed jobs, messages or records that were queued for another attempt.",
     },
   },
 }

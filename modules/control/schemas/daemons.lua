@@ -25,9 +25,10 @@ return {
       bytes = "integer", oldest_ms = "integer?",
       rate = "number", room = "integer: How many more bytes the daemon can queue for forwarding.",
       message = "Text?: The last error that occurred while forwarding the records.",
-      workflow = "string?: The workflow that most recently started to write to the outbox.",
-      is_blocked = "boolean?: True if the outbox has records, and forwarding has failed for longer than "
-        .. "`stalled_after`.",
+      workflow = "string?: The workflow that most recently started to write to this outbox (the daemon's queue of "
+        .. "records to forward).",
+      is_blocked = "boolean?: True if records are waiting to be forwarded, and forwarding has failed for longer than "
+        .. "the daemon's `stalled_after` setting.",
     },
     Invitation = {
       "An invitation that a new daemon can still use to enroll in the cluster.",
@@ -41,12 +42,12 @@ return {
     },
     Received = { "Confirms that the control plane received the daemon's request.", received = "boolean" },
     ForwardPosition = {
-      "The cluster's progress in receiving the numbered records that a daemon forwards.",
-      producer = "string: The daemon's producer ID. The cluster tracks record numbers per producer to discard "
-        .. "duplicates.",
+      "Reports which of a daemon's forwarded records the cluster has received, by sequence number.",
+      producer = "string: The ID under which the daemon numbers its forwarded records (its producer ID). The cluster "
+        .. "uses it to discard duplicates.",
       mark = "integer: The sequence number of the last record that the cluster received from the daemon.",
-      former_mark = "integer?: The sequence number of the last record received under the daemon's "
-        .. "previous producer ID.",
+      former_mark = "integer?: The sequence number of the last record that the cluster received from the daemon before "
+        .. "it enrolled again.",
       safe = "integer: The sequence number of the daemon's last record that is backed up in the object store.",
       credit = "integer: The maximum size of the next batch of records that the daemon may send, in bytes.",
       proof = "any?", incarnation = "integer?",
@@ -84,8 +85,8 @@ return {
       seals = "map<string>?: A signature of each workflow definition that is sent to the daemon.",
       nodes = "string[]?: The URLs of the control nodes that the daemon can connect to.",
       asks = "any[]?: Commands for the daemon to run.",
-      failed = "any?: Failed records of a workflow that are handed over to this daemon.",
-      lacks = "string[]?: The workflow definitions that the daemon has but the control plane has lost.",
+      failed = "any?: The failed records of a workflow that has moved to this daemon.",
+      lacks = "string[]?: The workflow definitions that the control plane has lost, and asks the daemon to send back.",
       received = "boolean?",
     },
     ["POST /daemons/:name/asks/:id"] = {

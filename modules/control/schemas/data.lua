@@ -16,16 +16,18 @@ return {
       here = "SeptumUsage?",
       keys = "integer?: The number of keys in the septum. Present if the request has the parameter `sizes`.",
       bytes = "integer?",
-      used = "number?: The fraction of the septum's size or entry limit in use, whichever is higher.",
-      primaries = "map<integer>?: For each node, the number of the septum's shards for which that node is the primary.",
+      used = "number?: How full the septum (key-value bucket) is: the used fraction of its size limit or of its entry "
+        .. "limit, whichever is higher.",
+      primaries = "map<integer>?: A map from each node's name to the number of this septum's shards that have their "
+        .. "primary on that node.",
     },
     SeptumOption = {
-      "An option of a septum.",
+      "A configuration option of a septum (key-value bucket).",
       option = "string", value = "string", default = "string?", doc = "string",
       fixed = "string: Why the option cannot be changed, or an empty string if it can be changed.",
     },
     SeptumUsage = {
-      "A septum's usage statistics on the responding node.",
+      "The usage statistics of a septum (key-value bucket) on the responding node.",
       entries = "integer", bytes = "integer", hits = "integer", misses = "integer", evictions = "integer",
       expirations = "integer", refused = "integer", compression_in = "integer", compression_out = "integer",
     },
@@ -41,7 +43,7 @@ return {
     },
     VersionedValue = { "A value and its version.", value = "any", version = "integer", expires_ms = EXPIRES },
     ScanCursor = {
-      "A marker that ends the list of scanned keys when more keys remain.",
+      "The last item of an incomplete key scan. It holds the cursor for fetching the remaining keys.",
       cursor = "string: The value to pass as the parameter `cursor` to continue the scan.", note = "string?",
     },
     ScanItem = "Entry|ScanCursor",
@@ -59,7 +61,7 @@ return {
       "A consumer group's progress in one partition of a stream.",
       id = "string", stream = "string", name = "string", group = "string?", partition = "integer",
       members = "string?: The nodes on which the group's consumers run.", lag = "integer",
-      floor = "integer: The offset up to which the consumer group has finished with every message.",
+      floor = "integer: The offset up to which the consumer group has finished processing all messages.",
       given = "integer?", held = "integer?", waiting = "integer?", failures = "integer?", dead = "integer?",
     },
     Message = {
@@ -82,7 +84,8 @@ return {
       id = "Text: The schedule's name.", line = "string: The cron expression.", subject = "Text?", queue = "Text?",
       data = "any?",
       size = "integer", paused = "boolean",
-      missed = "string: How the schedule handles runs that it missed: `once` (run once), `skip` or `all` (run each).",
+      missed = "string: What the schedule does about runs that it missed during an outage: `once` runs one, `skip` "
+        .. "runs none, and `all` runs all of them.",
       fired = "integer",
       skipped = "integer", due_ms = "integer", last_ms = "integer?", made_ms = "integer",
     },
@@ -108,8 +111,8 @@ return {
     ["PUT /septa/:septum/keys/*key"] = "Written",
     ["DELETE /septa/:septum/keys/*key"] = {
       "The keys were deleted.",
-      deleted = "boolean|integer: The number of deleted keys if the request has the parameter "
-        .. "`keys`, and otherwise true.",
+      deleted = "boolean|integer: True if a single key was deleted. If the request has the parameter `keys`, the value "
+        .. "is the number of deleted keys.",
     },
     ["POST /septa/:septum/commit"] = {
       "All changes in the commit were applied.",
@@ -142,8 +145,8 @@ return {
       published = "integer?: The number of published messages.",
       id = "Text?: The message's ID, if the message was scheduled for later.",
     },
-    ["POST /subjects/*subject"] = "any: An object with the field `published`, and with `offset` if a stream stored the "
-      .. "message. With the parameter `wait`, the response is the subscriber's reply.",
+    ["POST /subjects/*subject"] = "any: An object that has the field `published`, and also `offset` if the message was "
+      .. "stored in a stream. With the parameter `wait`, the response is the subscriber's reply.",
     ["GET /delayed"] = "DelayedMessage[]",
     ["DELETE /delayed/:id"] = "Done",
     ["GET /schedules"] = "page<Schedule>",
@@ -155,8 +158,8 @@ return {
     ["GET /jobs"] = "Queue[]",
     ["GET /jobs/:queue"] = "page<Job>",
     ["POST /jobs/:queue"] = { "The job was queued.", id = "Text" },
-    ["POST /jobs/:queue/retry"] = "Retried|Done: The number of dead jobs that were queued again, or a Done object if "
-      .. "the request named a single job.",
+    ["POST /jobs/:queue/retry"] = "Retried|Done: The number of permanently failed jobs that were queued again. If the "
+      .. "request named a single job, the response only confirms success.",
     ["DELETE /jobs/:queue/:id"] = "Done",
   },
 }

@@ -13,8 +13,10 @@ return {
       kind = "string", name = "string", source = "Text: The policy's Lua source code.", version = "integer?",
       author = "Text?",
       time_ms = "integer?", reason = "Text?", built_in = "boolean?", current = "boolean?",
-      restores = "integer?: The earlier policy version that this version restores, or 0 if it is not a rollback.",
-      failed = "integer?: The policy version whose failure caused a rollback to this version, or 0 if none failed.",
+      restores = "integer?: If this policy version is a rollback, the number of the earlier version that it restores. "
+        .. "Otherwise 0.",
+      failed = "integer?: If this policy version is an automatic rollback, the number of the version that failed. "
+        .. "Otherwise 0.",
       template = "Text?",
       options = "PolicyOption[]?",
     },
@@ -30,7 +32,8 @@ return {
     },
     ActivePolicy = { "The policy is now active.", kind = "string", name = "string", version = "integer" },
     PlacementPreview = {
-      "How many shards and bytes of a septum a placement policy would move.",
+      "A preview of a placement policy: the number of shards and bytes that it would move for one septum (key-value "
+        .. "bucket).",
       septum = "string", hyphae = "integer", moved = "integer", bytes = "integer", primaries = "integer",
     },
     ElectionPreview = {
@@ -58,7 +61,8 @@ return {
       thin = "ThinningRule[]?",
     },
     ThinningRule = {
-      "A retention rule: of the backups older than `after_ms`, one is kept per `every_ms`.", after_ms = "integer",
+      "A backup retention rule: once backups are older than `after_ms` milliseconds, only one is retained for every "
+        .. "`every_ms` milliseconds.", after_ms = "integer",
       every_ms = "integer",
     },
     PolicyPreview = "PlacementPreview|ElectionPreview|TopologyPreview|WorkflowPreview|ShardingPreview"

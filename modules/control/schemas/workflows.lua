@@ -8,7 +8,8 @@ local WARNINGS <const> = "string[]?: Problems that do not prevent publishing the
 return {
   types = {
     Workflow = {
-      "The status of a workflow. Counters are omitted if no node or daemon reports on the workflow.",
+      "The status of a workflow. The counters are omitted if no node or daemon currently reports the workflow's "
+        .. "status.",
       name = "string", state = STATE, message = "Text?: Why the workflow is in its current state.", doc = "string?",
       file = "string?",
       version = "integer?", node = "string?: The machine on which the workflow runs.", epoch = "integer?",
@@ -24,8 +25,8 @@ return {
       stall = "Stall?", is_retrying = "boolean?", is_busy = "boolean?",
       is_opening = "boolean?: True while the workflow opens its sources and destinations.",
       failed_total = "integer?: The number of records that have failed in all runs since the process started.",
-      waiting_for = "string?: What the workflow needs before it can run: `schedule` (its next run time), "
-        .. "`daemon` or `node`.",
+      waiting_for = "string?: What the workflow is waiting for: `schedule` (its next run time), or a `daemon` or "
+        .. "`node` to run on.",
       urgency = "number?: How urgently the workflow needs attention, from 1 (done) to 9 (failed). "
         .. "Present if the request has the parameter `all`.",
     },
@@ -45,7 +46,8 @@ return {
     Assignment = {
       "The assignment of a workflow to a single daemon.",
       epoch = "integer: A counter that increases each time the workflow moves to another daemon.",
-      home = "string: The ID under which destinations store the workflow's read positions, whichever daemon runs it.",
+      home = "string: The ID under which destinations store the workflow's read positions. It stays the same when the "
+        .. "workflow moves to another daemon.",
     },
     Step = {
       "The counters of a workflow's step.",
@@ -61,7 +63,8 @@ return {
     },
     WorkflowLogLine = { "A line of a workflow's log.", time_ms = "number", level = "string", text = "Text" },
     Checkpoint = {
-      "A checkpoint: the source positions up to which a destination had received records at a given time.",
+      "A checkpoint of a workflow. It records how far the source's input had been delivered to a destination at a "
+        .. "given time.",
       time = "string: The time of the checkpoint, in RFC 3339 format.", time_ms = "number", destination = "string",
       places = "map<any>[]: The read position in each part of the source, such as a file or partition. "
         .. "The fields depend on the source.",
@@ -70,19 +73,21 @@ return {
       "A source, transform or destination that workflows can use.",
       id = "string", kind = "string: The kind of connector: `source`, `step` (a transform) or `destination`.",
       use = "string: The name by which a workflow definition refers to the connector.",
-      title = "string", doc = "string", connection = "string?: The type of connection that the connector uses.",
+      title = "string", doc = "string", connection = "string?: The type of named connection that the connector can "
+        .. "use.",
       near = "string?", options = "ConnectorOption[]",
     },
     ConnectorOption = {
       "An option of a connector.",
       name = "string", type = "string", doc = "string", default = "any?", choices = "string[]?", min = "number?",
       max = "number?", required = "boolean?", essential = "boolean?", secret = "boolean?",
-      address = "boolean?: Whether the option should be set in a named connection instead of in the workflow "
-        .. "definition.",
+      address = "boolean?: Whether the option belongs in a named connection, which a node or daemon defines, instead "
+        .. "of in the workflow definition.",
     },
     Connection = {
       "A named connection to an external system, and the machines that define it.",
-      name = "string", uses = "string[]: The types with which the machines define the connection.", nodes = "string[]",
+      name = "string", uses = "string[]: The connector types of the connection. There are several if machines define "
+        .. "the same name differently.", nodes = "string[]",
       daemons = "string[]",
     },
     Publication = {
@@ -90,7 +95,8 @@ return {
       name = "string", version = "integer", file = "Text", time_ms = "number", author = "string?", note = "Text?",
       source = "Text?: The text of the workflow definition. Only GET /definitions/{name} returns this field.",
       warnings = WARNINGS,
-      would_be_refused = "string?: Why the author's current permissions would no longer allow publishing this version.",
+      would_be_refused = "string?: Present if the author no longer has the permissions that this version needs. The "
+        .. "text explains what is missing.",
     },
     DefinitionProblem = { "An error in a workflow definition.", message = "Text", where = "Text?", line = "integer?" },
     DefinitionStep = {

@@ -10,19 +10,26 @@ local readers <const> = setmetatable({}, { __mode = "k" }) -- by the handle of t
 
 --- The options that join lines into events.
 M.options = {
-  multiline = { type = "list", doc = "join the lines of stack traces into one record: java, python, go, or a list" },
+  multiline = {
+    type = "list",
+    doc = "join the lines of each stack trace into one record; the value is the language of the stack traces: java, "
+      .. "python, go, or a list of these",
+  },
   multiline_start = {
-    type = "string", doc = "regular expression that matches the first line of an event; other lines are joined to it",
+    type = "string",
+    doc = "regular expression that matches the first line of a multi-line log event; the lines that follow are joined "
+      .. "to it",
   },
   multiline_continue = {
-    type = "string", doc = "regular expression that matches the lines that belong to the line before them",
+    type = "string", doc = "regular expression that matches continuation lines, which are joined to the previous line",
   },
   multiline_timeout = {
-    type = "duration", default = "2s", doc = "how long an event waits for its next line before it is delivered",
+    type = "duration", default = "2s",
+    doc = "how long to wait for the next line of a multi-line log event before delivering the event",
   },
   multiline_max = {
     type = "size", default = 1 << 20, min = 1024, max = 8 << 20,
-    doc = "maximum size of a joined event; a larger event is delivered as several records",
+    doc = "maximum size of a multi-line log event; a larger event is delivered as several records",
   },
 }
 
@@ -82,8 +89,9 @@ local function open(side, options, context, fields_of)
   local compiled <const> = rules.compile(options)
   local joins <const> = compiled ~= nil or options.container
   if not joins and has_pending_event(context) then
-    return nil, "a multi-line event was pending when the workflow stopped. Restore the multiline and container "
-      .. "options, and run the workflow with --once before you remove them", "EINVAL"
+    return nil, "a multi-line event was pending when the workflow stopped, but the multiline and container options "
+      .. "have since been removed. Restore those options, run the workflow with --once to deliver the event, and then "
+      .. "remove them", "EINVAL"
   end
   local changes <const> = { format = "lines", encoding = options.container and "utf-8" or nil }
   local input <const>, message, code = side.open(

@@ -212,7 +212,8 @@ local function take_ready(self)
   local done, message = batch:fill(table.concat(lines))
   if done then done, message = self.parser:parse(batch, true) end
   if not done then
-    return nil, ("cannot build the events of %s: %s. Lower record_max"):format(path, message), "EINVAL"
+    return nil, ("cannot build records from the multi-line events of %s: %s. Lower the option record_max")
+      :format(path, message), "EINVAL"
   end
   for row, reason in pairs(failures) do batch:fail(row, reason) end
   return batch, ready.part.name, ready.to

@@ -224,8 +224,9 @@ local function uninstall()
   end
   assert(uv.fs_unlink(place.unit))
   if is_running(place) then must(control(place, "daemon-reload")) end
-  print "the service was removed. The following remain:"
-  print(("  %s\n  %s\n    the daemon's configuration, positions and records: delete them when you no longer need them")
+  print "the service was removed. The following items were not removed:"
+  print(("  %s\n  %s\n    these hold the daemon's configuration, read positions and records: delete them when you no "
+    .. "longer need them")
     :format(place.config, place.data))
   if place.user then print(("  the user %s. To remove it, run: userdel %s"):format(place.user, place.user)) end
   print(("  the daemon's registration in the control plane. To remove it, run: pulse daemon revoke %s")

@@ -2,8 +2,8 @@
 
 return {
   kind = "assignment",
-  doc = "Runs a workflow on the connected daemon whose `preferred` label is highest. The workflow moves back when that "
-    .. "daemon returns from an outage.",
+  doc = "Runs a workflow on the connected daemon whose `preferred` label is highest. If that daemon goes offline, the "
+    .. "workflow moves to another, and moves back when the preferred daemon returns.",
   options = {
     away_ms = { type = "integer", default = 600000, doc = "how long a daemon can be offline before its workflow moves "
       .. "to another daemon" },

@@ -9,7 +9,8 @@ end
 
 return {
   kind = "assignment",
-  doc = "A workflow moves only if its daemon is offline for a day. New workflows go to the least loaded daemon.",
+  doc = "A workflow moves to another daemon only if its daemon is offline for a day. New workflows go to the least "
+    .. "loaded daemon.",
   options = {
     away_ms = {
       type = "integer", default = 86400000,

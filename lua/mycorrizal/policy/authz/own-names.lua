@@ -3,8 +3,8 @@
 
 return {
   kind = "authz",
-  doc = "Besides the permissions of their roles, users get full access to the septa, streams and subjects that start "
-    .. "with their own user name, as in USER.*.",
+  doc = "In addition to the permissions of their roles, users get full access to the septa (key-value buckets), "
+    .. "streams and subjects whose names start with their user name and a dot.",
 
   allow = function(world)
     local rights = { "mycel:*:" .. world.user .. ".*", "cytoplasm:*:" .. world.user .. ".*" }

@@ -3,7 +3,8 @@
 
 return {
   kind = "balance",
-  doc = "Each node copies one shard at a time, at 4 MiB per second. Durable septa move before caches.",
+  doc = "Rebalances slowly: each node copies one shard at a time, at 4 MiB per second. Shards of durable septa "
+    .. "(key-value buckets) move before those of caches.",
   options = { mib_per_s = { type = "integer", default = 4, doc = "rebalancing rate per node, in MiB per second" } },
 
   moves = function(world, options)

@@ -2,13 +2,16 @@
 
 return {
   kind = "balance",
-  doc = "Each node copies four shards at a time, and spends 2 % of its time on copying. Shards that have too few "
-    .. "replicas are copied before other shards, and at a higher speed.",
+  doc = "During rebalancing, each node copies four shards at a time, and spends 2 % of its time on copying. Shards "
+    .. "that have too few replicas are copied before other shards, and at a higher speed.",
   options = {
     at_once = { type = "integer", default = 4, doc = "number of shards that a node copies concurrently" },
     mib_per_s = { type = "integer", default = 32, doc = "rebalancing rate per node, in MiB per second" },
     share = { type = "integer", default = 2, doc = "percentage of a node's time to spend on rebalancing" },
-    first = { type = "string", default = "", doc = "name of a septum to move before all others" },
+    first = {
+      type = "string", default = "",
+      doc = "name of a septum (key-value bucket) whose shards are moved first during rebalancing",
+    },
   },
 
   moves = function(world, options)

@@ -3,8 +3,8 @@
 
 return {
   kind = "balance",
-  doc = "Each node copies sixteen shards at a time, at 256 MiB per second. Copying at this speed slows down the "
-    .. "application's reads and writes.",
+  doc = "Rebalances quickly: each node copies sixteen shards at a time, at 256 MiB per second. Copying at this speed "
+    .. "slows down the application's reads and writes.",
 
   moves = function() return { at_once = 16, bytes_per_s = 256 << 20, share = 60 } end,
 

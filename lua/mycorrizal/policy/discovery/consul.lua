@@ -92,8 +92,8 @@ end
 
 return {
   kind = "discovery",
-  doc = "Registers this node with Consul, and finds the other healthy nodes there. The address is "
-    .. "http://AGENT:8500/SERVICE, or https://….",
+  doc = "Registers this node with Consul, and finds the other healthy nodes there. Give the Consul address as "
+    .. "http://AGENT:8500/SERVICE, or with https://.",
   options = {
     address = { type = "string", default = "", doc = "HOST:PORT to register with Consul; if empty, the node's "
       .. "advertised address is used" },

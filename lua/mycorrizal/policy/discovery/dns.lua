@@ -7,7 +7,7 @@ return {
   options = {
     port = {
       type = "integer", default = 0,
-      doc = "port of the other nodes, if the name has none; 0 uses this node's own port",
+      doc = "port of the other nodes, if the DNS name is given without a port; 0 uses this node's own port",
     },
     server = { type = "string", default = "", doc = "ADDRESS:PORT of a DNS server to use instead of the system's" },
   },

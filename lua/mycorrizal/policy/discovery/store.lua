@@ -38,11 +38,14 @@ end
 
 return {
   kind = "discovery",
-  doc = "Nodes find each other through the object store, by using objects whose names start with `discovery/`. "
-    .. "Outdated objects are removed.",
+  doc = "Nodes find each other through the object store, where each node announces its address in an object whose name "
+    .. "starts with `discovery/`. Outdated announcements are removed.",
   options = {
-    stale = { type = "integer", default = 5, doc = "number of missed refreshes after which a node's discovery entry is "
-      .. "removed from the object store" },
+    stale = {
+      type = "integer", default = 5,
+      doc = "number of times that a node can fail to refresh its address in the object store before the entry is "
+      .. "removed",
+    },
   },
 
   discover = function(world, options)

@@ -2,7 +2,8 @@
 
 return {
   kind = "eviction",
-  doc = "Evicts the least frequently used of 12 sampled entries (LFU). Use counts decrease every minute.",
+  doc = "Samples 12 cache entries, and evicts the least frequently used one (LFU). Each entry's use count decreases "
+    .. "every minute.",
   options = {
     samples = {
       type = "integer", default = 12,
@@ -10,7 +11,7 @@ return {
     },
     decay_s = {
       type = "integer", default = 60,
-      doc = "seconds without access after which an entry's use count decreases; 0 disables this",
+      doc = "seconds without access after which an entry's use count decreases; 0 means that counts never decrease",
     },
   },
 

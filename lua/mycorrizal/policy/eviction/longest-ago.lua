@@ -3,7 +3,7 @@
 
 return {
   kind = "eviction",
-  doc = "Evicts the least recently used of 12 sampled entries (LRU).",
+  doc = "Samples 12 cache entries, and evicts the least recently used one (LRU).",
   options = {
     samples = {
       type = "integer", default = 12,

@@ -5,8 +5,8 @@ local MINUTE <const>, HOUR <const>, DAY <const> = 60000, 3600000, 86400000
 
 return {
   kind = "persistence",
-  doc = "Uploads changes every second. Retains restore points for seven days, with longer intervals between the older "
-    .. "ones.",
+  doc = "Uploads changes to the object store every second. Retains restore points for seven days, with longer "
+    .. "intervals between the older ones.",
 
   plan = function()
     return {

@@ -6,10 +6,14 @@ return {
     .. "up.",
   options = {
     cron = { type = "string", default = "0 3 * * *", doc = "cron expression; UTC unless it ends in a time zone" },
-    bytes = { type = "integer", default = 67108864, doc = "upload before the scheduled time when a node has this many "
-      .. "new bytes" },
-    writes = { type = "integer", default = 1000000, doc = "upload before the scheduled time when a node has this many "
-      .. "new writes" },
+    bytes = {
+      type = "integer", default = 67108864,
+      doc = "back up before the scheduled time if a node has this many bytes that are not backed up yet",
+    },
+    writes = {
+      type = "integer", default = 1000000,
+      doc = "back up before the scheduled time if a node has this many writes that are not backed up yet",
+    },
     snapshot_segments = { type = "integer", default = 16, doc = "number of incremental uploads after which a full "
       .. "snapshot is uploaded" },
     retain_ms = { type = "integer", default = 604800000, doc = "how long restore points are retained" },

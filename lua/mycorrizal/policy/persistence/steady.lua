@@ -4,8 +4,8 @@ local MINUTE <const>, HOUR <const>, DAY <const> = 60000, 3600000, 86400000
 
 return {
   kind = "persistence",
-  doc = "Uploads changes every five seconds. Retains restore points for seven days, with longer intervals between the "
-    .. "older ones.",
+  doc = "Uploads changes to the object store every five seconds. Retains restore points for seven days, with longer "
+    .. "intervals between the older ones.",
   options = {
     every_ms = { type = "integer", default = 5000, doc = "time between uploads" },
     snapshot_segments = { type = "integer", default = 16, doc = "number of incremental uploads after which a full "

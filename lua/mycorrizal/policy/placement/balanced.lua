@@ -171,7 +171,8 @@ return {
   options = {
     tolerance = {
       type = "number", default = 0.2,
-      doc = "imbalance to tolerate between two nodes, as a fraction of the mean size or load",
+      doc = "largest difference in data size or load between two nodes that does not cause shards to move, as a "
+        .. "fraction of the mean",
     },
     moves = { type = "integer", default = 16, doc = "maximum number of shards per septum to move in one rebalancing "
       .. "round" },

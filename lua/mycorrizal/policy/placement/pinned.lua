@@ -31,8 +31,8 @@ return {
   kind = "placement",
   doc = "Places each septum (bucket) on the nodes that list it in their `septa` label. Septa that no node lists are "
     .. "placed on the nodes that have no `septa` label.",
-  options = { label = { type = "string", default = "septa", doc = "node label that lists the septa to place on the "
-    .. "node" } },
+  options = { label = { type = "string", default = "septa", doc = "name of the node label whose value lists the septa "
+    .. "(key-value buckets) to place on that node" } },
 
   place = function(world, options)
     local members, map = fit(world, options.label), {}

@@ -39,8 +39,8 @@ end
 
 return {
   kind = "placement",
-  doc = "Assigns each node a contiguous range of shards. The other replicas of those shards are placed on the nodes "
-    .. "that come next in the list of nodes.",
+  doc = "Makes each node the primary of a contiguous range of shards. The replicas of those shards are placed on the "
+    .. "next nodes in the list of nodes.",
 
   place = function(world)
     local map, lists = {}, successors(world)

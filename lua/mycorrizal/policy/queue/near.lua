@@ -8,7 +8,8 @@ return {
     label = { type = "string", default = "zone", doc = "label that identifies a node's zone" },
     times = {
       type = "integer", default = 100,
-      doc = "how many times busier the local zone's subscribers must be before other zones also receive messages",
+      doc = "load ratio: subscribers in other zones also receive messages once those in the publisher's zone are this "
+        .. "many times busier",
     },
   },
 

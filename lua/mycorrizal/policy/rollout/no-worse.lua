@@ -3,12 +3,12 @@
 
 return {
   kind = "rollout",
-  doc = "Runs a new version on one daemon for an hour, and rolls it back if a larger share of records fails than with "
-    .. "the previous version.",
+  doc = "Tests a new workflow version on one daemon for an hour. The version is rolled back if its rate of failed "
+    .. "records is higher than that of the previous version.",
   options = {
     hold_ms = {
       type = "integer", default = 3600000,
-      doc = "time to observe a new version, first on one daemon and then on all daemons",
+      doc = "how long a new workflow version is monitored for failures, first on one daemon and then on all daemons",
     },
     records = {
       type = "integer", default = 1000,

@@ -18,19 +18,21 @@ end
 
 return {
   kind = "rollout",
-  doc = "Runs a new version on one daemon for a minute, and rolls it back if it stalls, or if a larger share of "
-    .. "records fails than with the previous version.",
+  doc = "Tests a new workflow version on one daemon for a minute. The version is rolled back if it stalls, or if its "
+    .. "rate of failed records is higher than that of the previous version.",
   options = {
     hold_ms = {
       type = "integer", default = 60000,
-      doc = "time to observe a new version, first on one daemon and then on all daemons",
+      doc = "how long a new workflow version is monitored for failures, first on one daemon and then on all daemons",
     },
     records = { type = "integer", default = 100, doc = "minimum number of records needed to compare the failure rates "
       .. "of two versions" },
     more = { type = "number", default = 0.01, doc = "how much the fraction of failed records may rise before the new "
       .. "version is rolled back" },
     stopped = {
-      type = "number", default = 0.2, doc = "allowed increase in the fraction of failed or stalled daemons",
+      type = "number", default = 0.2,
+      doc = "how much the fraction of daemons on which the workflow fails or stalls may rise before the new version is "
+        .. "rolled back",
     },
   },
 

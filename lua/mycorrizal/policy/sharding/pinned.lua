@@ -7,8 +7,10 @@ return {
   options = {
     prefixes = { type = "string", default = "", doc = "comma-separated key prefixes that each get their own shard, "
       .. "starting with shard 0" },
-    septum = { type = "string", default = "", doc = "name of the septum to apply this policy to; empty means all "
-      .. "septa" },
+    septum = {
+      type = "string", default = "",
+      doc = "name of the septum (key-value bucket) to apply this policy to; empty means all of them",
+    },
   },
 
   shard = function(world, options)

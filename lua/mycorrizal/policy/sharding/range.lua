@@ -2,12 +2,14 @@
 
 return {
   kind = "sharding",
-  doc = "Divides the keys into ordered ranges at the given split keys.",
+  doc = "Divides the sorted keys into ranges at the given boundary keys, and stores each range in its own shard.",
   options = {
     splits = { type = "string", default = "g,n,t", doc = "sorted, comma-separated list of keys; each key starts a new "
       .. "range" },
-    septum = { type = "string", default = "", doc = "name of the septum to apply this policy to; empty means all "
-      .. "septa" },
+    septum = {
+      type = "string", default = "",
+      doc = "name of the septum (key-value bucket) to apply this policy to; empty means all of them",
+    },
   },
 
   shard = function(world, options)

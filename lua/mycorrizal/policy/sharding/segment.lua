@@ -7,8 +7,10 @@ return {
   options = {
     segment = { type = "integer", default = 1, doc = "position of the key segment to hash; 1 is the first segment" },
     separator = { type = "string", default = ":", doc = "single-byte separator between the segments of a key" },
-    septum = { type = "string", default = "", doc = "name of the septum to apply this policy to; empty means all "
-      .. "septa" },
+    septum = {
+      type = "string", default = "",
+      doc = "name of the septum (key-value bucket) to apply this policy to; empty means all of them",
+    },
   },
 
   shard = function(world, options)

@@ -2,7 +2,8 @@
 
 return {
   kind = "slow_subscriber",
-  doc = "Drops new messages until the queue has space, and tells the subscriber how many were dropped.",
+  doc = "If a subscriber's queue is full, drops new messages until the queue has space, and tells the subscriber how "
+    .. "many were dropped.",
 
   react = function() return "drop_newest" end,
 

@@ -2,7 +2,7 @@
 
 return {
   kind = "slow_subscriber",
-  doc = "Drops the oldest messages, and tells the subscriber how many were dropped.",
+  doc = "If a subscriber's queue is full, drops its oldest messages, and tells the subscriber how many were dropped.",
 
   react = function() return "drop_oldest" end,
 

@@ -6,14 +6,20 @@ return {
   doc = "Stores each message in a stream named after the first part of its subject. The second part is the partition "
     .. "key: orders.42.paid goes to the stream orders, with the key 42.",
   options = {
-    areas = { type = "string", default = "orders invoices", doc = "space-separated subject prefixes, such as orders, "
-      .. "whose messages are stored in streams" },
+    areas = {
+      type = "string", default = "orders invoices",
+      doc = 'space-separated list of subject prefixes, such as "orders"; messages with these prefixes are stored in '
+      .. "streams",
+    },
     retain = { type = "string", default = "7d", doc = "retention time of messages" },
     size = { type = "string", default = "4GiB", doc = "maximum size of each stream" },
     message = { type = "string", default = "1MiB", doc = "maximum size of one message" },
     partitions = { type = "integer", default = 4, doc = "number of partitions per stream" },
     replicas = { type = "integer", default = 2, doc = "number of replicas in addition to the primary" },
-    level = { type = "string", default = "disk", doc = "durability level at which messages are acknowledged" },
+    level = {
+      type = "string", default = "disk",
+      doc = "durability level: where a message must be stored before it is acknowledged",
+    },
   },
 
   topic = function(_, options)

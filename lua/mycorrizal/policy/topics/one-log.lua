@@ -6,8 +6,11 @@ return {
   doc = "Stores all messages that have one of the listed subject prefixes in a single ordered stream.",
   options = {
     stream = { type = "string", default = "log", doc = "name of the stream" },
-    areas = { type = "string", default = "orders invoices", doc = "space-separated subject prefixes, such as orders, "
-      .. "whose messages are all stored in the stream named by `stream`" },
+    areas = {
+      type = "string", default = "orders invoices",
+      doc = 'space-separated list of subject prefixes, such as "orders"; messages with these prefixes are stored in '
+      .. "the stream that the option `stream` names",
+    },
     retain = { type = "string", default = "90d", doc = "retention time of messages" },
     size = { type = "string", default = "8GiB", doc = "maximum retained size of the stream" },
     replicas = { type = "integer", default = 2, doc = "number of replicas in addition to the primary" },

@@ -59,10 +59,17 @@ return {
   doc = "Divides the nodes into groups (cohorts), each with a hub and a standby hub. Each node connects only to the "
     .. "hubs of its group, and the hubs connect to each other.",
   options = {
-    label = { type = "string", default = "cohort", doc = "node label whose value is the name of the node's cohort" },
-    hub = { type = "string", default = "hub", doc = "node label that marks preferred hubs; its value must be "
-      .. "\"true\"" },
-    standby = { type = "boolean", default = true, doc = "also connect each node to a standby hub" },
+    label = {
+      type = "string", default = "cohort", doc = "node label whose value is the name of the node's group (cohort)",
+    },
+    hub = {
+      type = "string", default = "hub",
+      doc = 'name of the node label that marks a node as a preferred hub (relay node) when its value is "true"',
+    },
+    standby = {
+      type = "boolean", default = true,
+      doc = "also connect each node to a standby hub, which takes over if the group's hub fails",
+    },
   },
 
   links = function(world, options)

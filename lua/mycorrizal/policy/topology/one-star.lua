@@ -15,8 +15,10 @@ return {
   kind = "topology",
   doc = "All nodes connect to one hub and one standby hub.",
   options = {
-    hub = { type = "string", default = "hub", doc = "node label that marks the preferred hub; its value must be "
-      .. "\"true\"" },
+    hub = {
+      type = "string", default = "hub",
+      doc = 'name of the node label that marks a node as the preferred hub (relay node) when its value is "true"',
+    },
   },
 
   links = function(world, options)

@@ -27,10 +27,13 @@ return {
   doc = "Chooses an odd number of Raft voters. If at least three nodes have the label voter=true, only those nodes are "
     .. "chosen.",
   options = {
-    label = { type = "string", default = "voter", doc = 'label that is "true" on the preferred voters' },
+    label = {
+      type = "string", default = "voter",
+      doc = 'name of the node label that marks a node as a preferred Raft voter when its value is "true"',
+    },
     dead_voter_ms = {
       type = "integer", default = 5000,
-      doc = "milliseconds before a dead voter is replaced; at least 1,000",
+      doc = "time to wait before a failed Raft voter is replaced, in milliseconds; at least 1,000",
     },
   },
 

@@ -71,7 +71,7 @@ return {
     .. "zone" },
     dead_voter_ms = {
       type = "integer", default = 5000,
-      doc = "milliseconds before a dead voter is replaced; at least 1,000",
+      doc = "time to wait before a failed Raft voter is replaced, in milliseconds; at least 1,000",
     },
   },
 

@@ -11,8 +11,8 @@ local function member(id, slow) return { id = id, name = "node-" .. id, labels =
 
 return {
   kind = "voters",
-  doc = "Chooses three Raft voters, preferring the current ones. A two-node cluster gets one voter, unless both nodes "
-    .. "are already voters.",
+  doc = "Chooses three nodes as Raft voters, preferring the current voters. A two-node cluster gets one voter, unless "
+    .. "both nodes are already voters.",
 
   choose = function(world)
     local role, list = {}, {}

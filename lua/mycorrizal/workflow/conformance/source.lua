@@ -152,8 +152,8 @@ local function ends_at_stops(place)
   for _, mark in ipairs(again.marks) do
     if mark.count == stop.count then return end
   end
-  error("read() continued past a position in context.stops (the positions that destinations have stored): "
-    .. "a batch must end at each of them", 0)
+  error("read() continued past a position in context.stops. The source must end a batch at each of these positions, "
+    .. "because destinations resume from them", 0)
 end
 
 local function can_be_cancelled(place)

@@ -54,7 +54,8 @@ local function plain(value, depth)
 end
 
 local function of_machine()
-  error('a published workflow cannot use env or secret: use connection = "NAME" instead', 2)
+  error('a published workflow cannot use env or secret to read local values: use connection = "NAME" instead, and '
+    .. "define the connection in the machine's configuration", 2)
 end
 
 local function new_environment(folder)

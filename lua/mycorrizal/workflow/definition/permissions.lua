@@ -64,8 +64,8 @@ end
 ---@param grant myco.workflow.grant
 ---@return string?
 function M.deviation(plan, name, grant)
-  local remedy <const> = "A definition must produce the same names (of the workflow, its streams and "
-    .. "its septa) each time that it is evaluated"
+  local remedy <const> = "A workflow definition must produce the same names each time that it is loaded: the name of "
+    .. "the workflow, and the names of the streams and septa (key-value buckets) that it uses"
   if plan.name ~= name then
     return ("the workflow was published as %s, but now has the name %s. %s"):format(name, plan.name, remedy)
   end

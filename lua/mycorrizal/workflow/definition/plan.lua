@@ -52,7 +52,7 @@ local M <const> = {}
 
 local FIELDS <const> = {
   doc = { type = "string", doc = "description of the workflow" },
-  name = { type = "string", doc = "name under which the workflow's positions are stored (default: the file's name)" },
+  name = { type = "string", doc = "workflow name, which identifies its saved positions (default: the file's name)" },
   schedule = { type = "string", doc = 'cron expression for running a workflow whose input ends, such as "0 3 * * *"' },
   examples = { type = "list", doc = "test cases, each with input records and the expected output" },
   failures = {

@@ -28,8 +28,8 @@ local NAME_MAX <const> = 63
 
 local BUFFER <const> = {
   type = "size", default = "1GiB", min = 1 << 20,
-  doc = "maximum size of the buffer that holds received records until they are delivered. While it is full, senders "
-    .. "are rejected",
+  doc = "maximum size of the buffer that holds received records until they are delivered. While the buffer is full, "
+    .. "new records from senders are rejected",
 }
 
 ---@class myco.workflow.intake
@@ -290,9 +290,9 @@ local function find_start(self)
   local position = self.context.positions[self.part]
   if not position then return self.context.start == "now" and self.now or part.first end
   if position.offset <= part.last + 1 then return math.max(position.offset, part.first) end
-  return nil, ("the source's buffer is out of date, probably because it was restored from a copy: the destinations "
-    .. "have received %d messages, but the buffer has only %d. Restart with --from "
-    .. "start"):format(position.offset - 1, part.last), "EINVAL"
+  return nil, ("the source's buffer is out of date, probably because it was restored from an older copy: the "
+    .. "destinations have received %d messages, but the buffer has only %d. Restart with --from start")
+    :format(position.offset - 1, part.last), "EINVAL"
 end
 
 local function listen(self, options)

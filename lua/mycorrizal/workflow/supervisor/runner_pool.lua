@@ -168,8 +168,8 @@ function Workflows:stop(callback)
   if self.running == 0 then return go_on() end
   self.on_end = go_on
   stop_waiting = loop.after(self.wanted.stop_ms, function()
-    core.report(("workflows: %d runners did not stop within %s; their in-flight records will be read again at "
-      .. "the next start"):format(
+    core.report(("workflows: %d runners (workflow threads) did not stop within %s; their in-flight records will be "
+      .. "read again at the next start"):format(
       self.running, text.show_duration(self.wanted.stop_ms)))
     go_on()
   end)

@@ -28,7 +28,9 @@ local Memory <const> = {}
 Memory.__index = Memory
 
 local function warn(self, message)
-  if not self.has_warned then self.run.options.log("warn", "cannot access the stored stall: " .. message) end
+  if not self.has_warned then
+    self.run.options.log("warn", "cannot read or save the time and cause of the workflow's stall: " .. message)
+  end
   self.has_warned = true
 end
 

@@ -13,7 +13,7 @@ import * as text from "./text.js";
 
 const NAME = /^[A-Za-z_][\w.-]{0,62}$/;
 const DIRECT_ADDRESS =
-  'Select a connection, which provides the options below. You can enter them here instead only if the machine’s configuration has workflows = { published = "any" }.';
+  'Select a connection, which provides the options below. To enter these options directly instead, the machine that runs the workflow must be configured with workflows = { published = "any" }.';
 const isPlain = (/** @type {any} */ value) => ["string", "number", "boolean"].includes(typeof value);
 const isWords = (/** @type {any} */ value) =>
   Array.isArray(value) && value.every((item) => typeof item === "string" && !item.includes(","));

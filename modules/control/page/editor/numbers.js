@@ -69,7 +69,7 @@ export function numbersOf(draft, watch) {
             "p",
             null,
             draft.isChanged
-              ? "This connection between steps may not be published yet. Publish your draft to send records through it."
+              ? "No metrics are available for this link between steps, which may exist only in your draft. Publish the draft to send records through it."
               : "No metrics are available from the node or daemon that runs this workflow.",
           ),
         mayChange && button("Remove connection", take, { kind: "danger small" }),

@@ -77,7 +77,10 @@ export function connectionField(draft, step, part, mayChange) {
     (error) => fill(hint, ` Cannot list the connections: ${error.message}`),
   );
   return field("connection", control, {
-    doc: ["A named path or address with its credentials, from the configuration of a node or daemon.", hint],
+    doc: [
+      "A connection is a named file path or server address, with its credentials. It is defined in the configuration of a node or daemon.",
+      hint,
+    ],
   });
 }
 

@@ -53,7 +53,7 @@ export function publish(draft, done) {
     h(
       "p",
       { class: "doc" },
-      "If the version works on the first daemon, the others are updated. If not, it is rolled back automatically.",
+      "The new version runs on one daemon first. If it works there, the other daemons are updated. If not, it is rolled back automatically.",
     ),
   );
   const file = () => (isNew ? `${name.value}.${draft.file.split(".").pop()}` : draft.file);

@@ -78,7 +78,7 @@ export function addDaemon() {
     ),
     connections.element,
     field("Let users run dry runs on this daemon and view its records", shareRecords, {
-      doc: "Users with the permission can then see sample records and failed records from this machine.",
+      doc: "Authorized users can then see sample records and failed records from this machine.",
     }),
     field("Control plane URL", url, { doc: reach, check: checkUrl }),
     caField,

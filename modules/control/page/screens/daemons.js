@@ -189,7 +189,7 @@ function show(daemon, onclose) {
       facts({
         Version: now.version,
         Labels: labels(now.labels),
-        Ephemeral: now.ephemeral && "yes: removed automatically while offline",
+        Ephemeral: now.ephemeral && "yes: the daemon is removed automatically after it goes offline",
         "Connected to": now.node,
         "Records per second": now.rate == null ? null : count(now.rate),
         Connections: Object.keys(now.connections || {}).join(", ") || "none",

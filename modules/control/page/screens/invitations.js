@@ -12,7 +12,11 @@ import { may } from "../session.js";
 const withdraw = ({ id }) =>
   ask(
     `Withdraw invitation ${id}?`,
-    h("p", null, "Its token will stop working. Daemons that have already enrolled with it are not affected."),
+    h(
+      "p",
+      null,
+      "The invitation’s token will stop working. Daemons that have already enrolled with it are not affected.",
+    ),
     {
       no: "Cancel",
       yes: "Withdraw invitation",

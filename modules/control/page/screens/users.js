@@ -177,7 +177,7 @@ export default function users(context) {
     },
     nothing: empty(
       "No users yet",
-      "Until users exist, whoever started the first node has full access. Add users to give each person a token and a role.",
+      "While the cluster has no users, the person who started the first node has full access. Add users to give each person a token and a role.",
       make(),
     ),
     context,

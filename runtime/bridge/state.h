@@ -36,7 +36,8 @@ struct myco__state {
     struct {                       /* the task that is being watched, see time_slice.c */
         lua_State *task;
         uint64_t slice_end_ns, abort_at_ns;
-        uint64_t stuck_at_ns; /* of the thread's own time: a busy machine is not its fault */
+        uint64_t stuck_at_ns;    /* of the thread's own time: a busy machine is not its fault */
+        unsigned overdue_checks; /* checks since stuck_at_ns that could not pause the task */
     } guard;
 };
 

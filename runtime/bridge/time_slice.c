@@ -11,6 +11,9 @@
 #define CHECK_EVERY 10000 /* instructions: some 50 µs */
 /* In a place that can't be suspended: a sort, a gsub, a metamethod called from C. */
 #define STUCK_NS (250 * 1000000ull)
+/* A single slow step, such as a garbage collection during a require, can use up STUCK_NS. The task
+ * is therefore stopped only if it still cannot be paused after this many further checks. */
+#define GRACE_CHECKS 10
 
 /* Whether the hook interrupted the scheduler. Suspending a task there would leave the ready queue
  * half updated, and no task would run again. */
@@ -41,7 +44,8 @@ static void on_count(lua_State *L, lua_Debug *event)
             lua_yield(L, 0);
         return;
     }
-    if (now > state->guard.slice_end_ns + STUCK_NS && myco_cpu_ns() > state->guard.stuck_at_ns) {
+    if (now > state->guard.slice_end_ns + STUCK_NS && myco_cpu_ns() > state->guard.stuck_at_ns &&
+        ++state->guard.overdue_checks > GRACE_CHECKS) {
         lua_sethook(L, on_count, LUA_MASKCOUNT, 1);
         luaL_error(L, "the Lua code ran for too long without yielding, in a context that cannot be "
                       "paused, such as a callback from C");
@@ -61,6 +65,7 @@ int myco__lua_guard(lua_State *L)
     state->guard.task = lua_tothread(L, 1);
     state->guard.slice_end_ns = now + (uint64_t)(slice_ms * 1e6);
     state->guard.stuck_at_ns = myco_cpu_ns() + (uint64_t)(slice_ms * 1e6) + STUCK_NS;
+    state->guard.overdue_checks = 0;
     state->guard.abort_at_ns = now + (uint64_t)(abort_ms > 0 ? abort_ms * 1e6 : 0);
     lua_sethook(state->guard.task, on_count, LUA_MASKCOUNT, CHECK_EVERY);
     return 0;

@@ -184,6 +184,22 @@ describe("a guarded task", function()
     assert.not_equal("done", guarded.status)
   end)
 
+  it("is stopped before its deadline if it loops where it cannot be paused", function()
+    local guarded = run(function() table.sort({ 2, 1 }, function() while true do end end) end, "60s")
+    assert.equal("failed", guarded.status)
+  end)
+
+  it("survives a long garbage collection where it cannot be paused", function()
+    local guarded = run(function()
+      string.gsub("x", ".", function()
+        local started = os.clock()
+        repeat collectgarbage() until os.clock() - started > 0.5
+        for _ = 1, 30000 do end
+      end)
+    end, "60s")
+    assert.equal("done", guarded.status)
+  end)
+
   it("is never suspended inside the scheduler", function()
     local suspensions = 0
     local guarded = task.start_guarded(60, function()

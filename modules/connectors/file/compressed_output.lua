@@ -23,17 +23,31 @@ function M.new(output, packing)
 end
 
 --- Writes the collected text to the file. After an error, it can be called again.
+--- If another program has taken the file away, the text stays here for the next file.
 ---@return true?
 ---@return string? message
 ---@return string? code
 function Compressor:drain()
-  if self.size == 0 then return true end
+  if self.size == 0 or self.output.change then return true end
   local pack <const> = assert(core.pack_open(self.packing))
   local member <const> = assert(core.pack_next(pack, table.concat(self.texts), true))
   core.pack_close(pack)
-  local ok <const>, message, code = self.output:add(member)
-  if ok then self.texts, self.size = {}, 0 end
+  local ok, message, code = self.output:add(member)
+  if ok then ok, message, code = self.output:check() end
+  if ok and not self.output.change then self.texts, self.size = {}, 0 end
   return ok, message, code
+end
+
+--- Returns the text that is not in the file yet.
+---@return string
+function Compressor:pending() return table.concat(self.texts) end
+
+--- Adds text that consists of whole records.
+---@param text string
+---@return true
+function Compressor:add(text)
+  self.texts[#self.texts + 1], self.size = text, self.size + #text
+  return true
 end
 
 --- Adds the records of a batch. After an error, none of them were added.
@@ -47,9 +61,7 @@ function Compressor:write(batch, writer)
     local ok <const>, message, code = self:drain()
     if not ok then return nil, message, code end
   end
-  local text <const> = writer and batch:write(writer) or batch:json()
-  self.texts[#self.texts + 1], self.size = text, self.size + #text
-  return true
+  return self:add(writer and batch:write(writer) or batch:json())
 end
 
 return M

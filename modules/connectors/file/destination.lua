@@ -15,6 +15,7 @@ local journal <const> = require "connectors.file.output_journal"
 local loop <const> = require "mycorrizal.io.loop"
 local output <const> = require "connectors.file.output"
 local paths <const> = require "connectors.file.output_paths"
+local rotation <const> = require "connectors.file.external_rotation"
 local writable <const> = require "mycorrizal.connector.writable_path"
 
 local M <const> = {}
@@ -32,6 +33,8 @@ local M <const> = {}
 ---@field private book connectors.file.book? that is in it
 ---@field private mark connectors.file.mark? of the last file that the disk has
 ---@field private finished string[] hidden files that are to be shown once that is stored
+---@field private carried connectors.file.carried? Records that must be written to the next file.
+---@field before_begin (fun(): true?, string?, string?)? Prepares the path for each file after the first.
 
 -- ── Names ──
 
@@ -47,11 +50,11 @@ end
 -- ── Tables ──
 
 -- Each file has a header of its own; nil: lines of JSON, which have none.
-local function new_writer(self, columns)
+local function new_writer(self, columns, has_header)
   local options <const>, format <const> = self.options, self.layout.format
   if format == "jsonl" then return nil end
   local settings = { columns = columns or options.columns }
-  if columns then settings.header, settings.strict = false, not options.columns end
+  if columns then settings.header, settings.strict = has_header or false, not options.columns end
   if format == "csv" then
     settings.separator, settings.guard_formulas = options.separator or self.layout.separator, options.guard_formulas
   end
@@ -84,6 +87,8 @@ local function use(self, opened, mark, existed)
     opened:close()
     return nil, message, code
   end
+  opened.confirmed = opened.size
+  if mark then opened.entry = mark.entry end
   self.output, self.writer = opened, writer
   self.compressor = self.layout.packing and compressors.new(opened, self.layout.packing)
   return true
@@ -92,6 +97,10 @@ end
 -- ── Beginning and finishing a file ──
 
 local function begin(self)
+  if self.mark and self.before_begin then
+    local is_ready <const>, problem, kind = self.before_begin()
+    if not is_ready then return nil, problem, kind end
+  end
   local began = math.floor(loop.wall_ms() / 1000)
   local path = self.is_whole and paths.hidden(self.path) or self.path
   local is_inside <const>, escape, refusal = self.confinement:check(path)
@@ -116,15 +125,22 @@ local function is_full(self, more)
   return size > 0 and self.output.size >= size or every > 0 and loop.wall_ms() / 1000 - self.output.began >= every
 end
 
--- What has to be stored to find it again, once the disk has all of it.
+local function follow_path(self) return rotation.follow(self, begin, new_writer) end
+
+-- Makes all records durable, and sets self.mark. If another program has taken the file away, no file may be open.
 local function sync(self)
-  if self.compressor then
-    local ok <const>, message, code = self.compressor:drain()
-    if not ok then return nil, message, code end
-  end
-  local mark, message, code = self.output:sync()
-  if mark and self.book then mark.book = self.book:mark() end
-  return mark, message, code
+  repeat
+    local ok, message, code = follow_path(self)
+    if not ok or not self.output then return ok, message, code end
+    if self.compressor then ok, message, code = self.compressor:drain() end
+    local mark
+    if ok then mark, message, code = self.output:sync() end
+    if mark then ok, message, code = self.output:check() end
+    if not mark or not ok then return nil, message, code end
+    if self.book then mark.book = self.book:mark() end
+    if not self.output.change then self.mark = mark end
+  until not self.output.change
+  return true
 end
 
 -- The disk has it, and nothing more comes into it.
@@ -135,8 +151,9 @@ local function finish(self)
     ok, why, which = self.book:finish(self.output)
     if not ok then return nil, why, which end
   end
-  local mark, message, code = sync(self)
-  if not mark then return nil, message, code end
+  local is_synced, message, code = sync(self)
+  if not is_synced or not self.output then return is_synced, message, code end
+  local mark <const> = self.mark
   if self.is_whole then
     self.finished[#self.finished + 1] = { path = mark.path, began = mark.began }
   elseif self.output:is_there() then
@@ -144,23 +161,11 @@ local function finish(self)
   end
   if not ok then return nil, message, code end
   self.output:close()
-  self.mark, self.output = mark, nil
+  self.output = nil
   return true
 end
 
 -- ── After a crash ──
-
--- No stored place speaks of it: its records come again.
-local function take_back(target, begun)
-  local path = paths.find(target, begun.device, begun.inode, begun.path)
-  if not path then return true end
-  -- A file or link that the user prepared is only emptied, so that it keeps its owner and mode.
-  local is_prepared <const> = begun.existed and path == begun.path or file.is_link(path)
-  if begun.size == 0 and not is_prepared then return file.remove(path) end
-  local opened <close>, message, code = output.open(path, 0)
-  if not opened then return nil, message, code end
-  return opened:cut(begun.size)
-end
 
 local function is_finished(place)
   for _, each in ipairs(place.finished) do
@@ -222,7 +227,7 @@ end
 -- What a crash left is as the stored place says.
 local function recover(self, place)
   for _, begun in ipairs(self.journal:after(place and place.file)) do
-    local ok, message, code = take_back(self.path, begun)
+    local ok, message, code = journal.take_back(self.path, begun)
     if not ok then return nil, message, code end
   end
   if not place then return true end
@@ -290,7 +295,7 @@ end
 --- Discards everything that was written to the files of a journal.
 function M.discard(begun_files)
   for _, begun in ipairs(begun_files:after(nil)) do
-    local ok <const>, message, code = take_back(begun.target, begun)
+    local ok <const>, message, code = journal.take_back(begun.target, begun)
     if not ok then return nil, message, code end
   end
   return true
@@ -318,8 +323,8 @@ local function refused(self, batch, write)
 end
 
 function M.write(self, batch)
-  local ok, message, code = true, nil, nil
-  if self.output and is_full(self, batch:count()) then ok, message, code = finish(self) end
+  local ok, message, code = follow_path(self)
+  if ok and self.output and is_full(self, batch:count()) then ok, message, code = finish(self) end
   if ok and not self.output then ok, message, code = begin(self) end
   if not ok then return nil, message, code end
   local failures
@@ -329,21 +334,15 @@ function M.write(self, batch)
   end)
   -- The header was not written, so a new writer must repeat it.
   if not ok and self.output.size == 0 and not self.compressor then self.writer = new_writer(self) end
+  if ok then self.output:confirm() end
   return ok, failures, code
 end
 
 -- is_end: nothing more comes, so the file is finished.
 function M.flush(self, is_end)
-  if self.output then
-    local mark, message, code = sync(self)
-    if not mark then return nil, message, code end
-    self.mark = mark
-    if is_full(self) or is_end and self.is_whole or not self.output:is_there() then
-      local ok
-      ok, message, code = finish(self)
-      if not ok then return nil, message, code end
-    end
-  end
+  local ok, message, code = sync(self)
+  if ok and self.output and (is_full(self) or is_end and self.is_whole) then ok, message, code = finish(self) end
+  if not ok then return nil, message, code end
   local finished <const> = table.move(self.finished, 1, #self.finished, 1, {})
   return self.mark and { file = self.mark, finished = finished, layout = self.layout, path = self.path }
 end

@@ -13,6 +13,7 @@ local M <const> = {}
 local LARGE <const> = 1 << 18      -- bytes of a batch, as text
 local SLOW_MS <const> = 50         -- a write that takes so long was no copy in memory:
 local SLOW_WRITES <const> = 10     -- so many are left to threads then
+local BULK_BLOCK <const> = 4096    -- A bulk write holds back fewer bytes than this.
 
 ---@class connectors.file.output
 ---@field path string where it is written
@@ -20,6 +21,11 @@ local SLOW_WRITES <const> = 10     -- so many are left to threads then
 ---@field size integer what counts of it
 ---@field device integer
 ---@field inode integer
+---@field born number? When the file was created.
+---@field entry string? The ID of its entry in the journal.
+---@field confirmed integer The records up to this offset were written while the file was still in place.
+---@field change "moved"|"deleted"|"truncated"|nil What another program did to the file.
+---@field private latest integer The offset at which the latest batch starts.
 ---@field private descriptor integer
 ---@field private bulk myco.record.bulk? the last batch was large
 ---@field private was_large boolean?
@@ -40,7 +46,7 @@ function M.open(path, began)
   local stat = assert(file.stat_open(descriptor))
   local self = {
     path = path, began = began, size = stat.size, device = stat.dev, inode = stat.ino, descriptor = descriptor,
-    slow = 0,
+    born = stat.born, confirmed = stat.size, latest = stat.size, slow = 0,
   }
   return (setmetatable(self, Output))
 end
@@ -117,7 +123,7 @@ end
 function Output:write(batch, writer)
   local count, message, code = give(self, batch, writer)
   if not count then return failed(self, message, code) end
-  self.size, self.was_large = self.size + count, count >= LARGE
+  self.latest, self.size, self.was_large = self.size, self.size + count, count >= LARGE
   return true
 end
 
@@ -156,7 +162,7 @@ end
 function Output:cut(size)
   local ok, message, code = file.cut(self.descriptor, size)
   if not ok then return nil, message, code end
-  self.size = size
+  self.size, self.confirmed = size, math.min(size, self.confirmed)
   return true
 end
 
@@ -168,6 +174,8 @@ end
 ---@field offset integer
 ---@field head string
 ---@field tail string
+---@field born number?
+---@field entry string?
 
 --- What has to be stored to find it again, once the disk has all of it.
 ---@return connectors.file.mark?
@@ -185,7 +193,7 @@ function Output:sync()
   local head_hash, tail_hash = identity.hashes(head, last)
   return {
     path = self.path, began = self.began, device = self.device, inode = self.inode, offset = self.size,
-    head = head_hash, tail = tail_hash,
+    head = head_hash, tail = tail_hash, born = self.born, entry = self.entry,
   }
 end
 
@@ -194,6 +202,7 @@ end
 ---@return boolean
 function Output:is_of(mark)
   if self.device ~= mark.device or self.inode ~= mark.inode or self.size < mark.offset then return false end
+  if not identity.is_same_time(self.born, mark.born) then return false end
   return (identity.holds(mark, function(size, offset) return (file.read(self.descriptor, size, offset)) end))
 end
 
@@ -202,6 +211,59 @@ end
 function Output:is_there()
   local stat = file.stat(self.path)
   return stat ~= nil and stat.ino == self.inode and stat.dev == self.device
+end
+
+--- Checks that no other program has moved, deleted or truncated the file. If one has, sets `change`.
+---@return true?
+---@return string? message
+---@return string? code
+function Output:check()
+  if self.change then return true end
+  if self.bulk then
+    local ok <const>, message, code = wait(self)
+    if not ok then return failed(self, message, code) end
+  end
+  local stat = file.stat(self.path)
+  if not stat or stat.ino ~= self.inode or stat.dev ~= self.device then
+    stat = assert(file.stat_open(self.descriptor))
+    self.change = stat.links == 0 and "deleted" or "moved"
+  elseif stat.size >= self.size then
+    self.confirmed = self.size
+  elseif self.bulk and stat.size > self.size - BULK_BLOCK then
+    self.confirmed = math.max(self.confirmed, self.latest)
+  else
+    self.change = "truncated"
+  end
+  return true
+end
+
+--- Like check(), directly after a write. It does not wait for a bulk write, which the next check() covers.
+function Output:confirm()
+  if not self.bulk then self:check() end
+end
+
+--- After a `change`, removes the bytes behind `confirmed` from the file and returns them. The other program may have
+--- finished reading the file before they arrived.
+---@return string? bytes
+---@return string? message
+---@return string? code
+function Output:withdraw()
+  local ok, message, code = settle(self)
+  if not ok then return failed(self, message, code) end
+  local size <const>, wanted <const> = assert(file.stat_open(self.descriptor)).size, self.size - self.confirmed
+  -- A truncated file holds only what was written after the truncation, unless the other program has filled it.
+  local is_truncated <const> = size < self.size
+  local from <const> = is_truncated and 0 or self.confirmed
+  local count <const> = not is_truncated and wanted or size <= wanted and size or 0
+  local bytes = "" ---@type string?
+  if count > 0 then
+    bytes, message, code = file.read(self.descriptor, count, from)
+    if bytes then ok, message, code = file.cut(self.descriptor, from) end
+    if not bytes or not ok then return failed(self, message, code) end
+    if count < wanted then bytes = bytes:match "\n(.*)" or "" end -- The truncation has split the first line.
+  end
+  self.size = self.confirmed
+  return bytes
 end
 
 function Output:close()

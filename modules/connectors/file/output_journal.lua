@@ -4,7 +4,11 @@
 --     begun:  a │ b │ c          the stored place speaks of b: a is whole, b is cut back to the place, c to its begin
 
 local file <const> = require "mycorrizal.io.file"
+local identity <const> = require "connectors.file.identity"
 local json <const> = require "mycorrizal.json"
+local loop <const> = require "mycorrizal.io.loop"
+local outputs <const> = require "connectors.file.output"
+local paths <const> = require "connectors.file.output_paths"
 
 local M <const> = {}
 
@@ -15,6 +19,8 @@ local M <const> = {}
 ---@field size integer
 ---@field target string? The destination's path, which differs from `path` for a hidden file.
 ---@field existed boolean? The file was there before the destination opened it.
+---@field born number? When the file was created.
+---@field id string? Distinguishes the entries of a file that was truncated, or whose inode was reused.
 
 ---@class connectors.file.journal
 ---@field begun connectors.file.begun[]
@@ -58,9 +64,10 @@ end
 ---@return string? message
 ---@return string? code
 function Journal:add(output, existed, target)
+  output.entry = ("%x-%x"):format(math.floor(loop.wall_ms()), math.random(1 << 32))
   self.begun[#self.begun + 1] = {
     path = output.path, device = output.device, inode = output.inode, size = output.size, existed = existed,
-    target = target,
+    target = target, born = output.born, id = output.entry,
   }
   local ok, message, code = write(self)
   if not ok then table.remove(self.begun) end
@@ -71,7 +78,8 @@ end
 local function index_of(self, mark)
   for i = #self.begun, 1, -1 do
     local begun <const> = self.begun[i]
-    if mark and begun.inode == mark.inode and begun.device == mark.device and begun.path == mark.path then return i end
+    local is_same <const> = mark and begun.id == mark.entry and begun.path == mark.path
+    if mark and is_same and begun.inode == mark.inode and begun.device == mark.device then return i end
   end
 end
 
@@ -89,6 +97,25 @@ end
 function Journal:trim(mark)
   local index = index_of(self, mark)
   if index and index > 1 then self.begun = table.move(self.begun, index, #self.begun, 1, {}) end
+end
+
+--- Discards what was written to a file that no stored place includes. The workflow delivers those records again.
+---@param target string The destination's path.
+---@param begun connectors.file.begun
+---@return true?
+---@return string? message
+---@return string? code
+function M.take_back(target, begun)
+  local path <const> = paths.find(target, begun.device, begun.inode, begun.path)
+  local stat <const> = path and file.stat(path)
+  -- Another file may have got the inode, or another program may have truncated the file.
+  if not stat or not identity.is_same_time(stat.born, begun.born) or stat.size < begun.size then return true end
+  -- A file or link that the user prepared is only emptied, so that it keeps its owner and mode.
+  local is_prepared <const> = begun.existed and path == begun.path or file.is_link(path)
+  if begun.size == 0 and not is_prepared then return file.remove(path) end
+  local opened <close>, message, code = outputs.open(path, 0)
+  if not opened then return nil, message, code end
+  return opened:cut(begun.size)
 end
 
 return M

@@ -67,10 +67,21 @@ local function is_about_file(path, message, code) return code == "EINVAL" and me
 
 -- ── Opening and closing files ──
 
+local function make_parent(self, path)
+  local ok <const>, message, code = names.make_directory(path:match "^(.*)/", self.changed)
+  if not ok then return nil, message, code end
+  return names.sync_directories(self.changed)
+end
+
 local function open_target(self, number, path, place)
   local handle <const>, message, code =
     single.open_at(path, journal_of(self, number), place, self.options, self.context)
   if not handle then return nil, message, code end
+  function handle.before_begin() -- Another program may have deleted or replaced the directory since the last file.
+    local is_inside <const>, escape, refusal = self.confinement:check(path)
+    if not is_inside then return nil, escape, refusal end
+    return make_parent(self, path)
+  end
   local target <const> = { number = number, path = path, handle = handle, place = place, used = 0 }
   self.open[path], self.open_count = target, self.open_count + 1
   return target
@@ -101,8 +112,7 @@ local function target_for(self, path)
   if self.open[path] then return self.open[path] end
   local ok, message, code = true, nil, nil
   while ok and self.open_count >= self.options.max_open do ok, message, code = close_oldest(self) end
-  if ok then ok, message, code = names.make_directory(path:match "^(.*)/", self.changed) end
-  if ok then ok, message, code = names.sync_directories(self.changed) end
+  if ok then ok, message, code = make_parent(self, path) end
   if not ok then return nil, message, code end
   self.last_number = self.last_number + 1
   return open_target(self, self.last_number, path)

@@ -28,7 +28,7 @@ M.OPTIONS = {
   { "--color", "When to use colour: always, never or auto." }, { "--no-pager",
     "Do not use a pager for long output." }, { "--help", "Show help." },
   { "--json", "Print results and errors as JSON." }, { "--interactive", "Evaluate standard input line by line." },
-  { "-e", "Evaluate Lua on a node." },
+  { "-e", "Evaluate Lua code on a node." },
 }
 local WITH_VALUE <const> = { connect = "files", token = "files", color = { "always", "never", "auto" } }
 

@@ -39,7 +39,8 @@ static int push_error(lua_State *L, const struct myco_err *err)
 static struct answering *check_exchange(lua_State *L)
 {
     struct answering *answering = luaL_checkudata(L, 1, EXCHANGE);
-    luaL_argcheck(L, answering->exchange, 1, "the response was already sent");
+    luaL_argcheck(
+        L, answering->exchange, 1, "cannot respond to the request: the response was already sent");
     return answering;
 }
 
@@ -163,7 +164,8 @@ static int begin_answer(lua_State *L)
 {
     struct answering *answering = check_exchange(L);
     struct myco_buf bytes = {0};
-    luaL_argcheck(L, !answering->is_begun, 1, "the response has already started");
+    luaL_argcheck(
+        L, !answering->is_begun, 1, "cannot start the response: the response has already started");
     int status = (int)luaL_checkinteger(L, 2);
     answering->closes = http_answer_head(
         &bytes, &answering->exchange->head, status, check_bytes(L, 3), HTTP_IN_PARTS);
@@ -178,7 +180,8 @@ static int upgrade(lua_State *L)
 {
     struct answering *answering = check_exchange(L);
     struct myco_buf bytes = {0};
-    luaL_argcheck(L, !answering->is_begun, 1, "the response has already started");
+    luaL_argcheck(
+        L, !answering->is_begun, 1, "cannot start the response: the response has already started");
     bool talks = http_answer_upgrade(&bytes, &answering->exchange->head);
     answering->talks = answering->is_begun = talks;
     if (talks)
@@ -194,7 +197,8 @@ static int send_part(lua_State *L)
     struct answering *answering = check_exchange(L);
     struct http_exchange *exchange = answering->exchange;
     struct myco_buf bytes = {0};
-    luaL_argcheck(L, answering->is_begun, 1, "the response has not started yet");
+    luaL_argcheck(L, answering->is_begun, 1,
+        "cannot write the response body: the response has not started yet");
     if (atomic_load(&exchange->is_gone)) return 0;
     if (answering->talks)
         http_frame_write(
@@ -235,7 +239,7 @@ static int finish_answer(lua_State *L)
 static struct http_desk *check_desk(lua_State *L)
 {
     struct http_desk **desk = luaL_checkudata(L, 1, DESK);
-    luaL_argcheck(L, *desk, 1, "the server is closed");
+    luaL_argcheck(L, *desk, 1, "the HTTP server is closed");
     return *desk;
 }
 

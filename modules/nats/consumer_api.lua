@@ -143,7 +143,7 @@ local function check_together(config)
   local is_push <const> = config.deliver_subject ~= nil
   for _, name in ipairs(is_push and { "max_waiting", "max_batch", "max_expires", "max_bytes" }
     or { "deliver_group", "flow_control", "idle_heartbeat" }) do
-    check(not config[name], "%s is not valid for a %s consumer", name, is_push and "push" or "pull")
+    check(not config[name], "the field %s is not valid for a %s consumer", name, is_push and "push" or "pull")
   end
 end
 
@@ -182,7 +182,7 @@ end
 local function update(request, old, new)
   if json.encode(old.config) == json.encode(new.config) then return old end
   local fixed <const> = fields.differing(old.config, new.config, FIXED)
-  check(not fixed, "%s cannot be updated", fixed)
+  check(not fixed, "the field %s cannot be updated", fixed)
   check((old.config.deliver_subject == nil) == (new.config.deliver_subject == nil),
     "a consumer cannot be changed between pull and push")
   if request.source.config.retention == "workqueue" then check_work_queue(request.source, new, 0) end

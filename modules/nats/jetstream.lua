@@ -58,7 +58,10 @@ local PUT <const> = {
   run = streams.put, right = protocol_rights.JETSTREAM["$KV"] or nil, type = "pub_ack", is_frequent = true,
 }
 local UNKNOWN <const> = {
-  run = function(request) refusal.raise("bad_request", "%.99s is not supported", request.subject) end, type = "error",
+  run = function(request)
+    refusal.raise("bad_request", "the JetStream request %.99s is not supported", request.subject)
+  end,
+  type = "error",
 }
 
 ---@class nats.jetstream

@@ -127,7 +127,7 @@ function M.check(fields, given, kind)
   for name, value in pairs(given) do
     local field <const> = fields[name]
     if not says_nothing(value) then
-      if not field then refusal.raise(kind, "%.80s is not supported", name) end
+      if not field then refusal.raise(kind, "the field %.80s is not supported", name) end
       if not field.fits(value) then refusal.raise(kind, "%s must be %s", name, field.is) end
       checked[name] = value
     end

@@ -30,7 +30,7 @@ end
 ---@return table
 function Stream.options_for(config)
   for _, name in ipairs { "max_msgs_per_subject", "max_msg_size" } do
-    if config[name] > 0 then raise("stream_config", "%s is supported only in key-value buckets", name) end
+    if config[name] > 0 then raise("stream_config", "the field %s is supported only in key-value buckets", name) end
   end
   if config.allow_rollup_hdrs then
     raise("stream_config", "allow_rollup_hdrs is supported only in key-value buckets")

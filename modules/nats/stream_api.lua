@@ -161,7 +161,7 @@ function M.update(request)
     or source.config.deny_delete and not config.deny_delete and "deny_delete"
     or source.config.deny_purge and not config.deny_purge and "deny_purge"
     or source.has_past and config.max_msgs_per_subject == 1 and "max_msgs_per_subject (from a higher value to 1)"
-  if fixed then raise("stream_config", "%s cannot be updated", fixed) end
+  if fixed then raise("stream_config", "the field %s cannot be updated", fixed) end
   if source.system == "cytoplasm" then
     check_subjects(request, config)
     must(node.cytoplasm:stream(source.own, { subjects = config.subjects }))

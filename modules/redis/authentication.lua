@@ -90,7 +90,7 @@ end
 function M.new(node, server, septa, commands)
   for _, command in ipairs(commands) do
     local rule <const> = protocol_rights.REDIS[command.name]
-      or error(("the Redis command %s has no row in the permission table"):format(command.name))
+      or error(("internal error: no permission is defined for the Redis command %s"):format(command.name))
     local function has(permission) return rule:find(permission, 1, true) ~= nil end
     server:needs(command.name, has "mycel:read", has "mycel:write", has "cytoplasm:read", has "cytoplasm:write")
   end

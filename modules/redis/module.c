@@ -132,7 +132,8 @@ static void *get_pointer(lua_State *L, const char *name)
 
 static int get_function(lua_State *L, const char *name)
 {
-    if (lua_getfield(L, 1, name) != LUA_TFUNCTION) luaL_error(L, "%s must be a function", name);
+    if (lua_getfield(L, 1, name) != LUA_TFUNCTION)
+        luaL_error(L, "the callback %s must be a function", name);
     return luaL_ref(L, LUA_REGISTRYINDEX);
 }
 

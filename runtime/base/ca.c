@@ -416,7 +416,7 @@ int myco_ticket_write(const struct myco_ca *ca, struct myco_ticket *ticket,
         put_text(myco_buf_as_slice(&bytes), text + sizeof PREFIX - 1);
     }
     myco_buf_free(&bytes);
-    return ok ? 0 : fail(err, MYCO_ENOMEM, "cannot sign the token");
+    return ok ? 0 : fail(err, MYCO_ENOMEM, "cannot sign the token with the CA's private key");
 }
 
 /* *signed_size: of what the signature, the rest of `bytes`, is over. */

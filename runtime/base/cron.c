@@ -90,11 +90,11 @@ static int read_field(const char **at, const struct field *field, uint64_t *bits
     while (ok && **at == ',') ++*at, ok = item(at, field, bits, wraps);
     if (ok && *at == from + size) return 0;
     return myco_err(err, MYCO_EINVAL,
-        "cron: invalid %s field \"%.*s\": it must be %u to %u%s, or *", field->name,
+        "cron: invalid %s field \"%.*s\": use * or values from %u to %u%s", field->name,
         size > 40 ? 40 : (int)size, from, field->low, field->high,
         !*field->words           ? ""
-        : field->words[0] == 'j' ? ", jan to dec"
-                                 : ", sun to sat");
+        : field->words[0] == 'j' ? " (or the names jan to dec)"
+                                 : " (or the names sun to sat)");
 }
 
 /* A line by one word. After it *text is at what follows the word, and *line at the line. */

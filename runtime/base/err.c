@@ -42,7 +42,8 @@ const char *myco_errname(int code)
 
 int myco_complain(const struct myco_err *err)
 {
-    static const struct myco_err unknown = {MYCO_EUNKNOWN, "a call failed without error details"};
+    static const struct myco_err unknown = {
+        MYCO_EUNKNOWN, "a Mycorrizal function failed, and no error details are available"};
     if (err == NULL) err = &unknown;
     const char *message = err->message[0] != '\0' ? err->message : myco_strerror(err->code);
     fprintf(stderr, "mycorrizal: %s (%s)\n", message, myco_errname(err->code));
@@ -87,7 +88,8 @@ static int not_initialised(size_t told, const char *type, struct myco_err *err)
     for (size_t i = 0; i < sizeof name - 1 && type[i] != '\0'; i++)
         name[i] = (char)(type[i] >= 'a' && type[i] <= 'z' ? type[i] - 'a' + 'A' : type[i]);
     return myco_err(err, MYCO_EINVAL,
-        "struct %s has an invalid size field (%zu): initialise it with struct %s options = %s_INIT",
+        "struct %s has an invalid size field (%zu): initialise it by declaring `struct %s options "
+        "= %s_INIT`",
         type, told, type, name);
 }
 

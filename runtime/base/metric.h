@@ -88,15 +88,18 @@
     X(NAPS, "mycorrizal_naps_total", COUNTER,                                                      \
         "times that this node entered its low-CPU idle mode")                                      \
     X(LEASE_LOST, "mycorrizal_lease_lost_total", COUNTER,                                          \
-        "times that this node's lease expired while it was a leader, primary or lock holder")      \
-    X(LEASE_MS, "mycorrizal_lease_ms", GAUGE, "current length of a node lease")                    \
+        "number of times that this node lost its lease (its time-limited right to act as a "       \
+        "leader, primary or lock holder)")                                                         \
+    X(LEASE_MS, "mycorrizal_lease_ms", GAUGE,                                                      \
+        "current duration of the lease, the time-limited right of a node to act as a leader or "   \
+        "primary")                                                                                 \
     X(ELECTION_TIMEOUT, "mycorrizal_election_timeout_ms", GAUGE,                                   \
         "current election timeout, including measured latency and backoff")                        \
     X(ROUND_TRIP, "mycorrizal_round_trip_us", GAUGE, "round-trip time to the slowest peer")        \
     X(FSYNC, "mycorrizal_fsync_us", GAUGE, "median duration of the last five fsync calls")         \
     X(DISK_WAIT, "mycorrizal_disk_wait_ms", GAUGE, "age of the oldest unfinished disk write")      \
     X(DISK_HUNG, "mycorrizal_disk_hung", GAUGE,                                                    \
-        "1 while this node avoids leadership because its disk is not responding")                  \
+        "1 while this node avoids leader roles because its disk is not responding, otherwise 0")   \
     X(DATA_FILES_LOST, "mycorrizal_data_files_lost", GAUGE,                                        \
         "1 if the journal or the consensus log was deleted or replaced while the node was "        \
         "running")                                                                                 \
@@ -104,7 +107,8 @@
     X(LOOP_LAG_MAX, "mycorrizal_loop_lag_max_ms", GAUGE,                                           \
         "maximum event-loop lag in the last 10 s")                                                 \
     X(SLOW, "mycorrizal_slow", GAUGE,                                                              \
-        "1 while this node avoids leadership because its event loop lags")                         \
+        "1 while this node avoids leader roles because its event loop is running late, otherwise " \
+        "0")                                                                                       \
     X(KEYS, "mycorrizal_keys", GAUGE, "keys for which this node is the primary")                   \
     X(DATA_BYTES, "mycorrizal_data_bytes", GAUGE,                                                  \
         "bytes of keys and values in all primaries and replicas on this node")                     \
@@ -118,10 +122,11 @@
         "writes rejected because this node or a replica was near its memory limit")                \
     X(OPERATIONS_FAILED, "mycorrizal_operations_failed_total", COUNTER,                            \
         "operations that timed out, or failed for lack of a primary, memory or space")             \
-    X(GETS, "mycorrizal_gets_total", COUNTER, "gets served as primary")                            \
+    X(GETS, "mycorrizal_gets_total", COUNTER,                                                      \
+        "key reads (gets) that this node served as the shard's primary")                           \
     X(GETS_ASKED, "mycorrizal_gets_asked_total", COUNTER,                                          \
-        "reads that an application thread sent directly to another node, bypassing the event "     \
-        "loop")                                                                                    \
+        "reads that an application thread sent directly to another node, without going through "   \
+        "this node's event loop")                                                                  \
     X(NEAR_BYTES, "mycorrizal_near_bytes", GAUGE,                                                  \
         "bytes in this node's near cache, which holds values recently read from other nodes")      \
     X(COMPRESSION_IN, "mycorrizal_compression_in_bytes_total", COUNTER,                            \
@@ -152,7 +157,8 @@
         "messages from peers that were lost when a connection broke")                              \
     X(CHANGES, "mycorrizal_changes_total", COUNTER,                                                \
         "increments, appends and similar updates that this node served as primary")                \
-    X(COMMITS, "mycorrizal_commits_total", COUNTER, "transactions served as primary")              \
+    X(COMMITS, "mycorrizal_commits_total", COUNTER,                                                \
+        "transactions that this node served as the shard's primary")                               \
     X(MOVES, "mycorrizal_moves", GAUGE,                                                            \
         "shards that are being copied from this node to other nodes")                              \
     X(MOVED_BYTES, "mycorrizal_moved_bytes_total", COUNTER,                                        \
@@ -160,19 +166,23 @@
     X(PROCESSED, "mycorrizal_processed_total", COUNTER,                                            \
         "calls of entry processors (Lua functions that update a key) on this node")                \
     X(LOADS, "mycorrizal_loads_total", COUNTER,                                                    \
-        "keys requested from the application's read-through loader")                               \
+        "keys that were missing from the cache and were requested from the application's loader "  \
+        "function (read-through)")                                                                 \
     X(WRITE_BEHIND_CHANGES, "mycorrizal_write_behind_backlog", GAUGE,                              \
-        "changes in this node's primaries that write-behind has not written to the database yet")  \
+        "changes in this node's primary shards that are still queued for writing to an external "  \
+        "database (write-behind)")                                                                 \
     X(WRITE_BEHIND_AGE_MS, "mycorrizal_write_behind_backlog_age_ms", GAUGE,                        \
-        "age of the oldest change that write-behind has not written to the database yet")          \
+        "age of the oldest change that is still queued for writing to an external database "       \
+        "(write-behind)")                                                                          \
     X(JOURNAL_BYTES, "mycorrizal_journal_bytes_total", COUNTER, "bytes appended to the journal")   \
     X(JOURNAL_SYNCS, "mycorrizal_journal_syncs_total", COUNTER,                                    \
         "group commits (batched disk writes) of the journal")                                      \
     X(SHARDS_COMPARING, "mycorrizal_shards_comparing", GAUGE,                                      \
-        "shards on this node that are waiting to be compared with their replicas after a restart") \
+        "shard replicas on this node that wait, after a restart, to be checked against the other " \
+        "replicas for lost writes")                                                                \
     X(SHARDS_INCOMPLETE, "mycorrizal_shards_incomplete", GAUGE,                                    \
         "primary shards on this node that are missing writes already acknowledged to clients")     \
-    X(PUBLISHED, "mycorrizal_published_total", COUNTER, "messages published here")                 \
+    X(PUBLISHED, "mycorrizal_published_total", COUNTER, "messages published on this node")         \
     X(DELIVERED, "mycorrizal_delivered_total", COUNTER,                                            \
         "messages delivered to subscribers on this node")                                          \
     X(MESSAGES_FENCED, "mycorrizal_messages_fenced_total", COUNTER,                                \
@@ -213,11 +223,12 @@
     X(STORE_HELD, "mycorrizal_store_held", GAUGE,                                                  \
         "writes on this node that are waiting for their upload to the object store")               \
     X(STORE_BEHIND_BYTES, "mycorrizal_store_behind_bytes", GAUGE,                                  \
-        "bytes committed by this node's primaries that are not backed up yet")                     \
+        "bytes committed in this node's primary shards that are not backed up yet")                \
     X(STORE_BEHIND_MS, "mycorrizal_store_behind_ms", GAUGE,                                        \
         "age of the oldest committed write that is not backed up yet")                             \
     X(STORE_ORPHANS, "mycorrizal_store_orphans_total", COUNTER,                                    \
-        "orphaned objects deleted because no manifest referred to them")                           \
+        "unused objects deleted from the object store because no backup manifest referred to "     \
+        "them")                                                                                    \
     X(STORE_REQUEST_MS, "mycorrizal_store_request_ms", GAUGE,                                      \
         "latency of object store requests, measured on the node that coordinates backups")         \
     X(BACKUP_CHECK_FAILING, "mycorrizal_backup_check_failing", GAUGE,                              \
@@ -241,11 +252,12 @@
         "backup objects that are retained only for older restore points")                          \
     X(BACKUP_RESTORE_POINTS, "mycorrizal_backup_restore_points", GAUGE,                            \
         "restore points in the object store")                                                      \
-    X(MANIFESTS, "mycorrizal_store_manifests_total", COUNTER, "manifests written")                 \
+    X(MANIFESTS, "mycorrizal_store_manifests_total", COUNTER, "backup manifests written")          \
     X(EVENTS_MEMBER, "mycorrizal_events_member_total", COUNTER, "membership events")               \
     X(EVENTS_ELECTION, "mycorrizal_events_election_total", COUNTER, "election events")             \
     X(EVENTS_CONSENSUS, "mycorrizal_events_consensus_total", COUNTER, "consensus group events")    \
-    X(EVENTS_LEASE, "mycorrizal_events_lease_total", COUNTER, "lease and event-loop events")       \
+    X(EVENTS_LEASE, "mycorrizal_events_lease_total", COUNTER,                                      \
+        "cluster events recorded about node leases and event-loop lag")                            \
     X(EVENTS_HYPHA, "mycorrizal_events_hypha_total", COUNTER,                                      \
         "cluster events recorded about changes to shards and their primaries")                     \
     X(EVENTS_CLUSTER, "mycorrizal_events_cluster_total", COUNTER,                                  \
@@ -256,7 +268,8 @@
     X(POLICY_REFUSED, "mycorrizal_policy_refused_total", COUNTER,                                  \
         "policy results rejected as invalid")                                                      \
     X(PLACEMENT_BLOCKED, "mycorrizal_placement_blocked_shards", GAUGE,                             \
-        "shards that a fail-closed placement policy cannot place (only on the Raft leader)")       \
+        "shards that cannot be assigned to a node because a placement policy with fail_closed "    \
+        "fails or allows none (reported by the Raft leader)")                                      \
     X(POLICY_FAILED, "mycorrizal_policy_failed_total", COUNTER,                                    \
         "policies that failed at run time and were rolled back")                                   \
     X(PEERS_OVER_HUBS, "mycorrizal_peers_over_hubs", GAUGE,                                        \
@@ -267,7 +280,7 @@
     X(RELAY_DROPPED, "mycorrizal_relay_dropped_total", COUNTER,                                    \
         "relayed messages dropped because they could not be forwarded")                            \
     X(ROUTE_RESETS, "mycorrizal_route_resets_total", COUNTER,                                      \
-        "relayed connections (through hub nodes) that broke and were re-established")
+        "connections relayed through hub nodes that broke and were re-established")
 
 enum myco_metric {
 #define X(symbol, name, kind, help) MYCO_METRIC_##symbol,

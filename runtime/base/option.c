@@ -65,7 +65,9 @@ static void set_number(const struct myco_option *option, void *object, uint64_t 
     case 1: *(uint8_t *)field = (uint8_t)value; break;
     case 4: *(uint32_t *)field = (uint32_t)value; break;
     case 8: *(uint64_t *)field = value; break;
-    default: MYCO_ASSERT(!"a numeric option must be 1, 4 or 8 bytes wide");
+    default:
+        MYCO_ASSERT(
+            !"internal error: the C field of a numeric option must be 1, 4 or 8 bytes wide");
     }
 }
 
@@ -150,7 +152,9 @@ static int parse_number(
     case MYCO_OPTION_U64: result = myco_text_u64(value, number, err); break;
     case MYCO_OPTION_DURATION: result = myco_text_duration(value, number, err); break;
     case MYCO_OPTION_SIZE: result = myco_text_size(value, number, err); break;
-    default: MYCO_ASSERT(!"a string option cannot be parsed as a number");
+    default:
+        MYCO_ASSERT(
+            !"internal error: the number parser was called for an option that is not numeric");
     }
     if (result < 0) return result;
     bool fits = *number >= option->min && *number <= number_max(option);

@@ -40,7 +40,7 @@ static int next_pair(const char **spec, char name[NAME_SIZE_MAX], char value[VAL
     size_t name_size = strcspn(*spec, "= ");
     copy_part(name, NAME_SIZE_MAX, *spec, name_size);
     if ((*spec)[name_size] != '=') {
-        return myco_err(err, MYCO_EINVAL, "\"%s\" has no value: write %s=…", name, name);
+        return myco_err(err, MYCO_EINVAL, "\"%s\" has no value: write %s=VALUE", name, name);
     }
     const char *at = *spec + name_size + 1;
     bool quoted = *at == '"';

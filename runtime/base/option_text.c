@@ -12,7 +12,10 @@ static uint64_t number_of(const struct myco_option *option, const void *object)
     case 1: return *(const uint8_t *)field;
     case 4: return *(const uint32_t *)field;
     case 8: return *(const uint64_t *)field;
-    default: MYCO_ASSERT(!"a numeric option must be 1, 4 or 8 bytes wide"); return 0;
+    default:
+        MYCO_ASSERT(
+            !"internal error: the C field of a numeric option must be 1, 4 or 8 bytes wide");
+        return 0;
     }
 }
 

@@ -145,7 +145,7 @@ static bool read_argument(
         return false;
     }
     if (!make_room(reader)) {
-        *found = refuse(reader, "out of memory for the command's arguments");
+        *found = refuse(reader, "out of memory while reading the arguments of a Redis command");
         return false;
     }
     if ((size_t)size > reader->argument_max || reader->size + (size_t)size > reader->command_max) {

@@ -28,9 +28,10 @@ static const char *describe_file(unsigned long code)
 {
     int library = ERR_GET_LIB(code), reason = ERR_GET_REASON(code);
     if (library == ERR_LIB_PEM && reason == PEM_R_NO_START_LINE)
-        return "the data is not in PEM format";
+        return "the data is not in PEM format, which certificates and keys require";
     if (library == ERR_LIB_X509 && reason == X509_R_KEY_VALUES_MISMATCH)
-        return "the key does not match the certificate";
+        return "the key does not match the certificate: use the private key that belongs to the "
+               "certificate";
     const char *words = code ? ERR_reason_error_string(code) : NULL;
     return words ? words : "the TLS library rejected the data without giving a reason";
 }
@@ -52,7 +53,8 @@ static const char *describe(long verdict)
     case X509_V_ERR_CERT_HAS_EXPIRED: return "the certificate has expired";
     case X509_V_ERR_CERT_NOT_YET_VALID: return "the certificate is not valid yet";
     case X509_V_ERR_HOSTNAME_MISMATCH:
-    case X509_V_ERR_IP_ADDRESS_MISMATCH: return "the certificate is for another name";
+    case X509_V_ERR_IP_ADDRESS_MISMATCH:
+        return "the certificate is for another name: it does not match the host name or address";
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
     case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
     case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
@@ -246,7 +248,7 @@ int myco_secure_server_new(
 {
     SSL_CTX *context = NULL;
     if (!is_given(files->certificate))
-        return myco_err(err, MYCO_EINVAL, "a TLS certificate is required");
+        return myco_err(err, MYCO_EINVAL, "a TLS certificate is required to start a TLS server");
     int rc = new_context(&context, true, files, err);
     if (rc) return rc;
     struct myco_secure_server *server = *out = myco_alloc(sizeof *server);

@@ -161,7 +161,9 @@ static const char *push_option(lua_State *L, int index)
     else if (type == LUA_TSTRING || type == LUA_TNUMBER || type == LUA_TBOOLEAN)
         push_plain(L, index);
     else
-        luaL_error(L, "a %s is not allowed here in the configuration", lua_typename(L, type));
+        luaL_error(L,
+            "a %s is not allowed here in the configuration: use a string, number, boolean or table",
+            lua_typename(L, type));
     return myco__text(L, -1);
 }
 
@@ -172,7 +174,8 @@ static void write_value(lua_State *L, int index, struct myco_buf *out, int depth
 static void write_table(lua_State *L, int index, struct myco_buf *out, int depth)
 {
     size_t count;
-    if (depth > DEPTH_MAX) luaL_error(L, "the table is nested too deeply, or contains itself");
+    if (depth > DEPTH_MAX)
+        luaL_error(L, "a table in the configuration is nested too deeply, or contains itself");
     luaL_checkstack(L, 8, "declarations");
     if (!myco__push_sorted_keys(L, index, &count))
         luaL_error(L, "the configuration uses a table as a key, which is not allowed");
@@ -216,7 +219,10 @@ static void write_value(lua_State *L, int index, struct myco_buf *out, int depth
     else if (type == LUA_TBOOLEAN)
         myco_buf_printf(out, "%s", lua_toboolean(L, index) ? "true" : "false");
     else
-        luaL_error(L, "the table contains a %s, which is not allowed here", lua_typename(L, type));
+        luaL_error(L,
+            "the table contains a %s, which is not allowed here in the configuration: use a "
+            "string, number, boolean or table",
+            lua_typename(L, type));
 }
 
 /* ── Reading ── */
@@ -239,7 +245,8 @@ static void check_septum(lua_State *L, const struct reading *reading)
     int spec = lua_gettop(L);
     const char *name = lua_type(L, spec - 1) == LUA_TSTRING ? myco__text(L, spec - 1) : "";
     if (!myco__state_name_ok(name))
-        myco_err(&err, MYCO_EINVAL, "the name must be 1 to 63 printable characters without spaces");
+        myco_err(&err, MYCO_EINVAL,
+            "the name of a septum must be 1 to 63 printable characters without spaces");
     else
         myco_septum_options_parse(&options, push_option(L, spec), &err);
     if (!err.code) return;
@@ -266,12 +273,14 @@ static void check_septa(lua_State *L, int table, const struct reading *reading)
 static int work_entry(lua_State *L)
 {
     struct reading *reading = lua_touserdata(L, 1);
-    if (lua_type(L, 2) != LUA_TSTRING) return luaL_error(L, "the name must be a string");
+    if (lua_type(L, 2) != LUA_TSTRING)
+        return luaL_error(L, "in the configuration table, the name must be a string");
     const char *name = myco__text(L, 2);
     struct myco_buf *out = reading->declarations;
     if (is_declared(name)) {
         if (!lua_istable(L, 3))
-            return luaL_error(L, "the value is a %s, not a table", luaL_typename(L, 3));
+            return luaL_error(L, "the value is a %s, not a table: this setting requires a table",
+                luaL_typename(L, 3));
         myco_buf_printf(out, out->size ? ",%s=" : "return {%s=", name);
         write_value(L, 3, out, 0);
         if (strcmp(name, "septa") == 0) check_septa(L, 3, reading);
@@ -317,7 +326,8 @@ static int work_read(lua_State *L)
         return luaL_error(L, "%s: the configuration returns a %s, not a table", reading->file,
             luaL_typename(L, table));
     if (!myco__push_sorted_keys(L, table, &count))
-        return luaL_error(L, "%s: a table cannot be used as a key", reading->file);
+        return luaL_error(
+            L, "%s: a table cannot be used as a key in the configuration", reading->file);
     for (size_t i = 1; i <= count && reading->status == 0; i++) {
         lua_rawgeti(L, table + 1, (lua_Integer)i);
         lua_pushvalue(L, -1);

@@ -73,7 +73,11 @@ static void add_options(lua_State *L, int table, const char *scheme, bool *any)
         bool named = lua_rawgeti(L, keys, (lua_Integer)i) == LUA_TSTRING;
         if (!named || strcmp(lua_tostring(L, -1), scheme) == 0) {
             bool first = !named && lua_isinteger(L, -1) && lua_tointeger(L, -1) == 1;
-            if (!named && !first) luaL_error(L, "%s has more than one address", scheme);
+            if (!named && !first)
+                luaL_error(L,
+                    "the discovery source %s has more than one address: list each address as a "
+                    "separate source",
+                    scheme);
             lua_pop(L, 1);
             continue;
         }

@@ -118,7 +118,7 @@ static int load(struct backup *backup, struct myco_err *err)
 static bool is_skipped(int status, const struct myco_err *err)
 {
     if (status != MYCO_ENOTFOUND && status != MYCO_ECORRUPT) return false;
-    fprintf(stderr, "skipped a manifest that is missing or damaged: %s\n", err->message);
+    fprintf(stderr, "skipped a backup manifest that is missing or damaged: %s\n", err->message);
     return true;
 }
 
@@ -242,9 +242,12 @@ static void check_sections(struct backup *backup, const struct myco_manifest *ma
             if (inside && myco_crc32c(0, bytes->data + section->at, section->size) == section->crc)
                 continue;
             backup->damaged++;
-            fprintf(stderr, "damaged: object %s, which holds hypha (shard) %u of septum %llu: %s\n",
+            fprintf(stderr,
+                "damaged: object %s, which holds shard %u of the septum (bucket) with ID %llu: "
+                "%s\n",
                 manifest->objects[object].key, hypha->hypha, (unsigned long long)hypha->septum,
-                inside ? "the checksum does not match" : "the object is too short");
+                inside ? "the checksum does not match"
+                       : "the object is too short for the data that the manifest lists");
         }
     }
 }
@@ -356,10 +359,10 @@ static void print_verdict(const struct backup *backup, const struct myco_manifes
     char text[32], key[64];
     time_text(manifest->written_ms, text);
     myco_manifest_key(key, manifest->epoch, manifest->sequence);
-    printf(backup->json
-               ? "{\"time\":\"%s\",\"objects\":%llu,\"sections\":%llu,\"segments\":%llu,"
-                 "\"bytes\":%llu,\"damaged\":%llu"
-               : "%s: %llu objects, %llu sections, %llu segments, %llu bytes read: %llu damaged\n",
+    printf(backup->json ? "{\"time\":\"%s\",\"objects\":%llu,\"sections\":%llu,\"segments\":%llu,"
+                          "\"bytes\":%llu,\"damaged\":%llu"
+                        : "backup of %s: %llu objects, %llu sections, %llu segments, %llu bytes "
+                          "read: %llu damaged\n",
         text, (unsigned long long)backup->objects, (unsigned long long)backup->sections,
         (unsigned long long)backup->segments, (unsigned long long)backup->bytes,
         (unsigned long long)backup->damaged);

@@ -79,7 +79,8 @@ int backup_check_missing(
             !(skip && septum && septum->options.stream && lacks_segment(store, manifest, i))) {
             i++;
         } else if (skip) {
-            fprintf(stderr, "septum %s is restored empty: its objects are missing\n", name);
+            fprintf(stderr,
+                "septum %s is restored empty: its objects are missing from the backup\n", name);
             i -= remove_septum(manifest, i);
         } else if (!is_uploaded) {
             rc = myco_err(err, MYCO_ENOTFOUND,

@@ -27,7 +27,8 @@ static void follow(struct looking *looking, const struct myco_segment *segment)
     struct myco_err err = {0};
     int rc = backup_get(looking->store, segment->name, &bytes, &err);
     if (rc == 0 && bytes.size != segment->size)
-        rc = myco_err(&err, MYCO_ECORRUPT, "%s has %zu bytes, but %llu were written", segment->name,
+        rc = myco_err(&err, MYCO_ECORRUPT,
+            "the archived stream segment %s has %zu bytes, but %llu were written", segment->name,
             bytes.size, (unsigned long long)segment->size);
     else if (rc == 0 && myco_crc32c(0, bytes.data, bytes.size) != segment->crc)
         rc = myco_err(&err, MYCO_ECORRUPT, "%s: the checksum does not match", segment->name);

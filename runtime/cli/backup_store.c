@@ -309,5 +309,6 @@ int backup_write(struct backup_store *store, struct myco_chain *chain,
     struct answer answer = {.err = err};
     myco_chain_write(chain, manifest, on_done, &answer);
     wait_for(store, &answer);
-    return answer.status ? myco_err_wrap(err, "cannot write the manifest") : 0;
+    return answer.status ? myco_err_wrap(err, "cannot write the manifest of the restored backup")
+                         : 0;
 }

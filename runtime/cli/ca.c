@@ -43,8 +43,9 @@ static int prepare(const char *dir, const struct myco_ca *ca, struct myco_err *e
 {
     if (myco_ca_count(ca) > 1)
         return myco_err(err, MYCO_EEXISTS,
-            "%s/ca.pem already has several CAs: continue with `mycorrizal ca %s`", dir,
-            myco_secret_exists(dir, NEXT_KEY) ? "switch" : "finish");
+            "%s/ca.pem already has several CAs, so a CA rotation is in progress: continue with "
+            "`mycorrizal ca %s`",
+            dir, myco_secret_exists(dir, NEXT_KEY) ? "switch" : "finish");
     if (myco_secret_exists(dir, "crl.pem"))
         return myco_err(err, MYCO_EEXISTS,
             "cannot rotate the CA while %s/crl.pem exists, because nodes would reject the new CA's "

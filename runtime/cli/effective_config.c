@@ -72,7 +72,7 @@ int myco_told_expose(
 {
     int rc = myco_expose(node, "program.options", tell, (void *)(uintptr_t)options);
     return rc ? myco_err(err, rc,
-                    "cannot make the node's options available to `pulse config` (service "
-                    "program.options)")
+                    "cannot make the node's options available to `pulse config`: registering the "
+                    "function program.options failed")
               : 0;
 }

@@ -181,7 +181,9 @@ static int make_token(const struct init_options *options, char *text, struct myc
         return myco_err(err, MYCO_EINVAL,
             "pass either --user (a token for a person) or --name (a token for a node), not both");
     if (!myco_text_copy(ticket.name, sizeof ticket.name, name))
-        return myco_err(err, MYCO_EINVAL, "the name is longer than %d bytes", MYCO_CA_NAME_MAX);
+        return myco_err(err, MYCO_EINVAL,
+            "the name is longer than %d bytes: choose a shorter --name or --user",
+            MYCO_CA_NAME_MAX);
     uint64_t ttl_s = options->ttl_ms / 1000;
     if (ttl_s == 0) ttl_s = options->user ? (uint64_t)USER_DAYS * 86400 : 3600;
     ticket.expires_s = now_s() + ttl_s;

@@ -334,7 +334,8 @@ static int read_line(struct recover *recover, int argc, char **argv, struct myco
     char *rest = recover->lost_names, *name;
     while (rc == 0 && rest && (name = strsep(&rest, ","))) {
         if (recover->lost_count == LOST_MAX)
-            return myco_err(err, MYCO_EINVAL, "--lost: more than %d names", LOST_MAX);
+            return myco_err(err, MYCO_EINVAL,
+                "--lost: more than %d names were given, which is the limit", LOST_MAX);
         recover->lost[recover->lost_count++] = name;
     }
     return rc;

@@ -37,7 +37,7 @@ static const struct myco_option renew_table[] = {
     {"token", MYCO_OPTION_TEXT, FIELD(token), .secret = true, .hint = "TOKEN",
         .doc = "token from `mycorrizal token --name NODE`, for --join"},
     {"only", MYCO_OPTION_CHOICE_TEXT, FIELD(only), .choices = "certificate,admin-token",
-        .hint = "WHAT", .doc = "renew only this item",
+        .hint = "WHAT", .doc = "renew only the node certificate, or only the admin token",
         .shown = "renew the certificate, and also admin.token if it exists"},
     {"ttl", MYCO_OPTION_DURATION, FIELD(ttl_ms), .min = 1000, .max = MYCO_CA_DAYS * DAY_S * 1000,
         .doc = "validity period; cannot be combined with --join",

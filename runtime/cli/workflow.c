@@ -214,7 +214,7 @@ const struct myco_command myco_workflow_new_command = {.name = "workflow new",
 #define CONTROL_OPTIONS                                                                            \
     {"control", MYCO_OPTION_TEXT, AT(control), .hint = "URL",                                      \
         .doc = "URL of a control plane, such as https://control.example",                          \
-        .shown = "a node on this machine"},                                                        \
+        .shown = "connect to a node on this machine"},                                             \
         {"token_file", MYCO_OPTION_TEXT, AT(token_file), .hint = "FILE",                           \
             .doc =                                                                                 \
                 "file that contains the user's token (default: the file named by $PULSE_TOKEN)"},  \

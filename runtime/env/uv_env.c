@@ -265,7 +265,7 @@ int myco_uv_env_open(struct myco_uv_env **uv_env, struct uv_loop_s *loop,
     }
     char text[MYCO_ADDR_TEXT_MAX] = "nowhere";
     if (bind != NULL) myco_addr_text(bind, text);
-    int code = myco_err_sys(err, -result, "cannot bind UDP %s", text);
+    int code = myco_err_sys(err, -result, "cannot bind UDP address %s", text);
     myco_uv_env_close(self, NULL, NULL);
     return code;
 }

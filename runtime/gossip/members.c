@@ -314,7 +314,8 @@ static void hear_of_self(struct myco_swim *swim, const struct myco__record *reco
     if (current && record->incarnation >= self->incarnation &&
         (record->state != MYCO_MEMBER_ALIVE || record->incarnation > self->incarnation)) {
         MYCO_INFO(swim->env->log, "gossip",
-            "another node suspected this node or declared it dead; announcing that it is alive",
+            "another node suspected that this node had failed, or declared it dead; announcing "
+            "that this node is alive",
             "state=%s incarnation=%u", myco_member_state_name(record->state), record->incarnation);
         myco__health_add(swim, 1);
         myco__self_raise(swim, record->incarnation);

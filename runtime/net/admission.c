@@ -79,7 +79,8 @@ static int check_context(
     int rc = myco__tls_examine(context, net->name, status, err);
     if (rc != 0 && net->tls_context != NULL) return myco_err_wrap(err, "%s", net->tls_folder);
     if (rc != 0)
-        MYCO_ERROR(options->log, "net", "peers may reject this node's certificate",
+        MYCO_ERROR(options->log, "net",
+            "peers may reject this node's certificate, because it failed validation",
             "directory=%s error=\"%s\"", net->tls_folder, err->message);
     bool signs = options->on_enrol != NULL;
     rc = options->load_files != NULL ? options->load_files(&signs, err, options->guard_data) : 0;

@@ -43,7 +43,8 @@ int myco__listen(struct myco_net *net, struct myco_addr *bound, struct myco_err 
 {
     struct sockaddr_storage address = {0};
     if (net->options.listen.family == 0)
-        return myco_err(err, MYCO_EINVAL, "no address to listen on");
+        return myco_err(err, MYCO_EINVAL,
+            "no address to listen on for peer connections: set the option 'listen'");
     myco_addr_to_sockaddr(&net->options.listen, &address);
     int status = uv_tcp_bind(&net->listener, (struct sockaddr *)&address, 0); /* SO_REUSEADDR too */
     if (status == 0) status = uv_listen((uv_stream_t *)&net->listener, BACKLOG, on_incoming);

@@ -28,7 +28,7 @@ static int connect_to(const struct myco_addr *addr, unsigned timeout_ms, struct 
     char text[MYCO_ADDR_TEXT_MAX];
     size_t size = myco_addr_to_sockaddr(addr, &address);
     int fd = myco_os_socket(address.ss_family, SOCK_STREAM);
-    if (fd < 0) return myco_err_sys(err, errno, "cannot open a socket");
+    if (fd < 0) return myco_err_sys(err, errno, "cannot open a socket to request a certificate");
     setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
     setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit); /* for connect(), too */
     if (connect(fd, (struct sockaddr *)&address, (socklen_t)size) == 0) return fd;

@@ -71,7 +71,8 @@ bool myco__keys_on_frame(struct myco__conn *conn, const struct myco_frame_messag
     struct myco_link_keys keys = {.name = ""};
     enum myco_net_refusal refusal = check(conn, message, &keys);
     if (refusal != MYCO__NO_REFUSAL) {
-        myco__conn_refuse(conn, refusal, "the peer's request for gossip keys was rejected");
+        myco__conn_refuse(conn, refusal,
+            "rejected a peer's request for gossip keys, or a peer's reply to such a request");
     } else if (conn->requests_keys) {
         myco__conn_close(conn);
         if (options->on_keys != NULL && !conn->net->closing)

@@ -89,7 +89,7 @@ static const struct {
     {"consul", "address ca dc tag token_file ", consul_ok,
         "consul:http://HOST:PORT/SERVICE or consul:https://HOST:PORT/SERVICE"},
     {"store", "stale ", store_ok,
-        "just 'store:', without an address, because it uses the node's object store"},
+        "just 'store:', without an address (this discovery source uses the node's object store)"},
     {"policy", NULL, policy_ok, "policy:FILE.lua"},
 };
 #define SOURCE_COUNT (sizeof sources / sizeof *sources)
@@ -137,10 +137,11 @@ static int check_place(const char *place, struct myco_err *err)
     char address[PLACE_MAX];
     int source = find_source(place);
     if (source < 0)
-        return host_port_ok(place) ? 0
-                                   : wrong(err, place,
-                                         "HOST:PORT, and does not start with static: dns: srv: "
-                                         "multicast: consul: store: or policy:");
+        return host_port_ok(place)
+                   ? 0
+                   : wrong(err, place,
+                         "HOST:PORT, and does not start with the prefix of a discovery source "
+                         "(static:, dns:, srv:, multicast:, consul:, store: or policy:)");
     const char *rest = strchr(place, ':') + 1;
     size_t size = strcspn(rest, "?");
     memcpy(address, rest, size);

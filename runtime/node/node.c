@@ -160,7 +160,8 @@ static struct myco *make(const struct myco_options *given, struct myco_err *err)
     char host[256] = "node";
     pthread_once(&once, watch_forks);
     if (given && (given->size == 0 || given->size > sizeof options)) {
-        myco_err(err, MYCO_EINVAL, "options.size is %zu: initialise with MYCO_OPTIONS_INIT",
+        myco_err(err, MYCO_EINVAL,
+            "options.size is %zu, which is invalid: initialise with MYCO_OPTIONS_INIT",
             given->size);
         return NULL;
     }
@@ -214,9 +215,9 @@ static struct myco *make(const struct myco_options *given, struct myco_err *err)
             "node name '%.80s' must be 1 to 63 printable characters without spaces, '/' or '\"'",
             node->name);
     } else if (strlen(node->cluster) > MYCO_NAME_SIZE_MAX) {
-        myco_err(err, MYCO_EINVAL, "cluster: the name is longer than 63 characters");
+        myco_err(err, MYCO_EINVAL, "option cluster: the name is longer than 63 characters");
     } else if (node->labels && strlen(node->labels) > MYCO_LABELS_MAX) {
-        myco_err(err, MYCO_EINVAL, "labels: the list is longer than 255 characters");
+        myco_err(err, MYCO_EINVAL, "option labels: the list is longer than 255 characters");
     } else if (node_tls_mode_parse(node, options.tls_mode, &node->security.mode, err) == 0) {
         return node;
     }

@@ -21,8 +21,9 @@ const struct redis_engine_calls *node_load_engine(struct myco_err *err)
     }
     const struct redis_engine_calls *calls = dlsym(library, REDIS_ENGINE_SYMBOL);
     if (calls != NULL && calls->version == REDIS_ENGINE_VERSION) return calls;
-    myco_err(
-        err, MYCO_EVERSION, "%.200s does not match the library's version %s", path, myco_version());
+    myco_err(err, MYCO_EVERSION,
+        "the Redis script engine %.200s does not match the library's version %s", path,
+        myco_version());
     dlclose(library);
     return NULL;
 }

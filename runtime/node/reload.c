@@ -33,8 +33,8 @@ int node_reload(struct myco *node, const struct myco_options *options, struct my
     enum myco_tls_mode mode;
     struct myco_keys keys = {0};
     if (strlen(labels) > MYCO_LABELS_MAX)
-        return myco_err(
-            err, MYCO_EINVAL, "labels: the list is longer than %d characters", MYCO_LABELS_MAX);
+        return myco_err(err, MYCO_EINVAL, "option labels: the list is longer than %d characters",
+            MYCO_LABELS_MAX);
     int rc = node_tls_mode_parse(node, options->tls_mode, &mode, err);
     if (rc == 0) rc = node_check_exposure(node, mode, options->insecure_network, err);
     if (rc == 0 && node->key) rc = node_keys_read_again(node, &keys, err);

@@ -42,7 +42,7 @@ static void on_waiting(const char *reason, void *data)
     struct myco *node = data;
     pthread_mutex_lock(&node->mutex);
     snprintf(node->waits_for, sizeof node->waits_for, "%s%s", reason,
-        node->anew ? "; its data is corrupted: see its log" : "");
+        node->anew ? "; this node's data is corrupted: see its log" : "");
     pthread_mutex_unlock(&node->mutex);
 }
 

@@ -26,8 +26,8 @@ static int read_file(
     close(fd);
     if (status) return myco_err_sys(err, status, "store key %s", path);
     if (size > TEXT_SIZE_MAX)
-        return myco_err(
-            err, MYCO_ETOOBIG, "store key %s: longer than %d bytes", path, TEXT_SIZE_MAX);
+        return myco_err(err, MYCO_ETOOBIG, "store key %s: longer than %d bytes, which is the limit",
+            path, TEXT_SIZE_MAX);
     text[size] = '\0';
     return 0;
 }
@@ -39,8 +39,8 @@ static int read_variable(const char *name, char text[TEXT_SIZE_MAX + 1], struct 
         return myco_err(
             err, MYCO_ENOTFOUND, "store key: the environment variable %s is not set", name);
     if (strlen(value) > TEXT_SIZE_MAX)
-        return myco_err(
-            err, MYCO_ETOOBIG, "store key %s: longer than %d bytes", name, TEXT_SIZE_MAX);
+        return myco_err(err, MYCO_ETOOBIG, "store key %s: longer than %d bytes, which is the limit",
+            name, TEXT_SIZE_MAX);
     strcpy(text, value);
     for (char *at = text; *at; at++)
         if (*at == ',' || *at == ' ') *at = '\n';
@@ -68,7 +68,8 @@ static int add(struct myco_store_keys *keys, char *line, unsigned number, struct
         if (memcmp(&keys->keys[i], &key, sizeof key) == 0)
             return myco_err(err, MYCO_EEXISTS, "line %u: duplicate key", number);
     if (keys->count == MYCO_STORE_KEYS_MAX)
-        return myco_err(err, MYCO_ETOOBIG, "more than %d keys", MYCO_STORE_KEYS_MAX);
+        return myco_err(err, MYCO_ETOOBIG,
+            "the store key list has more than %d keys, which is the limit", MYCO_STORE_KEYS_MAX);
     keys->keys[keys->count++] = key;
     return 0;
 }
@@ -83,7 +84,9 @@ int node_store_keys(
     if (rc) return rc;
     for (unsigned number = 1; rc == 0 && (line = strsep(&rest, "\n")); number++)
         rc = add(keys, line, number, err);
-    if (rc == 0 && keys->count == 0) rc = myco_err(err, MYCO_ENOTFOUND, "the file contains no key");
+    if (rc == 0 && keys->count == 0)
+        rc = myco_err(
+            err, MYCO_ENOTFOUND, "the file contains no key: create one with `mycorrizal keygen`");
     myco_seal_wipe(text, sizeof text);
     return rc ? myco_err_wrap(err, "store key %s", where) : 0;
 }

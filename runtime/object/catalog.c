@@ -483,7 +483,8 @@ static int take_format_2(struct myco_catalog *catalog, const struct myco_manifes
     if (base && (catalog->checkpoint != checkpoint || manifest->epoch != head->epoch ||
                     manifest->sequence != base))
         return myco_err(err, MYCO_ECORRUPT,
-            "manifest: the incremental manifest does not match the manifest that it is based on");
+            "the backup is corrupted: the incremental manifest does not match the manifest that it "
+            "is based on");
     catalog->checkpoint = checkpoint;
     manifest->cluster = head->cluster;
     manifest->incarnation = head->incarnation;

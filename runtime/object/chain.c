@@ -118,8 +118,8 @@ static void written(struct chain_task *task)
 static int check_writer(const struct myco_chain *chain, struct myco_err *err)
 {
     if (chain->writing || chain->taking_over) {
-        return myco_err(
-            err, MYCO_EBUSY, "another operation on the backup manifests is in progress");
+        return myco_err(err, MYCO_EBUSY,
+            "another operation on the backup manifests is in progress; retry later");
     }
     if (chain->fenced)
         return myco_err(err, MYCO_EFENCED,
@@ -150,7 +150,7 @@ static int copy_manifest(
     if (fault != NULL) return myco_err(err, MYCO_EINVAL, "manifest: %s", fault);
     myco_manifest_copy(&task->own, manifest);
     if (manifest->definitions.failed || task->own.definitions.failed)
-        return myco_err(err, MYCO_ENOMEM, "out of memory for a manifest");
+        return myco_err(err, MYCO_ENOMEM, "out of memory for a backup manifest");
     return 0;
 }
 

@@ -34,7 +34,7 @@ static void claim_read(struct chain_task *task)
     task->own.nonce = myco__chain_nonce(task->chain);
     myco_manifest_encode(&task->own, &task->bytes);
     if (task->bytes.failed)
-        myco__chain_fail(task, MYCO_ENOMEM, "out of memory for %s", task->key);
+        myco__chain_fail(task, MYCO_ENOMEM, "out of memory for the backup manifest %s", task->key);
     else
         myco__chain_overwrite(task, task->key, myco_buf_as_slice(&task->bytes), replaced);
 }

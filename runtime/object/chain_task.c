@@ -298,7 +298,7 @@ void myco__chain_put(
     task->after_put = next;
     if (task->bytes.failed) {
         task->status = MYCO_ENOMEM;
-        myco_text_copy(task->message, sizeof(task->message), "out of memory for a manifest");
+        myco_text_copy(task->message, sizeof(task->message), "out of memory for a backup manifest");
         myco_defer(task->chain->store->env, &task->deferred, run_after_put, task);
         return;
     }

@@ -385,8 +385,8 @@ void myco_chain_take_over(struct myco_chain *chain, uint64_t epoch, myco_chain_c
         return;
     }
     if (chain->taking_over || chain->writing) {
-        myco__chain_fail_later(
-            task, MYCO_EBUSY, "another operation on the backup manifests is in progress");
+        myco__chain_fail_later(task, MYCO_EBUSY,
+            "another operation on the backup manifests is in progress; retry later");
         return;
     }
     task->flag = &chain->taking_over;

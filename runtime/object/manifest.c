@@ -255,7 +255,7 @@ static const char *section_fault(const struct myco_manifest *manifest,
     const struct myco_section *section, const struct myco_section *before)
 {
     if (section->object >= manifest->object_count)
-        return "a shard's backup refers to an object that is not listed";
+        return "a shard's backup refers to an object that is not listed in the manifest";
     uint64_t size = manifest->objects[section->object].size;
     if (section->at > size || section->size > size - section->at)
         return "a shard's backup is corrupted: a section extends beyond the end of its object";
@@ -295,7 +295,7 @@ static int check_frame(struct myco_slice bytes, unsigned expected, struct myco_e
             "the object is encrypted with key %016llx: start the node with --store-key",
             (unsigned long long)key_id);
     if (bytes.size < 12 || magic != MAGIC)
-        return myco_err(err, MYCO_ECORRUPT, "the object is not a manifest");
+        return myco_err(err, MYCO_ECORRUPT, "the object is not a manifest of a backup");
     const uint8_t *end = (const uint8_t *)bytes.data + bytes.size - 4;
     struct myco_reader tail = myco_reader(end, 4);
     if (myco_read_u32(&tail) != myco_crc32c(0, bytes.data, bytes.size - 4)) {

@@ -435,7 +435,8 @@ static int set_type(struct csv *csv, const struct rec_option *option, struct myc
         return 0;
     }
     return myco_err(err, MYCO_EINVAL,
-        "invalid entry in the option `types`: map a column name to one of " REC_CAST_NAMES);
+        "invalid entry in the option `types`: map a column name to one of these "
+        "types: " REC_CAST_NAMES);
 }
 
 struct options {
@@ -460,13 +461,15 @@ static const struct myco_option single[] = {
     {"trim", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, trim),
         .doc = "whether each separator is followed by a space"},
     {"quotes_all", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, quotes_all),
-        .doc = "whether all CSV fields are quoted; if so, an empty quoted field is read as null"},
+        .doc = "whether the input quotes every field; if so, an empty quoted field (\"\") is read "
+               "as null"},
     {"cr_ends", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, cr_ends),
         .doc = "whether a carriage return without a line feed ends a row"},
     {"data_line", MYCO_OPTION_U64, MYCO_OPTION_AT(struct options, data_line),
-        .doc = "number of the first line of data; the rows above it become failed records"},
+        .doc =
+            "line number of the first data row; any rows above it are reported as failed records"},
     {"header_line", MYCO_OPTION_U64, MYCO_OPTION_AT(struct options, header_line),
-        .doc = "with `data_line`, the number of the header's line, which is skipped"},
+        .doc = "line number of the header row, which is skipped; used with `data_line`"},
     {0}};
 static const char *const several[] = {"columns", "read", "types", NULL};
 

@@ -42,7 +42,8 @@ static __attribute__((noinline)) bool other_truth(struct rec_expr *expr, struct 
         if (text.size == 0 || (text.size == 5 && memcmp(text.data, "false", 5) == 0)) return false;
     }
     char shown[48];
-    rec_eval_fail(expr, "%s is not a boolean", rec_show(expr->batch, value, shown));
+    rec_eval_fail(
+        expr, "the value %s is not a boolean (true or false)", rec_show(expr->batch, value, shown));
     return false;
 }
 
@@ -101,10 +102,10 @@ static bool as_number(struct rec_expr *expr, struct rec_cell value, struct rec_n
 {
     char shown[48];
     if (!rec_cell_is_number(expr->batch, value))
-        rec_eval_fail(expr, "%s is not a number", rec_show(expr->batch, value, shown));
+        rec_eval_fail(expr, "the value %s is not a number", rec_show(expr->batch, value, shown));
     else if (!rec_number_read(number, rec_cell_text(expr->batch, value)))
-        rec_eval_fail(
-            expr, "%s has too many digits for arithmetic", rec_show(expr->batch, value, shown));
+        rec_eval_fail(expr, "the number %s has too many digits for arithmetic",
+            rec_show(expr->batch, value, shown));
     return !expr->failed;
 }
 

@@ -247,7 +247,8 @@ static struct rec_cell as_number(struct rec_expr *expr, const struct rec_node *n
     char shown[48];
     if (value.type != REC_STRING || !rec_is_number(rec_cell_text(expr->batch, value)) ||
         !rec_number_read(&number, rec_cell_text(expr->batch, value)))
-        return rec_eval_fail(expr, "%s is not a number", rec_show(expr->batch, value, shown));
+        return rec_eval_fail(
+            expr, "the value %s is not a number", rec_show(expr->batch, value, shown));
     return rec_cell_number(expr->batch, &number);
 }
 

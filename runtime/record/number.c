@@ -158,7 +158,7 @@ static bool align(struct rec_number *a, struct rec_number *b)
     return true;
 }
 
-static const char too_long[] = "needs more than 38 digits";
+static const char too_long[] = "produces a result that needs more than 38 digits";
 
 static const char *add(struct rec_number *result, struct rec_number a, struct rec_number b)
 {
@@ -181,7 +181,7 @@ static const char *multiply(struct rec_number *result, struct rec_number a, stru
 
 static const char *divide(struct rec_number *result, struct rec_number a, struct rec_number b)
 {
-    if (b.digits == 0) return "is a division by zero";
+    if (b.digits == 0) return "cannot be divided by zero";
     u128 quotient = a.digits / b.digits;
     while (quotient * b.digits != a.digits && quotient < QUOTIENT_MAX && times_ten(&a.digits)) {
         quotient = a.digits / b.digits;
@@ -199,7 +199,7 @@ static const char *divide(struct rec_number *result, struct rec_number a, struct
 
 static const char *rest(struct rec_number *result, struct rec_number a, struct rec_number b)
 {
-    if (b.digits == 0) return "is a division by zero";
+    if (b.digits == 0) return "cannot be divided by zero";
     if (!align(&a, &b)) return too_long;
     *result = a;
     result->digits = a.digits % b.digits;

@@ -163,7 +163,7 @@ static void add_ascii(struct parser *parser, const struct class *class)
     while (index < program->set_count && memcmp(&program->sets[index], &set, sizeof set) != 0)
         index++;
     if (index == SETS_MAX) {
-        wrong(parser, parser->at, "too many character classes");
+        wrong(parser, parser->at, "the pattern has too many character classes");
         return;
     }
     if (index == program->set_count) {

@@ -49,7 +49,9 @@ static void clean(struct rec_changer *changer, struct rec_batch *batch, struct r
 
 static const struct myco_option table[] = {
     {"empty", MYCO_OPTION_CHOICE, MYCO_OPTION_AT(struct clean, empty), .choices = "keep,null,drop",
-        .initial = "keep", .doc = "what to do when a field is an empty string"},
+        .initial = "keep",
+        .doc = "what to do when a field is an empty string: keep it, set it to null, or drop the "
+               "field"},
     {0}};
 
 static const struct rec_change change = {

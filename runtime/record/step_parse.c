@@ -94,7 +94,7 @@ static void parse_row(struct parse *parse, struct rec_batch *batch, uint32_t ind
     struct rec_cell was = rec_ref_value(&parse->from, batch, &batch->rows[index]), value = was;
     struct rec_cell text = rec_cell_plain(batch, was);
     bool is_text = text.type >= REC_INTEGER && text.type <= REC_LIST, spread_out = false;
-    const char *wrong = is_text ? NULL : "the value is not a string";
+    const char *wrong = is_text ? NULL : "cannot parse the field: the value is not a string";
     if (rec_is_null(text) || batch->failed) return;
     if (is_text && (spread_out = spreads(parse, batch, text)))
         wrong = spread(parse, batch, &batch->rows[index], text);
@@ -122,7 +122,8 @@ static void run(struct rec_step *step, struct rec_batch *batch)
 static const struct myco_option table[] = {
     {"field", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct options, field),
         .doc = "field that contains the string to parse"},
-    {"as", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct options, as), .doc = "format of the string"},
+    {"as", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct options, as),
+        .doc = "format of the string to parse, such as json or csv"},
     {"into", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct options, into),
         .doc = "field in which to store the parsed result"},
     {"keep", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, keep),

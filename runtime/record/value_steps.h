@@ -48,7 +48,8 @@ enum rec_otherwise { REC_FAIL, REC_MAKE_NULL, REC_KEEP };
     {                                                                                              \
         "otherwise", MYCO_OPTION_CHOICE, MYCO_OPTION_AT(type, otherwise),                          \
             .choices = "fail,null,keep", .initial = "fail",                                        \
-            .doc = "what to do with a value that cannot be converted"                              \
+            .doc = "what to do with a value that cannot be converted: fail the record, set the "   \
+                   "value to null, or keep the value"                                              \
     }
 /* Does what was asked for; `format` says why, and is used only when the record fails. */
 void rec_unfit(enum rec_otherwise otherwise, struct rec_batch *batch, struct rec_row *row,

@@ -156,8 +156,8 @@ static int check_inventory(struct myco_journal *journal, struct myco_reader *in,
     char snapshot[MYCO__JOURNAL_PATH_MAX];
     journal->audit.trimmed = myco_read_u64(in);
     if (!in->bad && trimmed > journal->audit.trimmed)
-        return myco_err(err, MYCO_ECORRUPT, "%s: the segment with record %" PRIu64 " is missing",
-            journal->folder, trimmed);
+        return myco_err(err, MYCO_ECORRUPT,
+            "journal %s: the segment with record %" PRIu64 " is missing", journal->folder, trimmed);
     while (!in->bad && myco_read_left(in) > 0) {
         uint64_t id = myco_read_u64(in), covers = myco_read_u64(in);
         const struct myco__stream *stream = myco_map_get(&journal->streams, id);

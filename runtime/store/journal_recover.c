@@ -329,7 +329,7 @@ static int snapshot_give(struct myco_journal *journal, uint64_t id, struct myco_
     if (status != 0)
         return myco_err(err, status, "cannot read %s: %s", path, myco_strerror(status));
     if (loading.refusal != 0)
-        return myco_err(err, loading.refusal, "%s: cannot apply the snapshot", path);
+        return myco_err(err, loading.refusal, "%s: cannot apply the snapshot to its shard", path);
     if (is_stale(&loading)) return file_remove(journal, path, err);
     loading.stream->last = loading.stream->covers = loading.snapshot.covers;
     if (journal->sequence < loading.snapshot.covers) journal->sequence = loading.snapshot.covers;

@@ -9,7 +9,8 @@ int myco_hypha_load_snapshot_part(
 {
     struct myco_reader reader = myco_reader(part.data, part.size);
     if (hypha->epoch > 0)
-        return myco_err(err, MYCO_EINVAL, "cannot load data into a running shard");
+        return myco_err(
+            err, MYCO_EINVAL, "cannot load stored data into a shard that is already running");
     if (first) {
         myco_read_u64(&reader); /* The size is redundant, because a state marks its own end. */
         myco__staging_free(hypha->staging);

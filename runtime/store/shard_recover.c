@@ -90,10 +90,14 @@ int myco_hypha_load_snapshot(
 {
     struct myco_reader reader = myco_reader(bytes.data, bytes.size);
     uint64_t size = myco_read_u64(&reader);
-    if (started(hypha)) return myco_err(err, MYCO_EINVAL, "cannot load data into a running shard");
+    if (started(hypha))
+        return myco_err(
+            err, MYCO_EINVAL, "cannot load stored data into a shard that is already running");
     if (size == 0) size = myco_read_left(&reader);
     if (reader.bad || size != myco_read_left(&reader)) {
-        return myco_err(err, MYCO_ECORRUPT, "a shard's snapshot is truncated or too long");
+        return myco_err(err, MYCO_ECORRUPT,
+            "a shard's snapshot is corrupted: its size differs from the size that its header "
+            "records");
     }
     drop_staging(hypha);
     hypha->recovered = true;
@@ -192,7 +196,9 @@ static int load_reset(struct myco_hypha *hypha, struct myco_slice bytes, struct 
 int myco_hypha_load_record(struct myco_hypha *hypha, uint64_t offset, uint8_t kind,
     struct myco_slice bytes, struct myco_err *err)
 {
-    if (started(hypha)) return myco_err(err, MYCO_EINVAL, "cannot load data into a running shard");
+    if (started(hypha))
+        return myco_err(
+            err, MYCO_EINVAL, "cannot load stored data into a shard that is already running");
     hypha->recovered = true;
     switch (kind) {
     case MYCO__KIND_RECORD: return load_log_record(hypha, offset, bytes, err);

@@ -37,7 +37,9 @@ static uint64_t next_instant(const struct myco_timed *timed, const struct myco_t
     if (myco_cron_parse(&cron, line, err)) return 0;
     if (cron.zone[0] && !(zone = world->zone(cron.zone, err, world->data))) return 0;
     uint64_t next = myco_cron_next(&cron, zone, after_ms);
-    if (!next) myco_err(err, MYCO_EINVAL, "cron: \"%s\" does not fire within nine years", line);
+    if (!next)
+        myco_err(err, MYCO_EINVAL,
+            "cron: \"%s\" does not fire within nine years, so it cannot be scheduled", line);
     return next;
 }
 
@@ -121,7 +123,8 @@ static void report(struct myco_timed_outcome *out, const struct myco_timed_ask *
 static int add_check(const struct myco_timed *timed, struct myco_err *err)
 {
     if (timed->kind != MYCO_TIMED_JOB) return myco_subject_check(timed->subject, false, err);
-    if (timed->timeout_ms == 0) return myco_err(err, MYCO_EINVAL, "a job requires a timeout");
+    if (timed->timeout_ms == 0)
+        return myco_err(err, MYCO_EINVAL, "a job requires a timeout greater than 0");
     return 0;
 }
 

@@ -46,7 +46,7 @@
     X(OBJECT_LEVEL, 14, 1, "object_level",                                                         \
         "Adds level=object, which acknowledges a write once it is in the object store")            \
     X(CACHE_FORGET, 16, 1, "cache_forget",                                                         \
-        "Restarts a cache shard empty when all of its replicas are lost")                          \
+        "Lets a cache shard start again without data when all of its replicas are lost")           \
     X(SEPTUM_OPTIONS, 20, 1, "septum_options",                                                     \
         "Adds size limits for septa (buckets), and lets their options be changed")                 \
     X(GROUPS, 21, 1, "groups",                                                                     \
@@ -109,13 +109,14 @@
     X(BACKUP_HISTORY, 44, 1, "backup_history",                                                     \
         "Adds incremental backup manifests and the command `pulse backup now`")                    \
     X(JOB_CONTROL, 60, 1, "job_control",                                                           \
-        "Lets workers hand back unstarted jobs, and lets cron schedules create jobs and use "      \
-        "ranges such as FRI-MON")                                                                  \
+        "Lets workers return jobs that they have not started to the queue, and lets cron "         \
+        "schedules create jobs and use ranges such as FRI-MON")                                    \
     X(POLICY_TRAITS, 33, 1, "policy_traits",                                                       \
         "Lets placement policies use the size and load of shards, and opt out of automatic "       \
         "rollback")                                                                                \
     X(BACKING, 58, 1, "backing",                                                                   \
-        "Adds durable write-behind queues, coordinated cache loading and cache invalidation")      \
+        "Adds durable queues for write-behind (delayed writes to a database), one shared load "    \
+        "per missing cache key, and cache invalidation")                                           \
     X(POLICY_IF, 56, 1, "policy_if",                                                               \
         "Lets a policy change require a specific current version (compare-and-set)")
 

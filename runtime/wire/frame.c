@@ -32,13 +32,15 @@ static int check_limits(const struct myco_frame *frame, struct myco_err *err)
 {
     uint64_t whole = (uint64_t)frame->size + frame->rest;
     if (frame->size > MYCO_FRAME_PIECE_MAX)
-        return myco_err(
-            err, MYCO_ETOOBIG, "a frame of %u bytes exceeds the size limit", frame->size);
+        return myco_err(err, MYCO_ETOOBIG,
+            "a frame of %u bytes exceeds the size limit of the peer protocol", frame->size);
     if (whole > MYCO_FRAME_MESSAGE_MAX)
-        return myco_err(err, MYCO_ETOOBIG, "a message of %llu bytes exceeds the size limit",
+        return myco_err(err, MYCO_ETOOBIG,
+            "a message of %llu bytes exceeds the size limit of the peer protocol",
             (unsigned long long)whole);
     if (frame->lane == MYCO_FRAME_LANE_LINK && whole > MYCO_FRAME_LINK_MAX)
-        return myco_err(err, MYCO_ETOOBIG, "a link frame of %llu bytes exceeds the size limit",
+        return myco_err(err, MYCO_ETOOBIG,
+            "a connection control frame of %llu bytes exceeds the size limit",
             (unsigned long long)whole);
     return 0;
 }
@@ -48,7 +50,8 @@ static int not_a_frame(const uint8_t *header, struct myco_err *err)
 {
     bool tls = header[0] == 0x16 && header[1] == 0x03; /* a handshake's record */
     return myco_err(err, MYCO_EPROTO,
-        tls ? "the peer uses TLS, but this node does not" : "the data is not a valid frame");
+        tls ? "the peer uses TLS, but this node does not"
+            : "the received data is not a valid frame of the peer protocol");
 }
 
 int myco_frame_decode(
@@ -65,7 +68,7 @@ int myco_frame_decode(
         get_u32(header + 12) != 0)
         return not_a_frame(header, err);
     if (frame->size == 0 && frame->rest != 0) /* else empty pieces could go on for ever */
-        return myco_err(err, MYCO_EPROTO, "a message fragment is empty");
+        return myco_err(err, MYCO_EPROTO, "received a message fragment that is empty");
     return check_limits(frame, err);
 }
 

@@ -88,19 +88,20 @@ void myco_frames_free(struct myco_frames *frames);
 #define MYCO_LINK_FRAMES(X)                                                                        \
     X(HELLO, 1, "the first frame on a connection, which identifies the sender")                    \
     X(READY, 2,                                                                                    \
-        "asks the peer to use this connection; it contains a 64-bit session number, and can be "   \
-        "part of the HELLO frame")                                                                 \
+        "asks the peer to use this connection for traffic; it contains a 64-bit session number, "  \
+        "and can be part of the initial HELLO frame")                                              \
     X(ACCEPT, 3,                                                                                   \
-        "tells the peer that this connection was chosen for all traffic; the node with the lower " \
-        "ID sends it")                                                                             \
+        "tells the peer that this connection was chosen to carry all traffic between the two "     \
+        "nodes; the node with the lower ID sends this frame")                                      \
     X(PING, 4, "keeps an idle connection alive; both nodes send it, and neither replies")          \
-    X(GOODBYE, 5, "u8 reason: the last frame")                                                     \
+    X(GOODBYE, 5,                                                                                  \
+        "the last frame on a connection; it contains one byte with the reason for closing")        \
     X(ENROL, 96,                                                                                   \
         "requests a certificate; a new node with a join token sends it as its first frame")        \
-    X(ENROLLED, 97, "the answer to ENROL")                                                         \
+    X(ENROLLED, 97, "the reply to a new node's certificate request (the ENROL frame)")             \
     X(KEYS_REQUEST, 98,                                                                            \
         "requests the gossip keys; a node sends it as its first frame on an mTLS connection")      \
-    X(KEYS_REPLY, 99, "the reply to KEYS_REQUEST")
+    X(KEYS_REPLY, 99, "the reply to a request for the gossip keys (the KEYS_REQUEST frame)")
 
 enum myco_link_frame {
 #define X(symbol, number, what) MYCO_LINK_##symbol = number,
@@ -114,11 +115,13 @@ enum myco_link_frame {
     X(LEAVING, 2, "the peer is stopping")                                                          \
     X(DUPLICATE, 3, "another connection to the peer is already in use")                            \
     X(UNWANTED, 4, "the peer does not know this node")                                             \
-    X(VERSION, 5, "no protocol version in common")                                                 \
-    X(CLUSTER, 6, "sent by another cluster")                                                       \
+    X(VERSION, 5, "the two nodes have no protocol version in common")                              \
+    X(CLUSTER, 6, "the peer belongs to another cluster")                                           \
     X(IDENTITY, 7, "the peer expected another node at this address")                               \
-    X(STALE, 8, "the peer knows a newer process of this node, so this process is outdated")        \
-    X(TWIN, 9, "another node has the same ID")                                                     \
+    X(STALE, 8,                                                                                    \
+        "this process is outdated: the peer knows of a more recently started process with the "    \
+        "same node ID")                                                                            \
+    X(TWIN, 9, "another node has the same ID as this node")                                        \
     X(NAME, 96, "the peer's certificate is for another name")                                      \
     X(REVOKED, 97, "the certificate was revoked")
 

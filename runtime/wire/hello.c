@@ -135,7 +135,8 @@ int myco_link_get_hello(struct myco_hello *hello, struct myco_slice payload, str
     struct myco_reader reader = myco_reader(payload.data, payload.size);
     *hello = (struct myco_hello){0};
     if (myco_read_u32(&reader) != MAGIC)
-        return myco_err(err, MYCO_EPROTO, "the first frame is not a handshake");
+        return myco_err(err, MYCO_EPROTO,
+            "the first frame is not a handshake: the sender is not a Mycorrizal node");
     hello->version_lowest = myco_read_u8(&reader);
     hello->version_highest = myco_read_u8(&reader);
     hello->features = myco_read_u64(&reader);

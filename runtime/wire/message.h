@@ -47,7 +47,8 @@
     X(SHARD_LOAD, 125, DATA, POLICY_TRAITS,                                                        \
         "Reports the size and load of shards, for the placement policy")                           \
     X(PERSIST, 40, CONTROL, NONE,                                                                  \
-        "Reports backup uploads, or carries the contents of the backup manifest")                  \
+        "Reports completed backup uploads to the node that coordinates backups, or carries the "   \
+        "contents of the backup manifest")                                                         \
     X(STORE, 122, CONTROL, STORE_IDENTITY, "Checks that two nodes use the same object store")      \
     X(RELAY, 56, CONTROL, RELAY,                                                                   \
         "Carries a message that a hub node relays between two other nodes")                        \

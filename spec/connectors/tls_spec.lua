@@ -49,7 +49,8 @@ describe("a source that listens with a certificate", function()
   it("shows who it is, or is not believed", function()
     start "tcp"
     local function refusal(host, files) return { select(2, connect(host, files)) } end
-    assert.same({ "TLS: the certificate is for another name", "EDENIED" }, refusal("example.org", { ca = ca }))
+    assert.same({ "TLS: the certificate is for another name: it does not match the host name or address",
+      "EDENIED" }, refusal("example.org", { ca = ca }))
     assert.same({ "TLS: the certificate is not signed by a trusted CA", "EDENIED" }, refusal("localhost", {}))
     certificates.make(folder .. "/old", "localhost")
     certificates.expire(folder .. "/old", "localhost")

@@ -188,7 +188,7 @@ describe("nodosum", function()
   it("refuses a policy that breaks the contract, and says why", function()
     local version, message, code = node.nodosum:apply_policy("persistence", "mine", "return {kind = 'persistence'}")
     assert.is_nil(version)
-    assert.equal("policy persistence/mine: the field 'doc' is missing", message)
+    assert.equal("policy persistence/mine: the field 'doc' is missing: add a description of the policy", message)
     assert.equal("EPOLICY", code)
   end)
 

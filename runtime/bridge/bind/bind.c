@@ -27,7 +27,8 @@ struct myco_slice myco__check_slice(lua_State *L, int index)
 unsigned myco__optional_ms(lua_State *L, int index)
 {
     lua_Number ms = luaL_optnumber(L, index, 0);
-    luaL_argcheck(L, ms >= 0 && ms <= 1e9, index, "the duration must be 0 to 1e9 milliseconds");
+    luaL_argcheck(L, ms >= 0 && ms <= 1e9, index,
+        "the duration must be from 0 to 1,000,000,000 milliseconds");
     return ms > 0 && ms < 1 ? 1 : (unsigned)ms; /* 0 means the default */
 }
 
@@ -215,7 +216,8 @@ static int size(lua_State *L)
     uint64_t bytes;
     struct myco_err err = {0};
     int rc = myco_text_size(luaL_checkstring(L, 1), &bytes, &err);
-    if (rc == 0 && bytes > INT64_MAX) rc = myco_err(&err, MYCO_EINVAL, "the value is too large");
+    if (rc == 0 && bytes > INT64_MAX)
+        rc = myco_err(&err, MYCO_EINVAL, "the size is too large: it must be less than 2^63 bytes");
     if (rc) return myco__push_failure(L, rc, err.message);
     lua_pushinteger(L, (lua_Integer)bytes);
     return 1;

@@ -30,7 +30,7 @@ static int unpack_next(lua_State *L)
     luaL_argcheck(L, from >= 1 && (size_t)from <= packed.size + 1, 3,
         "the start position is outside the compressed data");
     luaL_argcheck(L, size > 0 && size <= INT32_MAX, 4,
-        "the maximum size of the decompressed data is out of range");
+        "the size limit for the decompressed data must be from 1 byte to 2 GiB");
     packed = myco_bytes((const char *)packed.data + from - 1, packed.size - (size_t)from + 1);
     int rc = rec_unpack_next(*unpack, packed, &taken, (size_t)size, &out, &err);
     if (rc == 0) {
@@ -56,7 +56,7 @@ static int unpack_into(lua_State *L)
     luaL_argcheck(
         L, !batch->row_count, 3, "the output batch must be empty, but it already has records");
     luaL_argcheck(L, size_max > 0 && size_max <= INT32_MAX, 4,
-        "the maximum size of the decompressed data is out of range");
+        "the size limit for the decompressed data must be from 1 byte to 2 GiB");
     size_t size = (size_t)size_max, taken = 0;
     uint8_t *room = rec_batch_room(batch, (uint32_t)size);
     int rc = room ? (*unpack)->next(*unpack, packed, &taken, room, &size, &err)

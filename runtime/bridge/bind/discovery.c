@@ -134,7 +134,9 @@ static int store_put(lua_State *L) /* (key, bytes, callback) */
     if (!store) return no_store(L);
     struct myco_slice bytes = myco__check_slice(L, 2);
     if (bytes.size > OBJECT_SIZE_MAX)
-        return myco__push_failure(L, MYCO_ETOOBIG, "a discovery object must not exceed 64 KiB");
+        return myco__push_failure(L, MYCO_ETOOBIG,
+            "the object that a node writes to the object store for discovery must not exceed 64 "
+            "KiB");
     const char *key = push_key(L, 1);
     store->ops->put(store, key, bytes, 0, on_done, myco__call_new(L, 3));
     return started(L);

@@ -152,8 +152,8 @@ static void unlock(struct myco__held *held)
 static unsigned check_permits(lua_State *L, int index)
 {
     lua_Integer permits = luaL_checkinteger(L, index);
-    luaL_argcheck(
-        L, permits >= 1 && permits <= 1024, index, "the number of permits must be from 1 to 1024");
+    luaL_argcheck(L, permits >= 1 && permits <= 1024, index,
+        "the number of permits of a lock must be from 1 to 1024");
     return (unsigned)permits;
 }
 
@@ -223,8 +223,8 @@ static int nodosum_policy_rollback(lua_State *L)
         .author = myco__check_text(L, 3),
         .reason = myco__opt_message(L, 4, "")};
     lua_Integer to = luaL_checkinteger(L, 5), failed = luaL_checkinteger(L, 6);
-    luaL_argcheck(L, to >= -1, 5, "not a valid version number for a policy");
-    luaL_argcheck(L, failed >= 0, 6, "not a valid version number for a policy");
+    luaL_argcheck(L, to >= -1, 5, "the policy version number is out of range");
+    luaL_argcheck(L, failed >= 0, 6, "the policy version number is out of range");
     options.version = to > 0 ? (uint64_t)to : to == 0 ? MYCO_POLICY_BUILT_IN : 0;
     options.failed = (uint64_t)failed;
     options.if_version = opt_present(L, 7);
@@ -320,7 +320,8 @@ static int nodosum_accept_loss(lua_State *L)
     unsigned flags = (unsigned)luaL_checkinteger(L, 4), timeout_ms = myco__optional_ms(L, 6);
     bool all = lua_isnoneornil(L, 3);
     lua_Integer count = all ? 0 : luaL_len(L, 3);
-    luaL_argcheck(L, count <= MYCO_LOSSES_MAX, 3, "too many hyphae (shards) in one call");
+    luaL_argcheck(L, count <= MYCO_LOSSES_MAX, 3,
+        "too many hyphae (shards) in one call: split the list into several calls");
     for (lua_Integer i = 0; i < count; i++) {
         lua_geti(L, 3, i + 1);
         lua_Integer index = luaL_checkinteger(L, -1);

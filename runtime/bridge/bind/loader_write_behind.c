@@ -104,7 +104,7 @@ static int loader_get(lua_State *L)
     struct myco__held *held = myco__check_held(L, 1);
     struct myco_slice key = myco__check_slice(L, 2);
     if (!held || held->release != close_loader)
-        return myco__push_failure(L, MYCO_ECLOSED, "the loader is closed");
+        return myco__push_failure(L, MYCO_ECLOSED, "cannot load the key: the loader is closed");
     struct myco__call *call = myco__call_new(L, 3);
     return myco__started(L, myco_loader_get_async(held->handle, key, on_loaded, call), call);
 }

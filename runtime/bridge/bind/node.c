@@ -430,7 +430,8 @@ static int work_exposed(lua_State *L)
     struct myco_buf *out = myco__new_buf(L);
     lua_rawgeti(L, LUA_REGISTRYINDEX, exposed->function);
     if (myco__msgpack_push(L, exposed->arguments, &why) == 0)
-        return luaL_error(L, "cannot decode the arguments: %s", why);
+        return luaL_error(
+            L, "cannot decode the arguments of a call to a registered function: %s", why);
     int list = lua_gettop(L), count = (int)lua_rawlen(L, list);
     luaL_checkstack(L, count + 4, "arguments");
     for (int i = 1; i <= count; i++) lua_rawgeti(L, list, i);

@@ -34,7 +34,8 @@ static int make_engine(lua_State *L)
         lua_getfield(L, 1, "batch_ms");
         batch_ms = luaL_optinteger(L, -1, 0);
         luaL_argcheck(L, memory >= 0, 1, "the option `memory` must not be negative");
-        luaL_argcheck(L, batch_ms >= 0 && batch_ms <= INT32_MAX, 1, "batch_ms is out of range");
+        luaL_argcheck(L, batch_ms >= 0 && batch_ms <= INT32_MAX, 1,
+            "the option `batch_ms` must be from 0 to 2^31-1 milliseconds");
     }
     struct record_engine *engine = lua_newuserdatauv(L, sizeof *engine, 1);
     memset(engine, 0, sizeof *engine);
@@ -62,7 +63,8 @@ static int engine_batch(lua_State *L)
 {
     myco__check_engine(L, 1);
     lua_Integer most = luaL_optinteger(L, 2, 0);
-    luaL_argcheck(L, most >= 0 && most <= UINT32_MAX / 2, 2, "the size must be from 0 to 2 GiB");
+    luaL_argcheck(L, most >= 0 && most <= UINT32_MAX / 2, 2,
+        "the additional size of a batch must be from 0 to 2 GiB");
     myco__push_batch(L, 1)->batch.size_max += (uint32_t)most;
     return 1;
 }
@@ -77,7 +79,9 @@ static int engine_rows(lua_State *L)
     lua_Integer count = luaL_len(L, 2);
     for (lua_Integer i = 1; i <= count; i++) {
         lua_settop(L, 3);
-        if (lua_geti(L, 2, i) != LUA_TTABLE) return luaL_error(L, "record %I is not a table", i);
+        if (lua_geti(L, 2, i) != LUA_TTABLE)
+            return luaL_error(L,
+                "record %I is not a table: each record in the list must be a table of fields", i);
         myco__add_row(L, 4, engine, batch);
     }
     lua_settop(L, 3);
@@ -130,7 +134,8 @@ static int parser_parse(lua_State *L)
     struct rec_batch *batch = &myco__check_record_batch(L, 2)->batch;
     struct myco_err err = {0};
     luaL_argcheck(L, myco__engine_of(L, 1) == myco__engine_of(L, 2), 2,
-        "the object was created by a different record.engine()");
+        "the batch or object belongs to a different record.engine(): create both with the same "
+        "engine");
     if (parser->parse(parser, batch, lua_toboolean(L, 3), &err)) return myco__push_err(L, &err);
     lua_pushinteger(L, batch->row_count);
     return 1;

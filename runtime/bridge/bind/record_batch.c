@@ -58,7 +58,8 @@ static int batch_fill(lua_State *L)
     struct rec_batch *batch = check(L);
     struct myco_slice bytes = myco__check_slice(L, 2);
     luaL_argcheck(L, !batch->row_count, 1,
-        "cannot add input to a batch that still has records: call batch:turn() first to empty it");
+        "cannot add input to a batch that still has records: first call batch:turn(), which "
+        "removes them");
     uint8_t *room =
         bytes.size <= batch->size_max ? rec_batch_room(batch, (uint32_t)bytes.size) : NULL;
     if (!room)
@@ -87,7 +88,8 @@ static struct rec_batch *check_spare(lua_State *L)
 {
     struct rec_batch *batch = check(L), *spare = &myco__check_record_batch(L, 2)->batch;
     luaL_argcheck(L, spare != batch && !spare->input && !spare->row_count, 2,
-        "the batch passed as the argument must be empty, and must not be this batch");
+        "the batch passed as the argument must be empty, and must not be the batch on which the "
+        "method is called");
     return spare;
 }
 
@@ -102,7 +104,8 @@ static int batch_borrow(lua_State *L)
 {
     struct rec_batch *spare = check_spare(L);
     luaL_argcheck(L, !check(L)->row_count, 1,
-        "cannot add input to a batch that still has records: call batch:turn() first to empty it");
+        "cannot add input to a batch that still has records: first call batch:turn(), which "
+        "removes them");
     rec_batch_borrow(check(L), spare);
     return 0;
 }

@@ -76,7 +76,8 @@ int myco__batch_read(lua_State *L)
     lua_Integer offset = luaL_optinteger(L, 3, -1), size = luaL_checkinteger(L, 4);
     luaL_argcheck(L, size > 0 && size <= UINT32_MAX / 2, 4, "the size in bytes is out of range");
     luaL_argcheck(L, !owned->batch.row_count, 1,
-        "cannot add input to a batch that still has records: call batch:turn() first to empty it");
+        "cannot add input to a batch that still has records: first call batch:turn(), which "
+        "removes them");
     uint8_t *room = rec_batch_room(&owned->batch, (uint32_t)size);
     if (!room)
         return myco__push_failure(L, MYCO_ENOMEM, "the input exceeds the size limit of a batch");
@@ -105,7 +106,8 @@ int myco__batch_read_now(lua_State *L)
     lua_Integer offset = luaL_checkinteger(L, 3), size = luaL_checkinteger(L, 4);
     luaL_argcheck(L, size > 0 && size <= UINT32_MAX / 2, 4, "the size in bytes is out of range");
     luaL_argcheck(L, !batch->row_count, 1,
-        "cannot add input to a batch that still has records: call batch:turn() first to empty it");
+        "cannot add input to a batch that still has records: first call batch:turn(), which "
+        "removes them");
     uint8_t *room = rec_batch_room(batch, (uint32_t)size);
     if (!room) return 0;
     struct iovec to = {room, (size_t)size};
@@ -195,7 +197,8 @@ void myco__write_batch(
     }
     struct lua_writer *writer = luaL_checkudata(L, index, MYCO_LUA_WRITER);
     luaL_argcheck(L, myco__engine_of(L, index) == myco__engine_of(L, 1), index,
-        "the object was created by a different record.engine()");
+        "the batch or object belongs to a different record.engine(): create both with the same "
+        "engine");
     writer->writer->write(writer->writer, out, batch);
 }
 

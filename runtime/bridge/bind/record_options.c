@@ -16,7 +16,9 @@ static struct myco_slice text_of(lua_State *L, struct writing *writing, int inde
     case LUA_TBOOLEAN: lua_pushstring(L, lua_toboolean(L, index) ? "true" : "false"); break;
     case LUA_TNUMBER:
     case LUA_TSTRING: lua_pushvalue(L, index); break;
-    default: luaL_error(L, "%s: a %s is not allowed here", name, luaL_typename(L, index));
+    default:
+        luaL_error(L, "option %s: a %s is not allowed here; use a string, number or boolean", name,
+            luaL_typename(L, index));
     }
     text.data = lua_tolstring(L, -1, &text.size);
     lua_rawseti(L, writing->texts, (lua_Integer)lua_rawlen(L, writing->texts) + 1);
@@ -32,7 +34,8 @@ static enum rec_type type_of(lua_State *L, int index)
 
 static struct rec_option *add(lua_State *L, struct writing *writing, const char *name)
 {
-    if (writing->count == writing->capacity) luaL_error(L, "%s: too many options", name);
+    if (writing->count == writing->capacity)
+        luaL_error(L, "cannot add the option %s: too many options", name);
     struct rec_option *option = &writing->options[writing->count++];
     *option = (struct rec_option){.name = name};
     return option;
@@ -43,7 +46,7 @@ static void add_table(lua_State *L, struct writing *writing, int table, const ch
 {
     size_t count;
     if (!myco__push_sorted_keys(L, table, &count))
-        luaL_error(L, "%s: table keys must be option names", name);
+        luaL_error(L, "option %s: table keys must be option names", name);
     int keys = lua_gettop(L);
     for (size_t i = 1; i <= count; i++) {
         struct rec_option *option = add(L, writing, name);

@@ -63,7 +63,7 @@ static int move_function(lua_State *L, struct record_engine *engine, lua_Integer
         return err->code;
     lua_getiuservalue(L, 1, 1);
     *function = myco__transform_move(&engine->transform, L, top, top + 1, err);
-    return *function < 0 ? myco_err_wrap(err, "step %d, a function", (int)number) : 0;
+    return *function < 0 ? myco_err_wrap(err, "cannot load step %d, a function", (int)number) : 0;
 }
 
 /* { "apply", reads = …, writes = …, call = function } at the top; false: it is another step. */
@@ -133,11 +133,14 @@ static int steps_run(lua_State *L)
     struct rec_batch *batch = &myco__check_record_batch(L, 2)->batch;
     struct record_engine *engine = myco__engine_of(L, 1);
     luaL_argcheck(L, engine == myco__engine_of(L, 2), 2,
-        "the object was created by a different record.engine()");
+        "the batch or object belongs to a different record.engine(): create both with the same "
+        "engine");
     lua_Integer first = luaL_optinteger(L, 3, 1);
     lua_Integer last = luaL_optinteger(L, 4, (lua_Integer)steps->count);
-    luaL_argcheck(L, first >= 1, 3, "the step number is out of range");
-    luaL_argcheck(L, last <= (lua_Integer)steps->count, 4, "the step number is out of range");
+    luaL_argcheck(L, first >= 1, 3,
+        "the step number is out of range: it must be from 1 to the number of steps");
+    luaL_argcheck(L, last <= (lua_Integer)steps->count, 4,
+        "the step number is out of range: it must be from 1 to the number of steps");
     uint64_t began_ns = uv_hrtime();
     uint32_t left = myco__batch_left(batch);
     for (lua_Integer i = first - 1; i < last; i++) {

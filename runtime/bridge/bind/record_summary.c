@@ -73,7 +73,7 @@ static struct work *read_plan(lua_State *L, struct rec_batch *batch)
     luaL_argcheck(L,
         lua_getfield(L, PLAN, "by") == LUA_TTABLE &&
             lua_getfield(L, PLAN, "measures") == LUA_TTABLE,
-        PLAN, "the fields 'by' and 'measures' must be lists");
+        PLAN, "in a summary, the fields 'by' and 'measures' must be lists");
     size_t by_count = lua_rawlen(L, BY), measure_count = lua_rawlen(L, MEASURES);
     struct work *work = push_work(L, by_count + measure_count + 1);
     struct rec_summary *summary = &work->summary;

@@ -10,9 +10,11 @@ static int syslog_lines(lua_State *L)
     struct myco_slice input = myco__check_slice(L, 1), zone = myco__check_slice(L, 5);
     lua_Integer size_max = luaL_checkinteger(L, 2);
     lua_Integer year = luaL_checkinteger(L, 3), month = luaL_checkinteger(L, 4);
-    luaL_argcheck(L, size_max > 0, 2, "the size must be positive");
-    luaL_argcheck(L, year > 0 && year < 9999, 3, "the year is out of range");
-    luaL_argcheck(L, month >= 1 && month <= 12, 4, "the month is out of range");
+    luaL_argcheck(L, size_max > 0, 2, "the maximum size of a syslog message must be positive");
+    luaL_argcheck(
+        L, year > 0 && year < 9999, 3, "the year is out of range: it must be from 1 to 9998");
+    luaL_argcheck(
+        L, month >= 1 && month <= 12, 4, "the month is out of range: it must be from 1 to 12");
     struct rec_syslog_framing framing = {(size_t)size_max, (int)year, (int)month, zone};
     struct myco_buf out = {0};
     size_t used = rec_syslog_lines(&out, input, &framing);

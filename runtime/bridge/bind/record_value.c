@@ -93,7 +93,7 @@ static const uint8_t *push_json_map(lua_State *L, const uint8_t *at)
 /* Of text that was checked when it came in, and is at most 1,024 levels deep. */
 static const uint8_t *push_json(lua_State *L, const uint8_t *at)
 {
-    luaL_checkstack(L, 4, "a value is nested too deeply");
+    luaL_checkstack(L, 4, "a field's value is nested too deeply");
     switch (*at) {
     case '"': return myco__push_string(L, at + 1);
     case '[': return push_json_list(L, at);
@@ -138,7 +138,8 @@ static size_t write_number(lua_State *L, int index, char text[REC_FLOAT_TEXT_MAX
     if (lua_isinteger(L, index)) return rec_integer_write(lua_tointeger(L, index), text);
     double value = lua_tonumber(L, index);
     if (!isfinite(value))
-        luaL_error(L, "%s is not a valid field value", isnan(value) ? "nan" : "inf");
+        luaL_error(L, "%s is not a valid field value: a number must be finite",
+            isnan(value) ? "nan" : "inf");
     return rec_float_write(value, text);
 }
 
@@ -221,7 +222,7 @@ static void write_json(lua_State *L, struct myco_buf *out, int index, int depth)
 {
     char number[REC_FLOAT_TEXT_MAX];
     lua_Integer size;
-    luaL_checkstack(L, 8, "a value is nested too deeply");
+    luaL_checkstack(L, 8, "a field's value is nested too deeply");
     switch (lua_type(L, index)) {
     case LUA_TNIL: myco_buf_bytes(out, "null", 4); break;
     case LUA_TBOOLEAN: myco_buf_printf(out, lua_toboolean(L, index) ? "true" : "false"); break;

@@ -39,7 +39,7 @@ static lua_Number number_of(lua_State *L, const char *name, lua_Number min, lua_
 {
     lua_getfield(L, 2, name);
     lua_Number number = lua_isnil(L, -1) ? 0 : luaL_checknumber(L, -1);
-    if (!(number >= min && number <= max)) luaL_error(L, "%s is out of range", name);
+    if (!(number >= min && number <= max)) luaL_error(L, "the option %s is out of range", name);
     lua_pop(L, 1);
     return number;
 }
@@ -105,7 +105,7 @@ static int later_job(lua_State *L)
 {
     struct myco_job job;
     if (!myco_job_read(myco__check_slice(L, 1), &job))
-        return luaL_argerror(L, 1, "the data is not a valid job");
+        return luaL_argerror(L, 1, "cannot decode the job: the data is not a valid job");
     lua_createtable(L, 0, 8);
     lua_pushlstring(L, job.id.data, job.id.size);
     lua_setfield(L, -2, "id");

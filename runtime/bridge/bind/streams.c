@@ -450,7 +450,7 @@ static int stream_fetch(lua_State *L)
     struct myco__held *held = myco__check_held(L, 1);
     unsigned count = (unsigned)luaL_optinteger(L, 2, 1), wait_ms = myco__optional_ms(L, 3);
     if (!held || held->release != close_consumer)
-        return myco__push_failure(L, MYCO_ECLOSED, "the consumer is closed");
+        return myco__push_failure(L, MYCO_ECLOSED, "the stream consumer is closed");
     struct myco__call *call = myco__call_new(L, 4);
     return myco__started(L, myco_fetch_async(held->handle, count, wait_ms, on_page, call), call);
 }
@@ -464,7 +464,7 @@ static int consumer_settle(lua_State *L)
     int verdict = myco__check_option(L, 4, NULL, verdicts);
     unsigned after_ms = optional_after(L, 5);
     if (!held || held->release != close_consumer)
-        return myco__push_failure(L, MYCO_ECLOSED, "the consumer is closed");
+        return myco__push_failure(L, MYCO_ECLOSED, "the stream consumer is closed");
     int rc = verdict == 0 ? myco_ack(held->handle, &position)
              : verdict == 1
                  ? myco_nack(held->handle, &position, after_ms, myco__opt_message(L, 6, ""))

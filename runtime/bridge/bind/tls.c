@@ -75,7 +75,7 @@ static int tls_accept(lua_State *L)
 {
     struct myco_secure_server **server = luaL_checkudata(L, 1, TLS_SERVER);
     struct myco_err err = {0};
-    luaL_argcheck(L, *server != NULL, 1, "the TLS object is closed");
+    luaL_argcheck(L, *server != NULL, 1, "cannot use the TLS object: it is closed");
     return myco_secure_server_accept(*server, push_tls(L), &err) == 0 ? 1 : myco__push_err(L, &err);
 }
 
@@ -99,7 +99,7 @@ static int tls_step(lua_State *L)
     struct myco_err err = {0};
     received.data = luaL_checklstring(L, 2, &received.size);
     text.data = luaL_checklstring(L, 3, &text.size);
-    luaL_argcheck(L, *tls != NULL, 1, "the TLS object is closed");
+    luaL_argcheck(L, *tls != NULL, 1, "cannot use the TLS object: it is closed");
     struct myco_buf sends = {0}, said = {0};
     int rc = myco_secure_step(*tls, received, text, &sends, &said, &state, &err);
     if (rc == 0) {

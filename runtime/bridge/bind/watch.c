@@ -87,7 +87,8 @@ static int watch_token(lua_State *L)
     struct myco_value token;
     struct myco__held *held = myco__check_held(L, 1);
     if (!held || held->release != unwatch)
-        return myco__push_failure(L, MYCO_ECLOSED, "the watch is closed");
+        return myco__push_failure(
+            L, MYCO_ECLOSED, "the watch is closed, and delivers no more changes");
     if (myco_watch_token(held->handle, &token, &err)) return myco__push_err(L, &err);
     lua_pushlstring(L, token.data, token.size);
     myco_value_release(&token);

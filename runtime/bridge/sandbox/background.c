@@ -71,7 +71,9 @@ int myco__evaluation_result(
 {
     if (evaluation->status) return myco_err(err, evaluation->status, "%s", evaluation->err.message);
     myco_buf_bytes(answer, evaluation->answer.data, evaluation->answer.size);
-    return answer->failed ? myco_err(err, MYCO_ENOMEM, "no memory for the policy's result") : 0;
+    return answer->failed
+               ? myco_err(err, MYCO_ENOMEM, "out of memory while storing the policy's result")
+               : 0;
 }
 
 void myco__evaluation_free(struct myco__evaluation *evaluation)

@@ -76,7 +76,9 @@ static void check_doc(lua_State *L, int table, const char *what)
 {
     if (lua_getfield(L, table, "doc") != LUA_TSTRING || lua_rawlen(L, -1) == 0)
         luaL_error(L,
-            what ? "%s has no doc field: add a description" : "the field 'doc' is missing", what);
+            what ? "%s has no doc field: add a description"
+                 : "the field 'doc' is missing: add a description of the policy",
+            what);
     lua_pop(L, 1);
 }
 
@@ -86,9 +88,14 @@ static void check_option(lua_State *L)
     if (lua_type(L, -2) != LUA_TSTRING) luaL_error(L, "option names must be strings");
     const char *what = lua_pushfstring(L, "option '%s'", myco__text(L, -2));
     int option = lua_gettop(L) - 1;
-    if (!lua_istable(L, option)) luaL_error(L, "%s must be a table {type, default, doc}", what);
+    if (!lua_istable(L, option))
+        luaL_error(
+            L, "the policy's %s must be a table with the fields type, default and doc", what);
     check_doc(L, option, what);
-    if (lua_getfield(L, option, "type") != LUA_TSTRING) luaL_error(L, "%s has no type field", what);
+    if (lua_getfield(L, option, "type") != LUA_TSTRING)
+        luaL_error(L,
+            "the policy's %s has no type field: set it to string, number, integer or boolean",
+            what);
     const char *type = myco__text(L, -1);
     int value = lua_getfield(L, option, "default");
     bool fits = strcmp(type, "integer") == 0 ? lua_isinteger(L, -1)
@@ -118,7 +125,9 @@ static void check_examples(lua_State *L, int policy)
     size_t count = lua_rawlen(L, -1);
     for (size_t i = 1; i <= count; i++) {
         if (lua_geti(L, -1, (lua_Integer)i) != LUA_TTABLE)
-            luaL_error(L, "example %d is not a table", (int)i);
+            luaL_error(L,
+                "example %d is not a table: write each example as { given = …, expect = … }",
+                (int)i);
         if (lua_getfield(L, -1, "given") != LUA_TTABLE)
             luaL_error(L, "example %d has no 'given' field with the policy's input", (int)i);
         if (lua_getfield(L, -2, "expect") == LUA_TNIL)
@@ -281,7 +290,7 @@ static void push_copy(lua_State *L, struct myco_slice bytes)
 {
     const char *why;
     if (myco__msgpack_push(L, bytes, &why) == 0)
-        luaL_error(L, "cannot decode the stored value: %s", why);
+        luaL_error(L, "cannot decode the stored value of a policy example: %s", why);
 }
 
 /* `expect` is at the top: a function that is given answer and world, or the answer itself. */

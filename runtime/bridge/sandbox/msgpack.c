@@ -21,7 +21,7 @@ static uint64_t read_big_endian(struct source *source, size_t size)
 {
     uint64_t value = 0;
     if ((size_t)(source->end - source->at) < size) {
-        source->why = "the data ends in the middle of a value";
+        source->why = "the MessagePack data ends in the middle of a value";
         source->at = source->end;
         return 0;
     }
@@ -50,7 +50,7 @@ static void push_float(lua_State *L, struct source *source, size_t size)
 static void push_string(lua_State *L, struct source *source, uint64_t size)
 {
     if (size > (uint64_t)(source->end - source->at)) {
-        source->why = "a string extends beyond the end of the data";
+        source->why = "a string extends beyond the end of the MessagePack data";
         return;
     }
     lua_pushlstring(L, (const char *)source->at, size);
@@ -86,7 +86,7 @@ static void push_map_entry(lua_State *L, struct source *source, int depth)
         return;
     }
     if (type == LUA_TNUMBER && lua_tonumber(L, -1) != lua_tonumber(L, -1)) {
-        source->why = "a map key is NaN";
+        source->why = "a map key is NaN (not a number), which Lua tables do not allow";
         return;
     }
     push_value(L, source, depth + 1);
@@ -133,7 +133,7 @@ static void push_tagged(lua_State *L, struct source *source, uint8_t tag, int de
     case 0xdd: push_array(L, source, read_big_endian(source, 2u << (tag - 0xdc)), depth); break;
     case 0xde:
     case 0xdf: push_map(L, source, read_big_endian(source, 2u << (tag - 0xde)), depth); break;
-    default: source->why = "the data contains an unsupported type";
+    default: source->why = "the MessagePack data contains an unsupported type";
     }
 }
 
@@ -288,7 +288,7 @@ static void pack_table(lua_State *L, int index, struct sink *sink, int depth)
 static void pack_value(lua_State *L, int index, struct sink *sink, int depth)
 {
     if (sink->left == 0) {
-        sink->why = "the data contains too many values";
+        sink->why = "the data contains too many values to encode as MessagePack";
         return;
     }
     sink->left--;

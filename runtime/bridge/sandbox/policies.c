@@ -99,7 +99,8 @@ static int work_ask(lua_State *L)
     int policy = lua_gettop(L);
     if (myco__msgpack_push(L, use->world, &why) == 0)
         return luaL_error(L, "cannot decode the policy's input: %s", why);
-    if (!lua_istable(L, -1)) return luaL_error(L, "the policy's input is not a map");
+    if (!lua_istable(L, -1))
+        return luaL_error(L, "the policy's input is not a map (a table of named fields)");
     myco__contract_ask(L, use->kind, policy);
     if (!myco__msgpack_pack_few(L, -1, use->out, MYCO_SANDBOX_VALUES_MAX, &why))
         return luaL_error(L, "cannot encode the result: %s", why);
@@ -123,7 +124,9 @@ static int work_describe(lua_State *L)
     myco__sandbox_load(L, use->name, use->source);
     myco__sandbox_of(L)->strings_limited = false; /* its source */
     int policy = lua_gettop(L);
-    if (!lua_istable(L, policy)) return luaL_error(L, "the file does not return a policy table");
+    if (!lua_istable(L, policy))
+        return luaL_error(
+            L, "the file does not return a policy table: end it with `return { kind = …, … }`");
     static const char *const fields[] = {"kind", "doc", "options"};
     lua_newtable(L);
     for (int i = 0; i < 3; i++) {
@@ -285,7 +288,9 @@ static int work_traits(lua_State *L)
 {
     struct use *use = lua_touserdata(L, 1);
     myco__sandbox_load(L, use->name, use->source);
-    if (!lua_istable(L, -1)) return luaL_error(L, "the file does not return a policy table");
+    if (!lua_istable(L, -1))
+        return luaL_error(
+            L, "the file does not return a policy table: end it with `return { kind = …, … }`");
     *use->traits = myco__contract_traits(L, lua_gettop(L));
     return 0;
 }
@@ -315,7 +320,10 @@ struct myco_policy_port myco_policies_port(struct myco_policies *policies)
 static int read_source(const char *path, struct myco_buf *source, struct myco_err *err)
 {
     FILE *file = fopen(path, "rbe");
-    if (!file) return myco_err(err, MYCO_ENOTFOUND, "default policy %s is missing", path);
+    if (!file)
+        return myco_err(err, MYCO_ENOTFOUND,
+            "the default policy %s is missing: check the installation of the library's Lua modules",
+            path);
     char chunk[4096];
     size_t size;
     while (

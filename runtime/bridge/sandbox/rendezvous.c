@@ -38,7 +38,7 @@ static double read_weight(lua_State *L, lua_Integer at)
 {
     if (lua_isnil(L, WEIGHTS)) return 1;
     if (lua_geti(L, WEIGHTS, at) != LUA_TNUMBER)
-        luaL_error(L, "rendezvous: the weight of member %d is not a number", (int)at);
+        luaL_error(L, "rendezvous hashing: the weight of member %d is not a number", (int)at);
     return lua_tonumber(L, -1);
 }
 
@@ -62,7 +62,7 @@ static void read_member(lua_State *L, struct member *members, lua_Integer at)
     int top = lua_gettop(L);
     size_t size;
     if (lua_geti(L, MEMBERS, at) != LUA_TTABLE || lua_getfield(L, -1, "id") != LUA_TSTRING)
-        luaL_error(L, "rendezvous: member %d has no id", (int)at);
+        luaL_error(L, "rendezvous hashing: member %d has no id", (int)at);
     lua_pushfstring(L, "%s/%s", lua_tostring(L, SEPTUM), lua_tostring(L, -1));
     const char *seed = lua_tolstring(L, -1, &size);
     struct member *member = &members[at - 1];
@@ -156,7 +156,7 @@ int myco__sandbox_rendezvous(lua_State *L)
     lua_getfield(L, WORLD, "hyphae");
     lua_Integer shards = lua_tointeger(L, -1);
     luaL_argcheck(L, shards >= 1 && shards <= MYCO_HYPHAE_MAX, WORLD,
-        "the policy's input has no valid shard count");
+        "the policy's input has no valid shard count in its field 'hyphae'");
     lua_pop(L, 1);
     lua_newtable(L);
     lua_newtable(L);

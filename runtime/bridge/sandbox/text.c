@@ -7,7 +7,9 @@ const char *myco__text(lua_State *L, int index)
 {
     size_t size;
     const char *text = lua_tolstring(L, index, &size);
-    if (text && strlen(text) != size) luaL_error(L, "'%s…' contains a zero byte", text);
+    if (text && strlen(text) != size)
+        luaL_error(L,
+            "the string that starts with '%s…' contains a zero byte, which is not allowed", text);
     return text;
 }
 
@@ -15,7 +17,8 @@ const char *myco__check_text(lua_State *L, int index)
 {
     size_t size;
     const char *text = luaL_checklstring(L, index, &size);
-    luaL_argcheck(L, strlen(text) == size, index, "the string contains a zero byte");
+    luaL_argcheck(
+        L, strlen(text) == size, index, "the string contains a zero byte, which is not allowed");
     return text;
 }
 

@@ -44,10 +44,13 @@ static size_t push_ids(lua_State *L, int world, const char *field)
 /* How many items the list at the top has: keys 1 … n and nothing else. */
 static size_t list_size(lua_State *L, const char *what)
 {
-    if (!lua_istable(L, -1)) luaL_error(L, "%s is a %s, not a list", what, luaL_typename(L, -1));
+    if (!lua_istable(L, -1))
+        luaL_error(L, "invalid policy result: %s is a %s, not a list", what, luaL_typename(L, -1));
     size_t count = lua_rawlen(L, -1), found = 0;
     for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) found++;
-    if (found != count) luaL_error(L, "%s is not a list: it has gaps or non-integer keys", what);
+    if (found != count)
+        luaL_error(
+            L, "invalid policy result: %s is not a list: it has gaps or non-integer keys", what);
     return count;
 }
 
@@ -57,7 +60,8 @@ static void check_ids(lua_State *L, size_t count, int known, int seen, const cha
 {
     for (size_t i = 1; i <= count; i++) {
         if (lua_geti(L, -1, (lua_Integer)i) != LUA_TSTRING)
-            luaL_error(L, "%s contains a %s, not an id", what, luaL_typename(L, -1));
+            luaL_error(L, "invalid policy result: %s contains a %s, not an id", what,
+                luaL_typename(L, -1));
         lua_pushvalue(L, -1);
         if (lua_rawget(L, known) == LUA_TNIL)
             luaL_error(L,
@@ -91,8 +95,9 @@ static void check_placement(lua_State *L, int world, int answer)
         lua_geti(L, answer, h);
         size_t holders = list_size(L, what);
         if ((lua_Integer)holders > copies)
-            luaL_error(L, "%s is assigned to %d nodes, but the maximum is %d", what, (int)holders,
-                (int)copies);
+            luaL_error(L,
+                "invalid policy result: %s is assigned to %d nodes, but the maximum is %d", what,
+                (int)holders, (int)copies);
         check_ids(L, holders, known, seen, what);
         lua_settop(L, known + 1);
     }
@@ -119,7 +124,8 @@ static void check_voter_list(lua_State *L, int answer, const char *field, int kn
     size_t count = list_size(L, field);
     if (count < least) luaL_error(L, "%s is empty", field);
     if ((lua_Integer)count > most)
-        luaL_error(L, "%s has %d ids, but the maximum is %d", field, (int)count, (int)most);
+        luaL_error(L, "invalid policy result: %s has %d ids, but the maximum is %d", field,
+            (int)count, (int)most);
     check_ids(L, count, known, seen, field);
 }
 
@@ -128,10 +134,12 @@ static void check_range(
 {
     lua_getfield(L, answer, field);
     if (!lua_isinteger(L, -1))
-        luaL_error(L, "%s is a %s, not an integer", field, luaL_typename(L, -1));
+        luaL_error(
+            L, "invalid policy result: %s is a %s, not an integer", field, luaL_typename(L, -1));
     lua_Integer value = lua_tointeger(L, -1);
     if (value < low || value > high)
-        luaL_error(L, "%s is %I, but must be from %I to %I", field, value, low, high);
+        luaL_error(L, "invalid policy result: %s is %I, but must be from %I to %I", field, value,
+            low, high);
     lua_pop(L, 1);
 }
 
@@ -230,15 +238,17 @@ static void check_numbers(
 {
     lua_getfield(L, answer, field);
     if ((lua_Integer)list_size(L, field) != members)
-        luaL_error(
-            L, "%s has %d items for %d members", field, (int)lua_rawlen(L, -1), (int)members);
+        luaL_error(L,
+            "invalid policy result: %s has %d items for %d members: it needs one item per member",
+            field, (int)lua_rawlen(L, -1), (int)members);
     for (lua_Integer i = 1; i <= members; i++) {
         int is_integer;
         lua_geti(L, -1, i);
         lua_Integer number = lua_tointegerx(L, -1, &is_integer);
         if (!is_integer || number < least || number > members)
-            luaL_error(
-                L, "%s: item %d is not a valid index into the list of members", field, (int)i);
+            luaL_error(L,
+                "invalid policy result: %s: item %d is not a valid index into the list of members",
+                field, (int)i);
         lua_pop(L, 1);
     }
 }
@@ -255,12 +265,13 @@ static void check_stars(lua_State *L, int answer, lua_Integer members)
         lua_geti(L, -3, i);
         if (lua_tointeger(L, -2) != hub)
             luaL_error(L,
-                "invalid topology: member %d cannot be the hub of member %d, because it connects "
-                "through another hub itself",
+                "invalid topology: member %d cannot be the hub (relay node) of member %d, because "
+                "the hub itself connects through another hub",
                 (int)hub, (int)i);
         if (lua_tointeger(L, -1) == hub)
             luaL_error(L,
-                "invalid topology: member %d is both the hub and the standby hub of member %d",
+                "invalid topology: member %d is both the hub and the standby hub of member %d; "
+                "choose a different standby",
                 (int)hub, (int)i);
         lua_pop(L, 3);
     }
@@ -343,7 +354,8 @@ static const char *text_field(lua_State *L, const char *field, bool may_miss)
 {
     int type = lua_getfield(L, -1, field);
     if (type != LUA_TSTRING && !(may_miss && type == LUA_TNIL))
-        luaL_error(L, "%s is a %s, not a string", field, luaL_typename(L, -1));
+        luaL_error(
+            L, "invalid policy result: %s is a %s, not a string", field, luaL_typename(L, -1));
     const char *text = type == LUA_TNIL ? "" : myco__text(L, -1);
     lua_pop(L, 1); /* the table still has it */
     return text;
@@ -356,7 +368,8 @@ static void check_topic(lua_State *L, int number)
     struct myco_slice pattern;
     struct myco_err err = {0};
     if (!lua_istable(L, -1))
-        luaL_error(L, "stream %d is a %s, not a table", number, luaL_typename(L, -1));
+        luaL_error(L, "invalid policy result: stream %d is a %s, not a table", number,
+            luaL_typename(L, -1));
     const char *name = text_field(L, "name", false), *subjects = text_field(L, "subjects", true);
     lua_pushfstring(L, "kind=durable stream=yes %s", text_field(L, "options", true));
     if (!myco__state_name_ok(name))

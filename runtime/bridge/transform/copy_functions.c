@@ -222,8 +222,8 @@ static uint8_t peek(const struct unpacking *unpacking)
 static void push_object(lua_State *L, uint64_t number)
 {
     if (lua_rawgeti(L, OBJECTS, (lua_Integer)number) == LUA_TNIL)
-        luaL_error(L,
-            "the workflow function uses an outer variable (upvalue) that is no longer available");
+        luaL_error(L, "cannot copy a workflow function: an outer variable (upvalue) that the "
+                      "function uses is no longer available");
 }
 
 static void unpack_table(lua_State *L, struct unpacking *unpacking)

@@ -109,7 +109,7 @@ static void merge(struct merging *merging, int value, const struct rec_cell *bef
 {
     lua_State *L = merging->L;
     lua_Integer size;
-    luaL_checkstack(L, 12, "a value is nested too deeply");
+    luaL_checkstack(L, 12, "a field's value is nested too deeply");
     if (lua_istable(L, value) && (before->type == REC_MAP || before->type == REC_LIST)) {
         bool is_list = myco__is_list(L, value, &size);
         if (before->type == REC_LIST && (is_list || size == 0)) {

@@ -24,7 +24,8 @@ static int admits_loss(
     char reason[MYCO_LOSS_REASON_MAX + 1];
     struct myco_loss loss;
     if (!myco_loss_head(in, &id, reason))
-        return myco_err(err, MYCO_EINVAL, "the accept-loss command is malformed");
+        return myco_err(
+            err, MYCO_EINVAL, "cannot accept the data loss: the accept-loss command is malformed");
     const struct myco_septum_record *septum = myco_state_septum(council->options.state, id);
     while (septum && myco_loss_next(in, &loss)) {
         if (loss.index >= septum->options.hyphae || loss.abandons_load) continue;
@@ -51,7 +52,10 @@ static int admits_removal(
     if (in->bad || !record || record->left) return 0; /* is refused, or changes nothing */
     myco_lease_deny(council->options.lease, id);
     if (myco_lease_over(council->options.lease, id)) return 0;
-    return myco_err(err, MYCO_EUNAVAILABLE, "the lease of %s has not expired yet", record->name);
+    return myco_err(err, MYCO_EUNAVAILABLE,
+        "the lease of %s has not expired yet, so that node may still be serving the shard; retry "
+        "shortly",
+        record->name);
 }
 
 int myco_council_admits(

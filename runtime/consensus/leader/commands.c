@@ -285,7 +285,7 @@ void myco_commands_receive(
         if (!commands->warned_ns || now - commands->warned_ns > WARN_MS * UINT64_C(1000000)) {
             commands->warned_ns = now;
             MYCO_WARN(commands->env->log, "nodosum",
-                "the leader rejected a peer's command for the consensus log",
+                "the leader rejected a command that a peer asked it to append to the consensus log",
                 "node=%016llx kind=%u reason=\"%s\"", (unsigned long long)from, head.kind,
                 err.message);
         }

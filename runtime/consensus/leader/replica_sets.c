@@ -177,7 +177,7 @@ bool myco__council_sets(struct myco_council *council)
     if (!changes) return false;
     if (forgotten)
         MYCO_WARN(council->options.env->log, "mycel",
-            "cache shards that lost all their replicas restart empty", "hyphae=%u", forgotten);
+            "some cache shards lost all their replicas, and restart empty", "hyphae=%u", forgotten);
     MYCO_INFO(council->options.env->log, "nodosum", "changing the replica sets of shards",
         "count=%u", changes);
     myco__council_propose(council, MYCO_COMMAND_SETS, &body);

@@ -33,7 +33,8 @@ int myco__rlog_set_up(
     if (size <= 0 || (size_t)size >= sizeof log->folder)
         return myco_err(
             err, MYCO_EINVAL, "the directory name of the consensus log is empty or too long");
-    if (log->self == 0) return myco_err(err, MYCO_EINVAL, "the server ID must not be 0");
+    if (log->self == 0)
+        return myco_err(err, MYCO_EINVAL, "the Raft server ID of this node must not be 0");
     if (log->heartbeat_ms >= log->election_ms)
         return myco_err(
             err, MYCO_EINVAL, "the election timeout must be longer than the heartbeat interval");
@@ -127,7 +128,8 @@ int myco_rlog_bootstrap(struct myco_rlog *log, const struct myco_log_server *ser
     struct myco__rlog_config config = {.index = 1, .count = count};
     if (log->failed != 0) return myco_err(err, MYCO_ECLOSED, "the consensus log has failed");
     if (!myco_rlog_empty(log))
-        return myco_err(err, MYCO_EEXISTS, "this server is already part of a cluster");
+        return myco_err(err, MYCO_EEXISTS,
+            "cannot bootstrap a cluster: this server is already part of a cluster");
     if (count > MYCO__RLOG_SERVERS_MAX)
         return myco_err(err, MYCO_EINVAL, "the consensus group can have at most %d servers",
             MYCO__RLOG_SERVERS_MAX);

@@ -106,7 +106,9 @@ static int load_meta(struct loading *loading)
     char path[MYCO__RLOG_PATH_MAX];
     myco__rlog_meta_path(log, path);
     if (!loading->has_meta)
-        return fresh ? fresh_meta(loading, path) : corrupt(loading, path, 0, "the file is missing");
+        return fresh ? fresh_meta(loading, path)
+                     : corrupt(loading, path, 0,
+                           "the file is missing (it stores the Raft term and vote)");
 
     struct myco_buf bytes = {0};
     int status = slurp(loading, path, &log->store.meta, &bytes);
@@ -127,8 +129,8 @@ static int load_meta(struct loading *loading)
     }
     myco_buf_free(&bytes);
     if (status == 0 && meta->self != log->self)
-        return myco_err(
-            loading->err, MYCO_EINVAL, "%s belongs to server %016" PRIx64, path, meta->self);
+        return myco_err(loading->err, MYCO_EINVAL,
+            "the Raft state file %s belongs to server %016" PRIx64, path, meta->self);
     return status;
 }
 
@@ -177,7 +179,7 @@ static const char *take_record(
     struct myco__rlog_config config;
     struct myco_slice slice = myco_bytes(body, record->size);
     if (record->type == RAFT_CHANGE && myco__rlog_config_read(slice, &config) != 0)
-        return "the cluster configuration is invalid";
+        return "the cluster configuration in this consensus log entry is invalid";
     if (cache->count > 0 && record->index > myco__rlog_cache_last(cache) + 1)
         return "entries are missing";
     if (cache->count == 0 || record->index < cache->first)
@@ -208,14 +210,14 @@ static int load_records(struct loading *loading, const char *path, struct myco_s
         size_t left = bytes.size - at;
         bool whole_head = left >= MYCO__RLOG_RECORD_HEAD;
         if (last && (!whole_head || all_zero(data + at, left))) break;
-        if (!whole_head) return corrupt(loading, path, at, "the record is truncated");
+        if (!whole_head) return corrupt(loading, path, at, "the log record is truncated");
         if (myco__rlog_record_read(myco_bytes(data + at, MYCO__RLOG_RECORD_HEAD), &record) != 0)
             return corrupt(loading, path, at, "the record header has a wrong checksum");
         if (record.synced > at)
             return corrupt(loading, path, at, "the log record is out of sequence");
         if (record.size > left - MYCO__RLOG_RECORD_HEAD) {
             if (last) break;
-            return corrupt(loading, path, at, "the record is truncated");
+            return corrupt(loading, path, at, "the log record is truncated");
         }
         const uint8_t *body = data + at + MYCO__RLOG_RECORD_HEAD;
         if (myco_crc32c(0, body, record.size) != record.crc)
@@ -294,7 +296,8 @@ static int load_segment(struct loading *loading, uint64_t sequence, bool last)
         }
         myco__rlog_cache_reset(&log->cache, head.base + 1);
     } else if (store->file_count > 0 && head.previous_size != previous) {
-        status = corrupt(loading, path, 0, "the previous log segment has an unexpected size");
+        status = corrupt(loading, path, 0,
+            "the previous log segment does not have the size that this segment's header records");
         goto out;
     }
     myco__rlog_store_add_file(log, sequence, head.base);
@@ -342,7 +345,8 @@ static int check_first(struct loading *loading)
     if (cache->count == 0 || (cache->first == 1 && cache->items[0].type == RAFT_CHANGE)) return 0;
     char path[MYCO__RLOG_PATH_MAX];
     myco__rlog_segment_path(loading->log, loading->segments.items[0], path);
-    return corrupt(loading, path, MYCO__RLOG_SEGMENT_HEAD, "the log does not begin with entry 1");
+    return corrupt(loading, path, MYCO__RLOG_SEGMENT_HEAD,
+        "the log does not begin with entry 1, and no snapshot covers the earlier entries");
 }
 
 /* With one, entries follow it without a gap; those that it replaced (we died while installing it,
@@ -355,7 +359,7 @@ static int fit_to_snapshot(struct loading *loading, const struct myco__rlog_snap
         char path[MYCO__RLOG_PATH_MAX];
         myco__rlog_segment_path(log, log->store.files[0].sequence, path);
         return corrupt(
-            loading, path, MYCO__RLOG_SEGMENT_HEAD, "entries after the snapshot are missing");
+            loading, path, MYCO__RLOG_SEGMENT_HEAD, "log entries after the snapshot are missing");
     }
     const struct myco__rlog_entry *same = myco__rlog_cache_at(cache, snapshot->index);
     bool follows = cache->count > 0 && cache->first == snapshot->index + 1;

@@ -244,7 +244,8 @@ static void written(struct myco_rlog *log, int status, struct myco__rlog_io *io)
         int code = myco__rlog_step(log, &event);
         if (code != 0)
             myco__rlog_fail(log, myco__rlog_code(code),
-                "cannot report persisted entries to libraft: %s", raft_strerror(code));
+                "cannot notify the Raft library that log entries were written to disk: %s",
+                raft_strerror(code));
     }
     myco__rlog_install_continue(log);
     myco__rlog_settle(log);

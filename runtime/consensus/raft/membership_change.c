@@ -93,8 +93,9 @@ static void settle_promotion(struct myco_rlog *log)
     int status = changed_config(log, id, MYCO_ROLE_VOTER, &config);
     if (status == 0) status = submit_config(log, &config);
     if (status != 0)
-        MYCO_WARN(log->env->log, "consensus", "could not promote a server to voter",
-            "server=%016llx error=%s", (unsigned long long)id, myco_errname(status));
+        MYCO_WARN(log->env->log, "consensus",
+            "could not promote a server to voter in the consensus group", "server=%016llx error=%s",
+            (unsigned long long)id, myco_errname(status));
 }
 
 /* ── Handing over ───────────────────────────────────────────────────────────────────────────── */

@@ -348,8 +348,8 @@ static void begin_term(struct myco_rlog *log)
         code = myco__rlog_submit_entry(log, RAFT_BARRIER, &body);
     }
     if (code != 0)
-        myco__rlog_fail(
-            log, myco__rlog_code(code), "cannot begin the Raft term: %s", raft_strerror(code));
+        myco__rlog_fail(log, myco__rlog_code(code),
+            "cannot begin this node's term as Raft leader: %s", raft_strerror(code));
 }
 
 /* Only a voter's time-outs mean anything, or a leader's: libraft leaves those of others in the

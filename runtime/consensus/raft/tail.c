@@ -165,7 +165,8 @@ static int read_mark(struct myco_rlog *log, struct myco_err *err)
     if (status != 0)
         return myco_err(err, status, "cannot read %s: %s", path, myco_strerror(status));
     if (good) return 0;
-    return myco_err(err, MYCO_ECORRUPT, "%s at offset 0: the file has a wrong checksum", path);
+    return myco_err(
+        err, MYCO_ECORRUPT, "corrupted file %s at offset 0: the file has a wrong checksum", path);
 }
 
 /* ── Asking ─────────────────────────────────────────────────────────────────────────────────── */

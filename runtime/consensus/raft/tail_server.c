@@ -221,7 +221,8 @@ static bool acceptable(struct myco_rlog *log, uint64_t from, const struct myco__
     uint64_t term = view->index <= log->applied ? term_at(log, view->index) : 0;
     if (term == 0 || term == view->index_term) return true;
     MYCO_ERROR(log->env->log, "consensus",
-        "cannot replicate the consensus log to a node whose log has diverged",
+        "cannot replicate the consensus log to a node whose own log has different entries at the "
+        "same positions",
         "node=%016llx index=%llu", (unsigned long long)from, (unsigned long long)view->index);
     return true; /* it is told the entry's term, and stops */
 }

@@ -40,7 +40,8 @@ static int step_message(
     struct raft_event event = {.type = RAFT_RECEIVE, .receive = {.message = message}};
     int code = myco__rlog_step(log, &event);
     if (code != 0)
-        myco__rlog_fail(log, myco__rlog_code(code), "message from server %s: %s", from->address,
+        myco__rlog_fail(log, myco__rlog_code(code),
+            "cannot process a Raft message from server %s: %s", from->address,
             code == RAFT_SHUTDOWN
                 ? "the sender's consensus log conflicts with an entry that is already committed"
                 : raft_strerror(code));

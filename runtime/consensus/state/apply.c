@@ -255,8 +255,8 @@ static int apply_grant(struct myco__apply *apply)
     const struct myco_member_record *member = myco_state_member(apply->state, node);
     if (election->epoch != before)
         return myco__refuse(apply, MYCO_ECONFLICT,
-            "the request is outdated: the election's epoch has changed, because its leadership "
-            "changed meanwhile");
+            "the request is outdated: the election's leader has changed since the request was "
+            "made");
     if (!node) {
         election->holder = election->holder_generation = 0;
     } else {
@@ -394,10 +394,12 @@ int myco_state_apply(
     if (apply.sender && apply.head.kind != MYCO_COMMAND_JOIN && apply.head.sequence) {
         if (apply.sender->generation != apply.head.generation)
             return myco__refuse(&apply, MYCO_EDENIED,
-                "the command is outdated: the node that sent it has restarted since");
+                "the command was rejected as outdated: the node that sent it has restarted since "
+                "then");
         result->repeated = myco__member_seen(apply.sender, apply.head.sequence);
         if (result->repeated)
-            return myco__refuse(&apply, MYCO_EEXISTS, "the command has already been applied");
+            return myco__refuse(&apply, MYCO_EEXISTS,
+                "the command has already been applied, so this duplicate is ignored");
     }
     switch (apply.head.kind) {
     case MYCO_COMMAND_INIT: return apply_init(&apply);

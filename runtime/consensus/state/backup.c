@@ -91,7 +91,8 @@ int myco__apply_septum_restore(struct myco__apply *apply)
     struct myco_septum_record *old = myco_state_septum_named(state, name);
     if ((old ? old->id : 0) != replaces)
         return myco__refuse(apply, MYCO_ECONFLICT,
-            "a septum with this name was created or deleted meanwhile; check its state and retry");
+            "a septum with this name was created or deleted during the restore; check its state "
+            "and retry");
     if (!old && state->septum_count >= MYCO_SEPTA_MAX)
         return myco__refuse(apply, MYCO_ETOOBIG, "too many septa");
     if (old) myco__state_septum_remove(state, old);

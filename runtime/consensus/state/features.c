@@ -111,7 +111,9 @@ int myco__apply_features(struct myco__apply *apply)
 {
     struct myco_state *state = apply->state;
     uint64_t features = myco_read_u64(&apply->in);
-    if (apply->in.bad) return myco__refuse(apply, MYCO_EINVAL, "the command is malformed");
+    if (apply->in.bad)
+        return myco__refuse(
+            apply, MYCO_EINVAL, "cannot apply a consensus log entry: the command is malformed");
     state->features_proposed = 0;
     if (!all_have(state, apply->in, features))
         return myco__refuse(
@@ -145,7 +147,8 @@ int myco_state_admits(
     struct myco_command_head head;
     char message[160];
     if (!myco_command_peek(command, &head))
-        return myco_err(err, MYCO_EINVAL, "the command is malformed");
+        return myco_err(
+            err, MYCO_EINVAL, "cannot apply a consensus log entry: the command is malformed");
     enum myco_feature feature = myco_command_feature(head.kind);
     if (head.kind == MYCO_COMMAND_JOIN) {
         if (myco_state_removed(state, head.node))

@@ -32,8 +32,8 @@ int myco__apply_lease(struct myco__apply *apply)
         return myco__refuse(apply, MYCO_EINVAL, "malformed");
     if (change == MYCO_LEASE_SETTLE) {
         if (value != state->lease.version)
-            return myco__refuse(
-                apply, MYCO_ECONFLICT, "the lease duration was changed concurrently");
+            return myco__refuse(apply, MYCO_ECONFLICT,
+                "the lease duration was changed concurrently by another command");
         state->lease.bound_ms = state->lease_ms;
     } else if (change == MYCO_LEASE_ADAPTIVE && value <= MYCO_LEASE_MS_MAX) {
         state->lease.adaptive_ms = (uint32_t)value;

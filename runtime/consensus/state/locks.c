@@ -192,8 +192,9 @@ int myco__apply_lock(struct myco__apply *apply)
     struct myco_lock_record *lock = make(&state->locks, (enum myco_lock_kind)kind, name, permits);
     if (!lock) return myco__refuse(apply, MYCO_ETOOBIG, "too many locks");
     if (lock->permits != permits)
-        return myco__refuse(
-            apply, MYCO_ECONFLICT, "the lock is in use with a different number of permits");
+        return myco__refuse(apply, MYCO_ECONFLICT,
+            "the lock is in use with a different number of permits: all callers must pass the same "
+            "number");
     if (lock->count >= MYCO_LOCK_ENTRIES_MAX)
         return myco__refuse(apply, MYCO_EFULL, "too many callers are waiting for the lock");
     if (myco_lock_entry(lock, apply->head.node, apply->head.generation, ticket))

@@ -204,7 +204,8 @@ int myco__apply_policy_back(struct myco__apply *apply)
     struct myco_policy_record *record = &apply->state->policies[kind];
     const struct myco_policy_version *present = myco_state_policy(apply->state, kind);
     if (failed && (!present || present->version != failed))
-        return myco__refuse(apply, MYCO_ECONFLICT, "the active policy was changed concurrently");
+        return myco__refuse(apply, MYCO_ECONFLICT,
+            "cannot roll back the failed policy: the active policy was changed concurrently");
     if (!present && (to == MYCO_POLICY_BEFORE || to == 0))
         return myco__refuse(
             apply, MYCO_ENOTFOUND, "cannot roll back: the built-in policy is already active");

@@ -211,7 +211,9 @@ static int begin(struct myco__apply *apply, struct myco_septum_record *septum)
         return myco__refuse(apply, MYCO_EBUSY,
             "the previous resharding has not finished: wait for it, or cancel it");
     struct myco_sharding *sharding = myco_sharding_read(&apply->in, shards);
-    if (apply->in.bad) return myco__refuse(apply, MYCO_EINVAL, "the command is malformed");
+    if (apply->in.bad)
+        return myco__refuse(
+            apply, MYCO_EINVAL, "cannot apply a consensus log entry: the command is malformed");
     septum->reshard = myco_alloc(sizeof *septum->reshard);
     *septum->reshard = (struct myco_reshard){.attempts = 1, .hyphae = shards, .sharding = sharding};
     septum->reshard_error[0] = 0;
@@ -224,7 +226,9 @@ static int cancel(struct myco__apply *apply, struct myco_septum_record *septum)
 {
     char reason[sizeof septum->reshard_error];
     myco_read_str(&apply->in, reason, sizeof reason);
-    if (apply->in.bad) return myco__refuse(apply, MYCO_EINVAL, "the command is malformed");
+    if (apply->in.bad)
+        return myco__refuse(
+            apply, MYCO_EINVAL, "cannot apply a consensus log entry: the command is malformed");
     if (septum->reshard->phase == MYCO_RESHARD_RETIRE)
         return myco__refuse(apply, MYCO_ECONFLICT,
             "cannot cancel the resharding: the new shards are already in use. To undo the change, "
@@ -261,7 +265,8 @@ int myco__apply_reshard(struct myco__apply *apply)
     struct myco_septum_record *septum = myco_state_septum_current(state, myco_read_u64(&apply->in));
     uint64_t step = myco_read_u64(&apply->in);
     if (apply->in.bad || action > MYCO_RESHARD_REPORT)
-        return myco__refuse(apply, MYCO_EINVAL, "the command is malformed");
+        return myco__refuse(
+            apply, MYCO_EINVAL, "cannot apply a consensus log entry: the command is malformed");
     if (!septum) return myco__refuse(apply, MYCO_ENOTFOUND, "the septum was deleted");
     if (action == MYCO_RESHARD_BEGIN) return begin(apply, septum);
     const struct myco_reshard *reshard = septum->reshard;
@@ -270,7 +275,7 @@ int myco__apply_reshard(struct myco__apply *apply)
         return cancel(apply, septum);
     if (step != reshard->step)
         return myco__refuse(apply, MYCO_ECONFLICT,
-            "the request is outdated: the resharding step that it refers to has ended");
+            "the resharding request is outdated: the step that it refers to has already ended");
     if (action == MYCO_RESHARD_REPORT)
         report(apply, septum);
     else if (action == MYCO_RESHARD_RESTART && reshard->phase != MYCO_RESHARD_RETIRE)

@@ -91,20 +91,26 @@ static const char *unknown(
     const struct myco_state *state, const struct myco_septum_options *options)
 {
     if (options->object && !myco_state_feature(state, MYCO_FEATURE_OBJECT_LEVEL))
-        return "a member does not support level=object yet: see pulse features";
+        return "a member does not support level=object yet: upgrade all nodes, and see pulse "
+               "features";
     if (options->stream && !myco_state_feature(state, MYCO_FEATURE_STREAMS))
-        return "a member does not support streams yet: see pulse features";
+        return "a member does not support streams yet: upgrade all nodes, and see pulse features";
     if (options->memory_max && !myco_state_feature(state, MYCO_FEATURE_TIERS))
-        return "a member does not support the option 'memory' yet: see pulse features";
+        return "a member does not support the option 'memory' yet: upgrade all nodes, and see "
+               "pulse features";
     if (options->key_token && !myco_state_feature(state, MYCO_FEATURE_KEYED))
-        return "a member does not support the option 'key' yet: see pulse features";
+        return "a member does not support the option 'key' yet: upgrade all nodes, and see pulse "
+               "features";
     if (options->unread && !myco_state_feature(state, MYCO_FEATURE_READERS))
-        return "a member does not support the option 'keep' yet: see pulse features";
+        return "a member does not support the option 'keep' yet: upgrade all nodes, and see pulse "
+               "features";
     if ((options->compressed || options->compress_min) &&
         !myco_state_feature(state, MYCO_FEATURE_COMPRESSION))
-        return "a member does not support compression yet: see pulse features";
+        return "a member does not support compression yet: upgrade all nodes, and see pulse "
+               "features";
     if (options->types && !myco_state_feature(state, MYCO_FEATURE_TYPES))
-        return "a member does not support the option 'types' yet: see pulse features";
+        return "a member does not support the option 'types' yet: upgrade all nodes, and see pulse "
+               "features";
     return NULL;
 }
 
@@ -193,8 +199,9 @@ int myco__apply_septum_alter(struct myco__apply *apply)
         return myco__refuse(apply, MYCO_ECONFLICT,
             "the septum's options were changed concurrently: read them again and retry");
     if (!same_promise(&septum->options, &options) || myco_septum_options_check(&options, NULL))
-        return myco__refuse(
-            apply, MYCO_EINVAL, "the option cannot be changed after the septum is created");
+        return myco__refuse(apply, MYCO_EINVAL,
+            "the option cannot be changed after the septum is created: create another septum and "
+            "copy the data");
     if (unknown(apply->state, &options))
         return myco__refuse(apply, MYCO_EVERSION, unknown(apply->state, &options));
     septum->options = options;

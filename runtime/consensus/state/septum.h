@@ -108,7 +108,7 @@ struct myco_septum_options {
         "Older messages move to the object store and are read from there; 0 keeps all messages "   \
         "on the nodes")                                                                            \
     X(48, key, U64, "0", 0, 32, NULL, NULL,                                                        \
-        "messages with the same key would be split between two partitions",                        \
+        "with another partition key, related messages would be split between two partitions",      \
         "Streams only: which dot-separated part of the subject (1 for the first) is the "          \
         "partition key for messages that have no key; 0 uses the whole subject")                   \
     X(50, keep, CHOICE, "newest", 0, 0, "newest,unread", NULL, NULL,                               \
@@ -132,7 +132,7 @@ struct myco_septum_options {
     X(44, compression_min, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,                    \
         "Size in bytes below which values are not compressed; 0 means 1 KiB")                      \
     X(45, types, CHOICE, "no", 0, 0, "no,yes", NULL,                                               \
-        "existing values are stored in the current format",                                        \
+        "existing values are stored in the format of the current 'types' setting",                 \
         "Allows values to be hashes, lists, sets and sorted sets")
 
 /* "kind=durable ttl=30d replicas=1 hyphae=64 level=disk min_in_sync=1", spaces or commas between.

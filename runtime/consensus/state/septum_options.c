@@ -136,7 +136,9 @@ int myco_septum_options_check(const struct myco_septum_options *options, struct 
             "a durable septum requires level replicated, disk or object; use kind=cache for "
             "level=memory");
     if (options->min_in_sync > options->copies)
-        return myco_err(err, MYCO_EINVAL, "min_in_sync (%u) exceeds the number of copies (%u)",
+        return myco_err(err, MYCO_EINVAL,
+            "min_in_sync (%u) exceeds the number of copies (%u): lower min_in_sync, or raise "
+            "replicas",
             options->min_in_sync, options->copies);
     if (!cache && (options->eviction == MYCO_EVICT_LFU || options->eviction == MYCO_EVICT_LRU))
         return myco_err(err, MYCO_EINVAL,
@@ -197,8 +199,8 @@ int myco_septum_options_alter(
     if (rc) return rc;
     for (size_t i = 0; i < COUNT; i++)
         if (traits[i].fixed && number_at(&before, i) != number_at(&after, i))
-            return myco_err(err, MYCO_EINVAL, "%s cannot be changed: %s; %s", table[i].name,
-                traits[i].fixed,
+            return myco_err(err, MYCO_EINVAL, "the option %s cannot be changed: %s; %s",
+                table[i].name, traits[i].fixed,
                 strcmp(table[i].name, "hyphae") == 0 && !before.stream
                     ? "use `pulse septum reshard`"
                     : "create another septum and copy the data");

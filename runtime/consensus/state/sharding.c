@@ -300,15 +300,18 @@ static int compile_strategy(
     struct myco_slice byte = separator ? string_of(separator) : myco_str(":");
     uint64_t number = 1;
     if (!by_segment && !by_range && !myco_doc_is(strategy, "hash"))
-        return myco_err(err, MYCO_EPOLICY, "strategy must be \"hash\", \"segment\" or \"range\"");
+        return myco_err(
+            err, MYCO_EPOLICY, "the sharding strategy must be \"hash\", \"segment\" or \"range\"");
     if (!by_segment && (segment || separator))
-        return myco_err(err, MYCO_EPOLICY, "segment and separator require strategy = \"segment\"");
+        return myco_err(
+            err, MYCO_EPOLICY, "the fields segment and separator require strategy = \"segment\"");
     if (!by_range && myco_doc_get(result, "splits"))
         return myco_err(err, MYCO_EPOLICY, "the field 'splits' requires strategy = \"range\"");
     if (segment && (!myco_doc_u64(segment, &number) || number < 1 || number > SEGMENT_MAX))
-        return myco_err(err, MYCO_EPOLICY, "segment must be an integer from 1 to %d", SEGMENT_MAX);
+        return myco_err(
+            err, MYCO_EPOLICY, "the field segment must be an integer from 1 to %d", SEGMENT_MAX);
     if (byte.size != 1)
-        return myco_err(err, MYCO_EPOLICY, "separator must be a string of one byte");
+        return myco_err(err, MYCO_EPOLICY, "the field separator must be a string of one byte");
     myco_buf_u8(out, by_segment ? SEGMENT : by_range ? RANGE : HASH);
     myco_buf_u8(out, (uint8_t)number);
     myco_buf_bytes(out, byte.data, 1);
@@ -319,14 +322,16 @@ static int compile_splits(const msgpack_object *splits, struct myco_buf *out, st
 {
     struct myco_slice previous = {NULL, 0};
     if (!is_empty(splits) && splits->type != MSGPACK_OBJECT_ARRAY)
-        return myco_err(err, MYCO_EPOLICY, "splits must be a list of keys");
+        return myco_err(err, MYCO_EPOLICY, "the field splits must be a list of keys");
     uint32_t count = is_empty(splits) ? 0 : splits->via.array.size;
     myco_buf_u32(out, count);
     for (uint32_t i = 0; i < count; i++) {
         struct myco_slice split = string_of(&splits->via.array.ptr[i]);
         if (compare(previous, split) >= 0)
             return myco_err(err, MYCO_EPOLICY,
-                "split %u must be a non-empty string that sorts after the previous split", i + 1);
+                "in the list 'splits', split %u must be a non-empty string that sorts after the "
+                "previous split",
+                i + 1);
         myco_buf_slice(out, split);
         previous = split;
     }
@@ -342,7 +347,8 @@ static int compile_pins(
     const msgpack_object *pins, uint32_t shards, struct myco_buf *out, struct myco_err *err)
 {
     if (!is_empty(pins) && pins->type != MSGPACK_OBJECT_MAP)
-        return myco_err(err, MYCO_EPOLICY, "pins must be a table that maps prefixes to shards");
+        return myco_err(
+            err, MYCO_EPOLICY, "the field pins must be a table that maps prefixes to shards");
     uint32_t count = is_empty(pins) ? 0 : pins->via.map.size;
     struct entry *entries = myco_alloc((count + 1) * sizeof *entries);
     int rc = 0;
@@ -350,9 +356,11 @@ static int compile_pins(
         struct myco_slice prefix = string_of(&pins->via.map.ptr[i].key);
         uint64_t shard = 0;
         if (!prefix.size)
-            rc = myco_err(err, MYCO_EPOLICY, "a pinned prefix must be a non-empty string");
+            rc = myco_err(err, MYCO_EPOLICY,
+                "in the table 'pins', a pinned prefix must be a non-empty string");
         else if (!myco_doc_u64(&pins->via.map.ptr[i].val, &shard) || shard >= shards)
-            rc = myco_err(err, MYCO_EPOLICY, "prefix '%.*s' must be pinned to a shard from 0 to %u",
+            rc = myco_err(err, MYCO_EPOLICY,
+                "in the table 'pins', prefix '%.*s' must be pinned to a shard from 0 to %u",
                 (int)prefix.size, (const char *)prefix.data, shards - 1);
         entries[i] = (struct entry){.key = prefix, .shard = (uint32_t)shard};
     }
@@ -376,7 +384,8 @@ static int compile(
     if (!rc) rc = compile_pins(myco_doc_get(result, "pins"), shards, out, err);
     if (rc) return rc;
     if (out->failed || out->size > MYCO_SHARDING_SIZE_MAX)
-        return myco_err(err, MYCO_EPOLICY, "the splits and pins are larger than 64 KiB");
+        return myco_err(
+            err, MYCO_EPOLICY, "the sharding policy's splits and pins are larger than 64 KiB");
     if (!myco_sharding_decode(myco_buf_as_slice(out), shards, &table) || !table)
         return myco_err(err, MYCO_EPOLICY,
             "all %u shards are pinned to key prefixes: leave at least one shard for the other keys",

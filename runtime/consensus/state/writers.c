@@ -71,7 +71,8 @@ int myco__apply_writer(struct myco__apply *apply)
     bool registers = myco_read_left(&apply->in) > 0;
     struct myco_slice prefix = registers ? myco_read_slice(&apply->in) : myco_bytes(NULL, 0);
     if (!myco_read_done(&apply->in) || prefix.size > MYCO_KEY_SIZE_MAX)
-        return myco__refuse(apply, MYCO_EINVAL, "the command is malformed");
+        return myco__refuse(
+            apply, MYCO_EINVAL, "cannot apply a consensus log entry: the command is malformed");
     struct myco_septum_record *septum = myco_state_septum_current(apply->state, id);
     if (!septum) return myco__refuse(apply, MYCO_ECLOSED, "the septum was deleted");
     struct myco_writer *writer = myco_writer_named(septum, name);

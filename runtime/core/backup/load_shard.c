@@ -228,7 +228,7 @@ static void got_section(int status, const char *message, struct myco_buf *bytes,
     } else if (status || !bytes->size) {
         char failure[sizeof load->failure];
         snprintf(failure, sizeof failure, "%.60s: %.90s", load->parts[load->section].key,
-            status ? message : "the object is too short");
+            status ? message : "the object is too short for the data that the manifest lists");
         fail(load, "section", failure);
         if (status == MYCO_ENOTFOUND && !load->source.epoch) forget_parts(load);
     } else {

@@ -234,7 +234,7 @@ static void upload(struct core_persist *persist)
         fail(persist, MYCO_EIO, "%s", job->failure);
     } else if (has_stalled(persist)) {
         fail(persist, MYCO_EUNAVAILABLE,
-            "hypha %u of septum %.63s has no primary that can upload it: run pulse doctor", hypha,
+            "shard %u of septum %.63s has no primary that can upload it: run pulse doctor", hypha,
             septum);
     } else if (now_of(persist) - job->asked_ms >= REPEAT_MS) {
         struct myco_buf out = message_of(PERSIST_FLUSH, job->serial);
@@ -263,7 +263,9 @@ static void checked(struct core_persist *persist)
     if (upkeep->verify.error[0]) {
         fail(persist, MYCO_EIO, "the backup cannot be checked: %s", upkeep->verify.error);
     } else if (upkeep->damaged != job->damaged && ++job->attempts == ATTEMPTS_MAX) {
-        fail(persist, MYCO_ECORRUPT, "the backup keeps getting damaged in the object store: %s",
+        fail(persist, MYCO_ECORRUPT,
+            "the backup keeps getting damaged in the object store, although it was uploaded again "
+            "several times: %s",
             upkeep->damage);
     } else if (upkeep->damaged != job->damaged) {
         enter(persist, JOB_UPLOAD);
@@ -342,7 +344,7 @@ static void request_tick(struct core_persist *persist, struct request *request)
         end_with(persist, request, 0, "");
     } else if (now_ms >= request->deadline_ms) {
         end_with(persist, request, MYCO_ETIMEDOUT,
-            "the operation has not finished yet, and continues in the background");
+            "the backup operation has not finished yet, and continues in the background");
     } else if (!request->pass && now_ms - request->heard_ms >= STALL_MS) {
         end_with(persist, request, MYCO_EUNAVAILABLE,
             "the node that coordinates backups does not respond: run pulse doctor");

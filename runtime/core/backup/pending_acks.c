@@ -57,7 +57,8 @@ int core_object_ready(
     if (!septum->options.object) return 0;
     if (persist_uploads_blocked(core->persist, why, size)) return MYCO_EUNAVAILABLE;
     if (core->persist->held_count < HELD_MAX) return 0;
-    snprintf(why, size, "%d writes are waiting for the object store", HELD_MAX);
+    snprintf(why, size,
+        "%d writes are waiting for the object store, which is the limit; retry later", HELD_MAX);
     return MYCO_EFULL;
 }
 

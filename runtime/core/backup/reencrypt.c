@@ -43,7 +43,8 @@ static void request_more(struct persist_reseal *reseal)
 {
     struct core_persist *persist = reseal->persist;
     if (!persist_leads(persist) && !reseal->err.code)
-        myco_err(&reseal->err, MYCO_ENOTLEADER, "another node took over coordinating backups");
+        myco_err(&reseal->err, MYCO_ENOTLEADER,
+            "another node took over coordinating backups: repeat the command");
     while (!reseal->err.code && reseal->waiting < AT_ONCE && reseal->at < reseal->keys.size) {
         struct request *request = myco_alloc(sizeof *request);
         struct myco_reader in =
@@ -71,7 +72,7 @@ static void on_listed(
     int status, const char *message, const struct myco_object_info *infos, size_t count, void *data)
 {
     struct persist_reseal *reseal = data;
-    if (status) myco_err(&reseal->err, status, "list the object store: %.200s", message);
+    if (status) myco_err(&reseal->err, status, "cannot list the object store: %.200s", message);
     for (size_t i = 0; i < count; i++)
         if (is_immutable(infos[i].key)) myco_buf_str(&reseal->keys, infos[i].key);
     if (reseal->keys.failed)

@@ -106,7 +106,9 @@ static int check_claim(struct myco_core *core, struct myco_err *err)
     if (!core->joined)
         return myco_err(err, MYCO_EUNAVAILABLE, "this node has not joined a cluster yet");
     if (!myco_state_feature(core->state, MYCO_FEATURE_STORE_IDENTITY))
-        return myco_err(err, MYCO_EVERSION, "a member runs an older version: see pulse features");
+        return myco_err(err, MYCO_EVERSION,
+            "a member runs an older version that does not support this command: see pulse "
+            "features");
     if (core->store_check->claiming)
         return myco_err(err, MYCO_EBUSY, "another `pulse backup claim` is in progress");
     if (loading)

@@ -38,7 +38,8 @@ void store_failed(struct core_store *store, struct store_failure *failure, const
 void store_succeeded(struct core_store *store, struct store_failure *failure)
 {
     if (failure->since_ms)
-        MYCO_INFO(store->core->env->log, "mycel", "the object store check succeeds again", NULL);
+        MYCO_INFO(store->core->env->log, "mycel",
+            "the object store check succeeds again after earlier failures", NULL);
     failure->since_ms = 0;
 }
 
@@ -60,7 +61,7 @@ static const char *lasting_error(const struct core_store *store)
     bool silent = (run->active && !run->awaits_verdict && now_ms >= run->step_ms + SILENT_MS) ||
                   (store->heartbeat.writing && now_ms >= store->heartbeat.began_ms + SILENT_MS) ||
                   (store->vacancy.busy && now_ms >= store->vacancy.began_ms + SILENT_MS);
-    return silent ? "it does not reply" : NULL;
+    return silent ? "the object store does not reply" : NULL;
 }
 
 static enum store_verdict current_verdict(const struct core_store *store)

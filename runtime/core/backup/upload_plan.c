@@ -26,7 +26,7 @@ struct myco_zone *core_zone_read(const char *name, struct myco_err *err)
     struct myco_buf bytes = {0};
     struct myco_zone *zone = NULL;
     if (!file) {
-        myco_err(err, MYCO_ENOTFOUND, "%s does not exist", path);
+        myco_err(err, MYCO_ENOTFOUND, "the time zone file %s does not exist", path);
         return NULL;
     }
     if (myco_buf_reserve(&bytes, MYCO_ZONE_SIZE_MAX + 1)) {

@@ -261,7 +261,7 @@ static void on_piece(int status, const char *message, struct myco_buf *bytes, vo
         damage = "is corrupted";
     else if (status == MYCO_EDENIED && persist->store->ops->reseal)
         damage = "cannot be read with this node's store keys";
-    else if (failed(persist, status, "cannot read an object", message))
+    else if (failed(persist, status, "cannot read an object of the backup", message))
         return;
     else
         damage = take_piece(&verify->reading, bytes);
@@ -347,7 +347,7 @@ static void on_data(
     int status, const char *message, const struct myco_object_info *infos, size_t count, void *data)
 {
     struct core_persist *persist = data;
-    if (failed(persist, status, "cannot list the data objects", message)) return;
+    if (failed(persist, status, "cannot list the data objects of the backup", message)) return;
     compare(persist, 'd', infos, count);
     if (still_leads(persist)) myco_chain_audit(persist->chain, "d/", infos, count);
     if (may_delete(persist))
@@ -382,7 +382,8 @@ static void list_data(int status, const char *message, void *data)
 {
     struct core_persist *persist = data;
     const struct persist_verify *verify = verify_of(persist);
-    if (chain_failed(persist, status, "cannot maintain the manifests", message)) return;
+    if (chain_failed(persist, status, "cannot maintain the manifests of the backup", message))
+        return;
     bool is_due = verify->depth != PERSIST_BACKGROUND ||
                   myco_now_ms(persist->core->env) >= verify->claim_due_ms;
     if (is_due && still_leads(persist))
@@ -427,7 +428,7 @@ static void on_manifests(
     struct myco_core *core = persist->core;
     uint64_t took_ms = myco_now_ms(core->env) - verify->asked_ms;
     verify->asked_ms = verify->list_ms = 0;
-    if (failed(persist, status, "cannot list the manifests", message)) return;
+    if (failed(persist, status, "cannot list the manifests of the backup", message)) return;
     verify->manifest_pages = (unsigned)(count / MYCO_OBJECT_BATCH_MAX) + 1;
     verify->list_ms = took_ms / verify->manifest_pages;
     compare(persist, 'm', infos, count);

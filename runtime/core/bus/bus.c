@@ -98,7 +98,8 @@ static enum myco_slow ask_slow(const struct myco_bus_slow *who, void *data)
             "the slow_subscriber policy failed; dropping the oldest messages",
             "kind=slow_subscriber reason=\"%s\"", err.message);
     }
-    MYCO_WARN(core->env->log, "stream", "a subscriber is too slow", "subject=%.*s waiting=%zu",
+    MYCO_WARN(core->env->log, "stream",
+        "a subscriber is too slow, and messages are piling up for it", "subject=%.*s waiting=%zu",
         (int)who->pattern.size, (const char *)who->pattern.data, who->waiting);
     myco_buf_free(&world);
     myco_buf_free(&answer);

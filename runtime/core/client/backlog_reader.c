@@ -197,7 +197,8 @@ static void check(void *data)
     const struct myco_septum_record *septum = septum_of(reader);
     if (reader->stage != IDLE) return;
     if (!septum || !reader->watch || reader->watch_ended) {
-        reader->events.failed("the watch was closed", reader->events.data);
+        reader->events.failed(
+            "write-behind stopped reading changes: the watch was closed", reader->events.data);
         return;
     }
     if (!is_current(reader, myco_writer_by_id(septum, reader->writer))) {

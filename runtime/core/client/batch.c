@@ -96,7 +96,7 @@ static void on_part(const struct myco_result *all, void *data)
         if (all->status) {
             settle_failed(many, item, all);
         } else if (!core_result_read(&in, &result, message)) {
-            struct myco_result bad = {MYCO_EPROTO, "the reply to a batch is malformed"};
+            struct myco_result bad = {MYCO_EPROTO, "the primary's reply to a batch is malformed"};
             settle(many, item, &bad);
         } else if (!core_op_again(result.status)) {
             settle(many, item, &result);

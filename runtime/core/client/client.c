@@ -340,7 +340,8 @@ static void late(struct core_op *op)
     char message[160];
     if (waits_for_store(op)) return;
     if (op->is_busy && op->deadline_ns && op->where == CORE_OP_WAITING) {
-        core_op_fail(op, MYCO_EBUSY, "the database is busy running a script or a long command");
+        core_op_fail(
+            op, MYCO_EBUSY, "the database is busy running a script or a long command; retry later");
         return;
     }
     if (op->is_busy && op->deadline_ns) { /* a retry is in flight: its answer decides */

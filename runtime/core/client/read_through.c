@@ -372,7 +372,8 @@ static void on_timer(void *data)
     struct myco_result late = {
         .status = MYCO_ETIMEDOUT, .message = "the loader did not return the value in time"};
     if (load->stage == QUEUED) {
-        fail(load, MYCO_ETIMEDOUT, "timed out waiting for other loads to finish");
+        fail(load, MYCO_ETIMEDOUT,
+            "timed out waiting for other loads to finish, before this key could be loaded");
     } else if (load->stage == PAUSES && left_ms(load)) {
         look(load);
     } else if (load->stage == PAUSES) {

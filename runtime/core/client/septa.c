@@ -87,7 +87,7 @@ static bool may_delete(struct search *search, const struct myco_septum_record *s
             search->name);
     else if (septum->options.stream != search->stream)
         myco_err(&err, MYCO_EINVAL,
-            search->stream ? "%s is a septum, not a stream"
+            search->stream ? "%s is a septum, not a stream: delete it as a septum"
                            : "%s is a stream, and must be deleted as a stream",
             search->name);
     else

@@ -58,7 +58,7 @@ static int why_waiting(
                       : set->primary == op->core->identity.id
                           ? "this node is the shard's primary, but is not ready yet"
                       : !core_is_up(op->core, set->primary)
-                          ? "its primary is unreachable"
+                          ? "the shard's primary is unreachable"
                           : "the shard's primary is not ready yet";
     snprintf(message, size, "shard %u of %s: %s (%u in sync)", op->hypha,
         septum ? septum->name : "?", why, set ? set->in_sync_count : 0u);

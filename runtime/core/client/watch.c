@@ -282,7 +282,7 @@ struct core_watch *myco_core_watch(struct myco_core *core, uint64_t septum,
 {
     const struct myco_septum_record *record = myco_state_septum_current(core->state, septum);
     if (!record) {
-        myco_err(err, MYCO_EINVAL, "watch: no such septum");
+        myco_err(err, MYCO_EINVAL, "cannot watch: no such septum exists");
         return NULL;
     }
     struct core_watch *watch = myco_alloc(sizeof *watch);

@@ -308,12 +308,12 @@ static void scan(struct duty *duty)
 static void deliver(struct duty *duty)
 {
     if (duty->broken) {
-        begin_again(duty, "the watch was closed");
+        begin_again(duty, "write-behind stopped reading changes: the watch was closed");
         return;
     }
     if (duty->source == FROM_LOG && !core_registration_uses_log(duty->behind->registration)) {
-        begin_again(
-            duty, "all nodes now support storing pending write-behind changes in the shards");
+        begin_again(duty, "write-behind is restarting to store its pending changes in the shards, "
+                          "which all nodes now support");
         return;
     }
     take_token(duty);
@@ -387,7 +387,8 @@ static void read_backlogs(struct duty *duty)
     duty->source = FROM_BACKLOGS;
     duty->reader = core_backlog_reader_new(behind->core, behind->septum,
         core_registration_id(behind->registration), &behind->options, &events);
-    if (!duty->reader) begin_again(duty, "the write-behind writer is not registered");
+    if (!duty->reader)
+        begin_again(duty, "the write-behind writer is not registered with the septum");
 }
 
 /* Nothing that is older than the backlogs is still being written, and a shard retains about one page

@@ -227,8 +227,9 @@ void core_locks_tick(struct myco_core *core)
             end(lock, MYCO_EVERSION, "locks are not available yet: a member runs an older version");
         else if (pending && now >= lock->deadline_ns)
             end(lock, MYCO_ETIMEDOUT,
-                lock->kind == MYCO_LOCK_BARRIER ? "timed out before all participants arrived"
-                                                : "timed out waiting for the lock to be released");
+                lock->kind == MYCO_LOCK_BARRIER
+                    ? "timed out before all participants arrived at the barrier"
+                    : "timed out waiting for the lock to be released");
         else if (lock->stage == ASKED && !lock->asked && !lock->released)
             send_lock(lock);
         if (lock->stage == ENDED || lock->released) send_unlock(lock);

@@ -58,7 +58,7 @@ static void leave_for(struct myco_core *core, const struct myco_member_record *r
                                 "on the consensus leader: connect to %s"
                               : "remove: %s",
         rc == MYCO_ENOTLEADER
-            ? leads ? leads->name : "the consensus leader after the cluster has elected one"
+            ? leads ? leads->name : "the consensus leader, once the cluster has elected one"
             : err.message);
     refuse(rc, message, cb, data);
 }

@@ -104,7 +104,7 @@ static void tell_died(struct myco_core *core, const struct myco_member *now, con
 static const char *why_dead(
     const struct myco_core *core, const struct myco_member *now, const struct myco_member *was)
 {
-    if (core->member->refused == now->id) return "its port refuses connections";
+    if (core->member->refused == now->id) return "the node's port refuses connections";
     if (was->state == MYCO_MEMBER_SUSPECT)
         return "the node was suspected of failure, and did not respond in time";
     return "another node reported the failure";

@@ -33,7 +33,8 @@ static void pack_feature(msgpack_packer *pack, struct myco_core *core, unsigned 
     msgpack_pack_map(pack, 5);
     myco_pack_key_str(pack, "feature", name_of_bit(bit, text));
     myco_pack_key_u64(pack, "bit", bit);
-    myco_pack_key_str(pack, "doc", doc ? doc : "a feature of a newer version");
+    myco_pack_key_str(
+        pack, "doc", doc ? doc : "a feature of a newer version, which this node does not know");
     myco_pack_key_bool(pack, "active", core->state->features_active & MYCO_FEATURE_BIT(bit));
     myco_pack_str(pack, "lacking");
     msgpack_pack_array(pack, lacking);

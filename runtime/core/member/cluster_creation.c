@@ -119,7 +119,8 @@ static void took_over(int status, const char *message, struct myco_manifest *man
         report_failure(core, status, message);
     } else if (myco_rlog_is_established(core->log) && !core->state->cluster) {
         if (manifest)
-            MYCO_INFO(core->env->log, "mycel", "restoring from the object store",
+            MYCO_INFO(core->env->log, "mycel",
+                "restoring from the object store: the new cluster starts from the backup",
                 "manifest=%llx/%llx incarnation=%llu", (unsigned long long)manifest->epoch,
                 (unsigned long long)manifest->sequence, (unsigned long long)birth->incarnation);
         core->member->birth_problem[0] = 0;

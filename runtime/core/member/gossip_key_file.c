@@ -67,7 +67,9 @@ int myco_keys_parse(struct myco_slice text, struct myco_keys *keys, struct myco_
         if (rc) return rc;
         at = stop + 1;
     }
-    return keys->count ? 0 : myco_err(err, MYCO_ENOTFOUND, "the file contains no key");
+    return keys->count ? 0
+                       : myco_err(err, MYCO_ENOTFOUND,
+                             "the file contains no key: create one with `mycorrizal keygen`");
 }
 
 void myco_keys_write(const struct myco_keys *keys, struct myco_buf *out)
@@ -95,7 +97,8 @@ int myco_keys_read(
     close(fd);
     if (status) return myco_err_sys(err, status, "key %s", path);
     if (size > FILE_SIZE_MAX)
-        return myco_err(err, MYCO_ETOOBIG, "key %s: longer than %d bytes", path, FILE_SIZE_MAX);
+        return myco_err(
+            err, MYCO_ETOOBIG, "key file %s: longer than %d bytes", path, FILE_SIZE_MAX);
     int rc = myco_keys_parse(myco_bytes(text, (size_t)size), keys, err);
     myco_seal_wipe(text, sizeof text);
     return rc ? myco_err_wrap(err, "key %s", path) : 0;

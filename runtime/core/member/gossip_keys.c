@@ -152,7 +152,10 @@ static int load_file(struct myco_core *core, struct myco_keys *keys, struct myco
     disk->ops->close(file);
     if (rc == 0) rc = myco_keys_parse(myco_bytes(text, got), keys, err);
     myco_seal_wipe(text, sizeof text);
-    return rc ? myco_err_wrap(err, "the file '%s' in the data directory", FILE_NAME) : 0;
+    return rc ? myco_err_wrap(err,
+                    "cannot load the gossip keys from the file '%s' in the data directory",
+                    FILE_NAME)
+              : 0;
 }
 
 static void save_file(struct myco_core *core, const struct myco_keys *ring)
@@ -277,7 +280,7 @@ void core_keys_agreed(struct myco_core *core)
 static int install(struct myco_keys *ring, const struct myco_seal_key *key, struct myco_err *err)
 {
     if (myco_keys_has(ring, myco_seal_fingerprint(key)))
-        return myco_err(err, MYCO_EEXISTS, "this key is already installed");
+        return myco_err(err, MYCO_EEXISTS, "this key is already installed in the gossip key ring");
     if (ring->count == MYCO_KEYS_MAX)
         return myco_err(err, MYCO_EFULL,
             "the key ring already has the maximum of %d keys: remove one first", MYCO_KEYS_MAX);

@@ -394,8 +394,9 @@ static void step_hand_over(struct myco_core *core)
     if (pending && !gives_up) return;
     if (pending)
         MYCO_WARN(core->env->log, "hypha",
-            "left the cluster before all shards and votes were handed over", "primaries=%u vote=%s",
-            core_hyphae_primary_count(core), votes ? "yes" : "no");
+            "this node left the cluster before other nodes had taken over all its shards and its "
+            "role as a Raft voter",
+            "primaries=%u vote=%s", core_hyphae_primary_count(core), votes ? "yes" : "no");
     farewell(core);
 }
 

@@ -173,7 +173,9 @@ int myco_core_ask_policy(struct myco_core *core, const char *kind, struct myco_s
     struct myco_buf *answer, struct myco_err *err)
 {
     const struct myco_policy_port *policy = &core->options.policy;
-    if (!policy->ask) return myco_err(err, MYCO_ENOTSUP, "this node runs without Lua");
+    if (!policy->ask)
+        return myco_err(
+            err, MYCO_ENOTSUP, "cannot evaluate the policy: this node runs without Lua");
     return policy->ask(
         myco_policy_kind_from_name(myco_str(kind)), world, answer, err, policy->data);
 }

@@ -22,8 +22,8 @@ void core_lease_changed(struct myco_core *core)
     struct chronicle_note note = chronicle_note(MYCO_EVENT_LEASE_CHANGED, core->cluster);
     chronicle_number(&note, "lease_ms", lease_ms);
     chronicle_number(&note, "was_ms", was_ms);
-    chronicle_tell(
-        core->look->chronicle, &note, "the lease changed from %u ms to %u ms", was_ms, lease_ms);
+    chronicle_tell(core->look->chronicle, &note,
+        "the duration of the lease changed from %u ms to %u ms", was_ms, lease_ms);
 }
 
 void myco_core_set_lease(
@@ -88,7 +88,8 @@ static bool find_obstacle(struct myco_core *core, bool unleased, char *why, size
             "the lease of %u ms is still too short for network round trips of %u ms",
             core->state->lease_ms, leader_rtt_ms(core));
     else if (unleased)
-        snprintf(why, size, "the leader has not granted this node a lease");
+        snprintf(why, size,
+            "the leader has not granted this node a lease, which it needs to serve requests");
     else
         return false;
     return true;

@@ -70,11 +70,14 @@ int core_later_check(const struct myco_later *later, struct myco_err *err)
     bool says =
         later->verb == MYCO_LATER_PUBLISH || (later->verb == MYCO_LATER_CRON && !later->queue);
     if (later->verb < MYCO_LATER_PUBLISH || later->verb > MYCO_LATER_LAST)
-        return myco_err(err, MYCO_EINVAL, "later: unknown verb %d", (int)later->verb);
+        return myco_err(err, MYCO_EINVAL,
+            "unknown operation code (verb) %d for a delayed message, schedule or job",
+            (int)later->verb);
     if (needs_queue(later->verb) && !later->queue)
         return myco_err(err, MYCO_EINVAL, "a job requires a queue name");
     if (needs_id(later) && !later->id)
-        return myco_err(err, MYCO_EINVAL, "this operation requires an ID");
+        return myco_err(err, MYCO_EINVAL,
+            "this operation requires an ID: pass the ID of the delayed message, schedule or job");
     if (later->queue && check_queue(later->queue, err)) return MYCO_EINVAL;
     if (later->id && check_id(later->id, err)) return MYCO_EINVAL;
     if (is_job_schedule(later) && later->subject)
@@ -88,8 +91,10 @@ int core_later_check(const struct myco_later *later, struct myco_err *err)
         return myco_err(
             err, MYCO_EINVAL, "a schedule requires a cron expression, such as \"0 3 * * *\"");
     if (later->missed < MYCO_MISSED_ONCE || later->missed > MYCO_MISSED_ALL)
-        return myco_err(
-            err, MYCO_EINVAL, "invalid value %d for the option 'missed'", (int)later->missed);
+        return myco_err(err, MYCO_EINVAL,
+            "invalid value %d for the option 'missed', which sets how a schedule handles missed "
+            "runs",
+            (int)later->missed);
     if (later->shown.name && later->verb > MYCO_LATER_PUSH)
         return myco_err(err, MYCO_EINVAL,
             "a fencing token is allowed only when adding a delayed message, schedule or job");

@@ -289,7 +289,8 @@ static void report_replaced_job(
     if (!queue.data) return;
     const char *id = (const char *)queue.data + queue.size + 1;
     MYCO_WARN(core->env->log, "cytoplasm",
-        "a push replaced a dead job that had the same ID; the dead job's data is discarded",
+        "a new job replaced a dead job (one that exhausted its retries) with the same ID; the dead "
+        "job's data is discarded",
         "queue=%.*s id=%.*s attempts=%u reason=\"%.*s\"", (int)queue.size, (const char *)queue.data,
         (int)((const char *)key.data + key.size - id), id, dead->attempts, (int)dead->note.size,
         dead->note.size ? (const char *)dead->note.data : "");
@@ -317,7 +318,7 @@ int core_serve_timed(struct myco_core *core, struct core_hypha *copy, struct myc
         outcome.status = check_capacity(copy, ask.key, outcome.then.kind, &outcome.err);
     if (outcome.err.code || (ask.verb == MYCO_TIMED_TAKE && !there)) {
         struct myco_result refused = {.status = outcome.status,
-            .message = outcome.err.code ? outcome.err.message : "no job is ready"};
+            .message = outcome.err.code ? outcome.err.message : "no job is ready in the queue"};
         token->answered(token, &refused);
         return 0;
     }

@@ -44,7 +44,7 @@ static void finish(struct core_batch *batch)
     struct myco_result all = {.message = "", .value = myco_buf_as_slice(&out)};
     if (out.failed)
         all.status = MYCO_EUNKNOWN,
-        all.message = "out of memory for the replies; the changes may have been applied";
+        all.message = "out of memory for the replies to a batch; the changes may have been applied";
     if (batch->asker.answered) batch->asker.answered(&batch->asker, &all);
     myco_buf_free(&out);
     myco_free(batch);

@@ -81,13 +81,14 @@ int core_change_check(const struct myco_change *change, size_t value_size_max, c
                   change->kind == MYCO_CHANGE_APPEND || change->kind >= MYCO_CHANGE_PROCESS;
     *why = "";
     if (change->kind < MYCO_CHANGE_GET || change->kind > MYCO_CHANGE_LAST)
-        *why = "unknown kind of change";
+        *why = "unknown kind of change: the field 'kind' is not a MYCO_CHANGE_ constant";
     else if (change->key.size == 0)
         *why = "the key is empty";
     else if (!valued && change->value.size)
-        *why = "a value was given, but this kind of change does not take one";
+        *why =
+            "a value was given, but this kind of change does not take one: leave the value empty";
     else if (change->kind != MYCO_CHANGE_PROCESS && change->processor)
-        *why = "a processor function can be set only in a change of kind PROCESS";
+        *why = "a processor function can be set only in a change of kind MYCO_CHANGE_PROCESS";
     else if (change->if_absent && change->if_present)
         *why = "if_absent and if_present are mutually exclusive";
     else if (change->kind == MYCO_CHANGE_EDIT && !myco_edits_public(change->value))
@@ -96,7 +97,7 @@ int core_change_check(const struct myco_change *change, size_t value_size_max, c
     if (change->key.size > MYCO_KEY_SIZE_MAX)
         *why = "the key is longer than 64 KiB";
     else if (change->value.size > value_size_max)
-        *why = "the value is larger than the node's limit";
+        *why = "the value is larger than the node's limit (option value_size_max)";
     return **why ? MYCO_ETOOBIG : 0;
 }
 
@@ -213,7 +214,8 @@ static void compute_append(const struct myco_change *change, const struct core_c
         return;
     }
     if (before.size + change->value.size > world->value_size_max) {
-        refuse(out, MYCO_ETOOBIG, "the value would be larger than the node's limit");
+        refuse(out, MYCO_ETOOBIG,
+            "the value would be larger than the node's limit (option value_size_max)");
         return;
     }
     myco_buf_bytes(&out->made, before.data, before.size);
@@ -226,7 +228,8 @@ static void compute_append(const struct myco_change *change, const struct core_c
         myco_buf_free(&text);
     }
     if (out->made.size > world->value_size_max)
-        refuse(out, MYCO_ETOOBIG, "the value would be larger than the node's limit");
+        refuse(out, MYCO_ETOOBIG,
+            "the value would be larger than the node's limit (option value_size_max)");
     else
         store(out, myco_buf_as_slice(&out->made));
 }

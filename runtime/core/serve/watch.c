@@ -157,7 +157,8 @@ static void say(struct core_parked *parked, int status, struct myco_slice value)
     struct myco_result result = {.status = status, .message = "", .value = value};
     if (status) result.message = myco_strerror(status);
     if (status == MYCO_ECOMPACTED)
-        result.message = "the changes since that position are no longer retained";
+        result.message =
+            "cannot resume the watch: the changes since that position are no longer retained";
     if (status == MYCO_ECORRUPT) result.message = core_stored_damaged;
     parked->asker.answered(&parked->asker, &result);
 }

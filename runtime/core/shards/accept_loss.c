@@ -281,7 +281,8 @@ static void read_backup(struct core_loss *loss, const struct myco_septum_record 
         return;
     if (!core_store_usable(core)) {
         if (!core_store_problem(core, loss->store_error, sizeof loss->store_error))
-            strcpy(loss->store_error, "this node is still checking its object store");
+            strcpy(
+                loss->store_error, "this node is still checking its object store; retry shortly");
         return;
     }
     struct backup_read *read = myco_alloc(sizeof *read);
@@ -305,7 +306,7 @@ static void look_again(void *data)
     uint64_t peer;
     bool waits = false;
     if (loss->reads_store && myco_now_ms(core->env) < loss->store_deadline_ms) return;
-    if (loss->reads_store) strcpy(loss->store_error, "it does not reply");
+    if (loss->reads_store) strcpy(loss->store_error, "the object store does not reply");
     while (myco_map_next(&loss->awaited, &cursor, &peer)) waits |= core_is_up(core, peer);
     if (!waits || myco_now_ms(core->env) >= loss->deadline_ms) judge(loss);
 }

@@ -113,8 +113,9 @@ static void propose(enum myco_propose what, uint64_t node, uint64_t generation, 
     proposal->core = core;
     proposal->stream = copy->stream;
     MYCO_DEBUG(core->env->log, "mycel",
-        what == MYCO_PROPOSE_SHRINK ? "proposing to remove a replica from the in-sync set"
-                                    : "proposing to add a replica to the in-sync set",
+        what == MYCO_PROPOSE_SHRINK
+            ? "proposing to remove a replica from the shard's set of in-sync replicas"
+            : "proposing to add a replica to the shard's set of in-sync replicas",
         "septum=%llu hypha=%u node=%016llx", (unsigned long long)copy->septum, copy->index,
         (unsigned long long)node);
     /* Never given up before it is known: while it is unresolved the union must acknowledge. */

@@ -188,7 +188,7 @@ void core_consumer_fetch(
             "cannot fetch from a consumer that has a callback: it receives messages automatically";
     } else if (pull->cb) {
         refused.status = MYCO_EBUSY;
-        refused.message = "another fetch of this consumer is in progress";
+        refused.message = "another fetch of this consumer is in progress: wait for it to finish";
     }
     if (refused.status) {
         cb(&refused, data);
@@ -213,7 +213,7 @@ void core_pull_open(struct core_consumer *consumer)
 
 void core_pull_close(struct core_consumer *consumer)
 {
-    if (consumer->pull.cb) finish(consumer, MYCO_ECLOSED, "the consumer is closed");
+    if (consumer->pull.cb) finish(consumer, MYCO_ECLOSED, "the stream consumer is closed");
     myco_timer_stop(&consumer->pull.timer);
     myco_buf_free(&consumer->pull.pages);
 }

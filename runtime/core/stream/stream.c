@@ -30,7 +30,7 @@ static void made(const struct myco_result *result, void *data)
         result->status ? NULL : myco_state_septum(making->core->state, result->version);
     if (septum && !septum->options.stream) {
         checked.status = MYCO_EEXISTS;
-        checked.message = "a septum with this name exists and is not a stream";
+        checked.message = "a septum with this name exists and is not a stream: choose another name";
     }
     if (result->status == MYCO_ENOTFOUND) {
         myco_err(&err, MYCO_ENOTFOUND, "there is no stream %s", making->name);
@@ -224,7 +224,8 @@ static void on_trimmed(const struct myco_result *result, void *data)
     trimmed.value = myco_bytes(NULL, 0);
     if (!result->status && result->value.size && *more)
         trimmed.status = MYCO_ETIMEDOUT,
-        trimmed.message = "timed out after removing only some of the messages";
+        trimmed.message =
+            "timed out after removing only some of the messages: trim the stream again";
     trimming->cb(&trimmed, trimming->data);
     myco_free(trimming);
 }

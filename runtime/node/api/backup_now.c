@@ -19,7 +19,10 @@ int myco_backup_async(
     struct myco *node, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     if (flags > MYCO_BACKUP_VERIFY)
-        return node_refuse(MYCO_EINVAL, "unknown backup flags %u", flags);
+        return node_refuse(MYCO_EINVAL,
+            "unknown backup flags %u: use 0, MYCO_BACKUP_FULL, MYCO_BACKUP_CHECK or "
+            "MYCO_BACKUP_VERIFY",
+            flags);
     struct backup_request *request = myco_alloc(sizeof *request);
     *request = (struct backup_request){
         {.begin = begin_backup, .cb = cb, .data = data}, .flags = flags, .timeout_ms = timeout_ms};

@@ -49,7 +49,7 @@ static int check(struct myco_septum *septum, const struct myco_change *changes, 
     bool whole, const struct myco_fence *fence, const char **why)
 {
     size_t limit = septum->node->options.value_size_max, size = 0;
-    *why = "the list of changes is empty";
+    *why = "the list of changes is empty: a batch or transaction needs at least one change";
     if (count == 0) return MYCO_EINVAL;
     for (size_t i = 0; i < count && count <= MYCO_MANY_MAX; i++) {
         int rc = core_change_check(&changes[i], limit ? limit : MYCO_VALUE_SIZE_MAX, why);

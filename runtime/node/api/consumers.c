@@ -115,7 +115,7 @@ static int settle(struct myco_consumer *consumer, const struct myco_position *po
     if (node_refuse_deleted(consumer->stream, myco_err_said())) return MYCO_ECLOSED;
     if (node_on_loop(node)) {
         if (!node->core) return node_refuse(MYCO_ECLOSED, "the node is closing");
-        if (!consumer->consumer) return node_refuse(MYCO_ECLOSED, "the consumer is closed");
+        if (!consumer->consumer) return node_refuse(MYCO_ECLOSED, "the stream consumer is closed");
         core_consumer_settle(consumer->consumer, position, verdict, after_ms, reason);
         return 0;
     }
@@ -172,7 +172,8 @@ static void refuse_fetch(const struct myco_result *result, void *data)
 static void begin_fetch(struct myco *node, struct node_ask *ask)
 {
     const struct fetching *asked = MYCO_CONTAINER(ask, struct fetching, ask);
-    struct myco_kept_page closed = {.status = MYCO_ECLOSED, .message = "the consumer is closed"};
+    struct myco_kept_page closed = {
+        .status = MYCO_ECLOSED, .message = "the stream consumer is closed"};
     (void)node;
     if (asked->consumer->consumer)
         core_consumer_fetch(

@@ -69,7 +69,8 @@ int myco_query_pack(const struct myco_query *query, struct myco_value *bytes, st
     uint8_t score[MYCO_SCORE_SIZE];
     if (!query) query = &first;
     if (query->scored && (isnan(query->low) || isnan(query->high)))
-        return myco_err(err, MYCO_EINVAL, "the score is not a number");
+        return myco_err(
+            err, MYCO_EINVAL, "the score is not a number: a score range must not contain NaN");
     if (query->keys) {
         myco_buf_u8(&out, CORE_QUESTION_KEYS);
         for (size_t i = 0; i < query->key_count; i++)

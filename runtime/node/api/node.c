@@ -24,8 +24,9 @@ struct flush {
 static void flush_late(void *data)
 {
     struct flush *flush = data;
-    struct myco_result result = {
-        .status = MYCO_ETIMEDOUT, .message = "timed out before every node confirmed the change"};
+    struct myco_result result = {.status = MYCO_ETIMEDOUT,
+        .message =
+            "the flush timed out before every node confirmed this node's subscription changes"};
     flush->cb(&result, flush->data);
     flush->cb = NULL;
 }

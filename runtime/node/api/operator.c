@@ -183,7 +183,8 @@ static int transfer(struct myco *node, void *arg)
     if (ask->to && !id)
         return myco_err(ask->err, MYCO_ENOTFOUND, "there is no member '%.63s'", ask->to);
     if (!myco_rlog_is_leader(core->log))
-        return myco_err(ask->err, MYCO_ENOTLEADER, "%s does not lead the consensus group: %s does",
+        return myco_err(ask->err, MYCO_ENOTLEADER,
+            "%s does not lead the consensus group: %s does. Send the request to that node",
             core->name, name_of(core, myco_rlog_leader(core->log)));
     if (id == core->identity.id) return 0;
     if (id && myco_rlog_role(core->log, id) != MYCO_ROLE_VOTER)

@@ -123,8 +123,8 @@ int myco_loader_get(struct myco_loader *loader, struct myco_slice key, struct my
     rc = myco_get_now(loader->septum, key, value);
     if (rc == 0) return 0;
     if (rc == MYCO_EINVAL || rc == MYCO_ETOOBIG)
-        return myco_err(
-            err, rc, "load: the key is %s", rc == MYCO_EINVAL ? "empty" : "longer than 64 KiB");
+        return myco_err(err, rc, "cannot load: the key is %s",
+            rc == MYCO_EINVAL ? "empty" : "longer than 64 KiB");
     node_waiter_init(&waiter, loader->handle.node, err, value);
     rc = myco_loader_get_async(loader, key, node_waiter_wake, &waiter);
     return node_waiter_wait(&waiter, rc, "load");
@@ -173,7 +173,8 @@ void myco_load_failed(struct myco_load *load, int status, const char *message)
 void myco_loaded(struct myco_load *load, struct myco_slice value, uint64_t ttl_ms)
 {
     if (value.size > node_value_max(load->owner)) {
-        myco_load_failed(load, MYCO_ETOOBIG, "the loaded value is larger than the node's limit");
+        myco_load_failed(load, MYCO_ETOOBIG,
+            "the loaded value is larger than the node's limit (option value_size_max)");
         return;
     }
     struct answer_post *answer = myco_try_alloc(sizeof *answer + value.size);

@@ -94,7 +94,7 @@ int myco_service_watch(struct myco *node, const char *name, const char *tag, myc
     struct myco_service_watch asked = {
         .name = name ? name : "", .tag = tag ? tag : "", .cb = cb, .data = data};
     if (strlen(asked.name) > MYCO_STATE_NAME_MAX || strlen(asked.tag) > CORE_SERVICE_TAGS_MAX)
-        return myco_err(err, MYCO_EINVAL, "service watch: the %s is too long",
+        return myco_err(err, MYCO_EINVAL, "cannot start the service watch: the %s is too long",
             strlen(asked.name) > MYCO_STATE_NAME_MAX ? "name" : "tag");
     struct myco_service_watch *watch = myco_alloc(sizeof *watch);
     *watch = asked;

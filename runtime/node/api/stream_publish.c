@@ -52,7 +52,9 @@ int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if
 {
     uint64_t stream = keeper_of(node, msg->subject);
     struct myco_slice id = myco_str(msg->id);
-    if (!stream) return myco_err(err, MYCO_ENOTFOUND, "no stream stores this subject");
+    if (!stream)
+        return myco_err(err, MYCO_ENOTFOUND,
+            "no stream stores this subject: create a stream whose subjects include it");
     if (id.size > MYCO_ENTRY_TEXT_MAX)
         return myco_err(err, MYCO_ETOOBIG, "a message ID must not be longer than %d bytes",
             MYCO_ENTRY_TEXT_MAX);

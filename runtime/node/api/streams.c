@@ -205,7 +205,8 @@ int myco_stream_publish_many_async(struct myco_stream *stream,
     struct myco_buf bytes = {0};
     int rc = NODE_GIVEN(options, myco_stream_publish_options, given, myco_err_said());
     if (rc) return rc;
-    if (!count) return node_refuse(MYCO_EINVAL, "at least one message is required");
+    if (!count)
+        return node_refuse(MYCO_EINVAL, "at least one message is required to append to a stream");
     if (options.header_count)
         return node_refuse(
             MYCO_EINVAL, "when appending several messages, set the headers on each message");

@@ -146,7 +146,7 @@ int myco_job_progress(const struct myco_job *job, unsigned percent, const char *
     if (rc == 0) return 0;
     return node_refuse(rc, "cannot report the progress of job %s: %s", progress.attempt->id,
         rc == MYCO_ENOTFOUND ? "the job was cancelled"
-        : rc == MYCO_EFENCED ? "the attempt has timed out"
+        : rc == MYCO_EFENCED ? "this attempt to run the job has timed out"
                              : myco_strerror(rc));
 }
 
@@ -278,7 +278,7 @@ static void take(void *data)
     myco_list_remove(&request->link);
     request->announced = worker->announced;
     if (!worker->announcements)
-        complete(request, NULL, MYCO_ECLOSED, "the worker has stopped");
+        complete(request, NULL, MYCO_ECLOSED, "cannot take a job: the worker has stopped");
     else if (myco_later_async(worker->handle.node, &next, on_taken, request))
         complete(request, NULL, MYCO_ECLOSED, "the node is closing");
 }

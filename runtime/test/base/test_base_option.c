@@ -93,7 +93,7 @@ static void test_errors(void)
         {"tags=a,,b", "option tags: the list \"a,,b\" has an element that is empty or too long"},
         {"fast=maybe",
             "option fast: \"maybe\" is not a boolean: use true, false, yes, no, on, off, 1 or 0"},
-        {"fast", "\"fast\" has no value: write fast=…"},
+        {"fast", "\"fast\" has no value: write fast=VALUE"},
         {"name=\"a", "option name: the closing quote is missing"},
         {"name=\"a\"b", "option name: a space is missing after its value"},
         {"fast=1 fast=0", "option fast is given twice"},

@@ -147,11 +147,11 @@ int main(void)
             {"1 - 2 * 3", "-5"}, {"(1 - 2) * 3", "-3"}, {"10 / 3", "3.3333333333333333333"},
             {"2 / 3", "0.66666666666666666667"}, {"7 % 3", "1"}, {"-7 % 3", "-1"},
             {"big + 1", "9007199254740994"}, {"round(2.345, 2)", "2.35"}, {"round(-2.5)", "-3"},
-            {"1 / 0", "!!1 is a division by zero"}, {"abs(-3.5)", "3.5"}, {"5 / 1000", "0.005"},
+            {"1 / 0", "!!1 cannot be divided by zero"}, {"abs(-3.5)", "3.5"}, {"5 / 1000", "0.005"},
             {"99999999999999999999 * 99999999999999999999",
-                "!!99999999999999999999 needs more than 38 digits"},
-            {"1e-4294967296 * 2", "!!1e-4294967296 has too many digits for arithmetic"},
-            {"status + 1", "!!'paid' is not a number"}, {"1e30 * 1e30", "1e60"}, {0}});
+                "!!99999999999999999999 produces a result that needs more than 38 digits"},
+            {"1e-4294967296 * 2", "!!the number 1e-4294967296 has too many digits for arithmetic"},
+            {"status + 1", "!!the value 'paid' is not a number"}, {"1e30 * 1e30", "1e60"}, {0}});
     check("functions",
         (struct pair[]){{"lower(city)", "köln"}, {"upper('straße ж')", "STRAßE Ж"},
             {"length(city)", "4"}, {"starts_with(status, 'pa')", "true"},
@@ -168,7 +168,7 @@ int main(void)
             {"concat(status, '-', cents, '-', ok)", "paid-1250-true"},
             {"replace('a.b.c', '.', '::')", "a::b::c"}, {"if(cents > 5, 'much', 'little')", "much"},
             {"if(cents == 0, 1 / cents, 0)", "0"}, {"number('007')", "7"},
-            {"number(status)", "!!'paid' is not a number"}, {0}});
+            {"number(status)", "!!the value 'paid' is not a number"}, {0}});
     check("what is refused, and where",
         (struct pair[]){{"", "!column 1, at the end of the expression: expected a value"},
             {"status == ", "!column 11, at the end of the expression: expected a value"},

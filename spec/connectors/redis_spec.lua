@@ -6,6 +6,7 @@ local json <const> = require "mycorrizal.json"
 local lag <const> = require "spec.support.lag"
 local module <const> = require "mycorrizal.module"
 local redis <const> = require "spec.support.redis"
+local workflow <const> = require "spec.support.workflow_once"
 
 local function check(found)
   local wrong = {}
@@ -161,6 +162,25 @@ describe("redis", function()
     assert.same({ "3", "0" }, run())
     server:tell "rpush few:taken:late a b c\ndel few:taken:late:first\n" -- as that kill leaves it
     assert.same({ "3", "0" }, run())
+  end)
+
+  it("deletes the key of a deleted row, and the old key of a row whose key changed", function()
+    local folder <const> = helper.new_folder()
+    finally(function() helper.remove(folder) end)
+    helper.write(folder .. "/in.jsonl", [[
+{"_op":"insert","id":1}
+{"_op":"insert","id":2}
+{"_op":"update","id":3,"_old":{"id":1}}
+{"_op":"delete","id":2}
+]])
+    workflow.succeed(folder, ([[{ "file", path = "in.jsonl" },
+      { "redis", url = URL, key = "id", prefix = "text:", after = "file" },
+      { "redis", url = URL, key = "id", prefix = "hash:", as = "fields", after = "file" },
+      { "redis", url = URL, key = "id", prefix = "audit:", changes = false, after = "file" }]])
+      :gsub("URL", ("%q"):format(server.url)))
+    assert.equal("text:3", (server:ask("keys", "text:*")))
+    assert.equal("hash:3", (server:ask("keys", "hash:*")))
+    assert.equal("3", (server:ask("exists", "audit:1", "audit:2", "audit:3")))
   end)
 
   it("reads values under their keys, and says what is wrong", function()

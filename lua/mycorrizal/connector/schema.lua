@@ -129,6 +129,33 @@ function M.no_table(names, name)
       :format(nearest) or "create the table, or set create = true to have it created automatically")
 end
 
+--- Splits a name into schema and table. Both may contain dots, so the database's catalog decides. An existing table is
+--- preferred, then an existing schema. If several readings fit, "a.b" is table b in schema a, and "a.b.c" is one name.
+---@param name string
+---@param rank fun(schema: string?, table: string): integer?, string?, string? Returns 2 if the table exists, 1 if only
+--- the schema exists, and otherwise 0.
+---@return { schema: string?, table: string }?
+---@return string? message
+---@return string? code
+function M.split_name(name, rank)
+  local readings <const> = {}
+  for dot in name:gmatch "()%." do
+    if dot > 1 and dot < #name then
+      readings[#readings + 1] = { schema = name:sub(1, dot - 1), table = name:sub(dot + 1) }
+    end
+  end
+  if not readings[1] then return { table = name } end
+  table.insert(readings, #readings == 1 and 2 or 1, { table = name })
+  local best, best_rank = nil, -1
+  for _, reading in ipairs(readings) do
+    local found <const>, message, code = rank(reading.schema, reading.table)
+    if not found then return nil, message, code end
+    if found == 2 then return reading end
+    if found > best_rank then best, best_rank = reading, found end
+  end
+  return best
+end
+
 --- Names of fields whose type is known, in the order in which they came.
 ---@param types table<string|integer, string> { "id", id = "integer" }
 ---@return string[]

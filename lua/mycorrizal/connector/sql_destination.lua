@@ -31,21 +31,29 @@ local M <const> = {}
 ---@class myco.workflow.tables
 ---@field options table those of mycorrizal.connector.schema
 ---@field new_fit fun(options: table): myco.workflow.fit without `key` it is the primary key
----@field name_of fun(table: string): string what a table of another database is called here
+---@field private flat myco.workflow.tables.flat?
+---@field private names table<string, string> The destination table of each source table that the options do not map.
+---@field private sources table<string, string> The source table that has claimed each destination table.
 ---@field private changes any
 ---@field private plain myco.workflow.fit? for records that are no changes
 ---@field private fits table<string, myco.workflow.fit> for changes, by table
 local Tables <const> = {}
 Tables.__index = Tables
 
+--- What a database without schemas provides. The schema is dropped from the names of source tables there.
+---@class myco.workflow.tables.flat
+---@field claim fun(table: string, source: string): string?, string?, string? Stores that a table receives the changes
+--- of a source table, unless it already receives those of another one. Returns the source table that is stored.
+---@field qualify (fun(name: string): string)? Returns a name in which the dots of `name` are part of the table's name.
+
 ---@param options table
 ---@param library any the connector's module in C
 ---@param new_fit fun(options: table): myco.workflow.fit
----@param name_of (fun(table: string): string)?
+---@param flat myco.workflow.tables.flat?
 ---@return myco.workflow.tables
-function M.new(options, library, new_fit, name_of)
+function M.new(options, library, new_fit, flat)
   return setmetatable({
-    options = options, new_fit = new_fit, name_of = name_of or function(name) return name end, fits = {},
+    options = options, new_fit = new_fit, flat = flat, fits = {}, names = {}, sources = {},
     changes = options.changes and library.effect() or nil,
   }, Tables)
 end
@@ -74,12 +82,49 @@ local function plain(self)
   return self.plain
 end
 
+-- Both the schema and the table may contain dots, and some sources have no schemas, so an existing table decides.
+local function without_schema(self, name)
+  local candidates <const> = {}
+  for start in name:gmatch "%.()." do candidates[#candidates + 1] = name:sub(start) end
+  candidates[#candidates + 1] = name
+  for i, candidate in ipairs(candidates) do
+    if self.flat.qualify and candidate:find(".", 1, true) then candidates[i] = self.flat.qualify(candidate) end
+    local found <const>, message, code = fit_of(self, candidates[i]):look()
+    if found then return candidates[i] end
+    if not message:find "^there is no table " then return nil, message, code end
+  end
+  return candidates[1]
+end
+
+-- Returns the destination table of a source table that the options do not map.
+local function default_table(self, name)
+  if not self.flat then return name end
+  if self.names[name] then return self.names[name] end
+  local own, message, code = without_schema(self, name)
+  if not own then return nil, message, code end
+  local source = self.sources[own]
+  if not source then source, message, code = self.flat.claim(own, name) end
+  if not source then return nil, message, code end
+  self.sources[own] = source
+  if source ~= name then
+    return nil, ("the source tables %s and %s would both be written to table %s: map one with the option `tables`, "
+      .. "such as tables = { [%q] = \"another_table\" }"):format(source, name, own, name), "EINVAL"
+  end
+  if fit_of(self, own).target then self.names[name] = own end
+  return own
+end
+
 -- The tables of changes, each once, and for each of their names which one it is.
 local function parts_of(self, names)
   local fits, numbers, known = {}, {}, {}
   for i, name in ipairs(names) do
-    local own = self.options.table or (self.options.tables or {})[name] or name ~= "" and self.name_of(name)
-    if not own then return nil, "a record has no _table field, and the option `table` is not set", "EINVAL" end
+    local own = self.options.table or (self.options.tables or {})[name]
+    if not own and name == "" then
+      return nil, "a record has no _table field, and the option `table` is not set", "EINVAL"
+    end
+    local message, code
+    if not own then own, message, code = default_table(self, name) end
+    if not own then return nil, message, code end
     if not known[own] then
       fits[#fits + 1] = fit_of(self, own)
       known[own] = #fits

@@ -2,12 +2,14 @@
 -- a column that grows. What a page is, and how far that column may be read, each database says in its way.
 
 local core <const> = require "mycorrizal.core"
+local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
 local PART <const> = "rows"
+local NULL_CHECK_MS <const> = 60000
 
 M.OPTIONS = {
   table = { type = "string", essential = true, doc = "table or view to read; a view requires `key`" },
@@ -35,6 +37,7 @@ M.OPTIONS = {
 --- the batch, behind a key; all up to that of `stop`, or up to `bound`. Gives how many, the last one's key, and whether
 --- some were left that did not fit; or nil, message, code
 ---@field look (fun(): any, string?, string?)? how far the column that grows may be read; nil: no further than before
+---@field has_nulls (fun(): boolean?, string?, string?)? Returns whether some row has NULL in the `by` column.
 ---@field due_ms (fun(): number?)? until it is worth to look again; nil: nothing is known to come
 
 ---@class myco.workflow.rows
@@ -47,6 +50,7 @@ M.OPTIONS = {
 ---@field private bound any up to here rows may be read
 ---@field private is_last boolean? and that was all
 ---@field private has_moved boolean? the position is another one, though nothing was read
+---@field private null_check_ms number? The time of the next check for rows without a `by` value.
 ---@field private density number? rows for each step of the column that grows, as pages had them
 local Rows <const> = {}
 Rows.__index = Rows
@@ -214,12 +218,29 @@ local function read_all(self)
   return self.batch, PART, self.at
 end
 
+-- A row without a `by` value has no place in the order. That may be intended, as with by = "shipped_at", so the source
+-- continues. It warns once per run.
+local function warn_of_nulls(self)
+  if not self.database.has_nulls or loop.now_ms() < (self.null_check_ms or 0) then return true end
+  local found <const>, message, code = self.database.has_nulls()
+  if found == nil then return nil, message, code end
+  self.null_check_ms = found and math.huge or loop.now_ms() + NULL_CHECK_MS
+  if found then
+    self.context.log("warn", ("rows in which the column %s is null are not read until it gets a value. To read them, "
+      .. "fill the column, or use a `query` that computes the `by` column with coalesce()"):format(self.options.by))
+  end
+  return true
+end
+
 -- Waits until rows may be read that were not; false: with context.once, all that were there at first have been.
 local function wait_for_more(self)
   local once, database = self.context.once, self.database
   while not self.bound and not self.has_moved do
     if self.is_last then return false end
-    local bound, message, code = database.look()
+    local checked, message, code = warn_of_nulls(self)
+    if not checked then return nil, message, code end
+    local bound
+    bound, message, code = database.look()
     if message then return nil, message, code end
     local due_ms = database.due_ms()
     self.bound, self.is_last = bound, once and (bound ~= nil or due_ms == nil)
@@ -254,6 +275,10 @@ end
 ---@return any position
 function Rows:read()
   if self.options.by and not self.context.dry then return read_new(self) end
+  if self.options.by then
+    local checked <const>, message, code = warn_of_nulls(self)
+    if not checked then return nil, message, code end
+  end
   return read_all(self)
 end
 

@@ -6,6 +6,11 @@ local trouble <const> = require "connectors.mysql.errors"
 
 local M <const> = {}
 
+---@class connectors.mysql.from
+---@field sql string
+---@field keys string[]
+---@field columns string[] The names of a table's columns. The list is empty for a query.
+
 ---@class connectors.mysql.columns
 ---@field names string[]
 ---@field by_name table<string, { name: string, float: boolean, word: boolean }>
@@ -13,23 +18,30 @@ local M <const> = {}
 --- What stands behind `from`, and the columns of the table's primary key.
 ---@param session connectors.mysql.session
 ---@param options { table: string?, query: string? }
----@return string?
----@return string[]|string keys or message
+---@return connectors.mysql.from?
+---@return string? message
 ---@return string? code
 function M.from(session, options)
-  if options.query then return ("(%s\n) as r"):format((options.query:gsub("[;%s]+$", ""))), {} end
-  local keys, message, code = targets.primary(session, options.table)
-  if not keys then return nil, message, code end
-  return targets.quote(options.table) .. " as r", keys
+  if options.query then
+    return { sql = ("(%s\n) as r"):format((options.query:gsub("[;%s]+$", ""))), keys = {}, columns = {} }
+  end
+  local found <const>, message, code = targets.describe(session, options.table)
+  if not found then return nil, message, code end
+  return { sql = found.sql .. " as r", keys = found.keys, columns = found.columns }
 end
 
 ---@param session connectors.mysql.session
----@param from string
+---@param from connectors.mysql.from
 ---@return connectors.mysql.columns?
 ---@return string? message
 ---@return string? code
 function M.find(session, from)
-  local columns, failed = session:columns("select * from " .. from)
+  local names <const> = {}
+  for i, name in ipairs(from.columns) do names[i] = sessions.name(name) end
+  local columns, failed = session:columns("select * from " .. from.sql)
+  if columns and #names > #columns then -- The * leaves out invisible columns.
+    columns, failed = session:columns(("select %s from %s"):format(table.concat(names, ", "), from.sql))
+  end
   if not columns then return nil, trouble.explain(failed) end
   local found <const> = { names = {}, by_name = {} }
   for i, column in ipairs(columns) do found.names[i], found.by_name[column.name] = column.name, column end

@@ -32,10 +32,10 @@ local function prepare(session, sql)
 end
 
 local function ask_about(session, sql, name)
-  local schema <const>, rest = name:match "^([^.]+)%.([^.]+)$"
-  local rows <const>, failed = session:ask((sql:gsub("{(%a+)}", {
-    schema = schema and session:text(schema) or "database()", table = session:text(rest or name),
-  })))
+  local resolved <const>, message = targets.resolve(session, name)
+  if not resolved then return nil, message end
+  local rows <const>, failed = session:ask(
+    (sql:gsub("{(%a+)}", { schema = resolved.database, table = resolved.table })))
   if not rows then return nil, (trouble.explain(failed)) end
   return rows
 end
@@ -52,9 +52,11 @@ end
 ---@return true?
 ---@return string? message
 function M.may_create(session, name)
-  local allowed <const>, message = prepare(session, ("create table %s (id int)"):format(targets.quote(name)))
+  local resolved <const>, reason = targets.resolve(session, name)
+  if not resolved then return nil, reason end
+  local allowed <const>, message = prepare(session, ("create table %s (id int)"):format(resolved.sql))
   if not allowed then return nil, message end
-  return may_run(session, ("insert into %s values ()"):format(targets.quote(name)))
+  return may_run(session, ("insert into %s values ()"):format(resolved.sql))
 end
 
 -- Administrators may write to a read-only server.

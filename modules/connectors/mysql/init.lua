@@ -43,9 +43,6 @@ local function connect(handle)
   return true
 end
 
--- A table of another database is called as there, without its schema: here that would be a database.
-local function name_of(name) return name:match("[^.]+$") end
-
 local function new_tables(handle)
   local library <const> = native.load("mysql")
   return tables.new(handle.options, library, function(options)
@@ -58,7 +55,13 @@ local function new_tables(handle)
       add = function(target, types) return targets.add(handle.session, target, types) end,
       widen = function(target, column) return targets.widen(handle.session, target, column) end,
     }
-  end, name_of)
+  end, {
+    claim = function(name, source)
+      if handle.context.dry then return source end
+      return positions.claim(handle.session, handle.owner, name, source)
+    end,
+    qualify = function(name) return ("%s.%s"):format(handle.session.database, name) end,
+  })
 end
 
 local function open(options, context)

@@ -26,7 +26,7 @@ local function prepare(handle, wanted)
   if not found or not read then return nil, message, code end
   local all
   all, handle.floats = columns.select(found, read)
-  handle.sql = ("select %s from %s where r.%s in ("):format(all, from, sessions.name(wanted.key))
+  handle.sql = ("select %s from %s where r.%s in ("):format(all, from.sql, sessions.name(wanted.key))
   return true
 end
 

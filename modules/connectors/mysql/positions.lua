@@ -56,7 +56,8 @@ function M.take(session, owner, anew)
     roll_back(session)
     return nil, message, code
   end
-  local forget = anew and ("update mycorrizal_positions set position = null where %s;"):format(owner.where) or ""
+  local forget = anew
+    and ("update mycorrizal_positions set position = null, source = null where %s;"):format(owner.where) or ""
   rows, failed = session:ask(([[update mycorrizal_positions set epoch = %d where %s and %s; %s
     select part, position from mycorrizal_positions where %s and position is not null; commit]]):format(
     owner.epoch, owner.where, OWNER, forget, owner.where))
@@ -108,6 +109,26 @@ function M.commit(session, owner, at)
     at.identity and session:text(at.identity) or "null"))
   if not done then return nil, trouble.explain(failed) end
   return true
+end
+
+--- Stores which source table is written to a table, in a row without a position. See myco.workflow.tables.flat.
+---@param session connectors.mysql.session
+---@param owner myco.workflow.kept.owner
+---@param name string
+---@param source string
+---@return string? source
+---@return string? message
+---@return string? code
+function M.claim(session, owner, name, source)
+  local text <const> = session:text("\ttable " .. name)
+  local part <const> = ("if(@@lower_case_table_names, lower(%s), %s)"):format(text, text)
+  local rows <const>, failed = session:ask(([[insert into mycorrizal_positions
+    (home, workflow, edge, number, part, epoch, source) values (%s, sha2(%s, 256), %s, %d, %s)
+    on duplicate key update source = coalesce(source, values(source));
+    select source from mycorrizal_positions where %s and number = sha2(%s, 256)]]):format(
+    owner.key, part, part, owner.epoch, session:text(source), owner.where, part))
+  if not rows then return nil, trouble.explain(failed) end
+  return rows[1][1]
 end
 
 --- Takes away the rows of parts that will not come again; none of a newer owner.

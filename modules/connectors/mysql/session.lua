@@ -11,6 +11,7 @@ local M <const> = {}
 ---@class connectors.mysql.session
 ---@field closed boolean
 ---@field is_mariadb boolean
+---@field database string
 ---@field packet_max integer bytes that one statement may have
 ---@field handle any of the module in C
 ---@field private poll myco.io.poll
@@ -25,7 +26,7 @@ local MODE <const> = "sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO,NO_ENG
   .. "ERROR_FOR_DIVISION_BY_ZERO,NO_BACKSLASH_ESCAPES',"
 local SETTINGS <const> = [[set time_zone = '+00:00', %s autocommit = 1, wait_timeout = 60,
     lock_wait_timeout = 30, innodb_lock_wait_timeout = 30;
-  select @@max_allowed_packet, version()]]
+  select @@max_allowed_packet, version(), coalesce(database(), '')]]
 
 -- The answer to what was just asked.
 local function answer(self)
@@ -59,6 +60,7 @@ local function set_up(self)
   local rows, failed = self:ask(SETTINGS:format(self.is_as_usual and "" or MODE))
   if not rows then return nil, trouble.explain(failed) end
   self.packet_max, self.is_mariadb = math.tointeger(tonumber(rows[1][1])), rows[1][2]:find "MariaDB" ~= nil
+  self.database = rows[1][3]
   rows, failed = isolate(self)
   if not rows then return nil, trouble.explain(failed) end
   return true

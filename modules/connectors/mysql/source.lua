@@ -58,17 +58,25 @@ local function check_null(session, from, names)
     table.concat(names, " or ")), "EINVAL"
 end
 
+-- The <=> differs from IS NULL, which is also true for the date 0000-00-00.
+local function has_nulls(handle)
+  local some <const>, failed = handle.session:ask(("select 1 from %s where r.%s <=> null limit 1"):format(
+    handle.found.from, sessions.name(handle.options.by)))
+  if not some then return nil, trouble.explain(failed) end
+  return some[1] ~= nil
+end
+
 local function find_rows(handle)
   local session, options = handle.session, handle.options
-  local from, keys, code = columns.from(session, options)
-  if not from then return nil, keys, code end
-  keys = options.key or keys
+  local origin, message, code = columns.from(session, options)
+  if not origin then return nil, message, code end
+  local from <const>, keys <const> = origin.sql, options.key or origin.keys
   if not keys[1] then
     return nil, "cannot identify rows without a primary key: set `key` to columns that are unique for each row",
       "EINVAL"
   end
-  local there, message
-  there, message, code = columns.find(session, from)
+  local there
+  there, message, code = columns.find(session, origin)
   if not there then return nil, message, code end
   local names <const> = rows.order(options.by, keys)
   local done
@@ -117,7 +125,8 @@ end
 
 local function select_sql(handle, from, stop, bound)
   local found <const>, where <const> = handle.found, {}
-  if from then where[1] = compare(found.order, ">", from) end
+  if handle.options.by then where[1] = found.order[1] .. " is not null" end
+  if from then where[#where + 1] = compare(found.order, ">", from) end
   if stop then
     where[#where + 1] = stop.key and compare(found.order, "<=", stop.key) or "false"
   elseif bound then
@@ -199,7 +208,7 @@ local function open(options, context)
   }
   handle.grown = growing.new(math.max(options.margin, MARGIN_MIN), context.log, function() return look(handle) end)
   handle.source, message, code = rows.new(options, context, handle.batch, {
-    page = function(...) return read_page(handle, ...) end,
+    page = function(...) return read_page(handle, ...) end, has_nulls = function() return has_nulls(handle) end,
     look = function() return handle.grown:look() end, due_ms = function() return handle.grown:due_ms() end,
   })
   if not handle.source then return nil, message, code end

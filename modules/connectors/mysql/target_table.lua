@@ -55,18 +55,34 @@ local WIDER <const> = {
   tinytext = "longtext", text = "longtext", mediumtext = "longtext",
 }
 
--- "shop.orders" is in another database.
-local function split(name)
-  local database, rest = name:match("^([^.]+)%.([^.]+)$")
-  return database, rest or name
-end
+local RANK <const> = [[select
+  (select count(*) from information_schema.tables where table_schema = %s and table_name = %s),
+  (select count(*) from information_schema.schemata where schema_name = %s)]]
 
---- A table's name, quoted to stand in SQL.
+---@class connectors.mysql.table_name
+---@field sql string The quoted name.
+---@field database string An SQL expression for the name of the database.
+---@field table string An SQL expression for the name of the table.
+
+--- Resolves a table name from a workflow, in which a dot either follows the database or is part of a name.
+---@param session connectors.mysql.session
 ---@param name string
----@return string
-function M.quote(name)
-  local database, rest = split(name)
-  return (database and sessions.name(database) .. "." or "") .. sessions.name(rest)
+---@return connectors.mysql.table_name?
+---@return string? message
+---@return string? code
+function M.resolve(session, name)
+  local function database_of(schema) return schema and session:text(schema) or "database()" end
+  local parts <const>, message, code = fit.split_name(name, function(schema, relation)
+    local rows <const>, failed = session:ask(
+      RANK:format(database_of(schema), session:text(relation), database_of(schema)))
+    if not rows then return nil, trouble.explain(failed) end
+    return rows[1][1] ~= "0" and 2 or schema and rows[1][2] ~= "0" and 1 or 0
+  end)
+  if not parts then return nil, message, code end
+  return {
+    sql = (parts.schema and sessions.name(parts.schema) .. "." or "") .. sessions.name(parts.table),
+    database = database_of(parts.schema), table = session:text(parts.table),
+  }
 end
 
 -- What a type keeps, as encode_value.c has it.
@@ -88,6 +104,9 @@ local COLUMNS <const> = [[select column_name, data_type, column_type, character_
     coalesce(datetime_precision, numeric_precision), numeric_scale, is_nullable, extra, column_default, collation_name
   from information_schema.columns
   where table_schema = %s and table_name = %s and coalesce(generation_expression, '') = '' order by ordinal_position]]
+
+local NAMES <const> = [[select column_name from information_schema.columns
+  where table_schema = %s and table_name = %s order by ordinal_position]]
 
 local ENGINE <const> = [[select t.engine, e.transactions from information_schema.tables t
     left join information_schema.engines e on e.engine = t.engine
@@ -178,9 +197,11 @@ end
 ---@return string? message
 ---@return string? code
 function M.find(session, name, keys)
-  local other, rest = split(name)
-  local database <const> = other and session:text(other) or "database()"
-  local found, message, code = look(session, database, session:text(rest),
+  local resolved, message, code = M.resolve(session, name)
+  if not resolved then return nil, message, code end
+  local database <const> = resolved.database
+  local found
+  found, message, code = look(session, database, resolved.table,
     { COLUMNS, ENGINE, UNIQUE, session.is_mariadb and JSON or nil })
   if not found then return nil, message, code end
   local rows, engine = found[1], found[2][1]
@@ -188,9 +209,9 @@ function M.find(session, name, keys)
   if engine and engine[1] and engine[2] ~= "YES" then
     return nil, ("table %s does not support transactions, so records could be written twice. Run: alter table %s "
       .. "engine = InnoDB"):format(
-      name, M.quote(name)), "EINVAL"
+      name, resolved.sql), "EINVAL"
   end
-  local target <const>, is_json <const> = { table = name, sql = M.quote(name), columns = {} }, {}
+  local target <const>, is_json <const> = { table = name, sql = resolved.sql, columns = {} }, {}
   for _, row in ipairs(found[4] or {}) do is_json[row[1]:match "^json_valid%(`(.*)`%)$" or ""] = true end
   for i, row in ipairs(rows) do
     local type <const> = is_json[row[1]] and "json" or row[2]
@@ -203,20 +224,23 @@ function M.find(session, name, keys)
   return set_keys(target, found[3], keys)
 end
 
---- The columns of a table's primary key; a view has none.
+--- Describes a table that is read. A view has no primary key.
 ---@param session connectors.mysql.session
 ---@param name string
----@return string[]?
+---@return { sql: string, keys: string[], columns: string[] }? table Its columns include the invisible ones.
 ---@return string? message
 ---@return string? code
-function M.primary(session, name)
-  local other, rest = split(name)
-  local database <const> = other and session:text(other) or "database()"
-  local found, message, code = look(session, database, session:text(rest), { ENGINE, UNIQUE })
+function M.describe(session, name)
+  local resolved, message, code = M.resolve(session, name)
+  if not resolved then return nil, message, code end
+  local found
+  found, message, code = look(session, resolved.database, resolved.table, { ENGINE, UNIQUE, NAMES })
   if not found then return nil, message, code end
-  if not found[1][1] then return missing(session, database, name) end
+  if not found[1][1] then return missing(session, resolved.database, name) end
   local _, primary = read_unique(found[2])
-  return primary or {}
+  local columns <const> = {}
+  for i, row in ipairs(found[3]) do columns[i] = row[1] end
+  return { sql = resolved.sql, keys = primary or {}, columns = columns }
 end
 
 local EXISTS <const>, HAS_COLUMN <const> = 1050, 1060
@@ -249,8 +273,10 @@ function M.create(session, name, keys, types)
     if not is_key[field] then parts[#parts + 1] = ("%s %s"):format(sessions.name(field), NEW[types[field]]) end
   end
   if #quoted > 0 then parts[#parts + 1] = ("primary key (%s)"):format(table.concat(quoted, ", ")) end
+  local resolved <const>, message, code = M.resolve(session, name)
+  if not resolved then return nil, message, code end
   return change(session, ("create table %s (%s) engine = InnoDB character set utf8mb4 collate utf8mb4_bin"):format(
-    M.quote(name), table.concat(parts, ", ")))
+    resolved.sql, table.concat(parts, ", ")))
 end
 
 --- Adds columns for these fields.

@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "changes.h"
+#include "connectors/sql/change_fields.h"
 
 uint64_t message_number(struct message *message, size_t bytes)
 {
@@ -84,12 +85,17 @@ static struct myco_slice copy_field(lua_State *L, int index, const char *name)
 }
 
 static void read_column(
-    lua_State *L, int index, struct rec_keys *keys, struct change_column *column)
+    lua_State *L, int index, struct rec_keys *keys, bool is_change, struct change_column *column)
 {
     column->form = (uint8_t)check_form(L, index);
     column->is_key = is_set(L, index, "key");
     column->is_left_out = is_set(L, index, "ignore");
     column->name = copy_field(L, index, "name");
+    if (is_change && change_is_reserved(column->name)) {
+        char *field = myco_realloc((void *)column->name.data, column->name.size + 1);
+        field[column->name.size] = '_';
+        column->name = (struct myco_slice){field, column->name.size + 1};
+    }
     column->id = rec_declare(keys, column->name);
 }
 
@@ -120,7 +126,7 @@ struct change_table *change_table_new(lua_State *L, int index, struct rec_keys *
     for (; table->count < count; table->count++) {
         struct change_column *column = &table->columns[table->count];
         lua_rawgeti(L, columns, (lua_Integer)table->count + 1);
-        read_column(L, lua_gettop(L), keys, column);
+        read_column(L, lua_gettop(L), keys, table->head != 0, column);
         lua_pop(L, 1);
         table->shape = rec_shape_with(keys, table->shape, column->id);
     }

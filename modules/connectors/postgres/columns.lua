@@ -1,5 +1,6 @@
 -- What is read of a server, as SQL: a table or a query, and the types of its columns.
 
+local table_names <const> = require "connectors.postgres.table_name"
 local tables <const> = require "connectors.postgres-changes.tables"
 local trouble <const> = require "connectors.postgres.errors"
 
@@ -7,15 +8,19 @@ local M <const> = {}
 
 -- Of a table its quoted name and its primary key; a view has none.
 local function find_table(session, name)
-  local found, message, code = tables.find(session, name)
+  local resolved, message, code = table_names.resolve(session, name)
+  if not resolved then return nil, message, code end
+  local rows <const>, failed = session:ask(("select to_regclass(%s)::oid"):format(session:text(resolved.sql)))
+  if not rows then return nil, trouble.explain(failed) end
+  local found
+  found, message, code = tables.find(session, math.tointeger(tonumber(rows[1][1])) or name)
   if found then
     local keys = {}
     for i, column in ipairs(found.keys) do keys[i] = column.name end
     return found.sql, keys
   end
   if code ~= "EINVAL" then return nil, message, code end
-  local schema, rest = name:match("^([^.]+)%.([^.]+)$")
-  return schema and ("%s.%s"):format(session:name(schema), session:name(rest)) or session:name(name), {}
+  return resolved.sql, {}
 end
 
 --- What stands behind `from`, and the columns of the table's primary key.

@@ -2,6 +2,7 @@
 -- temporary table that has the real table's NOT NULL and CHECK constraints, but not its defaults or triggers, in a
 -- read-only transaction that is rolled back. An insert into the real table would consume sequence values.
 
+local table_names <const> = require "connectors.postgres.table_name"
 local trouble <const> = require "connectors.postgres.errors"
 
 local M <const> = {}
@@ -74,7 +75,9 @@ end
 ---@return true?
 ---@return string? message
 function M.may_create(session, name)
-  local schema <const> = name:match "^([^.]+)%.[^.]+$"
+  local resolved <const>, message = table_names.resolve(session, name)
+  if not resolved then return nil, message end
+  local schema <const> = resolved.schema
   local allowed <const>, reason = check(session, MAY_CREATE:format(schema and session:text(schema) or "current_schema"))
   return allowed, reason and ("cannot create the table %s: %s"):format(name, reason)
 end
@@ -112,7 +115,9 @@ local function explain_insert(session, group)
   for i, at in ipairs(group.columns) do
     local column <const> = target.columns[at]
     values[i] = "default"
-    if not column.key then set[#set + 1] = ("N = excluded.N"):gsub("N", { N = session:name(column.name) }) end
+    if not column.key and not column.identity then
+      set[#set + 1] = ("N = excluded.N"):gsub("N", { N = session:name(column.name) })
+    end
   end
   local conflict <const> = target.keys[1] and (" on conflict (%s) do %s"):format(
     table.concat(target.keys, ", "), set[1] and "update set " .. table.concat(set, ", ") or "nothing")

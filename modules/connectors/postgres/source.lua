@@ -64,6 +64,13 @@ local function look(handle)
   }
 end
 
+local function has_nulls(handle)
+  local some <const>, failed = handle.session:ask(("select 1 from %s where %s is null limit 1"):format(
+    handle.rows.from, handle.session:name(handle.options.by)))
+  if not some then return nil, trouble.explain(failed) end
+  return some[1] ~= nil
+end
+
 local function find_rows(handle)
   local session, options = handle.session, handle.options
   local from, keys, code = columns.from(session, options)
@@ -133,7 +140,8 @@ end
 
 local function select_sql(handle, from, stop, bound)
   local session, found, where = handle.session, handle.rows, {}
-  if from then where[1] = pages.compare(session, found.order, ">", from) end
+  if handle.options.by then where[1] = session:name(handle.options.by) .. " is not null" end
+  if from then where[#where + 1] = pages.compare(session, found.order, ">", from) end
   if stop then
     where[#where + 1] = stop.key and pages.compare(session, found.order, "<=", stop.key) or "false"
     return pages.all(session, found, where)
@@ -170,7 +178,7 @@ local function open(options, context)
   handle.batch = context.engine:batch(BATCH_MAX)
   handle.decoder = native.load("postgres").changes(handle.batch)
   handle.source, message, code = rows.new(options, context, handle.batch, {
-    page = function(...) return read_page(handle, ...) end,
+    page = function(...) return read_page(handle, ...) end, has_nulls = function() return has_nulls(handle) end,
     look = function() return handle.grown:look() end, due_ms = function() return handle.grown:due_ms() end,
   })
   if not handle.source then return nil, message, code end

@@ -9,6 +9,7 @@
 local M <const> = {}
 
 local NUMBER <const> = "mycorrizal_row"
+local IDENTITY_CHANGED <const> = "mycorrizal_identity_changed"
 
 -- A row that must be there and is not: the server would not say so by itself. This divides by 0.
 local MISSING <const> = "22012"
@@ -49,20 +50,51 @@ function M.copy(session, group)
   return ("copy %s (%s, %s) from stdin"):format(target.waiting, NUMBER, columns)
 end
 
--- The columns that change, "a = from.a"; all, where there are only keys.
-local function changes(session, group, from, all)
+-- The assignments "a = from.a", for the key columns too if `all` is set. PostgreSQL cannot update a column that is
+-- GENERATED ALWAYS AS IDENTITY.
+local function assignments(session, group, from, all)
   local set = {}
   for i, name in ipairs(names(session, group)) do
-    local is_key = group.part.target.columns[group.columns[i]].key
-    if all or not is_key then set[#set + 1] = ("%s = %s.%s"):format(name, from, name) end
+    local column <const> = group.part.target.columns[group.columns[i]]
+    if (all or not column.key) and not column.identity then set[#set + 1] = ("%s = %s.%s"):format(name, from, name) end
   end
-  return #set > 0 and table.concat(set, ", ") or changes(session, group, from, true)
+  return table.concat(set, ", ")
+end
+
+-- An UPDATE needs an assignment even if it changes nothing.
+local function changes(session, group, from, all)
+  local set <const> = assignments(session, group, from, all)
+  if set ~= "" then return set end
+  for _, column in ipairs(group.part.target.columns) do
+    local name <const> = session:name(column.name)
+    if not column.identity then return ("%s = t.%s"):format(name, name) end
+  end
+  return set
 end
 
 local function same_key(target, waiting)
   local parts = {}
   for i, key in ipairs(target.keys) do parts[i] = ("t.%s = %s.%s"):format(key, waiting, key) end
   return table.concat(parts, " and ")
+end
+
+-- A statement that fails if one of the rows `r` would change an identity column of its row in the table. `rows` joins
+-- the table with those rows. The cast raises an error that contains IDENTITY_CHANGED.
+local function check_identity(session, group, rows)
+  local differences <const> = {}
+  for i, name in ipairs(names(session, group)) do
+    local column <const> = group.part.target.columns[group.columns[i]]
+    if column.identity and (not column.key or group.what == "move") then
+      differences[#differences + 1] = ("t.%s is distinct from r.%s"):format(name, name)
+    end
+  end
+  if not differences[1] then return "" end
+  return ("select ('%s' || r.%s)::int from %s t, %s and (%s) limit 1;"):format(
+    IDENTITY_CHANGED, NUMBER, group.part.target.sql, rows, table.concat(differences, " or "))
+end
+
+local function matching_rows(target, from, to)
+  return ("%s r where %s and r.%s between %d and %d"):format(target.waiting, same_key(target, "r"), NUMBER, from, to)
 end
 
 local finish <const> = {}
@@ -74,40 +106,41 @@ end
 
 function finish.delete(_, group, from, to)
   local target = group.part.target
-  return ("delete from %s t using %s r where %s and r.%s between %d and %d;"):format(
-    target.sql, target.waiting, same_key(target, "r"), NUMBER, from, to)
+  return ("delete from %s t using %s;"):format(target.sql, matching_rows(target, from, to))
 end
 
 function finish.update(session, group, from, to)
   local target = group.part.target
-  return expecting(group, to - from + 1, ("update %s t set %s from %s r where %s and r.%s between %d and %d"):format(
-    target.sql, changes(session, group, "r"), target.waiting, same_key(target, "r"), NUMBER, from, to))
+  local rows <const> = matching_rows(target, from, to)
+  return check_identity(session, group, rows) .. expecting(group, to - from + 1,
+    ("update %s t set %s from %s"):format(target.sql, changes(session, group, "r"), rows))
 end
 
 function finish.move(session, group, from, to)
   local target = group.part.target
-  return expecting(group, (to - from + 1) // 2, ([[update %s t set %s from %s old join %s r on r.%s = old.%s + 1
+  local rows <const> = ([[%s old join %s r on r.%s = old.%s + 1
     where %s and old.%s between %d and %d and (old.%s - %d) %% 2 = 0]]):format(
-    target.sql, changes(session, group, "r", true), target.waiting, target.waiting, NUMBER, NUMBER,
-    same_key(target, "old"), NUMBER, from, to, NUMBER, from))
+    target.waiting, target.waiting, NUMBER, NUMBER, same_key(target, "old"), NUMBER, from, to, NUMBER, from)
+  return check_identity(session, group, rows) .. expecting(group, (to - from + 1) // 2,
+    ("update %s t set %s from %s"):format(target.sql, changes(session, group, "r", true), rows))
 end
 
 -- Of rows with the same key the last one; changes were looked through for that (connectors/sql/merge_changes.c).
 function finish.put(session, group, from, to)
   local target, columns, overriding = group.part.target, names(session, group), ""
   if #target.keys == 0 then return "" end
-  local only_keys = true
+  local set <const> = assignments(session, group, "excluded")
   for _, column in ipairs(group.columns) do
-    only_keys = only_keys and target.columns[column].key
     if target.columns[column].identity then overriding = "overriding system value " end
   end
   local keys, all = table.concat(target.keys, ", "), table.concat(columns, ", ")
   local distinct, order = ("distinct on (%s) "):format(keys), ("%s, %s desc"):format(keys, NUMBER)
   if group.stage > 0 then distinct, order = "", NUMBER end
-  return ([[insert into %s (%s) %sselect %s%s from %s where %s between %d and %d order by %s
+  local check <const> = check_identity(session, group, matching_rows(target, from, to))
+  return check .. ([[insert into %s (%s) %sselect %s%s from %s where %s between %d and %d order by %s
     on conflict (%s) do %s;]]):format(
     target.sql, all, overriding, distinct, all, target.waiting, NUMBER, from, to, order, keys,
-    only_keys and "nothing" or "update set " .. changes(session, group, "excluded"))
+    set == "" and "nothing" or "update set " .. set)
 end
 
 --- What brings the rows `from` … `to`, which were copied, to where they belong; "": they are there.
@@ -125,6 +158,10 @@ end
 ---@param failed table
 ---@return string?
 function M.reason(group, failed)
+  if failed.message:find(IDENTITY_CHANGED, 1, true) then
+    return ("cannot update a column that is GENERATED ALWAYS AS IDENTITY. Run: alter table %s alter column COLUMN set "
+      .. "generated by default"):format(group.part.target.sql)
+  end
   if failed.state ~= MISSING or group.what ~= "update" and group.what ~= "move" then return nil end
   return "cannot apply the update: the row does not exist, and the change record lacks the columns needed to insert it"
 end

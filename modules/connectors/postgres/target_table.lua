@@ -2,6 +2,7 @@
 -- for.
 
 local fit <const> = require "mycorrizal.connector.schema"
+local table_names <const> = require "connectors.postgres.table_name"
 local trouble <const> = require "connectors.postgres.errors"
 
 local M <const> = {}
@@ -51,13 +52,6 @@ local WIDER <const> = {
   float8 = "numeric", varchar = "text", bpchar = "text",
 }
 
--- "shop.orders" is in a schema.
-local function quote(session, name)
-  local schema, rest = name:match("^([^.]+)%.([^.]+)$")
-  if schema then return ("%s.%s"):format(session:name(schema), session:name(rest)) end
-  return session:name(name)
-end
-
 local function size_of(type, modifier)
   if type == "numeric" then return modifier < 4 and -1 or (modifier - 4) & 0x7ff end
   if FRACTIONS[type] then return modifier < 0 and 6 or modifier end
@@ -98,7 +92,9 @@ end
 ---@return string? message
 ---@return string? code
 function M.find(session, name, keys)
-  local sql = quote(session, name)
+  local resolved <const>, message, code = table_names.resolve(session, name)
+  if not resolved then return nil, message, code end
+  local sql = resolved.sql
   local rows, failed = session:ask(COLUMNS:format(session:text(sql)))
   if not rows then return nil, trouble.explain(failed) end
   if #rows == 0 then return missing(session, name) end
@@ -156,7 +152,9 @@ function M.create(session, name, keys, types)
     if not is_key[field] then parts[#parts + 1] = ("%s %s"):format(session:name(field), NEW[types[field]]) end
   end
   if #quoted > 0 then parts[#parts + 1] = ("primary key (%s)"):format(table.concat(quoted, ", ")) end
-  return change(session, ("create table %s (%s)"):format(quote(session, name), table.concat(parts, ", ")))
+  local resolved <const>, message, code = table_names.resolve(session, name)
+  if not resolved then return nil, message, code end
+  return change(session, ("create table %s (%s)"):format(resolved.sql, table.concat(parts, ", ")))
 end
 
 --- Adds columns for these fields.

@@ -27,6 +27,11 @@ M.options = {
     doc = "how to store each record: as one JSON string, or as separate fields of a hash or stream entry (default: "
       .. "fields for a stream, otherwise JSON)",
   },
+  changes = {
+    type = "boolean", default = true,
+    doc = "with `key`, delete the Redis key of a change record (CDC) that deletes its row or changes its key; with "
+      .. "false, store change records as ordinary records",
+  },
   ttl = { type = "duration", default = 0, doc = "TTL of each stored key; 0 means no expiry" },
   length = {
     type = "integer", default = 0, min = 0,
@@ -143,6 +148,14 @@ local function commands_of(self, out, fields, line)
       return ("the key field %s is missing, or is a list or map"):format(options.key)
     end
     local key <const> = options.prefix .. tostring(value)
+    local operation <const> = options.changes and fields._op
+    if operation == "delete" then
+      out[#out + 1] = { "DEL", key }
+      return nil
+    end
+    if operation == "update" and type(fields._old) == "table" and fields._old[options.key] ~= nil then
+      out[#out + 1] = { "DEL", options.prefix .. tostring(fields._old[options.key]) }
+    end
     if as_json then
       out[#out + 1] = { "SET", key, line }
     else

@@ -170,6 +170,7 @@ struct effect {
     struct rec_batch *batch;
     int refused, unknown;
     bool in_order;
+    uint32_t op_column; /* The table's own column named _op, + 1; 0 if there is none. */
     uint32_t row, stage;
     struct place *places;
     size_t place_count; /* a power of two */
@@ -448,10 +449,35 @@ static void forget_all(struct effect *effect)
     effect->stage++;
 }
 
+/* A row that was read from a table with a column named _op looks like a change record. If this
+ * table has such a column too, a real change record has the field _op_, or has no values at all
+ * besides the key. Returns whether the record is neither. */
+static bool may_be_plain_row(const struct effect *effect, enum operation operation)
+{
+    const struct rows *rows = effect->rows;
+    if (!effect->op_column || rows_has(rows->has, effect->op_column - 1) ||
+        rows_has(rows->unchanged, effect->op_column - 1))
+        return false;
+    if (operation != DELETE && operation != TRUNCATE) return true;
+    for (uint32_t i = 0; i < rows->column_count; i++)
+        if (rows_has(rows->has, i) && (operation == TRUNCATE || !rows->columns[i].is_key))
+            return true;
+    return false;
+}
+
 static void take_change(struct effect *effect, enum operation operation)
 {
     struct rows *rows = effect->rows;
     rows_look_at(effect->L, rows, effect->batch, effect->row, effect->unknown);
+    const struct rec_cell *cells = effect->batch->cells;
+    if (rows->about[CHANGE_UNCHANGED])
+        read_unchanged(effect, &cells[rows->about[CHANGE_UNCHANGED] - 1]);
+    if (may_be_plain_row(effect, operation)) {
+        refuse(effect, "the table has its own column _op, so the field _op may be data: set "
+                       "changes = false to store it in that column. To apply the record as a "
+                       "change, give the column's value in the field _op_");
+        return;
+    }
     if (operation == TRUNCATE) {
         static const uint64_t none[WORDS];
         if (!effect->in_order) forget_all(effect);
@@ -469,9 +495,6 @@ static void take_change(struct effect *effect, enum operation operation)
         return;
     }
     if (!rows_is_whole(effect->L, rows, effect->batch, effect->row, effect->refused)) return;
-    const struct rec_cell *cells = effect->batch->cells;
-    if (rows->about[CHANGE_UNCHANGED])
-        read_unchanged(effect, &cells[rows->about[CHANGE_UNCHANGED] - 1]);
     if (rows->key_count == 0) {
         add(effect, ROWS_PUT, rows->has, NULL);
         return;
@@ -507,6 +530,7 @@ void effect_take(lua_State *L, struct rows *rows, struct rec_batch *batch, uint3
         .refused = refused,
         .unknown = unknown,
         .in_order = in_order,
+        .op_column = rows_column_named(rows, batch, myco_str("_op_")),
         .stage = 1};
     size_t count = 0;
     for (uint32_t i = 0; i < changes->table_count; i++)

@@ -13,6 +13,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "connectors/sql/change_fields.h"
 #include "connectors/sql/rows_private.h"
 
 enum { TEXT_KEPT = 64 * 1024 }; /* beyond twice what the last batch took: batches became smaller */
@@ -100,13 +101,23 @@ static int new_rows(lua_State *L)
     return 1;
 }
 
-static void learn_ids(struct rows *rows, struct rec_batch *batch)
+static uint16_t declare_field(
+    lua_State *L, struct rows *rows, struct rec_keys *keys, uint32_t column)
+{
+    struct myco_slice name = rows->columns[column].name;
+    if (!rows->changes) return rec_declare(keys, name);
+    uint16_t id = rec_declare(keys, change_push_field(L, name));
+    lua_pop(L, 1);
+    return id;
+}
+
+static void learn_ids(lua_State *L, struct rows *rows, struct rec_batch *batch)
 {
     if (rows->keys == batch->keys) return;
     rows->keys = batch->keys;
     memset(rows->column_of, 0, sizeof rows->column_of);
     for (uint32_t i = 0; i < rows->column_count; i++) {
-        uint16_t id = rec_declare(batch->keys, rows->columns[i].name);
+        uint16_t id = declare_field(L, rows, batch->keys, i);
         if (id != REC_NO_ID) rows->column_of[id] = (uint16_t)(i + 1);
     }
     for (int i = 0; rows->changes && i < CHANGE_ABOUT; i++)
@@ -118,6 +129,7 @@ uint32_t rows_column_named(
 {
     uint16_t id = rec_known(batch->keys, name);
     if (id != REC_NO_ID) return rows->column_of[id] == ABOUT ? 0 : rows->column_of[id];
+    if (rows->changes) name = change_column_name(name);
     for (uint32_t i = 0; i < rows->column_count; i++) {
         struct myco_slice known = rows->columns[i].name;
         if (known.size == name.size && memcmp(known.data, name.data, name.size) == 0) return i + 1;
@@ -136,8 +148,8 @@ static uint32_t column_of(
 
 /* {[1] = name, [name] = type}: of fields without a column, in their order; of a null the type is not
  * known yet. */
-static void note_unknown(
-    lua_State *L, int unknown, struct rec_batch *batch, const struct rec_cell *cell)
+static void note_unknown(lua_State *L, const struct rows *rows, int unknown,
+    struct rec_batch *batch, const struct rec_cell *cell)
 {
     static const char *const types[] = {[REC_TRUE] = "boolean",
         [REC_FALSE] = "boolean",
@@ -153,6 +165,7 @@ static void note_unknown(
         [REC_LIST] = "list"};
     const char *type = cell->type == REC_NULL ? "null" : types[cell->type];
     struct myco_slice name = rec_key(batch, cell);
+    if (rows->changes) name = change_column_name(name);
     lua_pushlstring(L, name.data, name.size);
     lua_pushvalue(L, -1);
     lua_rawget(L, unknown);
@@ -199,7 +212,8 @@ void rows_look_at(
             continue;
         }
         if (column == 0) {
-            if (unknown && type != REC_UNCHANGED) note_unknown(L, unknown, batch, &batch->cells[i]);
+            if (unknown && type != REC_UNCHANGED)
+                note_unknown(L, rows, unknown, batch, &batch->cells[i]);
             continue;
         }
         uint64_t *set = type == REC_UNCHANGED ? rows->unchanged : rows->has;
@@ -469,7 +483,7 @@ static int take(lua_State *L)
     lua_newtable(L);
     if (changes != rows->changes) rows->keys = NULL;
     rows->changes = changes;
-    learn_ids(rows, batch);
+    learn_ids(L, rows, batch);
     rows->set_count = rows->sent_count = rows->known_count = 0;
     if (rows->text.capacity > TEXT_KEPT + 2 * rows->text.size) myco_buf_free(&rows->text);
     myco_buf_clear(&rows->text);

@@ -214,7 +214,7 @@ local function copy_page(handle, part)
   local count, key, is_cut = handle.session:page(
     ("select 'copy' as _op, %s as _table, r.*, %s from %s as r where %s order by %s"):format(
       sessions.text(noted.name), order, sessions.name(noted.name), table.concat(where, " and "), order),
-    handle.context.batch_size, handle.batch, #noted.keys)
+    handle.context.batch_size, handle.batch, #noted.keys, 2 + #noted.keys)
   if not count then return nil, key, is_cut end
   if stop and stop.key and not is_cut then
     part.at = table.remove(part.stops, 1)

@@ -3,6 +3,7 @@
 #include <math.h>
 #include <string.h>
 
+#include "connectors/sql/change_fields.h"
 #include "connectors/sql/result_page.h"
 #include "record/float.h"
 #include "record/json_string.h"
@@ -154,12 +155,18 @@ int sq_fill(lua_State *L, const struct sq_answer *answer)
     lua_Integer apart = luaL_checkinteger(L, 3);
     luaL_argcheck(L, apart >= 0 && apart <= answer->column_count, 3,
         "the number of columns in the MySQL result is out of range");
+    lua_settop(L, 4);
     uint32_t count = answer->column_count - (uint32_t)apart;
     struct page_field *fields = lua_newuserdatauv(L, (count + 1) * sizeof *fields, 0);
     struct myco_reader values = myco_reader(answer->values.data, answer->values.size);
     read_fields(myco_reader(answer->columns.data, answer->columns.size), fields, count);
-    page_learn(fields, count, batch->keys);
+    bool is_change = !lua_isnoneornil(L, 4);
     lua_Integer of_gone = luaL_optinteger(L, 4, count);
+    for (uint32_t i = 2; is_change && i < count; i++) /* The first two are _op and _table. */
+        if (change_is_reserved(fields[i].name))
+            fields[i].name = change_push_field(L, fields[i].name);
+    page_learn(fields, count, batch->keys);
+    luaL_checkstack(L, LUA_MINSTACK, "too many columns");
     luaL_argcheck(L, of_gone >= 0 && of_gone <= count, 4,
         "the number of columns in the MySQL result is out of range");
     lua_pushinteger(L, answer->row_count);

@@ -45,9 +45,6 @@ local function connect(handle)
   return true
 end
 
--- A table of another database is called as there, without its schema.
-local function name_of(name) return name:match("[^.]+$") end
-
 local function new_tables(handle)
   local library = native.load("sqlite")
   return tables.new(handle.options, library, function(options)
@@ -60,7 +57,12 @@ local function new_tables(handle)
       add = function(target, types) return targets.add(handle.session, target, types) end,
       widen = function() return false end,
     }
-  end, name_of)
+  end, {
+    claim = function(name, source)
+      if handle.context.dry then return source end
+      return positions.claim(handle.session, handle.owner, name, source)
+    end,
+  })
 end
 
 local function path_of(options, context)

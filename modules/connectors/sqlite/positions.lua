@@ -29,7 +29,8 @@ function M.take(session, owner, anew)
   if not rows then return refuse(session, message, code) end
   message, code = kept.fenced(owner, rows[1] and rows[1][1] or 0, true)
   if message then return refuse(session, message, code) end
-  local forget = anew and ("update mycorrizal_positions set position = null where %s;"):format(owner.where) or ""
+  local forget = anew
+    and ("update mycorrizal_positions set position = null, source = null where %s;"):format(owner.where) or ""
   rows, message, code = session:ask(([[%s insert into mycorrizal_positions (home, workflow, edge, part, epoch)
     values (%s, '', %d) on conflict do update set epoch = excluded.epoch;
     select part, position from mycorrizal_positions where %s and position is not null; commit]]):format(
@@ -74,6 +75,25 @@ function M.commit(session, owner, at)
     (home, workflow, edge, part, epoch, position, source) values (%s, %s, %d, %s, %s); commit]]):format(
     owner.key, sessions.text(at.part), owner.epoch, sessions.text(json.encode(at.to)),
     at.identity and sessions.text(at.identity) or "null"))
+end
+
+--- Stores which source table is written to a table, in a row without a position. See myco.workflow.tables.flat.
+---@param session connectors.sqlite.session
+---@param owner myco.workflow.kept.owner
+---@param name string
+---@param source string
+---@return string? source
+---@return string? message
+---@return string? code
+function M.claim(session, owner, name, source)
+  local part <const> = ("lower(%s)"):format(sessions.text("\ttable " .. name)) -- SQLite ignores the case of names.
+  local rows <const>, message, code = session:ask(([[insert into mycorrizal_positions
+    (home, workflow, edge, part, epoch, source) values (%s, %s, %d, %s)
+    on conflict do update set source = coalesce(source, excluded.source);
+    select source from mycorrizal_positions where %s and part = %s]]):format(
+    owner.key, part, owner.epoch, sessions.text(source), owner.where, part))
+  if not rows then return nil, message, code end
+  return rows[1][1]
 end
 
 --- Takes away the rows of parts that will not come again; none of a newer owner.

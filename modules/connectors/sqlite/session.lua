@@ -103,7 +103,7 @@ end
 ---@param size integer
 ---@param batch any
 ---@param count integer so many columns at the end belong to no record
----@param of_gone integer? a record that begins with "delete" has only so many columns
+---@param of_gone integer? Set for change records: the number of columns in a record that begins with "delete".
 ---@return integer? rows
 ---@return string[]|string values of those columns in the last row, as SQL writes them; or message
 ---@return boolean|string? is_cut there may be more; or code

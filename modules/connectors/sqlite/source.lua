@@ -260,6 +260,14 @@ local function find_largest(handle)
   return true
 end
 
+local function has_nulls(handle)
+  if handle.found.id then return false end
+  local some <const>, message, code = handle.session:ask(
+    ("select 1 from %s where %s is null limit 1"):format(handle.found.from, handle.found.order[1]))
+  if not some then return nil, message, code end
+  return some[1] ~= nil
+end
+
 -- How far `by` may be read. While nobody writes, it is where it was.
 local function look(handle)
   local version, message, code = handle.session:ask("pragma data_version")
@@ -286,6 +294,7 @@ local function open(options, context)
   handle.grown = growing.new(options.margin, context.log, function() return { largest = handle.largest } end)
   handle.source, message, code = rows.new(options, context, handle.batch, {
     page = function(...) return read_page(handle, ...) end, look = function() return look(handle) end,
+    has_nulls = function() return has_nulls(handle) end,
     due_ms = function() return not handle.found.id and handle.grown:due_ms() or nil end,
   })
   if not handle.source then return nil, message, code end

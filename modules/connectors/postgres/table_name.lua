@@ -1,0 +1,30 @@
+-- Resolves a table name from a workflow, in which a dot either follows the schema or is part of a name.
+
+local fit <const> = require "mycorrizal.connector.schema"
+local trouble <const> = require "connectors.postgres.errors"
+
+local M <const> = {}
+
+local IN_SCHEMA <const> = [[select (select count(*) from pg_class where relnamespace = n.oid and relname = %s::name) + 1
+  from pg_namespace n where nspname = %s::name]]
+local IN_PATH <const> = "select 2 from pg_class where relname = %s::name and pg_table_is_visible(oid)"
+
+--- Returns the schema, if the name has one, the table, and the quoted name.
+---@param session connectors.postgres.session
+---@param name string
+---@return { schema: string?, table: string, sql: string }?
+---@return string? message
+---@return string? code
+function M.resolve(session, name)
+  local parts <const>, message, code = fit.split_name(name, function(schema, relation)
+    local rows <const>, failed = session:ask(
+      (schema and IN_SCHEMA or IN_PATH):format(session:text(relation), session:text(schema or "")))
+    if not rows then return nil, trouble.explain(failed) end
+    return rows[1] and math.tointeger(tonumber(rows[1][1])) or 0
+  end)
+  if not parts then return nil, message, code end
+  local prefix <const> = parts.schema and session:name(parts.schema) .. "." or ""
+  return { schema = parts.schema, table = parts.table, sql = prefix .. session:name(parts.table) }
+end
+
+return M

@@ -1,0 +1,49 @@
+/* A change record describes its operation in the fields _op, _table, _time, _old, _unchanged and
+ * _copying. A column with one of those names gets an underscore at its end, and so does a column
+ * that already looks like the result:
+ *
+ *     column   _op    _op_    _operation
+ *     field    _op_   _op__   _operation */
+#ifndef MYCO_CONNECTORS_CHANGE_FIELDS_H
+#define MYCO_CONNECTORS_CHANGE_FIELDS_H
+
+#include <lauxlib.h>
+#include <string.h>
+
+#include "record/batch.h"
+
+/* Returns whether a column with this name has another name in a change record. */
+static inline bool change_is_reserved(struct myco_slice name)
+{
+    static const char *const reserved[] = {
+        "_op", "_table", "_time", "_old", "_unchanged", "_copying"};
+    const char *text = name.data;
+    if (name.size == 0 || text[0] != '_') return false;
+    while (name.size > 1 && text[name.size - 1] == '_') name.size--;
+    for (size_t i = 0; i < sizeof reserved / sizeof *reserved; i++)
+        if (strlen(reserved[i]) == name.size && memcmp(reserved[i], text, name.size) == 0)
+            return true;
+    return false;
+}
+
+/* Pushes the name of a column's field. The result is valid while that string is on the stack. */
+static inline struct myco_slice change_push_field(lua_State *L, struct myco_slice column)
+{
+    luaL_checkstack(L, 2, "too many columns");
+    lua_pushlstring(L, column.data, column.size);
+    lua_pushstring(L, change_is_reserved(column) ? "_" : "");
+    lua_concat(L, 2);
+    struct myco_slice field;
+    field.data = lua_tolstring(L, -1, &field.size);
+    return field;
+}
+
+/* Returns the name of a field's column. */
+static inline struct myco_slice change_column_name(struct myco_slice field)
+{
+    if (change_is_reserved(field) && ((const char *)field.data)[field.size - 1] == '_')
+        field.size--;
+    return field;
+}
+
+#endif

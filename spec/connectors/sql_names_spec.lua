@@ -1,0 +1,149 @@
+-- Names and columns that are easy to get wrong, in the SQL sources and destinations, with real servers.
+
+local helper <const> = require "spec.support.helper"
+local mysql <const> = require "spec.support.mysql"
+local postgres <const> = require "spec.support.postgres"
+local workflow <const> = require "spec.support.workflow_once"
+
+describe("the SQL connectors", function()
+  if postgres.why_not() or mysql.why_not() then return pending(postgres.why_not() or mysql.why_not()) end
+  local source, copy, maria, folder
+  local databases <const> = {}
+
+  local function sqlite(file, sql)
+    local ran <const> = helper.run_program { "sqlite3", ("%s/%s"):format(folder, file), sql }
+    assert.equal(0, ran.status, ran.err)
+    return (ran.out:gsub("\n$", ""))
+  end
+
+  setup(function()
+    source, maria = postgres.start(), mysql.start()
+    copy = source:database "copy"
+    databases.postgres = {
+      step = ('"postgres", url = %q'):format(copy.url), ask = function(sql) return copy:ask(sql) end,
+    }
+    databases.mysql = {
+      step = ('"mysql", url = %q'):format(maria.url), ask = function(sql) return maria:ask((sql:gsub('"', "`"))) end,
+    }
+    databases.sqlite = { step = '"sqlite", path = "copy.db"', ask = function(sql) return sqlite("copy.db", sql) end }
+  end)
+  teardown(function()
+    source:stop()
+    maria:stop()
+  end)
+  before_each(function() folder = helper.new_folder() end)
+  after_each(function() helper.remove(folder) end)
+
+  local function changes(tables)
+    return ('{ "postgres-changes", url = %q, tables = { %s } }'):format(source.url, tables)
+  end
+
+  local function load(lines, destination)
+    local file <close> = assert(io.open(folder .. "/in.jsonl", "a"))
+    assert(file:write(lines)):flush()
+    return workflow.run(folder, ('{ "file", path = "in.jsonl" }, { %s }'):format(destination))
+  end
+
+  local function assert_stops(ran, text)
+    assert.equal(1, ran.status, ran.err)
+    assert.matches(text, ran.err, 1, true)
+  end
+
+  it("keep columns apart from the fields of change records", function()
+    local columns <const> = [[(_old int primary key, _op text, _op_ text, _table text, _time text, _unchanged text,
+      _copying text, _other text)]]
+    local steps <const> = { changes '"history"' }
+    for name, database in pairs(databases) do
+      database.ask("create table history " .. columns)
+      steps[#steps + 1] = ('{ %s, name = %q, after = "postgres-changes" }'):format(database.step, name)
+    end
+    local function replicate(sql)
+      source:ask(sql)
+      workflow.succeed(folder, table.concat(steps, ", "))
+      local all <const> = "select * from history order by 1"
+      for name, database in pairs(databases) do assert.equal(source:ask(all), database.ask(all), name) end
+    end
+    replicate(([[create table history %s; alter table history alter _unchanged set storage external;
+      insert into history values (1, 'insert', 'a', 'b', 'c', repeat('d', 9000), 'e', 'f'),
+        (2, 'delete', 'a', 'b', 'c', 'd', 'e', 'f')]]):format(columns))
+    replicate [[insert into history values (3, 'truncate', 'g', 'h', 'i', 'j', 'k', 'l');
+      update history set _old = 4, _op = 'moved' where _old = 1; delete from history where _old = 2]]
+  end)
+
+  it("keep such columns of SQLite apart, and create them", function()
+    sqlite("in.db", "create table log (id integer primary key, _op text); insert into log values (1, 'truncate')")
+    local steps <const> = ([[{ "sqlite-changes", path = "in.db", tables = { "log" }, triggers = true },
+      { %s, key = "id", create = true }]]):format(databases.sqlite.step)
+    workflow.succeed(folder, steps)
+    sqlite("in.db", "alter table log add _table text; insert into log values (2, 'delete', 'other')")
+    workflow.succeed(folder, steps)
+    assert.equal("1|truncate|\n2|delete|other", sqlite("copy.db", "select id, _op, _table from log"))
+  end)
+
+  it("do not take a polled row for a change if the destination has a column _op", function()
+    local create <const> = "create table log (id integer primary key, _op text); insert into log values "
+    sqlite("in.db", create .. "(2, 'truncate')")
+    sqlite("copy.db", create .. "(1, 'insert')")
+    local steps <const> = '{ "sqlite", path = "in.db", table = "log" }, '
+      .. '{ "sqlite", path = "copy.db", table = "log", %s }'
+    assert_stops(workflow.run(folder, steps:format ""), "set changes = false")
+    workflow.succeed(folder, steps:format "changes = false")
+    assert.equal("1|insert\n2|truncate", sqlite("copy.db", "select * from log"))
+  end)
+
+  for _, name in ipairs { "mysql", "sqlite" } do
+    it("do not merge two source tables by accident, even after a restart, in " .. name, function()
+      local database <const> = databases[name]
+      database.ask "create table orders (id int primary key, v text); create table us (id int primary key, v text)"
+      assert.equal(0, load('{"_op":"insert","_table":"eu.orders","id":1,"v":"eu"}\n', database.step).status)
+      assert_stops(load('{"_op":"insert","_table":"us.orders","id":1,"v":"us"}\n', database.step),
+        "eu.orders and us.orders would both be written to table orders")
+      assert.equal(0, load("", database.step .. ', tables = { ["us.orders"] = "us" }').status)
+      assert.equal("eu|us", database.ask "select orders.v, us.v from orders, us")
+    end)
+  end
+
+  for _, name in ipairs { "postgres", "mysql", "sqlite" } do
+    it("write and read a table with a dot in its name, in " .. name, function()
+      local database <const> = databases[name]
+      database.ask 'create table "v1.items" (id int primary key); create table items (id int primary key)'
+      local ran <const> = load('{"_op":"insert","_table":"public.v1.items","id":1}\n', database.step)
+      assert.equal(0, ran.status, ran.err)
+      assert.equal('{"id":1}\n',
+        (workflow.succeed(folder, ('{ %s, table = "v1.items" }, { "stdout" }'):format(database.step))))
+    end)
+
+    it("warn of rows whose `by` column is NULL, in " .. name, function()
+      local database <const> = databases[name]
+      database.ask "create table events (id int primary key, at int); insert into events values (1, 5)"
+      local steps <const> = ('{ %s, table = "events", by = "at", margin = "0s" }, { "stdout" }'):format(database.step)
+      assert.not_matches("null", select(2, workflow.succeed(folder, steps)))
+      database.ask "insert into events values (2, null), (3, 6)"
+      local out <const>, log <const> = workflow.succeed(folder, steps)
+      assert.equal('{"id":3,"at":6}\n', out)
+      assert.matches("rows in which the column at is null are not read", log, 1, true)
+    end)
+  end
+
+  it("copy identity columns, and stop if one changes", function()
+    local create <const> = [[create table tickets (code text primary key, number bigint generated always as identity,
+      body text); alter table tickets alter body set storage external;]]
+    local steps <const> = ("%s, { %s }"):format(changes '"tickets"', databases.postgres.step)
+    local function replicate(sql)
+      source:ask(sql)
+      workflow.succeed(folder, steps)
+      assert.equal(source:ask "table tickets order by 1", copy:ask "table tickets order by 1")
+    end
+    copy:ask(create)
+    replicate(create .. [[alter table tickets alter number restart 70;
+      insert into tickets (code, body)
+      values ('a', repeat('x', 9000)), ('b', repeat('y', 9000)), ('c', ''), ('d', '')]])
+    replicate [[update tickets set code = 'e' where code = 'a'; update tickets set code = code where code = 'b';
+      update tickets set body = 'new' where code = 'c'; delete from tickets where code = 'd';
+      insert into tickets (code) values ('d')]]
+    source:ask "update tickets set number = default where code = 'c'"
+    assert_stops(workflow.run(folder, steps), "set generated by default")
+    copy:ask "alter table tickets alter number set generated by default"
+    replicate ""
+  end)
+end)

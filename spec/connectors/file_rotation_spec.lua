@@ -25,7 +25,7 @@ describe("a log that logrotate rotates", function()
 
   before_each(function()
     logs = log_files.new()
-    logs:run "mkdir -m 755 logs logs/old archive && ln -s logs/app.log link.log"
+    logs:run "mkdir -m 755 logs logs/old archive && ln -s logs/app.log link.log && touch marker"
   end)
   after_each(function()
     reader:close()
@@ -34,6 +34,16 @@ describe("a log that logrotate rotates", function()
 
   local function new_reader(mode, pattern)
     return logs:reader(pattern, { rotated_to = mode == "olddir elsewhere" and { "archive" } or nil })
+  end
+
+  -- Events arrive in order, so the earlier ones have arrived when the event for a marker has. All watches of the event
+  -- loop share one queue.
+  local function wait_for_events()
+    local watch <const>, has_arrived = assert(uv.new_fs_event()), false
+    assert(watch:start(logs:path "marker", {}, function() has_arrived = true end))
+    logs:append("marker", "x")
+    helper.wait_until("the events of the file system", 20, function() return has_arrived end, "1ms")
+    watch:close()
   end
 
   local function check(written, banners, history)
@@ -66,7 +76,7 @@ describe("a log that logrotate rotates", function()
     local function store() stored = { positions = copy(reader.positions), count = #reader.rows } end
     local function read()
       if not reader.handle then reader:open { batch_size = 2048 } end
-      task.sleep "1ms" -- lets the events of the file system arrive
+      wait_for_events()
       reader:at_hand(random(8))
       if random(2) == 1 then store() end
     end

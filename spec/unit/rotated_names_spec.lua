@@ -8,7 +8,10 @@ local names = require "connectors.file.rotated_names"
 describe("names of rotated files", function()
   it("are told from others", function()
     for relation, list in pairs {
-      generation = { "app.log.1", "app.log.1.gz", "app.log-20261224", "app.log-20261224.zst", "app-20261224.log" },
+      generation = {
+        "app.log.1", "app.log.1.gz", "app.log-20261224", "app.log-20261224.zst", "app-20261224.log", "app.log20261224",
+      },
+      stamped = { "app.log.1.old.gz", "app.log-web1-1766563200", "app-web1-20261224.log" },
       numbered = { "app.1.log.gz", "app-2.log" },
       renamed = { "app.log.old", "app.log.lock", "app.log.20261224-080000.tmp" },
     } do

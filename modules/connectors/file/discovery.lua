@@ -1,9 +1,11 @@
 -- Finds the files of a source in follow mode, and groups each log with its generations. lineage.lua then identifies the
 -- files that are new to a group.
 
+local copies <const> = require "connectors.file.copies"
 local file <const> = require "mycorrizal.io.file"
 local identity <const> = require "connectors.file.identity"
 local lineage <const> = require "connectors.file.lineage"
+local links <const> = require "connectors.file.link_targets"
 local listings <const> = require "connectors.file.listing"
 local loop <const> = require "mycorrizal.io.loop"
 local names <const> = require "connectors.file.rotated_names"
@@ -14,6 +16,7 @@ local M <const> = {}
 
 local FORGET_MS <const> = 60000 -- a rotated file is kept open for those who still write to it
 local YIELD_EVERY <const> = 500 -- files or logs
+local WARNED_MAX <const> = 10000 -- files for which a warning is remembered
 local MOVED_MAX <const> = 16 -- positions from other directories that are compared with one file
 
 ---@class connectors.file.finder
@@ -23,10 +26,13 @@ local MOVED_MAX <const> = 16 -- positions from other directories that are compar
 ---@field retries integer consecutive looks that met a rotation in progress
 ---@field is_pending boolean another look is needed before the input can be called complete
 ---@field is_starting boolean no look has been completed yet
+---@field is_first boolean like `is_starting`, and there are no stored positions
 ---@field held table<string, true> the logs that have a copy whose fate is still open
 ---@field private settings connectors.file.settings
+---@field private warned table<string, true> by device, inode and creation time
+---@field private warned_count integer
 ---@field private rotated_to string[]
----@field private at_end boolean files that are there already begin at their end
+---@field at_end boolean files that are there already begin at their end
 ---@field private verdicts table<string, connectors.file.verdict> by device and inode
 ---@field private earlier table<string, connectors.file.verdict> those of the previous look
 local Finder <const> = {}
@@ -42,14 +48,27 @@ function M.new(known, listing, settings, context, rotated_to)
   return setmetatable({
     known = known, listing = listing, settings = settings, rotated_to = rotated_to, log = context.log, retries = 0,
     at_end = context.start == "now", is_starting = true, is_pending = false, held = {}, verdicts = {}, earlier = {},
+    is_first = next(known.lanes.free) == nil, warned = {}, warned_count = 0,
   }, Finder)
+end
+
+--- Logs a warning, unless one has been logged about the same file.
+---@param tail connectors.file.tail? nil for a warning about the whole source
+---@param sentence string
+function Finder:warn(tail, sentence)
+  local key <const> = tail and ("%s %s"):format(tail.key, tail.born) or ""
+  if self.warned[key] then return end
+  if self.warned_count == WARNED_MAX then self.warned, self.warned_count = {}, 0 end
+  self.warned[key], self.warned_count = true, self.warned_count + 1
+  self.log("warn", sentence)
 end
 
 --- Records that a file is not to be read.
 ---@param tail connectors.file.tail
 ---@param original connectors.file.tail? the file that it is a copy of
-function Finder:ignore(tail, original)
-  self.verdicts[tail.key] = { size = tail.size, changed = tail.changed, original = original }
+---@param length integer? of the copy's content
+function Finder:ignore(tail, original, length)
+  self.verdicts[tail.key] = { size = tail.size, changed = tail.changed, original = original, length = length }
 end
 
 --- Returns why a file was ignored, unless it has changed since.
@@ -57,6 +76,7 @@ end
 ---@return connectors.file.verdict?
 function Finder:verdict(tail)
   local verdict <const> = self.earlier[tail.key]
+  if verdict and verdict.length and copies.is_refilled(tail, verdict.original, verdict.length) then return nil end
   return verdict and verdict.size == tail.size and verdict.changed == tail.changed and verdict or nil
 end
 
@@ -87,7 +107,7 @@ local function family_at(survey, origin)
   local family = survey.families[origin]
   if not family then
     local name <const> = names.base(origin)
-    family = { origin = origin, name = name, tails = {}, lanes = {}, strangers = {}, folders = {} }
+    family = { origin = origin, name = name, tails = {}, lanes = {}, strangers = {}, folders = {}, refilled = {} }
     survey.families[origin], survey.order[#survey.order + 1] = family, family
     survey.named[name] = survey.named[name] or {}
     table.insert(survey.named[name], family)
@@ -245,7 +265,7 @@ local function look_at_family(self, survey, family)
       is_changed, is_beginning = true, true
     end
   end
-  is_changed = is_changed or family.strangers[1] ~= nil and family.tails[1] ~= nil
+  is_changed = is_changed or family.strangers[1] ~= nil and (family.tails[1] ~= nil or not self.is_first)
   if is_followed(survey, family) then look_for_generations(self, survey, family, is_changed) end
 
   local strangers <const>, has_news = family.strangers, has_open_lane(self, family)
@@ -316,6 +336,12 @@ function Finder:look()
   }
   self.earlier, self.verdicts, self.held = self.verdicts, {}, {}
   local strangers <const> = look_at_matches(self, survey)
+  for _, listed in ipairs(links.find_skipped(self, strangers)) do
+    if not survey.seen[listed.key] and not self.known.tails[listed.key] then
+      survey.listed[listed.file], survey.seen[listed.key] = listed, true
+      strangers[#strangers + 1] = tails.new(listed, self.settings)
+    end
+  end
   table.sort(strangers, M.is_older)
   group(self, survey, strangers)
 
@@ -334,7 +360,7 @@ function Finder:look()
     if i % YIELD_EVERY == 0 then task.yield() end
   end
   self.retries, self.is_pending = is_done and 0 or self.retries + 1, not is_done
-  if is_done then self.is_starting, self.at_end = false, false end
+  if is_done then self.is_starting, self.is_first, self.at_end = false, false, false end
 end
 
 --- Orders files by their modification times, and then by their paths.
@@ -343,7 +369,8 @@ end
 ---@return boolean
 function M.is_older(a, b)
   if a.changed ~= b.changed then return a.changed < b.changed end
-  return a.path < b.path
+  if a.path ~= b.path then return a.path < b.path end
+  return a.file < b.file
 end
 
 return M

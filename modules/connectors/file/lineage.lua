@@ -8,6 +8,7 @@
 --     5. It matches the patterns, or is a generation that was written after the latest position.   It is new.
 
 local file <const> = require "mycorrizal.io.file"
+local copies <const> = require "connectors.file.copies"
 local core <const> = require "mycorrizal.core"
 local identity <const> = require "connectors.file.identity"
 local names <const> = require "connectors.file.rotated_names"
@@ -15,7 +16,7 @@ local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
-local WINDOW <const>, BLOCK <const> = identity.WINDOW, identity.BLOCK
+local WINDOW <const> = identity.WINDOW
 local YIELD_EVERY <const> = 500 -- files
 local INDEX_MIN <const> = 16 -- positions of one log; with fewer, each file is compared with all of them
 local COPY_SECONDS <const> = 60 -- the longest time that is expected between a copy and the truncation of its original
@@ -28,11 +29,13 @@ local COPY_SECONDS <const> = 60 -- the longest time that is expected between a c
 ---@field lanes connectors.file.lane[] the positions without a file
 ---@field strangers connectors.file.tail[] the files without a position
 ---@field folders table<string, true> directories in which each generation belongs to this log
+---@field refilled table<connectors.file.tail, true> recent copies whose lines the current file has received again
 
 ---@class connectors.file.verdict why a file is not read; valid for as long as the file does not change
 ---@field size integer
 ---@field changed number
 ---@field original connectors.file.tail? the file that it is a copy of
+---@field length integer? of the content that it shares with that file
 
 local function relation(family, path) return names.relation(names.base(path), family.name) end
 
@@ -62,45 +65,18 @@ function M.recall(known, tail)
   return true
 end
 
--- Returns the length of `copy` if `original` begins with all of it.
-local function copied_length(copy, original, is_twin)
-  if not copy:open() or not original:open() then return nil end
-  if not copy.is_packed and not original.is_packed and copy.size > original.size then return nil end
-  local length = 0
-  repeat
-    local bytes <const> = copy:bytes(BLOCK, length)
-    if not bytes or bytes ~= "" and bytes ~= original:bytes(#bytes, length) then return nil end
-    length = length + #bytes
-  until #bytes < BLOCK or is_twin or not copy.is_packed
-  if copy.is_packed then return length end
-  return copy:window(copy.size) == original:window(copy.size) and copy.size or nil
-end
-
--- A generation that was renamed is older than the current file, whereas a copy is younger.
-local function may_be_copy(copy, original)
-  if not copy.born or not original.born then return true end
-  return copy.born >= original.born and copy.changed >= original.born
-end
-
--- Returns the file that `tail` duplicates, and whether all of that content has been read there.
-local function find_original(family, tail, files, sources)
-  if tail.file == family.origin then return nil end
-  local twin <const> = names.plain(tail.file) ~= tail.file and files[names.plain(tail.file)]
-  if twin and copied_length(tail, twin, true) then return twin, false end
-  for _, source in ipairs(sources) do
-    if source ~= tail and may_be_copy(tail, source)
-      and names.may_become(names.base(source.file), names.base(tail.file), family.name) then
-      local length <const> = copied_length(tail, source)
-      if length then return source, length <= source.offset end
-    end
-  end
+-- worker-2.log may belong to another program that prints the same banner, so a few equal bytes prove nothing.
+local function may_be_instance(family, tail)
+  local name <const> = names.base(tail.file)
+  return names.may_be_instance(name, family.name) and (tail.is_away or names.plain(name) == name)
 end
 
 -- A deleted file that is still open passes its position to a file that has all of its content.
 local function take_over(known, family, tail, deleted)
   for _, old in ipairs(deleted) do
     if not old.is_left and old.size > 0 and names.may_become(names.base(old.file), names.base(tail.file), family.name)
-      and (not tail.is_away or relation(family, tail.file) ~= "numbered" or old.size >= WINDOW) then
+      and (old.size >= WINDOW or not may_be_instance(family, tail)
+        and not (tail.is_away and relation(family, tail.file) == "numbered")) then
       local digest <const> = tail:holds(old:position())
       if digest and (old.is_packed or tail:window(old.size) == old:window(old.size)) then
         known:resume(tail, known:leave(old), digest)
@@ -115,11 +91,8 @@ local function may_continue(family, tail, lane, latest)
   local position <const>, name <const> = lane.position, names.base(tail.file)
   if position.offset == 0 or not names.may_become(names.base(lane.file), name, family.name) then return false end
   if tail.file == family.origin then return lane == latest end
+  if position.offset < WINDOW and may_be_instance(family, tail) then return false end
   if not tail.is_away then return true end
-  -- worker-2.log may belong to another program that prints the same banner.
-  if relation(family, tail.file) == "numbered" and not name:find "%.%d+%." and position.offset < WINDOW then
-    return false
-  end
   -- An older generation may have the same banner. Some compressors round the modification time down.
   local slack <const> = position.size > position.offset and COPY_SECONDS or tail.changed % 1 == 0 and 1 or 0
   return not identity.is_earlier(tail.changed + slack, position.changed)
@@ -222,11 +195,15 @@ local function find_schemes(family)
   return schemes, newest
 end
 
-local function is_unseen_generation(family, tail, history)
+local function is_generation(family, tail, history)
   local kind <const> = relation(family, tail.file)
-  local is_ours <const> = kind == "generation" and (family.folders[names.folder(tail.file)] or history.is_unread)
+  return kind == "generation" and (family.folders[names.folder(tail.file)] or history.is_unread)
     or kind and kind ~= "renamed" and history.schemes[names.scheme(tail.file)]
-  if not is_ours or tail.born and identity.is_earlier(tail.born, history.born or 0) then return false end
+end
+
+local function is_unseen(family, tail, history)
+  if family.refilled[tail] then return true end -- A compressed copy can have the time of the last line that was read.
+  if tail.born and identity.is_earlier(tail.born, history.born or 0) then return false end
   if not identity.is_same_time(tail.changed, history.floor) then return tail.changed > history.floor end
   return history.newest ~= nil and names.is_older(names.base(history.newest.file), names.base(tail.file), family.name)
 end
@@ -280,13 +257,13 @@ local function match(finder, family, latest)
     if i % YIELD_EVERY == 0 then task.yield() end
     local is_empty <const> = tail.size == 0 and tail ~= current
     local is_resumed = not is_empty and take_over(known, family, tail, deleted)
-    local original, is_read
+    local original, read_length
     if not is_resumed and not is_empty then
       local is_renamed <const> = relation(family, tail.file) == "renamed"
-      original, is_read = find_original(family, tail, files, is_renamed and at_origin or sources)
+      original, read_length = copies.find_original(finder, family, tail, files, is_renamed and at_origin or sources)
     end
-    if is_empty or original and is_read then
-      finder:ignore(tail, original)
+    if is_empty or read_length then
+      finder:ignore(tail, original, read_length)
     elseif original then
       finder.held[family.origin] = true -- The copy is compared again at the next look.
     elseif not is_resumed then
@@ -307,10 +284,25 @@ local function report_lost(finder, family, has_new_generation)
         finder.log("warn", ("%s no longer exists, and at least %d bytes of it were never read"):format(
           position.path, position.size - position.offset))
       elseif finder.is_starting and lane.file == family.origin and family.path and position.offset > 0 then
-        finder.log("info", ("%s was replaced while the workflow was stopped, and the previous file was not found. If "
-          .. "rotation moves it to another directory, set rotated_to"):format(position.path))
+        finder.log("warn", ("%s was replaced while the workflow was stopped, and the previous file was not found, so "
+          .. "its last lines may be missing. If rotation moves it to another directory, set rotated_to"):format(
+          position.path))
       end
     end
+  end
+end
+
+-- Reports a file that is not read, although it may hold lines of this log.
+local function report_doubt(finder, family, tail, history)
+  local name <const> = names.base(tail.file)
+  if history.floor == math.huge then
+    if finder.at_end or not is_generation(family, tail, history) then return end
+    finder:warn(nil, ("rotated files such as %s are not read, because they were rotated before the workflow first "
+      .. "found a file. To read them, use a path such as %s*"):format(tail.file, family.name))
+  elseif is_unseen(family, tail, history) and relation(family, tail.file) ~= "renamed"
+    and (history.is_rotated or names.plain(name) ~= name or relation(family, tail.file) == "stamped") then
+    finder:warn(tail, ("%s is not read, because its name does not prove that it is a rotated file of %s. If it is "
+      .. "one, add a pattern for it to path"):format(tail.file, family.origin))
   end
 end
 
@@ -324,7 +316,9 @@ local function add_new(finder, family, rest, current, history)
     local verdict <const> = finder:verdict(tail)
     local is_read <const> = verdict and verdict.original
       or tail ~= current and is_short_copy(finder.known, family, tail, truncated)
-    if tail.is_away and (is_read or not is_unseen_generation(family, tail, history)) then
+    local is_new <const> = not is_read and is_generation(family, tail, history) and is_unseen(family, tail, history)
+    if tail.is_away and not is_new then
+      if not is_read then report_doubt(finder, family, tail, history) end
       finder:ignore(tail)
       tail:close()
     else
@@ -347,14 +341,17 @@ function M.resolve(finder, family)
   local known <const> = finder.known
   local latest <const>, floor, born = find_latest(known, family)
   -- No content can confirm a generation of a log of which nothing was read, so its name must suffice.
-  local is_unread <const> = latest ~= nil and (latest.offset or latest.position.offset) == 0
+  local is_unread = latest ~= nil and (latest.offset or latest.position.offset) == 0
+  if not latest and not finder.is_first then floor, is_unread = known.lanes.horizon, true end
   sort_by_age(family, family.strangers)
   local rest <const>, current = match(finder, family, latest)
   local is_done <const> = is_stable(family) and not (finder.listing.is_unstable and finder.retries == 0)
   if is_done then
     local schemes <const>, newest = find_schemes(family)
-    add_new(finder, family, rest, current,
-      { floor = floor, born = born, schemes = schemes, newest = newest, is_unread = is_unread })
+    add_new(finder, family, rest, current, {
+      floor = floor, born = born, schemes = schemes, newest = newest, is_unread = is_unread,
+      is_rotated = current ~= nil and not current.turn,
+    })
   end
   for _, tail in ipairs(family.strangers) do
     if not tail.turn or tail.is_left then tail:close() end

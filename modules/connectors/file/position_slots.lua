@@ -6,11 +6,13 @@
 --
 -- Vanished files are remembered for a while: they come again compressed, or as a copy.
 
+local loop <const> = require "mycorrizal.io.loop"
 local names <const> = require "connectors.file.rotated_names"
 
 local M <const> = {}
 
 local REMEMBERED <const> = 64
+local CLOCK_LAG <const> = 0.02 -- seconds; file systems use a coarse clock
 
 ---@class connectors.file.lane
 ---@field part string
@@ -24,6 +26,7 @@ local REMEMBERED <const> = 64
 
 ---@class connectors.file.lanes
 ---@field free table<string, connectors.file.lane> those whose file is not there, by part
+---@field horizon number a file without a lane that was modified after this time has never been read
 ---@field private files table<string, connectors.file.lane> the same, by device and inode
 ---@field private retired table<integer, connectors.file.lane> a queue of the lanes with `is_known`, the oldest first
 ---@field private first integer
@@ -40,6 +43,17 @@ local function put(self, lane)
   local other <const> = self.files[key_of(lane)]
   self.free[lane.part] = lane
   if not other or other.position.turn < lane.position.turn then self.files[key_of(lane)] = lane end
+end
+
+-- The horizon starts at the time of the first run. Positions of earlier versions do not store it.
+local function find_horizon(lanes)
+  local stored, changed
+  for _, lane in pairs(lanes) do
+    local position <const> = lane.position
+    if position.horizon then stored = math.max(stored or 0, position.horizon) end
+    changed = math.max(changed or 0, position.changed)
+  end
+  return stored or changed or loop.wall_ms() / 1000 - CLOCK_LAG
 end
 
 --- The lanes that there were when the source ended last.
@@ -65,6 +79,7 @@ function M.new(positions, stops)
     self.settled[part] = positions[part]
     self.count = math.max(self.count, math.tointeger(tonumber(part)) or 0)
   end
+  self.horizon = find_horizon(self.free)
   return self
 end
 
@@ -113,6 +128,7 @@ local function take_oldest(self)
     self.retired[self.first], self.first = nil, self.first + 1
     if is_free then
       self:take(lane)
+      self.horizon = math.max(self.horizon, math.min(lane.position.changed or 0, loop.wall_ms() / 1000))
       return lane
     end
   end

@@ -5,6 +5,8 @@ local M <const> = {}
 local COMPRESSED <const> = { gz = true, zst = true, xz = true, bz2 = true }
 local STAMP <const> = "^[-._]%d[%dTZ:._-]*$" -- a number or a date, with its separator
 
+local function count_digits(text) return select(2, text:gsub("%d", "")) end
+
 --- Returns a name or a path without the extension of a compressed file.
 ---@param name string
 ---@return string
@@ -37,10 +39,11 @@ end
 
 --- How strongly a name suggests that the file is a generation of a log. For app.log:
 ---
----     generation   app.log.1, app.log-20261224.gz, app-20261224.log, app.log.gz
+---     generation   app.log.1, app.log-20261224.gz, app.log20261224, app-20261224.log, app.log.gz
 ---     numbered     app.1.log, app-2.log: made by some rotations, but also by other instances of a program
+---     stamped      app.log.1.old, app.log-web1-20261224: made by some rotations, but also by people and other tools
 ---     renamed      app.log.old, app.log.tmp
----@alias connectors.file.relation "generation"|"numbered"|"renamed"
+---@alias connectors.file.relation "generation"|"numbered"|"stamped"|"renamed"
 
 --- Returns the names that a file may have had before it was rotated, the longest first, and its relation to each.
 ---@param name string
@@ -56,7 +59,7 @@ function M.originals(name)
   local stem <const>, extension = plain:match "^(.+)(%.%a%w*)$"
   for at in (stem or ""):gmatch "()[-._]?%d" do
     local stamp <const> = stem:sub(at)
-    local is_date <const> = select(2, stamp:gsub("%d", "")) >= 8
+    local is_date <const> = count_digits(stamp) >= 8
     if at > 1 and (stamp:find(STAMP) or is_date and stamp:find "^%d[%dTZ:._-]*$") then
       local relation <const> = is_date and "generation" or "numbered"
       add(stem:sub(1, at - 1) .. extension, relation)
@@ -65,7 +68,18 @@ function M.originals(name)
   end
   for at in plain:gmatch "()[-._~]" do
     local suffix <const> = plain:sub(at --[[@as integer]])
-    if at > 1 then add(plain:sub(1, at - 1), suffix:find(STAMP) and "generation" or "renamed") end
+    local is_stamped <const> = suffix:find "%d" and not suffix:find "%.tmp$"
+    if at > 1 then
+      add(plain:sub(1, at - 1), suffix:find(STAMP) and "generation" or is_stamped and "stamped" or "renamed")
+    end
+  end
+  for before, at in plain:gmatch "(%w)()" do -- A date format need not start with a separator.
+    local stamp <const> = plain:match("^%d[%dTZ:._-]*$", at)
+    if stamp and count_digits(stamp) >= (before:find "%a" and 6 or 8) then add(plain:sub(1, at - 1), "generation") end
+  end
+  for at in (stem or ""):gmatch "()[-._]%a" do -- A date format with text, before the extension.
+    local is_dated <const> = at > 1 and stem:find("%d%d%d%d[-._]?%d%d[-._]?%d%d", at --[[@as integer]])
+    if is_dated then add(stem:sub(1, at - 1) .. extension, "stamped") end
   end
   table.sort(found, function(a, b) return #a > #b or #a == #b and a < b end)
   return found, relations
@@ -76,6 +90,15 @@ end
 ---@param original string
 ---@return connectors.file.relation?
 function M.relation(name, original) return select(2, M.originals(name))[original] end
+
+--- Returns whether a name is like app-2.log. Another instance of a program may write such a file. A rotation may
+--- rename a log to it, but does not copy a log to it.
+---@param name string
+---@param original string
+---@return boolean
+function M.may_be_instance(name, original)
+  return M.relation(name, original) == "numbered" and not name:find "%.%d+%."
+end
 
 --- Returns the log of a name such as app.log.1 or syslog.2.gz, which is a generation even if that log does not exist.
 ---@param name string

@@ -279,6 +279,12 @@ local function step(self, tail)
   return on_error(self, tail, message)
 end
 
+local function position_of(self, tail)
+  local position <const> = tail:position()
+  position.horizon = self.known.lanes.horizon
+  return position
+end
+
 function M.at_hand(self)
   notice(self, self.watch:take())
   for tail in self.known.first, self.known do
@@ -286,7 +292,7 @@ function M.at_hand(self)
     if message then return nil, message, code end
     if batch then
       tail.is_unsaved = false
-      return batch, tail.part, tail:position()
+      return batch, tail.part, position_of(self, tail)
     end
   end
 end
@@ -310,7 +316,7 @@ function M.since(options, context, time_ms)
   if not self then return nil, message, code end
   local positions = {}
   for _, tail in pairs(self.known.tails) do
-    if tail.changed * 1000 < time_ms then positions[tail.part] = tail:position() end
+    if tail.changed * 1000 < time_ms then positions[tail.part] = position_of(self, tail) end
   end
   M.close(self)
   return positions

@@ -14,6 +14,9 @@ local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
+--- The number of files that all sources of this Lua state have open.
+M.open_count = 0
+
 local WINDOW <const> = identity.WINDOW
 local PIECE <const> = 1 << 20
 local LONG_HEAD <const> = 4096 -- bytes that are kept of a line that is too long
@@ -137,7 +140,7 @@ local function open(self)
     file.close(descriptor)
     return nil, self.file .. " was replaced", "ENOTFOUND"
   end
-  self.descriptor = descriptor
+  self.descriptor, M.open_count = descriptor, M.open_count + 1
   return true
 end
 
@@ -165,7 +168,10 @@ function Tail:open()
 end
 
 function Tail:close()
-  if self.descriptor then file.close(self.descriptor) end
+  if self.descriptor then
+    file.close(self.descriptor)
+    M.open_count = M.open_count - 1
+  end
   self.descriptor, self.parser = nil, nil
 end
 

@@ -3,17 +3,30 @@
 -- The generations of one log form a chain. Each stays out of the queue until its predecessor has been read as far as it
 -- reached when the chain was made, so that older lines arrive first.
 
+local file <const> = require "mycorrizal.io.file"
 local identity <const> = require "connectors.file.identity"
 local positions <const> = require "connectors.file.position_slots"
+local open_files <const> = require "connectors.file.tail"
 
 local M <const> = {}
 
-local OPEN_MAX <const> = 256 -- files; open ones stay readable when they are deleted
+local FEW <const> = 256 -- files; a source with no more than these leaves them all open, each with its parser
+
+-- An open file stays readable when it is deleted, so the sources may use half of the process's file descriptors.
+local function find_open_max()
+  local descriptor <const> = file.open("/proc/self/limits", "r")
+  if not descriptor then return FEW end
+  local limits <const> = file.read(descriptor, 4096, 0) or ""
+  file.close(descriptor)
+  return (tonumber(limits:match "Max open files +(%d+)") or 2 * FEW) // 2
+end
 
 ---@class connectors.file.known
 ---@field tails table<string, connectors.file.tail> by device and inode
 ---@field count integer
 ---@field lanes connectors.file.lanes
+---@field private open_max integer
+---@field private log fun(level: string, sentence: string)? for the warning about that limit, until it has been logged
 ---@field private stops table<string, connectors.file.position[]>
 ---@field private parts table<string, connectors.file.tail>
 ---@field private paths table<string, connectors.file.tail>
@@ -29,7 +42,8 @@ Known.__index = Known
 function M.new(context)
   return setmetatable({
     tails = {}, count = 0, lanes = positions.new(context.positions, context.stops), stops = context.stops, parts = {},
-    paths = {}, queue = {}, front = 1, back = 0,
+    paths = {}, queue = {}, front = 1, back = 0, open_max = find_open_max(),
+    log = not context.once and context.log or nil,
   }, Known)
 end
 
@@ -41,21 +55,32 @@ end
 --- Records where a file is now.
 ---@param tail connectors.file.tail
 ---@param path string
----@param file string
-function Known:move(tail, path, file)
-  if file ~= tail.file or path ~= tail.path then
+---@param real string
+function Known:move(tail, path, real)
+  if real ~= tail.file or path ~= tail.path then
     strike(self, tail)
-    tail.path, tail.file, tail.is_unsaved = path, file, true
+    tail.path, tail.file, tail.is_unsaved = path, real, true
     self:touch(tail)
   end
-  self.paths[file] = tail
+  self.paths[real] = tail
   if not tail.is_away then self.paths[path] = tail end
+end
+
+local function is_crowded(self)
+  if self.count <= FEW or open_files.open_count < self.open_max then return false end
+  if self.log then
+    self.log("warn", ("the source can hold only %d files open, so it loses the last lines of any other file that is "
+      .. "deleted before they are read. Raise the limit on open files (ulimit -n, or LimitNOFILE in systemd) to twice "
+      .. "the number of files"):format(self.open_max))
+    self.log = nil
+  end
+  return true
 end
 
 --- Closes a file that has no new records, if there are too many files to leave open.
 ---@param tail connectors.file.tail
 function Known:rest(tail)
-  if self.count > OPEN_MAX or tail.is_read then tail:close() end
+  if tail.is_read or is_crowded(self) then tail:close() elseif self.count > FEW then tail.parser = nil end
 end
 
 local function enter(self, tail)
@@ -63,7 +88,7 @@ local function enter(self, tail)
   self:move(tail, tail.path, tail.file)
   self:touch(tail)
   -- The source opens the file again when it reads it, and reports an error then.
-  if self.count > OPEN_MAX or tail.is_packed then tail:close() elseif not tail.is_read then tail:open() end
+  if tail.is_packed or is_crowded(self) then tail:close() elseif not tail.is_read then tail:open() end
 end
 
 --- Adds a file that has no position yet.

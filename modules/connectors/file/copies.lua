@@ -1,0 +1,96 @@
+-- Recognises the copies that rotation makes of a log.
+
+local identity <const> = require "connectors.file.identity"
+local names <const> = require "connectors.file.rotated_names"
+
+local M <const> = {}
+
+local WINDOW <const>, BLOCK <const> = identity.WINDOW, identity.BLOCK
+
+-- Returns the length of `copy` if `original` begins with all of it.
+local function copied_length(copy, original, is_twin)
+  if not copy:open() or not original:open() then return nil end
+  if not copy.is_packed and not original.is_packed and copy.size > original.size then return nil end
+  local length = 0
+  repeat
+    local bytes <const> = copy:bytes(BLOCK, length)
+    if not bytes or bytes ~= "" and bytes ~= original:bytes(#bytes, length) then return nil end
+    length = length + #bytes
+  until #bytes < BLOCK or is_twin or not copy.is_packed
+  if copy.is_packed then return length end
+  return copy:window(copy.size) == original:window(copy.size) and copy.size or nil
+end
+
+-- A generation that was renamed is older than the current file, whereas a copy is younger.
+local function may_be_copy(copy, original)
+  if not copy.born or not original.born then return true end
+  return copy.born >= original.born and copy.changed >= original.born
+end
+
+--- Returns whether a log was modified after it was copied, but is no longer than the copy. Such a log was truncated,
+--- and has then received the same lines again.
+---@param copy connectors.file.tail
+---@param log connectors.file.tail
+---@param length integer of the copy's content
+---@return boolean
+function M.is_refilled(copy, log, length)
+  local slack <const> = copy.changed % 1 == 0 and 1 or 0 -- Some compressors round the modification time down.
+  return not log.is_packed and log.size == length and identity.is_earlier(copy.changed + slack, log.changed)
+    and log.descriptor ~= nil and not log:has_changed()
+end
+
+-- A log that is longer than its copy may also have been refilled, if its content is short or repetitive.
+local function may_be_refilled(log, length)
+  if log.size <= length then return false end
+  local first_line <const> = (log:bytes(WINDOW, 0) or ""):match "^[^\n]*\n"
+  return length < WINDOW or first_line ~= nil and log:bytes(#first_line, length) == first_line
+end
+
+-- Returns whether `tail`, whose content is the beginning of the current file, is a copy of that file.
+local function confirm(finder, family, tail, log, length)
+  local is_recent <const> = not identity.is_earlier(tail.changed, log.floor or math.huge)
+  if M.is_refilled(tail, log, length) then
+    if is_recent then
+      family.refilled[tail] = true
+      finder:warn(tail, ("%s has the same content as %s, but was modified later. The source assumes that the log was "
+        .. "truncated and written again. If it was only touched, its lines are repeated"):format(log.file, tail.file))
+    end
+    return false
+  end
+  if not tail.is_away and names.relation(names.base(tail.file), family.name) == "numbered" then
+    finder:warn(tail, ("%s is not read, because it is identical to the beginning of %s and is named like a rotated "
+      .. "copy. If it is a separate log, read it with a separate source"):format(tail.file, log.file))
+  elseif is_recent and may_be_refilled(log, length) then
+    finder:warn(tail, ("%s begins with the %d bytes of %s, so the source reads them only once. If the log was "
+      .. "truncated and the same lines were written again, these lines are missing. To avoid this, rotate the log by "
+      .. "renaming it"):format(log.file, length, tail.file))
+  end
+  return true
+end
+
+--- Returns the file that `tail` duplicates.
+---@param finder connectors.file.finder
+---@param family connectors.file.family
+---@param tail connectors.file.tail
+---@param files table<string, connectors.file.tail> the files of the family, by path
+---@param sources connectors.file.tail[] the files that rotation may copy
+---@return connectors.file.tail? original
+---@return integer? length of the copy, if all of that content has been read in the original
+function M.find_original(finder, family, tail, files, sources)
+  if tail.file == family.origin then return nil end
+  local name <const> = names.base(tail.file)
+  local twin <const> = names.plain(tail.file) ~= tail.file and files[names.plain(tail.file)]
+  if twin and copied_length(tail, twin, true) then return twin end
+  if names.may_be_instance(name, family.name) and names.plain(name) == name then return nil end
+  for _, source in ipairs(sources) do
+    if source ~= tail and may_be_copy(tail, source)
+      and names.may_become(names.base(source.file), name, family.name) then
+      local length <const> = copied_length(tail, source)
+      if length and (source.file ~= family.origin or confirm(finder, family, tail, source, length)) then
+        return source, length <= source.offset and length or nil
+      end
+    end
+  end
+end
+
+return M

@@ -1,0 +1,142 @@
+-- Catches: lines that are silently lost or repeated when names and content say little about where a file came from.
+
+local helper = require "spec.support.helper"
+local log_files = require "spec.support.logs"
+local logrotate = require "spec.support.logrotate"
+
+local lines, numbers = log_files.lines, log_files.numbers
+
+describe("the file source", function()
+  local logs
+
+  before_each(function()
+    logs = log_files.new()
+    logs:run "mkdir -m 755 logs logs/old"
+  end)
+  after_each(function() logs:close() end)
+
+  local function rotate(mode) logrotate.rotate(logs.folder, mode) end
+
+  local function warnings(reader)
+    local found <const> = {}
+    for _, sentence in ipairs(reader.said) do found[#found + 1] = sentence:match "^warn: (.*)" end
+    return table.concat(found, "\n")
+  end
+
+  for _, mode in ipairs { "create", "olddir and compress", "copytruncate" } do
+    it("reads the generations of a log that was created after its first run, with " .. mode, function()
+      logs:append("logs/other.log", lines(1, 1))
+      logs:append("logs/app.log.7", lines(90, 90))
+      logs:age "logs/app.log.7"
+      local reader <const> = logs:reader("logs/*.log"):once()
+      for n = 2, 3 do
+        logs:append("logs/app.log", lines(n, n))
+        rotate(mode)
+      end
+      logs:append("logs/app.log", lines(4, 4))
+      assert.same(numbers(1, 4), reader:once():once():field "n")
+      assert.equal("", warnings(reader))
+    end)
+  end
+
+  it("reports the rotated files that it leaves out on its first run", function()
+    logs:append("app.log.1", lines(1, 1))
+    logs:append("app.log", lines(2, 2))
+    local reader <const> = logs:reader("app.log"):once()
+    assert.same({ 2 }, reader:field "n")
+    assert.matches("app.log.1 are not read", warnings(reader), 1, true)
+  end)
+
+  for _, mode in ipairs { "dateformat without a separator", "dateformat with text", "addextension" } do
+    for _, pattern in ipairs { "logs/app.log", "logs/app.log*" } do
+      it(("reads all generations of %s with %s"):format(pattern, mode), function()
+        logs:append("logs/app.log", lines(1, 1))
+        local reader <const> = logs:reader(pattern):once()
+        for n = 2, 3 do
+          logs:append("logs/app.log", lines(n, n))
+          rotate(mode)
+        end
+        logs:append("logs/app.log", lines(4, 4))
+        assert.same(numbers(1, 4), reader:once():once():field "n")
+        assert.equal("", warnings(reader))
+      end)
+    end
+  end
+
+  it("reports a file that only its name suggests to be a generation", function()
+    logs:empty "logs/app.log"
+    local reader <const> = logs:reader("logs/app.log"):once()
+    logrotate.tick(logs.folder)
+    logs:append("logs/app.log", lines(1, 1))
+    rotate "addextension"
+    assert.matches("app.log.1.old.gz is not read", warnings(reader:once()), 1, true)
+  end)
+
+  for _, form in ipairs { "logs/app-202612%02d.log", "logs/%d/app.log" } do
+    it("reads the files that a link led to while it was stopped, named " .. form, function()
+      local function write(day)
+        logs:run("mkdir -p " .. form:format(day):match "^(.*)/")
+        logs:append(form:format(day), lines(day, day))
+        logs:run(("ln -sfn %s current"):format(form:format(day)))
+        logrotate.tick(logs.folder)
+      end
+      write(7)
+      write(8)
+      local reader <const> = logs:reader("current"):once()
+      for day = 9, 11 do write(day) end
+      logs:run("gzip " .. form:format(9))
+      reader:open():until_count(2):close()
+      assert.same(numbers(8, 11), reader:once():once():field "n")
+    end)
+  end
+
+  it("reports a link that moved to an unrelated name while it was stopped", function()
+    logs:append("monday.log", lines(1, 1))
+    logs:append("friday.log", lines(2, 2))
+    logs:run "ln -s monday.log current"
+    local reader <const> = logs:reader("current"):once()
+    logs:run "ln -sfn friday.log current"
+    assert.matches("If it led to other files", warnings(reader:once()))
+  end)
+
+  for _, mode in ipairs { "copytruncate", "copytruncate and compress", "copytruncate and delaycompress" } do
+    it("reads the same line again after each " .. mode, function()
+      logs:append("logs/app.log", lines(1, 1))
+      local reader <const> = logs:reader("logs/app.log"):once()
+      for count = 2, 4 do
+        rotate(mode)
+        logs:append("logs/app.log", lines(1, 1))
+        assert.equal(count, #reader:once():once().rows)
+      end
+    end)
+  end
+
+  it("reports that it cannot tell a copied log from one that was truncated and refilled", function()
+    logs:append("logs/app.log", lines(1, 1))
+    local reader <const> = logs:reader("logs/app.log"):once()
+    rotate "copytruncate"
+    logs:append("logs/app.log", lines(1, 1):rep(2))
+    assert.matches("these lines are missing", warnings(reader:once()))
+  end)
+
+  it("reads numbered logs that have the same content", function()
+    for _, name in ipairs { "node.log", "node-1.log", "node-2.log" } do logs:append(name, lines(1, 1)) end
+    local reader <const> = logs:reader("*.log"):once():once()
+    assert.equal(3, #reader.rows)
+    logs:run "rm node-1.log"
+    logs:append("node-3.log", lines(1, 1))
+    assert.equal(4, #reader:once().rows)
+    logs:append("node.4.log", lines(1, 1))
+    assert.matches("node.4.log is not read", warnings(reader:once()), 1, true)
+  end)
+
+  it("reads the last lines of deleted files when it follows many files", function()
+    for n = 1, 300 do logs:append(("logs/%d.log"):format(n), lines(n, n)) end
+    local reader <const> = logs:reader("logs/*.log"):open()
+    helper.wait_until("the first lines", 60, function() return #reader:at_hand(1000).rows == 300 end)
+    for n = 1, 300 do logs:append(("logs/%d.log"):format(n), lines(n, n)) end
+    logs:run "rm logs/*.log"
+    helper.wait_until("the last lines", 60, function() return #reader:at_hand(1000).rows == 600 end)
+    reader:close()
+  end)
+end)

@@ -3,10 +3,12 @@
 local M <const> = {}
 
 local DIGITS_MAX <const> = 18 -- that a whole number always holds
+local WHOLE_MAX <const>, SCALE_MAX <const> = 309, 400 -- Digits before and after the point. Every float fits.
+local CHUNK <const>, CHUNK_BASE <const> = 18, 1000000000000000000 -- Long numbers are added 18 digits at a time.
 
 --- An exact decimal number.
 ---@class myco.decimal
----@field [1] integer All digits of the number, without the decimal point.
+---@field [1] integer|string All digits of the number, without the decimal point. A long number has a string.
 ---@field [2] integer Number of digits after the decimal point.
 
 M.ZERO = { 0, 0 } ---@type myco.decimal
@@ -19,6 +21,12 @@ local function split(digits)
   return sign, whole, part, power or "0"
 end
 
+-- `digits` has no leading zeros.
+local function make(sign, digits, scale)
+  if digits == "" then return M.ZERO end
+  return { #digits > DIGITS_MAX and sign .. digits or math.tointeger(tonumber(sign .. digits)), scale }
+end
+
 --- nil: it is no number, or has more digits than are held.
 ---@param digits string "-12.50", "3e2"
 ---@return myco.decimal?
@@ -29,42 +37,66 @@ function M.read(digits)
   if not all then return M.ZERO end
   local shift = math.tointeger(tonumber(power))
   if not shift then return nil end
+  if shift > #digits + WHOLE_MAX or shift < -#digits - SCALE_MAX then return nil end
   local scale = #part - #zeros - shift
-  if scale < 0 and scale >= -DIGITS_MAX then all, scale = all .. ("0"):rep(-scale), 0 end
-  if #all > DIGITS_MAX or scale > DIGITS_MAX or scale < 0 then return nil end
-  return { math.tointeger(tonumber(sign == "-" and "-" .. all or all)), scale }
+  if #all - scale > WHOLE_MAX or scale > SCALE_MAX then return nil end
+  return make(sign == "-" and "-" or "", all .. ("0"):rep(-scale), math.max(scale, 0))
 end
 
 -- With more digits behind the point; nil: there is no room.
 local function widen(number, scale)
+  if type(number[1]) == "string" or scale - number[2] > DIGITS_MAX then return nil end
   local factor = math.tointeger(10 ^ (scale - number[2]))
   local wide = number[1] * factor
   return wide // factor == number[1] and math.abs(number[1]) < math.maxinteger // factor and wide or nil
 end
 
---- nil: it has more digits than are held.
+-- Returns the sign, and the digits that the number has at this scale.
+local function spell(number, scale)
+  local sign, digits = tostring(number[1]):match "^(-?)(.*)"
+  return sign, digits .. ("0"):rep(scale - number[2])
+end
+
+local function add_long(a, b, scale)
+  local sign, first = spell(a, scale)
+  local other_sign, second = spell(b, scale)
+  local direction <const> = sign == other_sign and 1 or -1
+  local count <const> = math.max(#first, #second) // CHUNK + 1
+  first, second = ("0"):rep(count * CHUNK - #first) .. first, ("0"):rep(count * CHUNK - #second) .. second
+  if first < second then first, second, sign = second, first, other_sign end
+  local chunks, carry = {}, 0
+  for i = count, 1, -1 do
+    local from, to = (i - 1) * CHUNK + 1, i * CHUNK
+    local sum = tonumber(first:sub(from, to), 10) + direction * tonumber(second:sub(from, to), 10) + carry
+    chunks[i], carry = ("%018d"):format(sum % CHUNK_BASE), sum // CHUNK_BASE
+  end
+  return make(sign, table.concat(chunks):match "^0*(.*)", scale)
+end
+
+--- Returns the exact sum.
 ---@param a myco.decimal
 ---@param b myco.decimal
----@return myco.decimal?
+---@return myco.decimal
 function M.add(a, b)
   local scale = math.max(a[2], b[2])
   local first, second = widen(a, scale), widen(b, scale)
-  if not first or not second then return nil end
+  if not first or not second then return add_long(a, b, scale) end
   local sum = first + second
-  if (first < 0) == (second < 0) and (sum < 0) ~= (first < 0) then return nil end
+  if (first < 0) == (second < 0) and (sum < 0) ~= (first < 0) then return add_long(a, b, scale) end
   return { sum, scale }
 end
 
 ---@param number myco.decimal
 ---@return string
 function M.text(number)
-  local digits, scale = ("%d"):format(math.abs(number[1])), number[2]
+  local scale <const> = number[2]
+  local sign, digits = spell(number, scale)
   if scale > 0 then
     digits = ("0"):rep(scale + 1 - #digits) .. digits
     digits = digits:sub(1, -scale - 1) .. "." .. digits:sub(-scale)
     digits = digits:gsub("%.?0+$", "")
   end
-  return (number[1] < 0 and "-" or "") .. digits
+  return sign .. digits
 end
 
 return M

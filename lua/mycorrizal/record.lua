@@ -35,6 +35,17 @@ function record.quote(engine, text) end
 ---@return string
 function record.input(batch) end
 
+--- Returns valid JSON in a form that is the same for equal values, such as `1` and `1.0`.
+---@param json string
+---@return string
+function record.canonical(json) end
+
+--- Compares two JSON values as `min` and `max` of `aggregate` do. The result is negative if `a` is less than `b`.
+---@param a string
+---@param b string
+---@return integer
+function record.compare(a, b) end
+
 --- A compiled regular expression.
 ---@class myco.record.regex
 local regex = {}
@@ -364,7 +375,7 @@ function batch:column(field, as_json) end
 --- that has an unusual value or arrived too late, and leaves that record and all later ones to the caller.
 ---@param plan table `by` lists the fields to group by. `measures` lists tables with `reduce` (count, sum, min, max,
 --- first or last) and `of` (a field). `time`, `now_ms`, `every_ms` and `closed_ms` define the time windows.
----@return table[] groups Each has `start_ms`, `by` (JSON values separated by NUL bytes), and one result per measure.
+---@return table[] groups Each has `start_ms`, `by` (NUL-separated canonical JSON), and one result per measure.
 ---@return integer high_ms The latest time of a summarized record.
 ---@return integer? rest The first row that was not summarized.
 function batch:summarize(plan) end

@@ -7,6 +7,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "record/canonical.h"
 #include "record/field_ref.h"
 #include "record/option.h"
 #include "record/origin.h"
@@ -70,7 +71,7 @@ static void remember(struct deduplicate *step, struct memory fresh)
 static void add_value(struct rec_batch *batch, struct rec_cell value, struct memory *sum)
 {
     bool null = rec_is_null(value);
-    value = rec_cell_as_text(batch, value);
+    value = rec_canonical_text(batch, value);
     struct myco_slice text = null ? myco_str("") : rec_cell_text(batch, value);
     sum->hash = myco_hash_mix(myco_hash_mix(sum->hash, null), myco_hash(text.data, text.size));
     sum->check = myco_crc32c(sum->check, text.data, text.size) + null;

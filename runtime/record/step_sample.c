@@ -2,6 +2,7 @@
  * chosen as before. */
 #include "base/hash.h"
 #include "base/mem.h"
+#include "record/canonical.h"
 #include "record/field_ref.h"
 #include "record/option.h"
 #include "record/origin.h"
@@ -19,7 +20,7 @@ static bool is_kept(struct sample *sample, struct rec_batch *batch, struct rec_r
 {
     uint64_t hash = rec_origin(batch, row, 0);
     if (sample->by) {
-        struct rec_cell value = rec_cell_as_text(batch, rec_ref_value(&sample->ref, batch, row));
+        struct rec_cell value = rec_canonical_text(batch, rec_ref_value(&sample->ref, batch, row));
         struct myco_slice text = rec_cell_text(batch, value);
         hash = myco_hash(text.data, rec_is_null(value) ? 0 : text.size);
     }

@@ -3,11 +3,13 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "record/canonical.h"
 #include "record/datetime.h"
 #include "record/value.h"
 #include "record/writer.h"
 
 enum { DATE_SIZE = 10, SECONDS_COLON_AT = 16, MS_PER_SECOND = 1000, NS_PER_MS = 1000000 };
+enum { WIDE_EXPONENT_MAX = 60 };
 
 static bool is_absent(struct rec_cell value)
 {
@@ -29,7 +31,7 @@ static bool read_number(
            (unsigned)(((const char *)text.data)[text.size - 1] - '0') <= 9;
 }
 
-/* Whether a value sorts by its bytes: it needs no escapes, and no notation reads it as a number. */
+/* Whether a value sorts as text or as a time: it needs no escapes, and no notation reads it as a number. */
 static bool sorts_as_text(const struct rec_batch *batch, struct rec_cell value)
 {
     if (!is_text(value)) return false;
@@ -41,18 +43,41 @@ static bool sorts_as_text(const struct rec_batch *batch, struct rec_cell value)
     return false;
 }
 
-static int compare_text(struct myco_slice a, struct myco_slice b)
-{
-    int order = memcmp(a.data, b.data, a.size < b.size ? a.size : b.size);
-    return order ? order : (a.size > b.size) - (a.size < b.size);
-}
-
+/* Changes nothing if it returns false. */
 static bool add_to_sum(struct rec_small *sum, const struct rec_batch *batch, struct rec_cell value)
 {
-    struct rec_small number;
-    return read_number(batch, value, &number) && rec_small_widen(&number, sum->places) &&
-           rec_small_widen(sum, number.places) &&
-           !__builtin_add_overflow(sum->digits, number.digits, &sum->digits);
+    struct rec_small number, total = *sum;
+    if (!read_number(batch, value, &number) || !rec_small_widen(&number, total.places) ||
+        !rec_small_widen(&total, number.places) ||
+        __builtin_add_overflow(total.digits, number.digits, &total.digits))
+        return false;
+    *sum = total;
+    return true;
+}
+
+struct rec_number rec_wide_sum(const struct rec_summary *summary, const struct rec_partial *partial)
+{
+    struct rec_number sum = {0};
+    if (partial->wide)
+        memcpy(&sum, summary->wide_sums.data + (partial->wide - 1) * sizeof sum, sizeof sum);
+    return sum;
+}
+
+/* Appends the new sum, so that the old one stays valid if another measure rejects the row. */
+static __attribute__((noinline)) bool add_to_wide_sum(struct rec_summary *summary,
+    struct rec_partial *partial, const struct rec_batch *batch, struct rec_cell value)
+{
+    struct rec_number number, sum;
+    if (value.type != REC_INTEGER && value.type != REC_DECIMAL && !rec_is_plain_text(&value))
+        return false;
+    struct myco_slice text = rec_cell_text(batch, value);
+    if (!rec_is_number(text) || !rec_number_read(&number, text) ||
+        number.exponent > WIDE_EXPONENT_MAX || number.exponent < -WIDE_EXPONENT_MAX ||
+        rec_number_calculate(&sum, '+', rec_wide_sum(summary, partial), number))
+        return false;
+    myco_buf_bytes(&summary->wide_sums, &sum, sizeof sum);
+    partial->wide = (uint32_t)(summary->wide_sums.size / sizeof sum);
+    return !summary->wide_sums.failed;
 }
 
 /* Of equal values the later one is kept. */
@@ -66,22 +91,25 @@ static bool keep_extreme(
     if (partial->count) {
         if (is_number != partial->is_number) return false;
         if (!is_number)
-            order = compare_text(rec_cell_text(batch, value), rec_cell_text(batch, partial->cell));
+            order =
+                rec_compare_texts(rec_cell_text(batch, value), rec_cell_text(batch, partial->cell));
         else if (!rec_small_compare(number, partial->number, &order))
             return false;
     }
     if (is_min ? order <= 0 : order >= 0)
-        *partial = (struct rec_partial){partial->count, is_number, number, value};
+        *partial = (struct rec_partial){partial->count, is_number, number, {value}};
     return true;
 }
 
-static bool update(struct rec_partial *partial, const struct rec_measure *measure,
-    struct rec_batch *batch, struct rec_row *row)
+static bool update(struct rec_summary *summary, struct rec_partial *partial,
+    const struct rec_measure *measure, struct rec_batch *batch, struct rec_row *row)
 {
     struct rec_cell value = measure->of ? rec_ref_value(measure->of, batch, row) : rec_truth(true);
     enum rec_function function = measure->function;
     if (is_absent(value)) return true;
-    if (function == REC_SUM && !add_to_sum(&partial->number, batch, value)) return false;
+    if (function == REC_SUM && !add_to_sum(&partial->number, batch, value) &&
+        !add_to_wide_sum(summary, partial, batch, value))
+        return false;
     if ((function == REC_MIN || function == REC_MAX) &&
         !keep_extreme(partial, batch, value, function == REC_MIN))
         return false;
@@ -104,15 +132,32 @@ static bool read_time(const struct rec_batch *batch, struct rec_cell value, int6
     return true;
 }
 
-/* Appends the row's key to `keys`. */
-static bool write_key(struct rec_summary *summary, struct rec_batch *batch, struct rec_row *row)
+/* Appends the row's grouping values as the row wrote them. Returns whether they are canonical. */
+static bool write_values(struct rec_summary *summary, struct rec_batch *batch, struct rec_row *row)
 {
+    bool is_canonical = true;
     for (size_t i = 0; i < summary->by_count; i++) {
         struct rec_cell value = rec_ref_value(&summary->by[i], batch, row);
         if (i) myco_buf_u8(&summary->keys, 0);
+        is_canonical &= rec_is_canonical(batch, value);
         rec_write_json_value(&summary->keys, batch, &value);
     }
-    return myco_buf_reserve(&summary->keys, 1) && !summary->keys.failed;
+    return is_canonical;
+}
+
+/* Makes the key at the end of `keys` canonical. Leaves the original in `scratch`, and returns its size. */
+static __attribute__((noinline)) size_t rewrite_key(struct rec_summary *summary, size_t key_at)
+{
+    struct myco_buf *keys = &summary->keys, *written = &summary->scratch;
+    if (keys->failed) return 0;
+    myco_buf_clear(written);
+    myco_buf_bytes(written, keys->data + key_at, keys->size - key_at);
+    keys->size = key_at;
+    if (written->failed)
+        keys->failed = true;
+    else
+        rec_canonical_json(keys, myco_buf_as_slice(written));
+    return written->size;
 }
 
 /* Finds the group whose key is the end of `keys`. If there is none, `*slot` is free for it. */
@@ -139,20 +184,23 @@ static bool add_row(struct rec_summary *summary, struct rec_batch *batch, struct
         return false;
     if (every_ms > 0) {
         start_ms = time_ms - time_ms % every_ms;
-        if (time_ms < 0 || start_ms + every_ms <= summary->closed_ms) return false;
+        if (start_ms > time_ms) start_ms -= every_ms;
+        if (start_ms + every_ms <= summary->closed_ms) return false;
     }
-    if (!write_key(summary, batch, row)) return false;
+    size_t written_size = write_values(summary, batch, row) ? 0 : rewrite_key(summary, key_at);
+    if (!myco_buf_reserve(&summary->keys, written_size + 1) || summary->keys.failed) return false;
     struct rec_group *group = find_group(summary, start_ms, key_at, &slot);
     for (size_t i = 0; i < summary->measure_count; i++) {
         summary->updated[i] = group ? group->partials[i] : (struct rec_partial){0};
-        if (!update(&summary->updated[i], &summary->measures[i], batch, row)) return false;
+        if (!update(summary, &summary->updated[i], &summary->measures[i], batch, row)) return false;
     }
     if (group) {
         summary->keys.size = key_at;
     } else {
         group = myco_try_alloc(sizeof *group + size);
         if (!group) return false;
-        *group = (struct rec_group){start_ms, key_at, summary->keys.size - key_at};
+        *group = (struct rec_group){start_ms, key_at, summary->keys.size - key_at, written_size};
+        if (written_size) myco_buf_bytes(&summary->keys, summary->scratch.data, written_size);
         myco_map_put(&summary->groups, slot, group);
     }
     memcpy(group->partials, summary->updated, size);
@@ -163,6 +211,7 @@ static bool add_row(struct rec_summary *summary, struct rec_batch *batch, struct
 uint32_t rec_summarize(struct rec_summary *summary, struct rec_batch *batch)
 {
     uint32_t index = 0;
+    summary->high_ms = INT64_MIN;
     summary->updated = myco_alloc((summary->measure_count + 1) * sizeof *summary->updated);
     while (index < batch->row_count &&
            (batch->rows[index].flags || add_row(summary, batch, &batch->rows[index])))
@@ -175,6 +224,8 @@ void rec_summary_free(struct rec_summary *summary)
     MYCO_MAP_EACH (struct rec_group, group, &summary->groups) myco_free(group);
     myco_map_free(&summary->groups);
     myco_buf_free(&summary->keys);
+    myco_buf_free(&summary->scratch);
+    myco_buf_free(&summary->wide_sums);
     myco_free(summary->updated);
     summary->updated = NULL;
 }

@@ -2,7 +2,7 @@
  * merges into its windows.
  *
  * It handles ordinary rows only. It stops before the first row that has a late or invalid time, an
- * unusual number or an overflowing sum, and the caller adds the remaining rows one by one. */
+ * unusual number or a sum of over 38 digits, and the caller adds the remaining rows one by one. */
 #ifndef MYCO_RECORD_SUMMARY_H
 #define MYCO_RECORD_SUMMARY_H
 
@@ -22,12 +22,17 @@ struct rec_partial {
     uint32_t count;          /* Rows that had a value. */
     bool is_number;          /* Whether a minimum or maximum is compared as a number. */
     struct rec_small number; /* The sum, or the value of `cell`. */
-    struct rec_cell cell;    /* The selected value. */
+    union {
+        struct rec_cell cell; /* The selected value. */
+        uint32_t wide;        /* The position in `wide_sums`, from 1, of the rest of a sum; or 0. */
+    };
 };
 
 struct rec_group {
     int64_t start_ms;
-    size_t key_at, key_size; /* In `keys`: the grouping values as JSON, separated by NUL bytes. */
+    size_t key_at,
+        key_size;        /* In `keys`: the grouping values as canonical JSON, separated by NUL. */
+    size_t written_size; /* The same values as the first row wrote them follow, unless this is 0. */
     struct rec_partial partials[];
 };
 
@@ -40,13 +45,17 @@ struct rec_summary {
     int64_t closed_ms;        /* A row is late if its window ends at or before this time. */
 
     struct myco_map groups; /* Of struct rec_group, in the order of their first rows. */
-    struct myco_buf keys;
+    struct myco_buf keys, scratch;
+    struct myco_buf wide_sums; /* Of struct rec_number: the values that do not fit a small sum. */
     struct rec_partial *updated;
-    int64_t high_ms; /* The latest time of a summarized row. */
+    int64_t high_ms; /* The latest time of a summarized row, or INT64_MIN. */
 };
 
 /* Returns the index of the first row that was not summarized, or the number of rows. */
 uint32_t rec_summarize(struct rec_summary *summary, struct rec_batch *batch);
+/* Returns the part of a sum that is not in `partial->number`. */
+struct rec_number rec_wide_sum(
+    const struct rec_summary *summary, const struct rec_partial *partial);
 void rec_summary_free(struct rec_summary *summary);
 
 #endif

@@ -5,6 +5,7 @@ package.path = package.path:find("./modules/?.lua", 1, true) and package.path
   or "./modules/?.lua;./modules/?/init.lua;" .. package.path
 
 local record = require "mycorrizal.record"
+local value = require "mycorrizal.value"
 local windows = require "transforms.aggregate.windows"
 
 local FIELDS = {
@@ -15,9 +16,11 @@ local USUAL = {
   n = { "1", "-7", "0.1", "12.50", '"3"', '"-.5"', "null", "99999999", "0" },
   word = { '"plum"', '"zinc"', '"zin"', '"Öl"', '"2026-12-24T08:00:00Z"', "null" },
   any = { "1", '"a\\"b"', "true", '{"x":[1]}', "null" },
-  key = { '"a"', '"b"', '"a b"', "1", '"1"', '""', "null", '"\\u0000"', "[1]" },
+  key = { '"a"', '"b"', '"a b"', "1", '"1"', '""', "null", '"\\u0000"', "[1]", "[ 1.0 ]", "1.0", '"\\u0061"' },
 }
-local UNUSUAL = { "1e2", '" 4 "', '"x"', '""', '"-"', '"5."', "true", "0.0000000001", "12345678901234567890" }
+local UNUSUAL = {
+  "1e2", '" 4 "', '"x"', '""', '"-"', '"5."', "true", "0.0000000001", "12345678901234567890", "-1e-50", "1e300",
+}
 local TIMES = { "2026-12-24T08:%02d:30Z", "2026-12-24 09:%02d:00.25+01:00", "2026-12-24T08:%02d:59" }
 
 local function pick(list) return list[math.random(#list)] end
@@ -37,10 +40,10 @@ local function parse(text)
   return batch
 end
 
-local function new(options)
+local function new(options, kept)
   local all = { fields = FIELDS, every = 0, late = 0, groups = 10000 }
-  for name, value in pairs(options) do all[name] = value end
-  return windows.new(all)
+  for name, option in pairs(options) do all[name] = option end
+  return windows.new(all, kept)
 end
 
 describe("aggregating a batch in C", function()
@@ -72,15 +75,100 @@ describe("aggregating a batch in C", function()
     assert.equal(200, groups[1][1])
   end)
 
-  it("fails only the record at which a sum overflows", function()
+  it("continues a sum beyond 64 bits", function()
     local sums = new { fields = { total = "sum(n)" } }
     assert.same({}, sums:add(parse(('{"n":900000000000000000}\n'):rep(10)), 0))
-    local failures = sums:add(parse(('{"n":99999999999999999}\n'):rep(3) .. '{"n":1}\n'), 0)
-    assert.same({ { row = 3, reason = "total: the sum has too many digits to be stored exactly" } }, failures)
-    assert.same({ '{"total":9199999999999999999}' }, sums:close(true))
+    assert.same({}, sums:add(parse(('{"n":99999999999999999}\n'):rep(3) .. '{"n":1}\n'), 0))
+    assert.same({ '{"total":9299999999999999998}' }, sums:close(true))
   end)
 
   it("reports too many groups", function()
     assert.is_nil(new { by = { "k" }, groups = 2 }:add(parse '{"k":1}\n{"k":2}\n{"k":3}\n', 0))
+  end)
+end)
+
+-- Checks the result for records with these values of `v`: in one batch, in Lua, and with a restart after each record.
+local function check(options, values, expected)
+  local lines = {}
+  for i, each in ipairs(values) do lines[i] = ('{"v":%s}\n'):format(each) end
+  local fast, plain, resumed = new(options), new(options), new(options)
+  assert.same({}, fast:add(parse(table.concat(lines)), 0))
+  assert.same({}, plain:add_rows(parse(table.concat(lines)), 0, 1))
+  for _, each in ipairs(lines) do
+    assert.same({}, resumed:add(parse(each), 0))
+    resumed = new(options, value.decode(assert(value.encode(resumed:kept()))))
+  end
+  for _, each in ipairs { fast, plain, resumed } do assert.same(expected, each:close(true)) end
+end
+
+describe("aggregate", function()
+  local BY_VALUE = { by = { "v" }, fields = { n = "count()" } }
+
+  it("puts equal values into one group, and shows the first spelling", function()
+    for _, values in ipairs {
+      { [["K\u00f6ln"]], '"Köln"', [["K\u00F6ln"]] }, { '"a/😀"', [["a\/\ud83d\ude00"]] }, { [["\n"]], [["\u000a"]] },
+      { "1.0", "1", "10e-1", "1.000" }, { "100", "1E2", "100.0" }, { "0", "-0", "-0.0", "0e5" },
+      { '{"a":[1,"ä"]}', [[{"a": [1.0, "\u00e4"] }]] },
+      { '"2024-01-01T10:00:00+05:00"', '"2024-01-01T05:00:00Z"', '"2024-01-01 05:00:00.000Z"' },
+    } do
+      check(BY_VALUE, values, { ('{"v":%s,"n":%d}'):format(values[1], #values) })
+    end
+  end)
+
+  it("keeps different values apart", function()
+    local groups = new(BY_VALUE)
+    local values = { "1", "10", '"1"', '"1.0"', '"a b"', '"ab"', "9007199254740992.0", "9007199254740993.0",
+      '"2024-01-01T05:00:00Z"', '"2024-01-01T05:00:00"', '"2024-01-01T05:00:00.000000001Z"' }
+    for _, each in ipairs(values) do groups:add(parse(('{"v":%s}\n'):format(each)), 0) end
+    assert.equal(#values, #groups:close(true))
+  end)
+
+  it("finds the minimum and maximum by value", function()
+    for _, pair in ipairs {
+      { '"b"', [["\u00e4"]] }, { [["\n"]], '"A"' }, { "9007199254740992.5", "9007199254740993.0" },
+      { '"2024-01-01T10:00:00+05:00"', '"2024-01-01T08:00:00Z"' }, { '"10:00:00+05:00"', '"08:00:00Z"' },
+      { '"2024-01-01T10:00:00Z"', '"2024-01-01T10:00:00.000001Z"' },
+      { '"2024-01-01T09:00:00"', '"2024-01-01 10:00:00"' },
+    } do
+      local options = { fields = { a = "min(v)", z = "max(v)" } }
+      local expected = { ('{"a":%s,"z":%s}'):format(pair[1], pair[2]) }
+      check(options, pair, expected)
+      check(options, { pair[2], pair[1] }, expected)
+    end
+  end)
+
+  it("sums floats of any size", function()
+    local options = { fields = { s = "sum(v)" } }
+    check(options, { "0.30000000000000004", "1234.5" }, { '{"s":1234.80000000000000004}' })
+    check(options, { "1e300", "2", "1e-40", "-1e300", "-1e-40" }, { '{"s":2}' })
+  end)
+
+  it("counts 0 for a field without values", function()
+    check({ fields = { n = "count(v)", s = "sum(v)" } }, { "null" }, { '{"n":0,"s":null}' })
+  end)
+
+  it("has windows before 1970, and closes them in time", function()
+    local options = { every = 60, time = "v", fields = { n = "count()" } }
+    check(options, { '"0001-01-01T00:00:01Z"', '"1969-12-31T23:59:00Z"', '"1969-12-31T23:59:59.5Z"' },
+      { '{"v":"0001-01-01T00:00:00Z","n":1}', '{"v":"1969-12-31T23:59:00Z","n":2}' })
+    local old, batch = new(options), parse '{"v":"1969-12-31T23:59:30Z"}\n'
+    old:add(batch, 0)
+    assert.same({}, old:close(false))
+    assert.equal(1, #old:close(true))
+    assert.equal(1, #new(options, old:kept()):add(batch, 0))
+  end)
+
+  it("resumes a state whose keys are not canonical, and joins its equal groups", function()
+    local function group(by, count, sum)
+      return { time = 0, by = { by }, states = { { sum = { sum, 0 }, count = count }, count, { sum, 0 } } }
+    end
+    local resumed = new({ by = { "v" }, fields = { mean = "avg(x)", n = "count()", s = "sum(x)" } }, {
+      high_ms = 0, closed_ms = 0,
+      groups = {
+        ["0 1"] = group("1", 1, 2), ["0 1.0"] = group("1.0", 2, 3), ['0 "\\u0061"'] = group('"\\u0061"', 1, 4),
+      },
+    })
+    assert.same({}, resumed:add(parse '{"v":1.0,"x":5}\n{"v":"\\u0061","x":1}\n', 0))
+    assert.same({ '{"v":"\\u0061","mean":2.5,"n":2,"s":5}', '{"v":1,"mean":2.5,"n":4,"s":10}' }, resumed:close(true))
   end)
 end)

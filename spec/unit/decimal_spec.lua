@@ -23,8 +23,23 @@ describe("a decimal", function()
   end)
 
   it("is none with more digits than are held", function()
-    for _, text in ipairs({ "1e19", "1e-19", "1234567890123456789", "1e99999999999999999999" }) do
+    for _, text in ipairs({ "1e309", "1e-401", "1e-9223372036854775808", "1e99999999999999999999" }) do
       assert.is_nil(again(text), text)
+    end
+  end)
+
+  it("is added exactly, whatever its length", function()
+    for _, case in ipairs {
+      { "0.30000000000000004", "1234.5", "1234.80000000000000004" },
+      { "1e30", "-1e-30", ("9"):rep(30) .. "." .. ("9"):rep(30) },
+      { "-1e30", "1", "-" .. ("9"):rep(30) },
+      { ("9"):rep(36), "1", "1" .. ("0"):rep(36) },
+      { "-1e40", "1e40", "0" },
+      { "0", "-5e-324", "-0." .. ("0"):rep(323) .. "5" },
+    } do
+      local a, b = assert(decimal.read(case[1])), assert(decimal.read(case[2]))
+      assert.equal(case[3], decimal.text(decimal.add(a, b)))
+      assert.equal(case[3], decimal.text(decimal.add(b, a)))
     end
   end)
 

@@ -7,6 +7,7 @@
 -- JSON, by key. Whoever wants a key that is being looked up already waits for that.
 
 local loop <const> = require "mycorrizal.io.loop"
+local record <const> = require "mycorrizal.record"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -38,6 +39,23 @@ local EACH <const> = 100     -- bytes that an entry takes beside its key and its
 ---@field private reader myco.task? that reads it
 local Lookup <const> = {}
 Lookup.__index = Lookup
+
+--- Returns the shortest form of each key that is a number and has a shorter form, such as 7 for 7.0, by row.
+---@param batch myco.record.batch
+---@param field string
+---@param keys table<integer, string|false> The text of the field in the rows to examine.
+---@return table<integer, string>
+function M.shortest_numbers(batch, field, keys)
+  local shortest, values = {}, nil
+  for row, key in pairs(keys) do
+    if key and key:find "^%-?%d+[.eE]" then
+      values = values or batch:column(field, true)
+      local number <const> = values[row] == key and record.canonical(key)
+      if number and number ~= key then shortest[row] = number end
+    end
+  end
+  return shortest
+end
 
 -- ── Single ones ──
 
@@ -118,13 +136,19 @@ end
 -- Adds the records of a batch; nil: they take too much.
 local function add(self, records, batch, size)
   local keys = batch:column(self.options.key)
+  local shortest <const> = M.shortest_numbers(batch, self.options.key, keys)
   if self.options.shape then self.options.shape:run(batch) end
   local lines = batch:sample(1, batch:count())
   for row, key in pairs(keys) do
     local line = lines[row]
     if key and line then
+      local replaced <const> = records[key]
       size = size + #key + #line + EACH
       records[key] = line
+      local number <const> = shortest[row]
+      if number and (not records[number] or records[number] == replaced) then
+        records[number], size = line, size + #number + EACH
+      end
     end
   end
   if size <= self.options.memory then return size end

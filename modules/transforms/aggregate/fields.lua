@@ -3,6 +3,7 @@
 
 local decimal <const> = require "mycorrizal.decimal"
 local json <const> = require "mycorrizal.json"
+local record <const> = require "mycorrizal.record"
 
 local M <const> = {}
 
@@ -20,36 +21,38 @@ local function read_summand(value)
 end
 
 local function add(sum, summand)
-  local total = decimal.add(sum or decimal.ZERO, summand)
-  if not total then return nil, "the sum has too many digits to be stored exactly" end
-  return total
+  local total <const> = decimal.add(sum or decimal.ZERO, summand)
+  return summand[4] and decimal.add(total, assert(decimal.read(summand[4]))) or total
 end
 
+-- Numbers that differ as floats are decided here. Long numbers, times and strings are compared in C.
 local function is_less(a, b)
   local first, second = tonumber(digits_of(a)), tonumber(digits_of(b))
-  if first and second then return first < second end
-  return digits_of(a) < digits_of(b)
+  if first and second and first + 0.0 ~= second + 0.0 then return first < second end
+  return record.compare(a, b) < 0
 end
 
 local function plain(state) return state end
 
 -- A partial result covers one or more records: a count, { digits, scale, count } for a sum, or else a JSON value.
+-- A sum may have a fourth element, which is the text of a long number that also belongs to it.
 -- `reduce` names the function of batch:summarize() that computes it, and read(value) makes one from a single value.
--- next(state, partial) returns the new state, or nil and a message. show(state) returns JSON.
+-- next(state, partial) returns the new state, and partial(state) turns a state back into a partial result.
+-- show(state) returns JSON. `empty` is the JSON for a group without values.
 local FUNCTIONS <const> = {
   count = {
     read = function() return 1 end,
     next = function(state, count) return (state or 0) + count end,
     show = function(state) return ("%d"):format(state) end,
+    empty = "0",
   },
   sum = { read = read_summand, next = add, show = decimal.text },
   avg = {
     reduce = "sum", read = read_summand,
     next = function(state, partial)
-      local sum, message = add(state and state.sum, partial)
-      if not sum then return nil, message end
-      return { sum = sum, count = (state and state.count or 0) + partial[3] }
+      return { sum = add(state and state.sum, partial), count = (state and state.count or 0) + partial[3] }
     end,
+    partial = function(state) return { state.sum[1], state.sum[2], state.count } end,
     show = function(state) return json.encode(tonumber(decimal.text(state.sum)) / state.count) end,
   },
   min = { next = function(state, value) return state and is_less(state, value) and state or value end, show = plain },
@@ -63,7 +66,9 @@ local FUNCTIONS <const> = {
 ---@field of string? the field that it is calculated from
 ---@field reduce string
 ---@field read fun(value: string): any, string?
----@field next fun(state: any, partial: any): any, string?
+---@field next fun(state: any, partial: any): any
+---@field partial fun(state: any): any
+---@field empty string
 ---@field show fun(state: any): string
 
 local function names()
@@ -90,7 +95,7 @@ function M.read(given)
     end
     fields[#fields + 1] = {
       name = name, of = of ~= "" and of or nil, reduce = known.reduce or word, read = known.read or plain,
-      next = known.next, show = known.show,
+      next = known.next, partial = known.partial or plain, show = known.show, empty = known.empty or "null",
     }
   end
   table.sort(fields, function(a, b) return a.name < b.name end)

@@ -3,13 +3,17 @@
 
 local fields <const> = require "transforms.aggregate.fields"
 local json <const> = require "mycorrizal.json"
+local record <const> = require "mycorrizal.record"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
+local NEVER <const> = -(1 << 62) -- A time in ms that lies before all records.
+local VERSION <const> = 2        -- The version of the stored state.
+
 ---@class transforms.aggregate.group
 ---@field time integer where its window begins, in ms since 1970
----@field by string[] the values that its records share, as JSON
+---@field by string[] the values that its records share, as JSON, in the spelling of its first record
 ---@field states any[] of the fields
 
 ---@class transforms.aggregate.windows
@@ -24,43 +28,71 @@ local M <const> = {}
 local Windows <const> = {}
 Windows.__index = Windows
 
+-- Adds partial results to a group's states.
+local function merge(all_fields, states, partials)
+  for i, field in ipairs(all_fields) do
+    if partials[i] then states[i] = field.next(states[i] or nil, partials[i]) else states[i] = states[i] or false end
+  end
+end
+
+-- A state without a version has its groups under the keys that the records wrote, and uses 0 for "never".
+-- Groups whose values are equal become one.
+local function upgrade(kept, all_fields)
+  local keys, groups = {}, {}
+  for key in pairs(kept.groups) do keys[#keys + 1] = key end
+  table.sort(keys)
+  for _, old_key in ipairs(keys) do
+    local group <const> = kept.groups[old_key]
+    local key <const> = ("%d %s"):format(group.time, record.canonical(table.concat(group.by, "\0")))
+    if groups[key] then
+      local partials = {}
+      for i, field in ipairs(all_fields) do partials[i] = group.states[i] and field.partial(group.states[i]) end
+      merge(all_fields, groups[key].states, partials)
+    else
+      groups[key] = group
+    end
+  end
+  return {
+    groups = groups, high_ms = kept.high_ms == 0 and NEVER or kept.high_ms,
+    closed_ms = kept.closed_ms == 0 and NEVER or kept.closed_ms,
+  }
+end
+
 ---@param options table
----@param kept { groups: table, high_ms: integer, closed_ms: integer }?
+---@param kept { groups: table, high_ms: integer, closed_ms: integer, version: integer? }?
 ---@return transforms.aggregate.windows
 function M.new(options, kept)
-  kept = kept or { groups = {}, high_ms = 0, closed_ms = 0 }
+  local all_fields <const> = assert(fields.read(options.fields))
+  if kept and not kept.version then kept = upgrade(kept, all_fields) end
+  kept = kept or { groups = {}, high_ms = NEVER, closed_ms = NEVER }
   local count = 0
   for _ in pairs(kept.groups) do count = count + 1 end
   return setmetatable({
-    options = options, fields = assert(fields.read(options.fields)), every_ms = math.floor(options.every * 1000),
+    options = options, fields = all_fields, every_ms = math.floor(options.every * 1000),
     late_ms = math.floor(options.late * 1000), groups = kept.groups, count = count, high_ms = kept.high_ms,
     closed_ms = kept.closed_ms,
   }, Windows)
 end
 
--- Returns a group's states after partial results were added, or nil and a message. The group is not changed.
-local function merge(self, group, partials)
-  local states = {}
-  for i, field in ipairs(self.fields) do
-    local state, wrong = group and group.states[i], nil
-    if partials[i] then state, wrong = field.next(state or nil, partials[i]) end
-    if wrong then return nil, ("%s: %s"):format(field.name, wrong) end
-    states[i] = state or false
-  end
-  return states
-end
-
+-- Adds partial results to the group that has the canonical values `by`. A new group shows the values as `written`.
 -- Returns false if the group is new and too many groups are open.
-local function store(self, key, start, states)
+local function store(self, start, by, written, partials)
+  local key <const> = start .. " " .. by
   local group = self.groups[key]
   if not group then
     if self.count >= self.options.groups then return false end
-    group = { time = start, by = {} }
-    for value in key:match " (.*)":gmatch "[^\0]+" do group.by[#group.by + 1] = value end
+    group = { time = start, by = {}, states = {} }
+    for value in written:gmatch "[^\0]+" do group.by[#group.by + 1] = value end
     self.groups[key], self.count = group, self.count + 1
   end
-  group.states = states
+  merge(self.fields, group.states, partials)
   return true
+end
+
+-- A year before 1000 also gets four digits.
+local function show_time(ms)
+  local shown <const> = text.show_time(ms)
+  return ("0"):rep(#"1970-01-01T00:00:00Z" - #shown) .. shown
 end
 
 -- Adds a record to its group, whole or not at all.
@@ -69,7 +101,7 @@ local function add(self, time, by, values)
   if self.every_ms > 0 and start + self.every_ms <= self.closed_ms then
     return ("the record arrived after the window starting at %s was closed: increase `late` to wait longer for delayed "
       .. "records")
-      :format(text.show_time(start))
+      :format(show_time(start))
   end
   local partials = {}
   for i, field in ipairs(self.fields) do
@@ -77,10 +109,8 @@ local function add(self, time, by, values)
     if values[i] then partials[i], wrong = field.read(values[i]) end
     if wrong then return ("%s: %s"):format(field.name, wrong) end
   end
-  local key = ("%d %s"):format(start, table.concat(by, "\0"))
-  local states, wrong = merge(self, self.groups[key], partials)
-  if not states then return wrong end
-  if not store(self, key, start, states) then return nil, true end
+  local written <const> = table.concat(by, "\0")
+  if not store(self, start, record.canonical(written), written, partials) then return nil, true end
   self.high_ms = math.max(self.high_ms, time)
 end
 
@@ -122,14 +152,8 @@ function Windows:add(batch, now_ms)
     by = self.options.by or {}, measures = self.fields, time = self.options.time, now_ms = now_ms,
     every_ms = self.every_ms, closed_ms = self.closed_ms,
   }
-  local keys <const>, merged <const> = {}, {}
-  for i, partials in ipairs(summary) do
-    keys[i] = partials.start_ms .. " " .. partials.by
-    merged[i] = merge(self, self.groups[keys[i]], partials)
-    if not merged[i] then return self:add_rows(batch, now_ms, 1) end -- A sum overflowed: find out at which record.
-  end
-  for i, partials in ipairs(summary) do
-    if not store(self, keys[i], partials.start_ms, merged[i]) then return nil end
+  for _, partials in ipairs(summary) do
+    if not store(self, partials.start_ms, partials.by, partials.written or partials.by, partials) then return nil end
   end
   self.high_ms = math.max(self.high_ms, high_ms)
   if rest then return self:add_rows(batch, now_ms, rest) end
@@ -140,12 +164,12 @@ end
 local function show(self, group)
   local parts, options = {}, self.options
   if self.every_ms > 0 then
-    parts[1] = ('%s:"%s"'):format(json.encode(options.time or "time"), text.show_time(group.time))
+    parts[1] = ('%s:"%s"'):format(json.encode(options.time or "time"), show_time(group.time))
   end
   for i, name in ipairs(options.by or {}) do parts[#parts + 1] = ("%s:%s"):format(json.encode(name), group.by[i]) end
   for i, field in ipairs(self.fields) do
     local state = group.states[i]
-    parts[#parts + 1] = ("%s:%s"):format(json.encode(field.name), state and field.show(state) or "null")
+    parts[#parts + 1] = ("%s:%s"):format(json.encode(field.name), state and field.show(state) or field.empty)
   end
   return ("{%s}"):format(table.concat(parts, ","))
 end
@@ -187,6 +211,8 @@ end
 
 --- What a later one goes on with.
 ---@return table
-function Windows:kept() return { groups = self.groups, high_ms = self.high_ms, closed_ms = self.closed_ms } end
+function Windows:kept()
+  return { version = VERSION, groups = self.groups, high_ms = self.high_ms, closed_ms = self.closed_ms }
+end
 
 return M

@@ -50,12 +50,42 @@ local function gather(handle, batch, keys, found)
   return rows
 end
 
-local function pass(handle, batch)
-  local keys, wanted = batch:column(handle.options.by), {}
+local function find(handle, keys)
+  local wanted = {}
   for _, key in pairs(keys) do
     if key then wanted[key] = true end
   end
-  local found, message, code = handle.lookup:find(wanted)
+  return handle.lookup:find(wanted)
+end
+
+-- A number that has no match as it is written, such as 7.0, is looked up in its shortest form. Updates `keys` and
+-- `found`.
+local function find_equal_numbers(handle, batch, keys, found)
+  local missing = {}
+  for row, key in pairs(keys) do
+    if key and not found[key] then missing[row] = key end
+  end
+  local numbers <const> = lookups.shortest_numbers(batch, handle.options.by, missing)
+  if next(numbers) == nil then return found end
+  local more, message, code = find(handle, numbers)
+  if not more then return nil, message, code end
+  for row, number in pairs(numbers) do
+    if more[number] then keys[row], found[number] = number, more[number] end
+  end
+  return found
+end
+
+local function has_miss(found)
+  for _, line in pairs(found) do
+    if not line then return true end
+  end
+  return false
+end
+
+local function pass(handle, batch)
+  local keys = batch:column(handle.options.by)
+  local found, message, code = find(handle, keys)
+  if found and has_miss(found) then found, message, code = find_equal_numbers(handle, batch, keys, found) end
   if not found then return nil, message, code end
   local rows = gather(handle, batch, keys, found)
   if rows then batch:take(handle.found, rows) end

@@ -80,6 +80,8 @@ int myco__batch_keyed(lua_State *L);
 
 /* bind/record_summary.c: likewise */
 int myco__batch_summarize(lua_State *L);
+/* Adds canonical() and compare() to the table at the top of the stack. */
+void myco__add_record_comparisons(lua_State *L);
 
 /* bind/record_fields.c: likewise, for steps outside of the engine */
 int myco__batch_column(lua_State *L);

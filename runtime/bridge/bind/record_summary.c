@@ -1,7 +1,8 @@
-/* batch:summarize(plan): the Lua binding of record/summary.h. */
+/* batch:summarize(plan): the Lua binding of record/summary.h. Also binds record/canonical.h. */
 #include "base/mem.h"
 #include "bridge/bind/bind.h"
 #include "bridge/bind/record.h"
+#include "record/canonical.h"
 #include "record/summary.h"
 #include "record/writer.h"
 
@@ -106,8 +107,8 @@ static void set_integer(lua_State *L, lua_Integer index, lua_Integer value)
     lua_rawseti(L, -2, index);
 }
 
-static void push_partial(lua_State *L, const struct rec_batch *batch, enum rec_function function,
-    const struct rec_partial *partial)
+static void push_partial(lua_State *L, const struct rec_summary *summary,
+    const struct rec_batch *batch, enum rec_function function, const struct rec_partial *partial)
 {
     if (!partial->count) {
         lua_pushboolean(L, 0);
@@ -118,6 +119,12 @@ static void push_partial(lua_State *L, const struct rec_batch *batch, enum rec_f
         set_integer(L, 1, partial->number.digits);
         set_integer(L, 2, partial->number.places);
         set_integer(L, 3, partial->count);
+        if (partial->wide) {
+            char text[REC_NUMBER_TEXT_MAX];
+            struct rec_number wide = rec_wide_sum(summary, partial);
+            lua_pushlstring(L, text, rec_number_write(&wide, text));
+            lua_rawseti(L, -2, 4);
+        }
     } else {
         struct myco_buf *out = &myco__engine_of(L, BATCH)->scratch;
         myco_buf_clear(out);
@@ -137,17 +144,76 @@ int myco__batch_summarize(lua_State *L)
     MYCO_MAP_EACH (struct rec_group, group, &summary->groups) {
         lua_createtable(L, (int)summary->measure_count, 2);
         for (size_t i = 0; i < summary->measure_count; i++) {
-            push_partial(L, batch, summary->measures[i].function, &group->partials[i]);
+            push_partial(L, summary, batch, summary->measures[i].function, &group->partials[i]);
             lua_rawseti(L, -2, (lua_Integer)i + 1);
         }
         lua_pushinteger(L, group->start_ms);
         lua_setfield(L, -2, "start_ms");
         lua_pushlstring(L, (const char *)summary->keys.data + group->key_at, group->key_size);
         lua_setfield(L, -2, "by");
+        if (group->written_size) {
+            lua_pushlstring(L, (const char *)summary->keys.data + group->key_at + group->key_size,
+                group->written_size);
+            lua_setfield(L, -2, "written");
+        }
         lua_rawseti(L, -2, ++count);
     }
     lua_pushinteger(L, summary->high_ms);
     if (end == batch->row_count) return 2;
     lua_pushinteger(L, (lua_Integer)end + 1);
     return 3;
+}
+
+/* Returns a string argument that is JSON. The escapes are checked, because the callees rely on them. */
+static struct myco_slice check_json(lua_State *L, int index)
+{
+    struct myco_slice json = myco__check_slice(L, index);
+    const char *at = json.data, *end = at + json.size;
+    while ((at = memchr(at, '\\', (size_t)(end - at)))) {
+        size_t size = at[1] == 'u' ? 6 : 2;
+        luaL_argcheck(L,
+            (size_t)(end - at) > size &&
+                (size == 2 || strspn(at + 2, "0123456789abcdefABCDEF") >= 4),
+            index, "the JSON has an incomplete escape");
+        at += size;
+    }
+    return json;
+}
+
+/* canonical(json) */
+static int canonical(lua_State *L)
+{
+    struct myco_slice json = check_json(L, 1);
+    struct myco_buf *out = lua_touserdata(L, lua_upvalueindex(1));
+    myco_buf_clear(out);
+    rec_canonical_json(out, json);
+    if (out->failed) return luaL_error(L, "out of memory");
+    lua_pushlstring(L, out->size ? (const char *)out->data : "", out->size);
+    return 1;
+}
+
+/* compare(a, b) */
+static int compare(lua_State *L)
+{
+    struct myco_buf *scratch = lua_touserdata(L, lua_upvalueindex(1));
+    lua_pushinteger(L, rec_compare_json(scratch, check_json(L, 1), check_json(L, 2)));
+    return scratch->failed ? luaL_error(L, "out of memory") : 1;
+}
+
+static int free_scratch(lua_State *L)
+{
+    myco_buf_free(lua_touserdata(L, 1));
+    return 0;
+}
+
+void myco__add_record_comparisons(lua_State *L)
+{
+    static const luaL_Reg functions[] = {
+        {"canonical", canonical}, {"compare", compare}, {NULL, NULL}};
+    *(struct myco_buf *)lua_newuserdatauv(L, sizeof(struct myco_buf), 0) = (struct myco_buf){0};
+    lua_createtable(L, 0, 1);
+    lua_pushcfunction(L, free_scratch);
+    lua_setfield(L, -2, "__gc");
+    lua_setmetatable(L, -2);
+    luaL_setfuncs(L, functions, 1);
 }

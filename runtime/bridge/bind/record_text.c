@@ -68,4 +68,5 @@ void myco__add_record_text(lua_State *L)
         {"regex", make_regex}, {"quote", quote}, {"input", input}, {NULL, NULL}};
     myco__define(L, REGEX_TYPE, methods, regex_gc);
     luaL_setfuncs(L, functions, 0);
+    myco__add_record_comparisons(L);
 }

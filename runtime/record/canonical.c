@@ -1,0 +1,171 @@
+/* Equality and order of values. See canonical.h. */
+#include "record/canonical.h"
+
+#include "record/datetime.h"
+#include "record/json_string.h"
+
+enum { DATE_SIZE = 10, LOCAL_TIMESTAMP_SIZE = 19, SECONDS_COLON_AT = 16, NANO_DIGITS = 9 };
+
+static bool contains(struct myco_slice text, char byte)
+{
+    return memchr(text.data, byte, text.size) != NULL;
+}
+
+/* A number with an exponent and more than 38 digits stays as it is. */
+static void put_number(struct myco_buf *out, struct myco_slice text)
+{
+    const char *digits = text.data;
+    char plain[REC_NUMBER_TEXT_MAX];
+    struct rec_number number;
+    if (!contains(text, 'e') && !contains(text, 'E')) {
+        if (contains(text, '.')) {
+            while (digits[text.size - 1] == '0') text.size--;
+            text.size -= digits[text.size - 1] == '.';
+        }
+        if (text.size == 2 && memcmp(digits, "-0", 2) == 0) text = myco_str("0");
+    } else if (rec_number_read(&number, text)) {
+        if (!number.digits) number.exponent = 0;
+        for (; number.digits && number.digits % 10 == 0; number.digits /= 10) number.exponent++;
+        text = (struct myco_slice){plain, rec_number_write(&number, plain)};
+    }
+    myco_buf_bytes(out, text.data, text.size);
+}
+
+/* Returns false, and appends nothing, if the text needs no rewriting as a timestamp. */
+static bool put_timestamp(struct myco_buf *out, struct myco_slice text)
+{
+    struct rec_moment moment;
+    char written[REC_MOMENT_TEXT_MAX];
+    if (!rec_may_be_other_timestamp(text.data, text.size) || !rec_moment_read(&moment, text))
+        return false;
+    if (moment.zone) moment = rec_moment_in(moment, 0);
+    moment.digits = moment.nano ? NANO_DIGITS : 0;
+    size_t size = rec_moment_write(&moment, written);
+    if (!moment.zone) written[DATE_SIZE] = ((const char *)text.data)[DATE_SIZE];
+    myco_buf_bytes(out, written, size);
+    return true;
+}
+
+/* Appends the text without its escapes, and returns its size. */
+static size_t put_unescaped(struct myco_buf *out, struct myco_slice escaped)
+{
+    if (!myco_buf_reserve(out, escaped.size + 1)) return 0;
+    size_t size = rec_unescape(out->data + out->size, escaped);
+    out->size += size;
+    return size;
+}
+
+/* `at` is at the opening quote. Returns the position after the closing quote. */
+static const char *put_string(struct myco_buf *out, const char *at, const char *end)
+{
+    struct myco_buf plain = {0};
+    const char *begin = ++at;
+    while (at < end && *at != '"') at += *at == '\\' && at + 1 < end ? 2 : 1;
+    struct myco_slice text = {begin, (size_t)(at - begin)};
+    if (contains(text, '\\')) {
+        text.size = put_unescaped(&plain, text);
+        if (plain.failed)
+            out->failed = true;
+        else
+            text.data = plain.data;
+    }
+    myco_buf_u8(out, '"');
+    if (!put_timestamp(out, text)) rec_escape(out, text);
+    myco_buf_u8(out, '"');
+    myco_buf_free(&plain);
+    return at < end ? at + 1 : end;
+}
+
+static bool is_digit(char byte)
+{
+    return byte >= '0' && byte <= '9';
+}
+
+static bool is_in_number(char byte)
+{
+    return is_digit(byte) || (byte && strchr(".eE+-", byte));
+}
+
+void rec_canonical_json(struct myco_buf *out, struct myco_slice json)
+{
+    for (const char *at = json.data, *end = at + json.size; at < end;) {
+        const char *begin = at;
+        if (*at == '"') {
+            at = put_string(out, at, end);
+        } else if (*at == '-' || is_digit(*at)) {
+            while (at < end && is_in_number(*at)) at++;
+            put_number(out, (struct myco_slice){begin, (size_t)(at - begin)});
+        } else {
+            if (!*at || !strchr(" \t\r\n", *at)) myco_buf_u8(out, (uint8_t)*at);
+            at++;
+        }
+    }
+}
+
+struct rec_cell rec_canonical_text_slow(struct rec_batch *batch, struct rec_cell value)
+{
+    if (value.type == REC_STRING || rec_is_canonical(batch, value))
+        return rec_cell_to_text(batch, value);
+    struct myco_buf out = {0};
+    if (value.type != REC_TIMESTAMP)
+        rec_canonical_json(&out, rec_cell_text(batch, value));
+    else if (!put_timestamp(&out, rec_cell_text(batch, value)))
+        return rec_cell_to_text(batch, value);
+    if (out.failed)
+        batch->failed = true;
+    else
+        value = rec_text_copied(batch, myco_buf_as_slice(&out));
+    myco_buf_free(&out);
+    return value;
+}
+
+/* Whether two times have the same common layout and zone, so that their bytes give their order. */
+static bool have_same_layout(struct myco_slice a, struct myco_slice b)
+{
+    const char *left = a.data, *right = b.data;
+    if (a.size != b.size || a.size < DATE_SIZE) return false;
+    if (a.size == DATE_SIZE) return left[4] == '-';
+    if (a.size < LOCAL_TIMESTAMP_SIZE || left[DATE_SIZE] != right[DATE_SIZE]) return false;
+    if (a.size == LOCAL_TIMESTAMP_SIZE)
+        return left[SECONDS_COLON_AT] == ':' && right[SECONDS_COLON_AT] == ':';
+    return left[a.size - 1] == 'Z' && right[a.size - 1] == 'Z';
+}
+
+int rec_compare_texts(struct myco_slice a, struct myco_slice b)
+{
+    struct rec_moment left, right;
+    if (a.size && is_digit(*(const char *)a.data) && !have_same_layout(a, b) &&
+        rec_moment_read(&left, a) && rec_moment_read(&right, b) && left.date == right.date)
+        return rec_moment_compare(&left, &right);
+    int order = memcmp(a.data, b.data, a.size < b.size ? a.size : b.size);
+    return order ? order : (a.size > b.size) - (a.size < b.size);
+}
+
+/* Appends a string without its quotes and escapes, or the JSON of another value. */
+static size_t put_content(struct myco_buf *out, struct myco_slice json)
+{
+    const char *text = json.data;
+    if (json.size >= 2 && *text == '"')
+        return put_unescaped(out, (struct myco_slice){text + 1, json.size - 2});
+    myco_buf_bytes(out, text, json.size);
+    return json.size;
+}
+
+/* Also accepts a short number that starts with its point, such as ".5". */
+static bool is_number(struct myco_slice text)
+{
+    struct rec_small small;
+    return rec_is_number(text) ||
+           (rec_small_read(&small, text) && is_digit(((const char *)text.data)[text.size - 1]));
+}
+
+int rec_compare_json(struct myco_buf *scratch, struct myco_slice a, struct myco_slice b)
+{
+    myco_buf_clear(scratch);
+    a.size = put_content(scratch, a);
+    b.size = put_content(scratch, b);
+    if (!myco_buf_reserve(scratch, 1) || scratch->failed) return 0;
+    a.data = scratch->data;
+    b.data = scratch->data + a.size;
+    return is_number(a) && is_number(b) ? rec_number_compare(a, b) : rec_compare_texts(a, b);
+}

@@ -607,6 +607,8 @@ static int add_readings(struct rec_sniff *sniff, struct rec_found *found, struct
             ", numbers with commas kept as strings (set decimal = \".\" or \",\" to parse them)");
     if (result == 0 && rec_study_keeps_short_dates(&sniff->study, readings))
         say(found, ", dates with two-digit years kept as strings");
+    if (result == 0 && rec_study_keeps_unlikely_dates(&sniff->study, readings))
+        say(found, ", dates with unlikely years kept as strings");
     myco_free(readings);
     return result;
 }

@@ -54,8 +54,10 @@ void rec_study_rows(struct rec_study *study, const struct rec_batch *batch)
             struct rec_column_study *column = &study->columns[k];
             if (cell->type != REC_STRING || column->kind == REC_COLUMN_OTHER) continue;
             enum rec_hint hint = rec_hint_of(batch->data + cell->at, cell->size);
-            if (hint >= REC_HINT_DAY_FIRST && hint <= REC_HINT_DATE_POINTS)
+            if (hint >= REC_HINT_DAY_FIRST && hint <= REC_HINT_DATE_POINTS) {
                 note_short_date(&column->short_dates, batch->data + cell->at, cell->size);
+                column->unlikely_years += rec_has_unlikely_year(batch->data + cell->at, cell->size);
+            }
             if (hint == REC_HINT_MANY_POINTS || hint == REC_HINT_MANY_COMMAS)
                 column->grouped_sizes |= 1u << cell->size % 32;
             if (!column->counts[hint]++) keep_example(&column->first[hint], batch, cell);
@@ -105,10 +107,18 @@ static bool are_real_dates(const struct rec_short_dates *dates)
     return days >= 10 && years * 2 <= days;
 }
 
+/* Build and part numbers can look like dates with any year. Real dates have at most a few typing errors. */
+static bool has_likely_years(const struct rec_column_study *column)
+{
+    uint64_t likely = count_dates(column) - column->short_dates.count - column->unlikely_years;
+    return column->unlikely_years * 8 <= likely;
+}
+
 static bool is_date_column(const struct rec_column_study *column)
 {
     if (column->kind) return column->kind == REC_COLUMN_DATES;
     if (!is_mostly(column, count_dates(column)) || has(column, REC_HINT_NO_CENTURY)) return false;
+    if (!has_likely_years(column)) return false;
     return column->short_dates.count < count_dates(column) || are_real_dates(&column->short_dates);
 }
 
@@ -363,6 +373,16 @@ bool rec_study_keeps_commas(const struct rec_study *study, const enum rec_readin
         const struct rec_column_study *column = &study->columns[i];
         bool has_commas = has(column, REC_HINT_COMMA) || has(column, REC_HINT_EITHER_COMMA);
         if (!readings[i] && has_commas && is_mostly(column, count_numbers(column))) return true;
+    }
+    return false;
+}
+
+bool rec_study_keeps_unlikely_dates(const struct rec_study *study, const enum rec_reading *readings)
+{
+    for (uint32_t i = 0; i < study->width && !study->keeps_dates; i++) {
+        const struct rec_column_study *column = &study->columns[i];
+        if (!readings[i] && !has_likely_years(column) && is_mostly(column, count_dates(column)))
+            return true;
     }
     return false;
 }

@@ -23,7 +23,8 @@ struct rec_short_dates {
 struct rec_column_study {
     enum rec_column_kind kind;
     struct rec_short_dates short_dates;
-    uint32_t grouped_sizes; /* A bit for each length of a MANY_POINTS or MANY_COMMAS value. */
+    uint64_t unlikely_years; /* See rec_has_unlikely_year(). */
+    uint32_t grouped_sizes;  /* A bit for each length of a MANY_POINTS or MANY_COMMAS value. */
     uint64_t counts[REC_HINTS];
     struct rec_example first[REC_HINTS];
 };
@@ -49,6 +50,9 @@ int rec_study_decide(const struct rec_study *study, enum rec_reading *readings,
     const struct myco_buf *names, struct myco_err *err);
 /* Whether a column of numbers with commas stays text, since nothing says what the commas mean. */
 bool rec_study_keeps_commas(const struct rec_study *study, const enum rec_reading *readings);
+/* Whether a column stays text because its values would be dates with unlikely years. */
+bool rec_study_keeps_unlikely_dates(
+    const struct rec_study *study, const enum rec_reading *readings);
 /* Whether a column of dates stays text because its years have two digits. */
 bool rec_study_keeps_short_dates(const struct rec_study *study, const enum rec_reading *readings);
 

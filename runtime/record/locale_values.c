@@ -166,6 +166,16 @@ bool rec_short_date_read(struct rec_short_date *out, const uint8_t *text, size_t
     return true;
 }
 
+bool rec_has_unlikely_year(const uint8_t *text, size_t size)
+{
+    struct date date;
+    if (!read_date(&date, text, size) || date.has_short_year || date.has_time) return false;
+    /* Databases write 01.01.0001, 01.01.1753 or 31.12.9999 for a period without a start or an end. */
+    bool is_start = date.first == 1 && date.second == 1 && (date.year == 1 || date.year == 1753);
+    bool is_end = date.first + date.second == 31 + 12 && date.year % 1000 == 999;
+    return !is_start && !is_end && (date.year < 1800 || date.year > 2100);
+}
+
 static bool put_date(struct rec_batch *batch, struct rec_cell *cell, const struct date *date,
     enum rec_reading reading)
 {

@@ -50,6 +50,9 @@ struct rec_short_date {
 /* Returns false if the text is not such a value. */
 bool rec_short_date_read(struct rec_short_date *date, const uint8_t *text, size_t size);
 
+/* Whether the text has the form of a date, but a four-digit year that suggests a code: 15.2.1118. */
+bool rec_has_unlikely_year(const uint8_t *text, size_t size);
+
 /* Turns the cell into what it says: a date, a timestamp, a number. Text that is none stays. False: it is
  * a date or a number, but not in this reading. */
 bool rec_read_cell(struct rec_batch *batch, struct rec_cell *cell, enum rec_reading reading);

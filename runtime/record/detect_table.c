@@ -319,6 +319,67 @@ static uint32_t find_below(struct rows *rows)
     return 0;
 }
 
+/* Whether a row is a comment, or a label such as "Account:" with its value. */
+static bool is_label(struct rows *rows, uint32_t index)
+{
+    if (begins_with_mark(rows, index)) return true;
+    if (rows->looks->row[index].broken) return false;
+    const struct rec_csv_field *field = read_row(rows, index)->fields;
+    const uint8_t *at = (const uint8_t *)rows->text.data + field->at;
+    uint32_t size = field->size;
+    while (size && at[size - 1] == ' ') size--;
+    return size && at[size - 1] == ':';
+}
+
+/* Whether a row is a comment, a label, or a title of several words. */
+static bool is_remark(struct rows *rows, uint32_t index)
+{
+    const struct look *look = &rows->looks->row[index];
+    if (is_label(rows, index)) return true;
+    if (look->broken) return false;
+    const struct rec_csv_field *field = read_row(rows, index)->fields;
+    const uint8_t *at = (const uint8_t *)rows->text.data + field->at;
+    uint32_t size = field->size;
+    while (size && at[size - 1] == ' ') size--;
+    return look->filled == 1 && memchr(at, ' ', size) && !is_value(at, size);
+}
+
+/* Whether a row has only text, in adjacent fields. */
+static bool has_only_names(struct rows *rows, uint32_t index)
+{
+    const struct look *look = &rows->looks->row[index];
+    const struct rec_csv_row *row = read_row(rows, index);
+    for (uint32_t i = look->last - look->filled; i < look->last; i++) {
+        const struct rec_csv_field *field = &row->fields[i];
+        if (!field->size || is_value((const uint8_t *)rows->text.data + field->at, field->size))
+            return false;
+    }
+    return true;
+}
+
+/* Whether most rows below the header fill more fields than the row above the header does. */
+static bool is_table_wider(const struct looks *looks, uint32_t header)
+{
+    uint32_t wider = 0;
+    for (uint32_t i = header + 1; i < looks->count; i++)
+        wider += looks->row[i].filled > looks->row[header - 1].filled;
+    return wider * 2 > looks->count - header - 1;
+}
+
+/* Whether there is evidence that the row above a supposed header is not part of the table. Being narrow is not
+ * enough, because the first record may have notes in columns that the real header does not name. */
+static bool may_skip_above(struct rows *rows, uint32_t header)
+{
+    const struct looks *looks = rows->looks;
+    const struct look *above = &looks->row[header - 1];
+    if (above->broken || is_label(rows, header - 1)) return true;
+    bool is_wider = is_table_wider(looks, header), has_values = is_above_values(rows, header);
+    if (header + 1 == looks->count) return above->apart || is_remark(rows, header - 1);
+    if (above->apart || !has_only_names(rows, header - 1)) return is_wider || has_values;
+    if (above->filled > 1) return is_wider && has_values;
+    return is_wider || (has_values && (above->count == 1 || is_remark(rows, header - 1)));
+}
+
 /* The row that is the header, if the table has one. */
 static uint32_t find_first(struct rows *rows)
 {
@@ -337,6 +398,7 @@ static uint32_t find_first(struct rows *rows)
     if (first + 2 < looks->count && looks->row[first].filled < next->last &&
         next->filled >= looks->row[first].filled && is_above_values(rows, first + 1))
         first++;
+    while (first && looks->width > 1 && !may_skip_above(rows, first)) first--;
     return first;
 }
 
@@ -354,20 +416,6 @@ static uint32_t find_start(struct rows *rows)
     if (rows->table->given_line) return 0;
     if (rows->table->header == REC_HEADER_NONE && !begins_with_mark(rows, 0)) return 0;
     return find_first(rows);
-}
-
-/* Whether a row is a comment, a title of several words, or a label such as "Account:" with its value. */
-static bool is_remark(struct rows *rows, uint32_t index)
-{
-    const struct look *look = &rows->looks->row[index];
-    if (begins_with_mark(rows, index)) return true;
-    if (look->broken) return false;
-    const struct rec_csv_field *field = read_row(rows, index)->fields;
-    const uint8_t *at = (const uint8_t *)rows->text.data + field->at;
-    uint32_t size = field->size;
-    while (size && at[size - 1] == ' ') size--;
-    if (size && at[size - 1] == ':') return true;
-    return look->filled == 1 && memchr(at, ' ', size) && !is_value(at, size);
 }
 
 /* Whether the rows above the table may be data: two similar, adjacent rows are not remarks, or there are too

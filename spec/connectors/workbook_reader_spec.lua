@@ -53,6 +53,13 @@ describe("the workbook reader", function()
     assert.matches('^{"name":"Ada".*"column_5":"again".*"name":"Cy"', (read "margin"))
   end)
 
+  it("does not replace the header with a record that has notes in unnamed columns", function()
+    for _, name in ipairs { "notes", "notes-title" } do
+      assert.matches('^{"name":"Ada","city":"Bonn".*"name":"Bo".*"name":"Cy"', (read(name)))
+    end
+    assert.matches('^{"column_1":"Ada"', (read "notes-headless"))
+  end)
+
   it("does not take a table above a wider table for remarks", function()
     assert.matches("may be another table: set header = 4", (select(2, read "two-tables")))
     assert.matches('^{"sku":"x"', (read("two-tables", { header = 4 })))

@@ -58,6 +58,10 @@ for number in range(int(sys.argv[3])):
 for name, rows in {
     "title": [["Report"], ["Printed by", "Ada"], [], ["name", "city", "zip"], ["Bo", "Lyon", 69001], ["Cy", "Rom", "?"]],
     "margin": [["name", "city"], ["Ada", "Bonn"], ["Bo", "Lyon", "moved", "ask", "again"], ["Cy", "Oslo"]],
+    "notes": [["name", "city"], ["Ada", "Bonn", "called", "no", "retry"], ["Bo", "Rome", "a", "b", "c"], ["Cy", "Oslo"]],
+    "notes-title": [["Our customers"], ["name", "city"], ["Ada", "Bonn", "a", "b", "c"], ["Bo", "Rome", "a", "b", "c"],
+                    ["Cy", "Oslo", "a", "b", "c"]],
+    "notes-headless": [["Ada", 1], ["Bo", "none", "a", "b", "c"], ["Cy", "none", "a", "b", "c"], ["Di", "none"]],
     "two-tables": [["name", "city"], ["Al", "Bonn"], [], ["sku", "qty", "price"], ["x", 1, 2], ["y", 3, 4]],
     "labels": [["Account:", "DE12"], ["Owner:", "Ada"], [], ["sku", "qty", "price"], ["x", 1, 2]],
     "headless": [["Ada", 1], ["Bo", 2]],

@@ -50,6 +50,8 @@ describe("format detection", function()
       { "192.168.100.200", "192.168.100.201" }, { "612.345.678", "699.111.222" }, { "1.100.200", "2.101.300" },
       { "100,200,300", "101,201,301" }, { "20-10-12", "30-11-02" }, { "10.11.12", "10.12.01" },
       { "6/17/58", "12/24/65", "1/2/03" }, { "23/02/28", "23/03/01" }, { "01/01/2013", "02/02/2013" },
+      { "15.1.2507", "15.2.1118" }, { "13-01-0042", "14-02-0007" }, { "15.1.2044", "15.2.1118" }, { "1/2/3456" },
+      { "10.2.4000", "20-10-12" }, { "13-01-0042", "01-14-0007" },
     } do
       assert.same(values, column(values))
     end
@@ -64,6 +66,9 @@ describe("format detection", function()
     assert.same({ 1234567 }, column { "1,234,567" })
     assert.same({ "2023-12-24" }, column { "12/24/23" })
     assert.same({ "2012-10-20" }, column({ "20-10-12" }, { dates = "dmy" }))
+    assert.same({ "2023-02-28", "9999-12-31", "0001-01-01" }, column { "28.02.2023", "31.12.9999", "01.01.0001" })
+    assert.same({ "1066-10-14" }, column({ "14/10/1066" }, { dates = "dmy" }))
+    assert.same({ "1066-10-14" }, column({ "14/10/1066" }, { types = { v = "date" } }))
     local days = {}
     for day = 1, 14 do days[day] = ("%02d.02.23"):format(day) end
     assert.equal("2023-02-01", column(days)[1])
@@ -131,6 +136,25 @@ describe("format detection", function()
     for _, header in ipairs { 0, 1.5, "first", { "a" } } do
       assert.matches("header must be a row number", refusal("a.csv", "a\n1\n", { header = header }))
     end
+  end)
+
+  it("does not replace the header with a record that has notes in unnamed columns", function()
+    for _, text in ipairs {
+      "name,city,,,\nAda,Bonn,called,no answer,retry\nBo,Rome,,,\nCy,Oslo,,,\n",
+      "name,city,,,\nAda,Bonn,called,no answer,retry\nBo,Rome,a,b,c\nCy,Oslo,a,b,c\n",
+      "name,city,,,\n\nAda,Bonn,called,no answer,retry\nBo,Rome,,,\nCy,Oslo,,,\n",
+      "Our customers,,,,\nname,city,,,\nAda,Bonn,called,no answer,retry\nBo,Rome,,,\nCy,Oslo,,,\n",
+      "name,city,\nAda,Bonn,called\nBo,Rome,5\nCy,Oslo,\n", "name,qty,\nAda,many,ask\nBo,3,\nCy,4,\n",
+      "name,,\nAda,called,retry\nBo,,\nCy,,\n",
+    } do
+      for _, options in ipairs { {}, { header = true } } do
+        local rows = read("a.csv", text, options)
+        assert.same({ 3, "Ada" }, { #rows, rows[1].name }, text)
+      end
+    end
+    assert.equal("Ada", read("a.csv", "name,city,,,\nAda,Bonn,called,no answer,retry\n")[1].name)
+    assert.equal("Ada", read("a.csv", "Customers,,\nname,city,land\nAda,Bonn,DE\n")[1].name)
+    assert.equal("Ada", read("a.csv", "Printed by,Bo,,,\nname,a,b,c,d\nAda,1,2,3,4\n")[1].name)
   end)
 
   it("reports the rows of a table above a wider table as failed records", function()

@@ -52,6 +52,70 @@ local function are_remarks_above(rows, index)
   return true
 end
 
+-- Returns the first value of a row that is not blank, and its column.
+local function first_value(row)
+  for column = 1, row.last do
+    local value <const> = row.values[column]
+    if value and value:find "%S" then return value, column end
+  end
+end
+
+-- Whether a row is blank, a comment, or a label such as "Account:" with its value.
+local function is_label(row)
+  local value <const> = first_value(row)
+  return not value or value:find "^#" or value:find ":%s*$"
+end
+
+-- Whether a row is blank, a comment, a label, or a title of several words.
+local function is_remark(row) return is_label(row) or row.filled == 1 and first_value(row):find "%S %S" end
+
+-- Whether a row has only text, in adjacent cells.
+local function has_only_names(row)
+  local _, first <const> = first_value(row)
+  for column = first, first + row.filled - 1 do
+    if row.kinds[column] ~= "text" then return false end
+  end
+  return true
+end
+
+-- Whether some text in a row has mostly numbers or dates below it.
+local function is_above_values(rows, index)
+  for column, kind in pairs(rows[index].kinds) do
+    local balance = 0
+    for i = index + 1, math.min(#rows, index + 10) do
+      local below <const> = rows[i].kinds[column]
+      if below then balance = balance + (below == "text" and -1 or 1) end
+    end
+    if kind == "text" and balance > 0 then return true end
+  end
+  return false
+end
+
+-- Whether there is evidence that a row above a supposed header is not part of the table. Being narrow is not enough,
+-- because the first record may have notes in columns that the real header does not name.
+local function may_skip(rows, upper, index)
+  local above <const> = rows[upper]
+  local has_gap <const> = rows[index].number > above.number + 1
+  if is_label(above) then return true end
+  if not rows[index + 1] then return has_gap or is_remark(above) end
+  local is_wider <const> = usual_width(rows, index + 1) > above.filled
+  local has_values <const> = is_above_values(rows, index)
+  if has_gap or not has_only_names(above) then return is_wider or has_values end
+  if above.filled > 1 then return is_wider and has_values end
+  return is_wider or has_values and is_remark(above)
+end
+
+-- Returns the first row of the table that contains the row at `index`.
+local function find_top(rows, index)
+  for upper = index - 1, 1, -1 do
+    if rows[upper].filled > 0 then
+      if may_skip(rows, upper, index) then break end
+      index = upper
+    end
+  end
+  return index
+end
+
 --- Returns the index of the header in a list of rows, or nil if the table has none.
 ---@param rows myco.io.xlsx_row[]
 ---@param is_certain boolean? The user has specified that there is a header.
@@ -70,18 +134,9 @@ function M.find(rows, is_certain)
       end
     end
   end
-  return found or (is_certain or is_header(rows[1], rows[2])) and 1 or nil
-end
-
--- Whether a row is blank, a comment, a title of several words, or a label such as "Account:" with its value.
-local function is_remark(row)
-  for column = 1, row.last do
-    local value <const> = row.values[column]
-    if value and value:find "%S" then
-      return value:find "^#" or value:find ":%s*$" or row.filled == 1 and value:find "%S %S"
-    end
-  end
-  return true
+  local top <const> = found and find_top(rows, found) or 1
+  if top == found or is_certain or is_header(rows[top], rows[top + 1]) then return top end
+  return nil
 end
 
 --- Returns whether the rows above a header may be data: two adjacent rows are not remarks.

@@ -3,6 +3,11 @@
 
 local edges <const> = require "mycorrizal.workflow.engine.destination_writer"
 
+local NO_RETRIES <const> = {
+  insist = function(_, _, fn, ...) return fn(...) end,
+  write = function(_, _, _, fn, ...) return fn(...) end,
+}
+
 describe("an edge of a workflow", function()
   it("leaves out only what is not for it", function()
     local came = {}
@@ -10,7 +15,7 @@ describe("an edge of a workflow", function()
       came[#came + 1] = at.part
       return true
     end
-    local run = { trouble = { insist = function(_, _, fn, ...) return fn(...) end } }
+    local run = { trouble = NO_RETRIES }
     local edge = edges.new(run, "out", { name = "out", side = { write = write } })
     local other = edges.new(run, "other", { name = "other", side = { write = write } })
     local batch = { count = function() return 1 end }
@@ -26,7 +31,7 @@ describe("an edge of a workflow", function()
       from = at.from
       return true
     end
-    local run = { trouble = { insist = function(_, _, fn, ...) return fn(...) end } }
+    local run = { trouble = NO_RETRIES }
     local edge = edges.new(run, "out", { name = "out", side = { write = write } })
     edge.written.log = { offset = 5, size = 10 }
     local at = { part = "log", from = { offset = 5, size = 90 }, to = { offset = 9, size = 90 }, identity = "it" }
@@ -44,7 +49,7 @@ describe("an edge of a workflow", function()
       end,
     }
     local run = {
-      trouble = { insist = function(_, _, fn, ...) return fn(...) end },
+      trouble = NO_RETRIES,
       store = { put = function(_, record)
         stored[#stored + 1] = record.positions
         return record

@@ -145,11 +145,10 @@ local function write(self, batch, at, keep)
       -- as the destination has it: read again, a source may say the same place with other words (a file's size now)
       part = at.part, place = at.place, from = self.written[at.part] or at.from, to = at.to, identity = at.identity,
       keep = function(...) return refused:take(...) end,
-      progress = function() run.trouble.progress:advance(self.step.name, loop.now_ms()) end,
     }
     local began_ms = loop.now_ms()
     self.waiting = records
-    done, failures, code = run.trouble:insist(self.step.name, refused.write, refused, own)
+    done, failures, code = run.trouble:write(self.step.name, own, refused.write, refused, own)
     local took_ms <const> = loop.now_ms() - began_ms
     self.waiting, self.took_ms = 0, self.took_ms + took_ms
     if done == nil then return nil, failures, code end

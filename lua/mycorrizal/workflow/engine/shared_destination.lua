@@ -49,8 +49,6 @@ local function lock(shared)
   })
 end
 
-local function insist(shared, fn, ...) return shared.run.trouble:insist(shared.step.name, fn, ...) end
-
 -- Returns the latest place. Edges that are no longer in the workflow count too, because their records must stay.
 local function load_latest(shared)
   local latest, commit
@@ -84,7 +82,8 @@ local function write(shared, edge, batch, at)
   local _ <close> = lock(shared)
   if shared.failure then return nil, shared.failure.message, shared.failure.code end
   shared.failure = { message = "an earlier write to this destination was interrupted", code = "EINVAL" }
-  local done, result, code = insist(shared, shared.step.side.write, shared.handle, batch, at)
+  local step <const> = shared.step
+  local done, result, code = shared.run.trouble:write(step.name, at, step.side.write, shared.handle, batch, at)
   if done and result and result[1] then done, result, code = at.keep(result) end
   if not done then
     shared.failure = { message = result, code = "EINVAL" }

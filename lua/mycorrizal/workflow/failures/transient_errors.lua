@@ -60,14 +60,23 @@ function Trouble:wake()
   end
 end
 
-local function retry(self, name, is_read, fn, ...)
-  local since, delays, said = loop.now_ms(), backoff.new(FIRST, MOST, 0.25), nil
+-- A call that reports progress through `at` gets the whole patience and the shortest delay again.
+local function retry(self, name, is_read, at, fn, ...)
+  local began_ms <const>, delays <const> = loop.now_ms(), backoff.new(FIRST, MOST, 0.25)
+  local since, said = began_ms, nil
   local call <close> = self.progress:begin(name, is_read, since)
+  if at then
+    at.progress = function()
+      since = loop.now_ms()
+      delays:reset()
+      self.progress:advance(name, since)
+    end
+  end
   while true do
     local done, message, code = fn(...)
     if done ~= nil or message == nil then
       if said then
-        local took = text.show_duration(loop.now_ms() - since)
+        local took = text.show_duration(loop.now_ms() - began_ms)
         self.log("info", ("%s: recovered after %s"):format(name, took))
       end
       return done, message, code
@@ -91,7 +100,7 @@ end
 ---@return any done
 ---@return any message
 ---@return any code
-function Trouble:insist(name, fn, ...) return retry(self, name, false, fn, ...) end
+function Trouble:insist(name, fn, ...) return retry(self, name, false, nil, fn, ...) end
 
 --- Like insist(), for a read from a source. A read may wait for input for any time without being stalled.
 ---@param name string
@@ -100,6 +109,17 @@ function Trouble:insist(name, fn, ...) return retry(self, name, false, fn, ...) 
 ---@return any done
 ---@return any message
 ---@return any code
-function Trouble:read(name, fn, ...) return retry(self, name, true, fn, ...) end
+function Trouble:read(name, fn, ...) return retry(self, name, true, nil, fn, ...) end
+
+--- Like insist(), for a write to a destination. It sets `at.progress`, which the destination calls whenever it has
+--- written a part of the batch that a retry does not repeat.
+---@param name string
+---@param at table
+---@param fn fun(...): any, any, any
+---@param ... any
+---@return any done
+---@return any message
+---@return any code
+function Trouble:write(name, at, fn, ...) return retry(self, name, false, at, fn, ...) end
 
 return M

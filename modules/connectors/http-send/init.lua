@@ -36,7 +36,8 @@ local function open(options, context)
   if not sender then return nil, message, code end
   return {
     options = options, requests = sender, targets = compiled,
-    name = ("%s/%s"):format(context.name, context.edge or context.step),
+    -- `home` is stored with the positions. It distinguishes installations that run a workflow of the same name.
+    name = ("%s/%s/%s"):format(context.home or "", context.name, context.edge or context.step),
   }
 end
 
@@ -66,6 +67,13 @@ local function key_of(handle, batch, at, row)
     place = ("%s %d"):format(from.offset or at.to.offset, row)
   end
   return core.hash(table.concat({ handle.name, at.part, at.to.turn or 0, place, origin.line }, "\n"))
+end
+
+-- The key of a request covers all its records, because a source can return other records after a restart.
+local function request_key(handle, batch, at, rows)
+  local keys <const> = {}
+  for i, row in ipairs(rows) do keys[i] = key_of(handle, batch, at, row) end
+  return #keys == 1 and keys[1] or core.hash(table.concat(keys))
 end
 
 local function body_of(as, lines, rows)
@@ -99,7 +107,7 @@ end
 local function send_next(handle, batch, work)
   local pending <const> = work.pending
   local target <const>, rows <const> = pending[#pending].target, pending[#pending].rows
-  local key <const> = key_of(handle, batch, work.at, rows[1]) .. (#rows > 1 and "-" .. #rows or "")
+  local key <const> = request_key(handle, batch, work.at, rows)
   local done <const>, message, code = handle.requests:send(target, body_of(handle.options.as, work.lines, rows), key)
   if done == nil then return nil, message, code end
   pending[#pending] = nil

@@ -75,7 +75,6 @@ static size_t on_header(const char *line, size_t one, size_t size, void *data)
     return size;
 }
 
-/* Receives the body after decompression, so the limit also applies to compressed responses. */
 static size_t on_body(const char *bytes, size_t one, size_t size, void *data)
 {
     struct request *request = data;
@@ -188,7 +187,7 @@ static void set_fixed_options(struct request *request)
     curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
     curl_easy_setopt(easy, CURLOPT_NOPROXY, ""); /* The caller has chosen the proxy. */
     curl_easy_setopt(easy, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);
-    curl_easy_setopt(easy, CURLOPT_ACCEPT_ENCODING, "");
+    curl_easy_setopt(easy, CURLOPT_HTTP_CONTENT_DECODING, 0L); /* See io/content_encoding.lua. */
     curl_easy_setopt(easy, CURLOPT_TCP_KEEPALIVE, 1L);
     curl_easy_setopt(easy, CURLOPT_KEYPASSWD, ""); /* Never prompt on the terminal. */
     curl_easy_setopt(easy, CURLOPT_OPENSOCKETFUNCTION, open_socket);

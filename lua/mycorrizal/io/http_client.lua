@@ -1,5 +1,6 @@
 -- The HTTP client for connectors, built on libcurl (modules/curl). A request suspends only the calling task.
 
+local content_encoding <const> = require "mycorrizal.io.content_encoding"
 local http <const> = require "mycorrizal.io.http"
 local native <const> = require "mycorrizal.native_module"
 local poll <const> = require "mycorrizal.io.poll"
@@ -88,7 +89,7 @@ end
 local function header_lines(headers, address)
   local lines <const> = {}
   local defaults <const> = { ["user-agent"] = "User-Agent: mycorrizal", expect = "Expect:",
-    ["content-type"] = "Content-Type:",
+    ["content-type"] = "Content-Type:", ["accept-encoding"] = "Accept-Encoding: " .. content_encoding.ACCEPTED,
     authorization = address.authorization and "Authorization: " .. address.authorization }
   for name, value in pairs(headers or {}) do
     if not tostring(name):find "^[%w!#$%%&'*+.^_`|~-]+$" then
@@ -158,6 +159,13 @@ local function failure_of(result, settings)
   return result.message, result.code
 end
 
+-- An empty body is truncated data only where content is expected. Other responses may just repeat the header.
+local function decode_body(result, encoding, settings)
+  local is_content <const> = settings.method == "GET" and result.status == 200
+  if not encoding or result.body == "" and not is_content then return result.body end
+  return content_encoding.decode(encoding, result.body, settings.response_max)
+end
+
 local function exchange(self, request, is_anonymous)
   local address, message, code = http.parse_url(request.url)
   if not address then return nil, message, code end
@@ -174,8 +182,11 @@ local function exchange(self, request, is_anonymous)
     local name <const>, value <const> = result[i]:lower(), result[i + 1]:gsub("[\r\n]", "")
     fields[name] = fields[name] and ("%s, %s"):format(fields[name], value) or value
   end
-  return { status = result.status, fields = fields, body = result.body, url = request.url,
-    is_partial = result.code ~= nil }
+  local body
+  body, message, code = decode_body(result, fields["content-encoding"], settings)
+  if not body and not request.partial then return nil, redact.text(("%s: %s"):format(request.url, message)), code end
+  return { status = result.status, fields = fields, body = body or "", url = request.url,
+    is_partial = result.code ~= nil or not body }
 end
 
 --- Returns a copy of the headers in which `name` has this value, unless the headers already have that name.

@@ -1,6 +1,7 @@
 -- Parses the body of a page for http-poll. A broken page is an error. It must never count as the last page, because
 -- the records on the pages after it would be skipped.
 
+local content_encoding <const> = require "mycorrizal.io.content_encoding"
 local content_type <const> = require "mycorrizal.connector.content_type"
 local core <const> = require "mycorrizal.core"
 local form <const> = require "mycorrizal.connector.format_detection"
@@ -94,6 +95,8 @@ local function truncation(found, batch, body)
 end
 
 local function fill(self, batch, found, body)
+  -- Only the parser of tables has the option `dates`. For other formats, the option describes the field `by`.
+  if self.options.by and found.format ~= "csv" and found.format ~= "tsv" then found.options.dates = nil end
   local parser <const>, message, code = self.context.engine:parser(found.format, found.options)
   if not parser then return nil, message, code end
   batch:encoding(found.encoding)
@@ -107,7 +110,17 @@ local function fill(self, batch, found, body)
   return true
 end
 
---- Parses a response into a batch.
+-- A compressed file, such as orders.jsonl.gz, has no Content-Encoding. Its first bytes identify it.
+local function decompress_file(response, size_max)
+  local kind <const> = form.packing(response.body:sub(1, form.PACKING_BYTES))
+  if not kind or kind == "xlsx" then return true end
+  local body <const>, message, code = content_encoding.decompress(kind, response.body, size_max)
+  if not body then return nil, code == "ETOOBIG" and message .. ": raise `page_max`" or message, code end
+  response.body = body
+  return true
+end
+
+--- Parses a response into a batch. If the body is a compressed file, it is replaced by the file's content.
 ---@param self connectors.http_poll
 ---@param response myco.io.http_client.response
 ---@param batch myco.record.batch
@@ -115,6 +128,8 @@ end
 ---@return string? message
 ---@return string? code
 function M.parse(self, response, batch)
+  local is_readable <const>, problem, problem_code = decompress_file(response, self.options.page_max)
+  if not is_readable then return nil, problem, problem_code end
   local options <const>, body <const>, head <const> = self.options, response.body, head_of(response.body)
   local media_type <const>, charset <const> = content_type.parse(response.fields["content-type"])
   batch:turn()

@@ -1,0 +1,85 @@
+-- Decompresses the body of an HTTP response. libcurl could do this, but it accepts a compressed stream that ends early,
+-- and rejects gzip data that has several members.
+
+local core <const> = require "mycorrizal.core"
+local native <const> = require "mycorrizal.native_module"
+local task <const> = require "mycorrizal.task"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local PIECE <const> = 1 << 16
+local PIECES_PER_YIELD <const> = 16
+local LAYERS_MAX <const> = 4
+local NAME_MAX <const> = 40
+local KINDS <const> = { gzip = "gzip", ["x-gzip"] = "gzip", zstd = "zstd", deflate = "zlib" }
+
+--- The value of the Accept-Encoding header.
+M.ACCEPTED = "gzip, deflate, zstd"
+
+local function open(kind, data)
+  if kind == "xz" or kind == "bzip2" then
+    local library <const>, message, code = native.load "unpack"
+    if not library then return nil, message, code end
+    return library.open(kind)
+  end
+  if kind == "zlib" and #data >= 2 then -- Some servers send "deflate" without the zlib header that RFC 9110 requires.
+    local header <const> = string.unpack(">I2", data)
+    if header & 0x8F00 ~= 0x0800 or header % 31 ~= 0 then kind = "deflate" end
+  end
+  return core.unpack_open(kind)
+end
+
+--- Decompresses a complete body. Fails with ETOOBIG if the result exceeds `size_max`, and with EPROTO if the data is
+--- truncated or corrupt.
+---@param kind string "gzip", "zstd", "zlib", "xz" or "bzip2"
+---@param data string
+---@param size_max integer
+---@return string?
+---@return string? message
+---@return string? code
+function M.decompress(kind, data, size_max)
+  local stream <const>, message, code = open(kind, data)
+  if not stream then return nil, message, code end
+  local _ <close> = setmetatable({}, { __close = function() core.unpack_close(stream) end })
+  local pieces <const>, size, from = {}, 0, 1
+  while true do
+    local piece <const>, next_or_message <const>, is_whole <const> = core.unpack_next(stream, data, from, PIECE)
+    if not piece then return nil, "cannot decompress the response: " .. next_or_message, "EPROTO" end
+    if piece == "" and next_or_message == from then
+      if is_whole and from > #data and data ~= "" then return table.concat(pieces) end
+      return nil, "cannot decompress the response: the compressed data is truncated", "EPROTO"
+    end
+    pieces[#pieces + 1], size, from = piece, size + #piece, next_or_message
+    if size > size_max then return nil, ("the response is larger than %d bytes"):format(size_max), "ETOOBIG" end
+    if #pieces % PIECES_PER_YIELD == 0 then task.yield() end
+  end
+end
+
+--- Removes the encodings that a Content-Encoding header lists. Fails as decompress() does.
+---@param header string
+---@param body string
+---@param size_max integer
+---@return string?
+---@return string? message
+---@return string? code
+function M.decode(header, body, size_max)
+  local kinds <const> = {}
+  for name in header:lower():gmatch "[^%s,]+" do
+    if name ~= "identity" and name ~= "none" then
+      if not KINDS[name] or #kinds == LAYERS_MAX then
+        return nil, ("the Content-Encoding %s of the response is not supported: the server must use one of %s")
+          :format(text.printable(header:sub(1, NAME_MAX)), M.ACCEPTED), "EPROTO"
+      end
+      kinds[#kinds + 1] = KINDS[name]
+    end
+  end
+  for i = #kinds, 1, -1 do
+    local decoded <const>, message, code = M.decompress(kinds[i], body, size_max)
+    if not decoded then return nil, message, code end
+    body = decoded
+  end
+  return body
+end
+
+return M

@@ -20,11 +20,13 @@ local paging <const> = require "connectors.http-poll.paging"
 local redact <const> = require "mycorrizal.redact"
 local shifts <const> = require "connectors.http-poll.shifts"
 local task <const> = require "mycorrizal.task"
+local text <const> = require "mycorrizal.text"
 local watermark <const> = require "connectors.http-poll.watermark"
 
 local PART <const> = "answers"
 local VISITED_MAX <const> = 10000
 local SHIFT_RESTARTS_MAX <const> = 5
+local SHOWN_MAX <const> = 100 -- Bytes of a value in a message.
 local EXPIRED <const> = { [400] = true, [404] = true, [410] = true, [422] = true } -- Statuses for an expired cursor.
 
 local OPTIONS <const> = {
@@ -97,6 +99,8 @@ for name, option in pairs(endpoints.options) do OPTIONS[name] = option end
 ---@field is_link_fresh boolean? The link to the next page has just arrived, so it has not expired.
 ---@field restarted_at integer? The page at which this poll was restarted.
 ---@field is_done boolean?
+---@field has_order_warning boolean? The warning about the order of strings was logged.
+---@field is_next_checked boolean? The field that `next` names was found, or the warning about it was logged.
 
 local function is_before(a, b)
   return a.offset < b.offset or a.offset == b.offset and (a.again or 0) < (b.again or 0)
@@ -244,7 +248,24 @@ local function next_page(self)
   return checked, message, code, may_be_expired
 end
 
--- Drops the page's records that were already delivered, and returns the position after the page.
+-- Logs a warning or returns an error message if the order of two `by` values is not certain.
+local function report_doubts(self, doubts)
+  local pair <const> = doubts.date or not self.has_order_warning and doubts.string
+  if not pair then return nil end
+  local first <const> = text.printable(pair[1]:sub(1, SHOWN_MAX))
+  local second <const> = text.printable(pair[2]:sub(1, SHOWN_MAX))
+  if doubts.date then
+    return ('cannot tell which of the dates %s and %s in the field %s is later: set dates = "dmy" if the day comes '
+      .. 'first, or dates = "mdy" if the month comes first'):format(first, second, self.options.by)
+  end
+  self.has_order_warning = true
+  self.context.log("warn", ("the values of the field %s are compared as strings, so '%s' counts as older than '%s'. If "
+    .. "that order is wrong, new records are skipped: set `by` to a field that holds a number or an RFC 3339 time")
+    :format(self.options.by, first, second))
+  return nil
+end
+
+-- Drops the page's records that were already delivered. Returns the position after the page, or nil and a message.
 local function position_after(self, url, page, limit)
   local at <const>, to <const> = self.at, copy_of(self.at)
   if page.response then
@@ -253,7 +274,10 @@ local function position_after(self, url, page, limit)
     if is_unchanged then page.batch:turn() end
     if not limit then to.single = etags.remember(self, url, page.response, page.following, page.seen) end
   end
-  to.high, to.high_ties = watermark.keep_new(page.batch, self.options, at, limit)
+  local doubts <const> = {}
+  to.high, to.high_ties = watermark.keep_new(page.batch, self.options, at, limit, doubts)
+  local problem <const> = report_doubts(self, doubts)
+  if problem then return nil, problem end
   if to.high_ties == watermark.ALL_TIES and (at.high_ties or at.ties) ~= watermark.ALL_TIES then
     self.context.log("warn", ("more than %d records have the same value in the field %s, so later records with that "
       .. "value are not delivered"):format(watermark.TIES_MAX, self.options.by))
@@ -270,7 +294,8 @@ end
 -- A page for those who are behind the nearest stop.
 local function catch_up(self, url, page)
   local at <const>, to <const> = self.at, self.stops[1]
-  local again <const> = position_after(self, url, page, to)
+  local again <const>, problem <const> = position_after(self, url, page, to)
+  if not again then return nil, problem, "EINVAL" end
   again.again = (at.again or 0) + 1
   local following <const> = page.following
   local is_there <const> = not following or following == to.next and at.value == to.value or not is_before(again, to)
@@ -280,8 +305,8 @@ local function catch_up(self, url, page)
 end
 
 -- Moves the position past a page. Returns false if the page has no new records and the position stays the same.
-local function advance(self, url, page)
-  local at <const>, to <const> = self.at, position_after(self, url, page)
+local function advance(self, page, to)
+  local at <const> = self.at
   to.offset, to.again = at.offset + 1, nil
   if not page.following then
     if self.options.by then to.value, to.ties = to.high, to.high_ties end
@@ -303,7 +328,11 @@ local function read(self)
     if not page and not is_restarted then return nil, message, code end
     local url <const> = next_url(self)
     if page and self.stops[1] then return catch_up(self, url, page) end
-    if page and advance(self, url, page) then return page.batch, PART, self.at end
+    if page then
+      local to <const>, problem <const> = position_after(self, url, page)
+      if not to then return nil, problem, "EINVAL" end
+      if advance(self, page, to) then return page.batch, PART, self.at end
+    end
   end
   return nil
 end

@@ -6,6 +6,13 @@ local redact <const> = require "mycorrizal.redact"
 local M <const> = {}
 
 local FIRST <const> = { number = 1, offset = 0 }
+local NO_VALUE <const> = { ["false"] = true, ['""'] = true, ["[]"] = true }
+
+-- What follows "next" in the usual names of a link or cursor, in lower case and without underscores.
+local NEXT_SUFFIXES <const> = {
+  [""] = true, cursor = true, href = true, link = true, page = true, pagetoken = true, pageurl = true, token = true,
+  uri = true, url = true,
+}
 
 local function is_parameter(part, name)
   local found <const> = part:match "^[^=]*"
@@ -69,6 +76,31 @@ function M.next_link(header)
   return nil
 end
 
+-- A missing field marks the last page. Returns a message if the field is missing because its path cannot exist.
+local function check_path(batch, field)
+  for stop in field:gmatch "()[.[]" do
+    local parent <const> = field:sub(1, stop - 1)
+    local as_json <const> = stop > 1 and batch:column(parent, true)[1]
+    if as_json and not as_json:find "^{" and not NO_VALUE[as_json:gsub("%s", "")] then
+      return ("cannot read the field %s, because %s is %s. The option `next` can only select fields of objects: "
+        .. "correct it, or use the option `paging`")
+        :format(field, parent, as_json:find "^%[" and "a list" or "not an object")
+    end
+  end
+  return nil
+end
+
+-- A wrong name in the option `next` looks like an API that has only one page, unless the page has another link.
+local function warn_of_other_link(self, body)
+  for name, suffix in body:gmatch '([Nn]ext([%a_]*))"%s*:%s*["1-9][^"]' do
+    if NEXT_SUFFIXES[suffix:gsub("_", ""):lower()] then
+      self.is_next_checked = true
+      return self.context.log("warn", ("only the first page is read, because it has no value in the field %s. It has "
+        .. "a field whose name ends with '%s': check the option `next`"):format(self.options.next, name))
+    end
+  end
+end
+
 -- Reads the field `next` with the record parser, which accepts all of JSON and keeps every digit of a number.
 local function next_in_body(self, body, encoding)
   local field <const>, batch <const> = self.options.next, self.context.engine:batch()
@@ -83,7 +115,13 @@ local function next_in_body(self, body, encoding)
       :format(field, (failure or not done) and ": " .. (failure and failure.reason or message) or "")
   end
   local as_json <const> = batch:column(field, true)[1]
-  if not as_json or as_json == "false" or as_json == '""' then return nil end
+  if not as_json then
+    local problem <const> = check_path(batch, field)
+    if not problem and not self.is_next_checked and not self.at.next then warn_of_other_link(self, body) end
+    return nil, problem
+  end
+  self.is_next_checked = true
+  if as_json == "false" or as_json == '""' then return nil end
   if as_json == "true" or as_json:find "^[%[{]" then
     return nil, ("the field %s is not a URL or a cursor for the next page: set `next` to a response field that holds a "
       .. "string or a number"):format(field)

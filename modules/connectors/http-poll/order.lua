@@ -1,0 +1,148 @@
+-- Compares the values of the field that the option `by` of http-poll names. A wrong order would skip new records, so a
+-- comparison also reports when it is not certain.
+
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local MONTHS <const> = "JanFebMarAprMayJunJulAugSepOctNovDec"
+local MONTH_NAMES <const> =
+  " january february march april may june july august september october november december"
+local RANDOM_UUID <const> = "^%x+%-%x%x%x%x%-4%x%x%x%-%x%x%x%x%-%x+$"
+
+---@class connectors.http_poll.key
+---@field text string
+---@field number number?
+---@field is_json_number boolean?
+---@field may_be_hex boolean? A string such as "01e9" is a hexadecimal ID, and not a number with an exponent.
+---@field digits string? Of a decimal integer, without leading zeros.
+---@field hex_digits string? Of an integer that starts with "0x", without leading zeros.
+---@field time integer? The whole seconds, as milliseconds since 1970.
+---@field fraction number? The fraction of a second.
+---@field dmy string? A sortable form of the date, if it is valid with the day first.
+---@field mdy string? A sortable form of the date, if it is valid with the month first.
+
+-- Converts the date format of HTTP and e-mail, such as "Wed, 21 Oct 2026 07:28:00 GMT", to RFC 3339.
+local function from_http_date(value)
+  local day, month, year, rest = value:match "^%a+, (%d%d?) (%a%a%a) (%d%d%d%d) (.*)$"
+  local index <const> = month and MONTHS:find(month, 1, true)
+  return index and ("%s-%02d-%02dT%s"):format(year, (index + 2) // 3, tonumber(day), rest) or value
+end
+
+-- Returns the whole seconds as milliseconds since 1970, and the fraction of a second.
+local function read_time(value)
+  local minute, second, fraction, zone =
+    from_http_date(value):upper():match "^(%d%d%d%d%-%d%d%-%d%d[T ]%d%d:%d%d)(:?%d*)[.,]?(%d*) ?(.*)$"
+  if not minute then return text.read_time(value), 0 end
+  if zone == "UTC" or zone == "GMT" then zone = "Z" end
+  return text.read_time(minute .. (second == "" and ":00" or second) .. zone), tonumber("0." .. fraction)
+end
+
+-- Returns a sortable form of the time of day that follows a date, or nil if the text is something else.
+local function read_clock(rest)
+  if rest == "" then return "" end
+  local hour, minutes, half = rest:upper():match "^,?[ T](%d%d?)(:%d%d[:.%d]*) ?(%a*)$"
+  if half == "AM" or half == "PM" then
+    hour = tonumber(hour) % 12 + (half == "PM" and 12 or 0)
+  elseif half ~= "" and half ~= "Z" and half ~= "UTC" and half ~= "GMT" then
+    return nil
+  end
+  return ("%02d%s"):format(tonumber(hour), minutes)
+end
+
+local function sortable_date(year, month, day, clock)
+  if month < 1 or month > 12 or day < 1 or day > 31 then return nil end
+  return ("%s%02d%02d%s"):format(year, month, day, clock)
+end
+
+-- Reads a date such as 31/12/2024. A year of two digits needs the option `dates`, because the year could come first.
+local function read_date(value, dates)
+  local first, _, second, year, rest = value:match "^(%d%d?)([/.-])(%d%d?)%2(%d+)(.*)$"
+  local clock <const> = first and dates ~= "text" and read_clock(rest)
+  if not clock then return nil end
+  if #year == 2 and dates then year = (year < "69" and "20" or "19") .. year end
+  if not year:find "^[12]%d%d%d$" then return nil end
+  return dates ~= "mdy" and sortable_date(year, tonumber(second), tonumber(first), clock) or nil,
+    dates ~= "dmy" and sortable_date(year, tonumber(first), tonumber(second), clock) or nil
+end
+
+--- Prepares a value for comparisons.
+---@param value string?
+---@param dates string? The option `dates`.
+---@param is_json_number boolean?
+---@return connectors.http_poll.key?
+function M.key(value, dates, is_json_number)
+  if not value then return nil end
+  local key <const> = { text = value, number = tonumber(value), is_json_number = is_json_number }
+  if key.number then
+    key.digits = value:match "^0*(%d+)$"
+    if key.digits then return key end
+    key.hex_digits, key.may_be_hex = value:lower():match "^0x0*(%x+)$", value:find "^%d+[eE]%d+$" ~= nil
+  else
+    key.time, key.fraction = read_time(value)
+    if not key.time then key.dmy, key.mdy = read_date(value, dates) end
+  end
+  return key
+end
+
+local function order(a, b) return a == b and 0 or a < b and -1 or 1 end
+
+-- IDs can have more digits than a Lua number.
+local function order_digits(a, b) return #a == #b and order(a, b) or order(#a, #b) end
+
+-- Compares strings such as INV-9 and INV-10 by the first number in which they differ. Returns nil if they differ in
+-- something else first, or if that number may be a part of a hexadecimal ID or a decimal fraction.
+local function order_counters(a, b)
+  local next_of_b <const> = b:gmatch "(%D*)(%d+)()"
+  for prefix, digits, after in a:gmatch "(%D*)(%d+)()" do
+    local other_prefix <const>, other_digits <const>, other_after <const> = next_of_b()
+    if prefix ~= other_prefix then return nil end
+    if digits ~= other_digits then
+      if #digits == #other_digits then return order(digits, other_digits) end
+      if prefix == "." or a:find("^%a", after) or b:find("^%a", other_after) then return nil end
+      if #a == #b and a:gsub("%d+", "0") ~= b:gsub("%d+", "0") then return nil end
+      return order_digits(digits:match "^0*(%d+)$", other_digits:match "^0*(%d+)$")
+    end
+  end
+  return nil
+end
+
+-- Returns whether a string has a form whose alphabetical order is usually not the order of creation.
+local function is_unsortable(value)
+  for word in value:lower():gmatch "%f[%w]%a%a%a+%f[%W]" do
+    if MONTH_NAMES:find(" " .. word, 1, true) then return true end
+  end
+  return (value:find "^%d%d?[/.-]%d%d?[/.]%d%d" or value:find "^%d%d?%-%d%d?%-%d%d%d%d"
+    or value:find "%d ?[AaPp][Mm]$" and value:find ":" or value:find(RANDOM_UUID)) ~= nil
+end
+
+local function order_strings(a, b)
+  if a == b then return 0 end
+  local by_counter <const> = order_counters(a, b)
+  local is_certain <const> = (by_counter or #a == #b) and not is_unsortable(a)
+  return by_counter or order(a, b), not is_certain and "string" or nil
+end
+
+--- Compares a record's value with another value. Every value is greater than a missing one.
+---@param a connectors.http_poll.key
+---@param b connectors.http_poll.key?
+---@return integer relation -1, 0 or 1
+---@return "date"|"string"|nil doubt "date" if the result depends on whether the day or the month comes first, and
+--- "string" if the values are strings whose order may be a different one.
+function M.compare(a, b)
+  if not b then return 1 end
+  if a.digits and b.digits then return order_digits(a.digits, b.digits) end
+  if a.hex_digits and b.hex_digits then return order_digits(a.hex_digits, b.hex_digits) end
+  if a.number and b.number and (a.is_json_number or not (a.may_be_hex or b.may_be_hex)) then
+    return order(a.number, b.number)
+  end
+  if a.time and b.time then return a.time == b.time and order(a.fraction, b.fraction) or order(a.time, b.time) end
+  if (a.dmy or a.mdy) and (b.dmy or b.mdy) then
+    local dmy <const>, mdy <const> = a.dmy and b.dmy and order(a.dmy, b.dmy), a.mdy and b.mdy and order(a.mdy, b.mdy)
+    if dmy and mdy and dmy ~= mdy or not (dmy or mdy) then return 0, "date" end
+    return dmy or mdy --[[@as integer]]
+  end
+  return order_strings(a.text, b.text)
+end
+
+return M

@@ -56,10 +56,9 @@ end
 
 --- Stops the write-behind handler on this node. If another node has registered a write-behind handler with the same
 --- name, that node takes over. The septum keeps unwritten changes until `septum:remove_write_behind()` is called. If
---- the septum is a cache and you call this method in a task, it first waits up to five seconds for the write-behind
---- handler to process the pending changes.
---- For both caches and durable septa, calling this method in a task also waits up to five seconds for a running handler
---- to finish.
+--- the septum is a cache and you call this method in a task, the method first waits up to five seconds for the
+--- write-behind handler to process the pending changes. For both caches and durable septa, calling this method in a
+--- task also waits up to five seconds for a running handler to finish.
 function Behind:close()
   local node, running = self.septum.node, self.running
   belongings.remove(self)
@@ -97,10 +96,12 @@ return function(methods)
   --- write-behind handler has processed it successfully. The handler is not called when a key is evicted, when a
   --- read-through loader stores a value, or when a key in a cache expires.
   ---
-  --- If `batch.resync` is true, the handler has missed some changes. To make up for them, the handler receives all
-  --- current entries of the septum. A write-behind handler can miss changes only during an upgrade of the cluster.
-  ---@param name string
-  ---@param handler fun(batch: table)
+  --- If `batch.resync` is true, the handler has missed some changes. After missing changes, the handler receives all
+  --- current entries of the septum, so that it can bring the other system up to date. A write-behind handler can miss
+  --- changes only during an upgrade of the cluster.
+  ---@param name string The name that identifies this write-behind writer in the cluster.
+  ---@param handler fun(batch: table) The function that writes each batch of changes to the other system, such as a
+  --- database.
   ---@param options { prefix: string?, size: integer?, every: number|string? }? `size` is the approximate maximum
   --- number of changes per batch (default: 1000). `every` is how long to wait for more changes (default: "1s").
   ---@return myco.behind?
@@ -120,9 +121,9 @@ return function(methods)
   end
 
   --- Removes a write-behind writer from the cluster, and discards the changes that it has not written. Before this
-  --- call, close the write-behind writer on all nodes. Otherwise, a node that still has the writer open registers it
+  --- call, close the write-behind writer on all nodes, because a node that still has the writer open would register it
   --- again. Returns false if no write-behind writer has this name.
-  ---@param name string
+  ---@param name string The name that was passed to septum:write_behind().
   ---@return boolean?
   ---@return string? message
   ---@return string? code

@@ -10,15 +10,17 @@ local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.value"
 
---- The options of atomic updates such as `septum:incr()`.
+--- The options of operations that change a key, such as `septum:put()` and `septum:incr()`.
 ---@class myco.change.options
----@field ttl number|string|false|nil TTL, counted from now. false or 0 means no expiry.
+---@field ttl number|string|false|nil Time until the key expires (TTL), in seconds or as a string such as "10m". Pass
+--- false or 0 for no expiry.
 ---@field keep_ttl boolean? Preserve the TTL of an existing entry.
 ---@field if_version integer? Write only if the entry has this version. 0 means no condition.
 ---@field if_absent boolean? Write only if the key does not exist.
 ---@field if_present boolean? Write only if the key exists.
 ---@field timeout number|string? Timeout of the call. (default: the node's timeout)
----@field fence any Fencing token: a lock, an election's `duty` object, { name =, epoch = } or "NAME:EPOCH".
+---@field fence any A fencing token, which makes the operation fail if the caller has lost its lock or leadership. Pass
+--- a lock, an election's `duty` object, a table with `name` and `epoch`, or the string "NAME:EPOCH".
 
 local M <const> = {}
 
@@ -147,11 +149,12 @@ local function install(methods)
   --- options.initial (default: 0), and is stored as text. If `put` stored the value as a Lua number, it is still a Lua
   --- number after the increment. Fails with ERANGE if the result exceeds 64 bits, and with EINVAL if the value is not a
   --- number.
-  ---@param key string
+  ---@param key string The key within the septum.
   ---@param delta integer? Amount to add. (default: 1)
-  ---@param options (myco.change.options|{ initial: integer? })?
-  ---@return integer? sum
-  ---@return integer|string? version or message
+  ---@param options (myco.change.options|{ initial: integer? })? `initial` is the starting value of a new counter. For
+  --- the other options, see `change.options`.
+  ---@return integer? sum the counter's new value
+  ---@return integer|string? version the key's new version, or the error message
   ---@return string? code
   function Septum:incr(key, delta, options)
     local change = M.of("incr", key, nil, options, check_incr)
@@ -162,11 +165,11 @@ local function install(methods)
   end
 
   --- Appends bytes to a string, and returns the new size. Fails with EINVAL if the value is of another type.
-  ---@param key string
-  ---@param bytes string
-  ---@param options myco.change.options?
-  ---@return integer? size
-  ---@return integer|string? version or message
+  ---@param key string The key within the septum.
+  ---@param bytes string The bytes to append to the key's value.
+  ---@param options myco.change.options? Options of the write, such as a TTL or a condition: see `change.options`.
+  ---@return integer? size the new size in bytes
+  ---@return integer|string? version the key's new version, or the error message
   ---@return string? code
   function Septum:append(key, bytes, options)
     local done, version, code, size = ask(self, M.of("append", key, bytes, options), options)
@@ -174,14 +177,15 @@ local function install(methods)
     return size, version
   end
 
-  --- Returns a value, and resets its TTL to `ttl` (nil: the septum's default; false: no expiry). Returns nil, with no
-  --- error message, if the key does not exist.
-  ---@param key string
-  ---@param ttl number|string|false|nil
-  ---@param options myco.change.options?
-  ---@return any value
-  ---@return integer|string? version or message
-  ---@return integer|string? expires_in_ms or code
+  --- Returns the value of a key, and resets the key's TTL to `ttl`. Returns nil, with no error message, if the key does
+  --- not exist.
+  ---@param key string The key within the septum.
+  ---@param ttl number|string|false|nil The new TTL, in seconds or as a string such as "10m". Pass false for no expiry,
+  --- or nil for the septum's default TTL.
+  ---@param options myco.change.options? Options of the write, such as a TTL or a condition: see `change.options`.
+  ---@return any value the value
+  ---@return integer|string? version the key's version, or the error message
+  ---@return integer|string? expires_in_ms the key's remaining TTL in milliseconds, or the error code
   function Septum:touch(key, ttl, options)
     local change = M.of("touch", key, nil, options)
     change.ttl_ms = M.ttl_ms(ttl) or change.ttl_ms
@@ -192,9 +196,10 @@ local function install(methods)
 
   --- Sets the TTL of a key. The argument `ttl` has the same meaning as in septum:touch(). Returns false if the key does
   --- not exist.
-  ---@param key string
-  ---@param ttl number|string|false|nil
-  ---@param options myco.change.options?
+  ---@param key string The key within the septum.
+  ---@param ttl number|string|false|nil The new TTL, in seconds or as a string such as "10m". Pass false for no expiry,
+  --- or nil for the septum's default TTL.
+  ---@param options myco.change.options? Options of the write, such as a TTL or a condition: see `change.options`.
   ---@return boolean? done
   ---@return string? message
   ---@return string? code
@@ -207,11 +212,11 @@ local function install(methods)
   end
 
   --- Stores a value and returns the previous value, or nil if the key did not exist.
-  ---@param key string
-  ---@param item any
-  ---@param options myco.change.options?
-  ---@return any former
-  ---@return integer|string? version of the new value, or the error message
+  ---@param key string The key within the septum.
+  ---@param item any The new value to store.
+  ---@param options myco.change.options? Options of the write, such as a TTL or a condition: see `change.options`.
+  ---@return any former the previous value
+  ---@return integer|string? version the key's new version, or the error message
   ---@return string? code
   function Septum:swap(key, item, options)
     local bytes, message, why = value.encode(item)
@@ -223,9 +228,9 @@ local function install(methods)
   end
 
   --- Deletes a key and returns its value. Returns nil, with no error message, if the key does not exist.
-  ---@param key string
-  ---@param options myco.change.options?
-  ---@return any former
+  ---@param key string The key within the septum.
+  ---@param options myco.change.options? Options of the write, such as a TTL or a condition: see `change.options`.
+  ---@return any former the deleted value
   ---@return string? message
   ---@return string? code
   function Septum:take(key, options)
@@ -236,15 +241,15 @@ local function install(methods)
 
   --- Atomically applies the function `name` to a key's value. You define the function in a policy of the kind
   --- `processor`. The function runs on the primary node of the key's shard, so the call takes one round trip. The
-  --- function's first result becomes the new value, and nil deletes the key. The function's second result is returned
-  --- to the caller. Fails with EPOLICY if the function fails or does not exist. To install the policy, run `pulse
-  --- policy apply FILE`.
-  ---@param key string
-  ---@param name string
-  ---@param argument any
-  ---@param options myco.change.options?
-  ---@return any result
-  ---@return integer|string? version or message
+  --- function's first result becomes the new value, and a first result of nil deletes the key. The function's second
+  --- result is returned to the caller. Fails with EPOLICY if the function fails or does not exist. To install the
+  --- policy, run `pulse policy apply FILE`.
+  ---@param key string The key within the septum.
+  ---@param name string The name of the function in the `processor` policy.
+  ---@param argument any A value to pass to the function, or nil.
+  ---@param options myco.change.options? Options of the write, such as a TTL or a condition: see `change.options`.
+  ---@return any result the function's second result
+  ---@return integer|string? version the key's version, or the error message
   ---@return string? code
   function Septum:process(key, name, argument, options)
     local change, message, why = M.process(key, name, argument, options)

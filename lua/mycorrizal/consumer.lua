@@ -20,11 +20,11 @@ local check_fetch <const> = known("fetch", { "bytes" }, { "wait" })
 ---@class myco.kept
 ---@field subject string The subject of the message.
 ---@field data any The payload.
----@field key string? The partition key.
+---@field key string? The key that selected the message's partition.
 ---@field id string? The message ID.
 ---@field headers table<string, string>? Headers of the message.
 ---@field partition integer The partition that stores the message.
----@field offset integer The offset in that partition.
+---@field offset integer The message's offset in its partition.
 ---@field time_ms integer Time of publication, in milliseconds since 1970.
 ---@field publisher integer ID of the publishing node.
 ---@field attempt integer? Number of this delivery attempt to a consumer, starting at 1.
@@ -208,7 +208,8 @@ end
 --- `bytes = true`, the data is returned as raw bytes. Fails if the next messages are in the object store and cannot be
 --- read.
 ---@param count integer? The maximum number of messages to return.
----@param options { wait: any, bytes: boolean? }?
+---@param options { wait: any, bytes: boolean? }? `wait` is the maximum time to wait for a message. With `bytes = true`,
+--- payloads are returned as raw bytes, without decoding.
 ---@return myco.kept[]?
 ---@return string? message
 ---@return string? code

@@ -26,7 +26,8 @@ Cytoplasm.__tostring = function() return "cytoplasm" end
 --- The options of `cytoplasm:publish()`.
 ---@class myco.publish.options
 ---@field reply string? Subject on which a reply is expected.
----@field fence any Fencing token: a lock, an election's `duty` object, { name =, epoch = } or "NAME:EPOCH".
+---@field fence any A fencing token, which makes the operation fail if the caller has lost its lock or leadership. Pass
+--- a lock, an election's `duty` object, a table with `name` and `epoch`, or the string "NAME:EPOCH".
 ---@field id string? Message ID for deduplication.
 ---@field headers table<string, string>? Headers of the message.
 ---@field delay number|string? Store the message durably, and publish it after this delay.
@@ -87,11 +88,12 @@ end
 --- call functions that wait, such as for I/O. If the message is a request, the handler's return value is sent as the
 --- reply. The handler counts as failed if it returns nil and an error message, or if it or a child task raises an
 --- error. If the handler fails, its error is logged and, for a request, sent to the requester. The subscription then
---- continues with the next message. In a subject, `*` matches one token and `>` matches all remaining tokens. The
---- option `waiting` limits the size of the queued messages (default: 16 MiB). The option `slow` selects what happens
---- when the queue is full: "block" (publishers wait), "drop_oldest", "drop_newest" or "disconnect". If you omit `slow`,
---- the cluster's slow_subscriber policy decides what happens. If messages were dropped, the callback in the option
---- `on_gap` is called before the next message is handled.
+--- continues with the next message. A subject consists of tokens that are separated by dots. The wildcard `*` matches
+--- one token, and `>` matches all remaining tokens. The option `waiting` limits the total size of the messages that are
+--- queued for the handler (default: 16 MiB). The option `slow` selects what happens when the queue is full: "block"
+--- (publishers wait), "drop_oldest", "drop_newest" or "disconnect". If you omit `slow`, the cluster's slow_subscriber
+--- policy decides what happens. If messages were dropped, the callback in the option `on_gap` is called before the next
+--- message is handled.
 ---@param subject string The subject to subscribe to. It can contain the wildcards `*` and `>`.
 ---@param handler fun(msg: myco.message): any The function to call with each message.
 ---@param options myco.subscription.options? Options of the subscription: see `subscription.options`.
@@ -111,20 +113,22 @@ end
 
 -- ── Publishing ──
 
---- Publishes a message to all current subscribers, with at-most-once delivery. If a subscriber with slow = "block" has
---- a full queue, the call waits for space. If the subscriber's queue is still full after the node's default timeout,
---- the call fails with ETIMEDOUT. If you call publish() outside a task, it cannot wait for space, so a full queue makes
---- it fail with EFULL. `fence` is a fencing token: a lock, an election's `duty` object, { name =, epoch = } or
---- "NAME:EPOCH". If this node has seen a newer epoch of that lock or election, the token is stale and the call fails
---- with EFENCED. Each receiving node also checks the fencing token, and drops the message if it has seen a newer epoch.
---- If a message has an `id` and no fencing token, you can retry publishing it without causing duplicates. Each node
---- recognises the repeated `id`, and delivers the message only once. `headers` maps names to strings, such as { trace =
+--- Publishes a message to all current subscribers, with at-most-once delivery. If a subscriber has the option slow =
+--- "block" and its queue is full, the call waits until the queue has space. If the subscriber's queue is still full
+--- after the node's default timeout, the call fails with ETIMEDOUT. If you call publish() outside a task, it cannot
+--- wait for space, so a full queue makes it fail with EFULL. The option `fence` is a fencing token: pass a lock, an
+--- election's `duty` object, a table with `name` and `epoch`, or the string "NAME:EPOCH". If this node knows that the
+--- lock or leadership has had a newer holder, the fencing token is stale, and the call fails with EFENCED. Each
+--- receiving node also checks the fencing token, and drops the message if the token is stale. If a message has an `id`
+--- and no fencing token, you can retry publishing it without causing duplicates. Each node recognises the repeated
+--- `id`, and delivers the message only once. The option `headers` is a table of message headers, such as { trace =
 --- "7f3a" }. If a stream stores messages on this subject, the call waits until the message is stored, and returns its
 --- offset.
 ---@param subject string The message's subject, such as "orders.7.created".
 ---@param item any The value to send.
 ---@param options myco.publish.options? Options of the message: see `publish.options`.
----@return true|integer|string? done true, the offset in a stream, or the ID of a delayed message
+---@return true|integer|string? done the message's offset if a stream stores the message, its ID if it is delayed, and
+--- otherwise true
 ---@return string? message
 ---@return string? code
 function Cytoplasm:publish(subject, item, options)
@@ -154,13 +158,15 @@ function Cytoplasm:publish(subject, item, options)
   return done, message, code
 end
 
---- Sends a request to all subscribers, and returns their replies as messages, in order of arrival. Returns after
---- `count` replies, or at the timeout. Fails immediately with ENORESPONDERS if there are no subscribers. Fails with
---- ETIMEDOUT if no subscriber replies in time. If no subscriber replies and a subscriber's handler failed, the call
---- fails with that handler's error message and code (default: ELUA).
+--- Sends a request to all subscribers, and returns their replies as messages, in order of arrival. The call returns
+--- when it has `count` replies, or when the timeout expires. Fails immediately with ENORESPONDERS if there are no
+--- subscribers. Fails with ETIMEDOUT if no subscriber replies in time. If no subscriber replies and a subscriber's
+--- handler failed, the call fails with that handler's error message and code (default: ELUA).
 ---@param subject string The message's subject, such as "orders.7.created".
 ---@param item any The value to send.
----@param options { count: integer?, timeout: number|string?, headers: table<string, string>? }?
+---@param options { count: integer?, timeout: number|string?, headers: table<string, string>? }? `count` is the number
+--- of replies after which the call returns. `headers` are sent with the request. `timeout` is how long to wait for
+--- replies.
 ---@return myco.message[]? answers
 ---@return string? message
 ---@return string? code
@@ -185,7 +191,8 @@ end
 --- reply's headers too, call gather() with `count` set to 1 instead.
 ---@param subject string The message's subject, such as "orders.7.created".
 ---@param item any The value to send.
----@param options { timeout: number|string?, headers: table<string, string>? }?
+---@param options { timeout: number|string?, headers: table<string, string>? }? `headers` are sent with the request.
+--- `timeout` is how long to wait for the reply.
 ---@return any answer
 ---@return string? message
 ---@return string? code

@@ -8,8 +8,8 @@ local CHUNK <const>, CHUNK_BASE <const> = 18, 1000000000000000000 -- Long number
 
 --- An exact decimal number.
 ---@class myco.decimal
----@field [1] integer|string All digits of the number, without the decimal point. A long number has a string.
----@field [2] integer Number of digits after the decimal point.
+---@field [1] integer|string The digits without the decimal point, such as 1250 for 12.50. A long number uses a string.
+---@field [2] integer Number of digits after the decimal point, such as 2 for 12.50.
 
 M.ZERO = { 0, 0 } ---@type myco.decimal
 

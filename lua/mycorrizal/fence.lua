@@ -3,8 +3,8 @@
 
 local M <const> = {}
 
---- A fencing token. Pass this fencing token to an operation in the option `fence`. The operation fails with EFENCED if
---- the token's epoch is stale.
+--- A fencing token, which prevents a former leader or lock holder from changing data. Pass the token to an operation as
+--- the option `fence`. The operation fails with EFENCED if the election or lock has since had a newer holder.
 ---@class myco.fence
 ---@field name string Name of an election, "lock/NAME" for a lock, or a name of your choice.
 ---@field epoch integer Number that increases with every new leader or lock holder.

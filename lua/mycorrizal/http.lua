@@ -28,17 +28,17 @@ local check_route <const> = known("route", {}, { "body", "patience" })
 
 --- The options of `http.serve()`.
 ---@class myco.http.options
----@field listen string Numeric HOST:PORT to listen on. Port 0 selects a free port.
+---@field listen string IP address and port to listen on, as ADDRESS:PORT. Port 0 selects a free port.
 ---@field certificate string? PEM file with the certificate chain. Without it, the server does not use TLS.
 ---@field key string? PEM file with the private key.
 ---@field clients string? File of CA certificates. Clients must present a certificate signed by one of these CAs.
----@field connections integer? Maximum number of open connections. Further connections get 503.
----@field requests integer? Maximum number of concurrent requests. Further requests get 503.
----@field head string|integer? Maximum size of a request's headers. Larger requests get 431.
----@field held string|integer? Maximum total size of all requests in progress. Further requests get 503.
+---@field connections integer? Maximum number of open connections. Further connections get status 503.
+---@field requests integer? Maximum number of concurrent requests. Further requests get status 503.
+---@field head string|integer? Maximum size of a request's headers. Larger headers get status 431.
+---@field held string|integer? Maximum total size of all requests in progress. Further requests get status 503.
 ---@field patience string|number? Time limit for receiving a request's headers. Clients that transfer less than 1 KB per
 --- second also time out after this duration.
----@field idle string|number? Maximum idle time between two requests on a connection.
+---@field idle string|number? Maximum idle time between two requests on a connection. (default: "75s")
 
 local DEFAULTS <const> = {
   connections = 1000, requests = 256, head = "16KiB", held = "64MiB", patience = "10s", idle = "75s",
@@ -54,7 +54,8 @@ local DEFAULTS <const> = {
 ---@field params table<string, string> Path parameters of the route, such as { name = "Ada" }.
 ---@field body string The request body.
 ---@field client string Address of the client.
----@field left fun()? Callback that a handler can set. It is called if the client disconnects before the response.
+---@field left fun()? A callback that your handler can set. It is called if the client disconnects before it gets the
+--- response.
 
 --- The HTTP response that the handler of a route returns.
 ---@class myco.http.answer
@@ -352,11 +353,12 @@ end
 --- own.
 ---@param method string HTTP method, such as "GET".
 ---@param path string Pattern such as "/hooks/:name". ":name" matches one segment; a final "*name" matches the rest.
----@param options myco.http.route_options|fun(request: myco.http.request): myco.http.answer? Optional limits.
+---@param options myco.http.route_options|fun(request: myco.http.request): myco.http.answer? Limits for this route: see
+--- `http.route_options`. If you need none, pass the handler here.
 ---@param handler (fun(request: myco.http.request): myco.http.answer?)? The function that handles each request.
 ---@return true?
 ---@return string? message
----@return string? code EEXISTS if the route already exists
+---@return string? code The error code is EEXISTS if the route already exists.
 function Server:route(method, path, options, handler)
   local limits = options
   if type(options) == "function" then limits, handler = {}, options end
@@ -372,12 +374,12 @@ function Server:route(method, path, options, handler)
   return true
 end
 
---- Returns the server's current statistics. If several server objects share one address, the statistics cover all of
---- them. `connections` is the number of open connections, and `requests` is the total number of requests. `refused`
---- counts the connections that were rejected because of the connection limit. The field `held` is the total size in
---- bytes of the requests in progress.
----@return { connections: integer, requests: integer, refused: integer, held: integer, answered: table } `answered` is
---- the number of responses by status
+--- Returns the server's current statistics. The field `answered` counts the responses for each HTTP status. If several
+--- server objects share one address, the statistics cover all of them. `connections` is the number of open connections,
+--- and `requests` is the total number of requests. `refused` counts the connections that were rejected because of the
+--- connection limit. The field `held` is the total size in bytes of the requests in progress.
+---@return { connections: integer, requests: integer, refused: integer, held: integer, answered: table } counts the
+--- statistics
 function Server:counts()
   return self.desk:counts()
 end

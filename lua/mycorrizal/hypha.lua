@@ -34,7 +34,8 @@ Exposed.__index = Exposed
 --- - `generation`: a counter that increases each time the node starts.
 --- - `ready`: true if the node is ready.
 --- - `not_ready`: a string that states why the node is not ready, or nil.
---- - `leader`, `term` and `commit_index`: the state of the Raft group.
+--- - `leader`, `term` and `commit_index`: the Raft leader, the current Raft term, and the index of the last committed
+---   Raft log entry.
 --- - `uptime_ms` and `version`: the time since the node started, and its library version.
 ---@return table?
 ---@return string? message
@@ -51,7 +52,7 @@ function Hypha:metrics()
   return self.node:inspect("metrics")
 end
 
---- Returns this node's view of all hyphae (shards) of all septa, and of the nodes that hold them.
+--- Returns a list of all hyphae (shards) of all septa, with the nodes that hold each shard, as far as this node knows.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -59,7 +60,8 @@ function Hypha:hyphae()
   return self.node:inspect("hyphae")
 end
 
---- Returns how this node reaches each other node, either directly or through a hub. The result includes these fields:
+--- Returns how this node reaches each other node, either directly or through a hub (a node that relays messages). The
+--- result includes these fields:
 ---
 --- - `mesh`: true if every node connects to every other node.
 --- - `role` and `hub`: this node's role ("hub" or "leaf"), and the name of its hub.
@@ -81,14 +83,15 @@ local TRACE_READ <const> = 1 -- MYCO_TRACE_READ
 --- Traces the path and timing of one operation across nodes, without changing any data. To trace a write, pass
 --- { septum = "carts", key = "u:7" }. To trace a read instead of a write, add `read = true` to that table. The result
 --- gives the `septum`, its durability `level`, the key's shard (`hypha`), and the shard's `primary` and `in_sync`
---- replicas. `steps` lists each step's name (`step`), its `node`, and the nanoseconds since the start of the call
---- (`at_ns`).
+--- replicas. The result's field `steps` lists the steps of the operation. Each step has its name (`step`), the `node`
+--- on which it ran, and its time in nanoseconds since the start of the call (`at_ns`).
 ---
 --- To trace a message, pass { subject = "orders.7" }. The result gives the `subject`, the `stream` that stores it, and
 --- the `key` that selects the stream's partition. `nodes` lists each receiving `node`, whether it responded
 --- (`answered`), the round-trip time (`took_ns`), and its matching `subscriptions`. For the names of the steps and the
 --- fields of a subscription, see the C function myco_trace_async().
----@param what { septum: string?, key: string?, read: boolean?, subject: string?, timeout: number|string? }
+---@param what { septum: string?, key: string?, read: boolean?, subject: string?, timeout: number|string? } The
+--- operation to trace: a `septum` and a `key` for a write or read, or a `subject` for a message.
 ---@return table?
 ---@return string? message
 ---@return string? code
@@ -103,7 +106,10 @@ end
 
 --- Advertises a service, so that all nodes can look it up. To stop advertising it, close the returned object.
 ---@param name string The name of the service.
----@param options table?
+---@param options table? `address` is the address of the service. Alternatively, `port` is its port on the host that
+--- this node listens on. `version` (a string) and `tags` (a list of strings) describe the instance. `check` is a health
+--- check: a URL that must respond with a status from 200 to 399, or a function that must return true. `every` is the
+--- interval between health checks (default: "5s").
 ---@return myco.service?
 ---@return string? message
 ---@return string? code
@@ -114,7 +120,8 @@ end
 --- Returns one available instance of a service. Successive calls rotate through the instances. Returns nil, with no
 --- error message, if there is no instance.
 ---@param name string The name of the service.
----@param options { tag: string?, timeout: number|string? }?
+---@param options { tag: string?, timeout: number|string? }? `tag` selects only the instances that have this tag.
+--- `timeout` is the time limit of the call.
 ---@return myco.offer?
 ---@return string? message
 ---@return string? code
@@ -126,7 +133,8 @@ end
 
 --- Returns all instances of a service, or of all services if `name` is nil.
 ---@param name string? The name of the service.
----@param options { tag: string?, timeout: number|string? }?
+---@param options { tag: string?, timeout: number|string? }? `tag` selects only the instances that have this tag.
+--- `timeout` is the time limit of the call.
 ---@return myco.offer[]?
 ---@return string? message
 ---@return string? code
@@ -146,9 +154,9 @@ function Hypha:watch_services(name, handler, options)
   return services.watch(self.node, name, handler, options)
 end
 
---- Joins an application channel, as in hypha:channel("shop", function(data, from) … end). On the returned channel,
---- :send(data) sends to all other nodes, and :send(data, "n2") or :send(data, { "n2", "n3" }) sends to specific
---- nodes.
+--- Joins a named channel, over which the instances of your application can send messages to each other, as in
+--- hypha:channel("shop", function(data, from) … end). Use channel:send() on the returned object to send data to all
+--- other nodes, or to specific nodes.
 ---@param name string The name of the channel.
 ---@param handler fun(data: any, from: string) The function to call with each message and its sender.
 ---@return myco.channel?
@@ -207,12 +215,14 @@ local function follow(node, from)
 end
 
 --- Returns an iterator over the cluster events that this node has observed, oldest first. `from` is the first
---- sequence number to return, or -1 for future events only. With `follow`, the iterator waits for new events.
----@param options { from: integer?, follow: boolean? }?
----@return (fun(): myco.event?)? next
+--- sequence number to return, or -1 for future events only. With the option `follow`, the iterator waits for new
+--- events.
+---@param options { from: integer?, follow: boolean? }? `from` is the sequence number of the first event to return. Set
+--- `follow` to wait for new events.
+---@return (fun(): myco.event?)? next the iterator
 ---@return string? message
 ---@return string? code
----@return table? closing the closing value of the `for` loop
+---@return table? closing A fourth result lets a `for` loop close the iterator when the loop ends.
 function Hypha:events(options)
   check_events(options)
   local from = options and options.from or 0
@@ -222,10 +232,10 @@ function Hypha:events(options)
   return kept(list, from < 0 and math.maxinteger or from)
 end
 
---- Calls a function that the host program has registered.
+--- Calls a function that was registered on this node with hypha:expose(), or with myco_expose() in C.
 ---@param name string The name under which the function is registered.
 ---@param ... any The arguments to pass to the function.
----@return any result
+---@return any result the function's return value
 ---@return string? message
 ---@return string? code
 function Hypha:call(name, ...)
@@ -243,7 +253,8 @@ function Hypha:functions()
   return names
 end
 
---- Registers a function that C code, Lua code and pulse can call by name on this node. The function must not wait.
+--- Registers a function that C code, Lua code and pulse can call by name on this node. The registered function must not
+--- call functions that wait, such as task.sleep().
 ---@param name string The name under which to register the function.
 ---@param fn fun(...): any The function to register.
 ---@return myco.exposed?

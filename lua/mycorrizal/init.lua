@@ -43,10 +43,10 @@ local function turn_until_ended(started)
 end
 
 --- Runs fn(…) as a task on this program's event loop. When fn finishes, myco.run() closes any nodes that fn left open.
---- If it is called inside a task, myco.run() simply calls fn. You can therefore run a program that uses myco.run() with
---- either `lua5.4` or `mycorrizal lua`.
----@param fn fun(...): any The function to run.
----@return any ... the results of fn; an error in fn is raised again
+--- If fn raises an error, myco.run() raises it again. If you call myco.run() inside a task, it simply calls fn. A
+--- program that uses myco.run() works with both the `lua5.4` and the `mycorrizal lua` interpreter.
+---@param fn fun(...): any The function to run. It receives the remaining arguments (`...`).
+---@return any ... the results of `fn`
 function M.run(fn, ...)
   if task.current() then return fn(...) end
   if running then error("cannot block here, because the event loop is already running: in a callback, use start() from "

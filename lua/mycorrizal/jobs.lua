@@ -34,13 +34,14 @@ end
 --- The job is complete when the handler and its child tasks have finished. If the handler or a child task raises an
 --- error, the job is retried later. The job is also retried if the handler returns nil and an error message. A queue's
 --- jobs are distributed among its workers on all nodes. By default, a handler has no time limit. Another worker takes
---- over the job only if this node is unreachable or stalled for longer than the job's timeout. With `limit`, such as
---- "10m", the handler is cancelled after that time and the attempt fails. When the node closes, it waits for running
---- handlers to finish. The option `drain` limits this wait (default: "5s"). Handlers that are still running at the end
---- of the wait are cancelled, and their jobs return to the queue. The cancelled attempts do not count against the jobs'
---- retries.
+--- over the job only if this node is unreachable or stalled for longer than the job's timeout. If you set the option
+--- `limit`, such as "10m", the handler is cancelled after that time and the attempt fails. When the node closes, it
+--- waits for running handlers to finish. The option `drain` limits how long a closing node waits for running handlers
+--- (default: "5s"). Handlers that are still running at the end of the wait are cancelled, and their jobs return to the
+--- queue. An attempt that is cancelled because the node closes does not use up one of the job's retries.
 ---@param queue string The name of the job queue.
----@param options { concurrency: integer?, limit: any, drain: any }|(fun(job: myco.job): any, string?)|nil Settings.
+---@param options { concurrency: integer?, limit: any, drain: any }|(fun(job: myco.job): any, string?)|nil Options of
+--- the worker, which are described above. If you need no options, pass the handler as this argument.
 ---@param handler (fun(job: myco.job): any, string?)? The function that runs each job.
 ---@return myco.worker?
 ---@return string? message
@@ -69,7 +70,8 @@ end
 ---@field retries integer? Number of retries after the first attempt. (default: 5)
 ---@field timeout number|string? An attempt fails if its worker is unresponsive for this long. (default: 60 s)
 ---@field backoff number|string? Delay before the first retry, doubled for each further retry. (default: 1 s)
----@field fence any Fencing token: a lock, an election's `duty` object, { name =, epoch = } or "NAME:EPOCH".
+---@field fence any A fencing token, which makes the operation fail if the caller has lost its lock or leadership. Pass
+--- a lock, an election's `duty` object, a table with `name` and `epoch`, or the string "NAME:EPOCH".
 
 --- Adds a job to a queue, and returns the job's ID once the job is stored durably. If a job with this ID is
 --- waiting or running, no job is added, and the second result is false. If a job with this ID has failed permanently (a
@@ -77,8 +79,8 @@ end
 ---@param queue string The name of the job queue.
 ---@param data any The job's data, which the worker receives.
 ---@param options myco.job.options? Options of the job: see `job.options`.
----@return string? id
----@return string|boolean|nil pushed or message
+---@return string? id the job's ID
+---@return string|boolean|nil pushed whether the job was added, or the error message
 ---@return string? code
 function Jobs:push(queue, data, options)
   local bytes, message, code = value.encode(data == nil and "" or data)
@@ -93,13 +95,15 @@ function Jobs:push(queue, data, options)
 end
 
 --- Creates a schedule that pushes a job to `queue` at each time that the cron expression `line` matches. One worker in
---- the cluster runs each job. The job's ID is "NAME@INSTANT", with INSTANT in milliseconds since 1970. For the options
---- `data` and `missed`, see cytoplasm:cron(). For the other options, see jobs:push().
----@param name string At most 80 bytes.
+--- the cluster runs each job. Each job has the ID "NAME@INSTANT", where NAME is the schedule's name, and INSTANT is the
+--- scheduled time in milliseconds since 1970. For the options `data` and `missed`, see cytoplasm:cron(). For the other
+--- options, see jobs:push().
+---@param name string The name of the schedule, of at most 80 bytes.
 ---@param line string A cron expression, such as "30 3 * * mon-fri".
 ---@param queue string The name of the job queue.
 ---@param options { data: any, missed: "once"|"skip"|"all"?, priority: integer?, retries: integer?,
----  timeout: number|string?, backoff: number|string?, fence: any }?
+--- timeout: number|string?, backoff: number|string?, fence: any }? `data` is the payload of each job. `missed` selects
+--- what happens to missed runs. For the other options, see `job.options`.
 ---@return myco.schedule?
 ---@return string? message
 ---@return string? code
@@ -146,8 +150,8 @@ function Jobs:list(queue, state)
   return later.list(self.node, { verb = "list", queue = queue, states = STATES[state] or 7 })
 end
 
---- Returns a list that gives each `queue` with its numbers of `waiting`, `running` and `dead` (permanently failed)
---- jobs.
+--- Returns a list with one table per job queue. The field `queue` is the queue's name. The fields `waiting`, `running`
+--- and `dead` count the jobs that are waiting, are running and have failed permanently.
 ---@return table[]?
 ---@return string? message
 ---@return string? code

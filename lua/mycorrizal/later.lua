@@ -111,10 +111,11 @@ function M.install(methods)
   --- message durably. If a delayed message with the same ID is still pending, the new message replaces it. A fencing
   --- token is checked during this call, and a stale token fails with EFENCED. The fencing token is not checked again
   --- when the message is finally published.
-  ---@param subject string
-  ---@param bytes string
-  ---@param options myco.publish.options
-  ---@return string? id
+  ---@param subject string The subject on which to publish the message.
+  ---@param bytes string The payload of the message, as raw bytes.
+  ---@param options myco.publish.options Set `delay` or `at` to choose when the message is published. See
+  --- `publish.options`.
+  ---@return string? id the ID of the delayed message
   ---@return string? message
   ---@return string? code
   function Cytoplasm:publish_later(subject, bytes, options)
@@ -127,7 +128,7 @@ function M.install(methods)
   end
 
   --- Cancels a delayed message. Fails with ENOTFOUND if the message has already been published or is being published.
-  ---@param id string
+  ---@param id string The ID of the delayed message, as cytoplasm:publish() returned it.
   ---@return true?
   ---@return string? message
   ---@return string? code
@@ -149,10 +150,10 @@ function M.install(methods)
 
   --- Returns the subject of the delayed message or schedule with this ID. For a schedule that pushes jobs, the call
   --- returns the name of the job queue instead. If the ID does not exist, returns nil without an error message. The
-  --- call searches by prefix, and examines at most 1,000 IDs that start with `id`. If none of those 1,000 IDs is
-  --- exactly `id`, the call fails with EFULL.
-  ---@param id string
-  ---@param schedule boolean?
+  --- call fails with EFULL if 1,000 or more other IDs start with `id`, and the exact ID is not among the 1,000 that the
+  --- call examines.
+  ---@param id string The ID of the delayed message, or the name of the schedule.
+  ---@param schedule boolean? Pass true to look up a schedule instead of a delayed message.
   ---@return string? subject
   ---@return string? message
   ---@return string? code
@@ -176,10 +177,12 @@ function M.install(methods)
   --- fires once, no matter how many runs it missed. With missed = "skip", the schedule skips the missed runs. With
   --- missed = "all", the schedule fires once for every missed run. Each message has the ID "c/NAME@INSTANT", where
   --- INSTANT is the scheduled time in milliseconds since 1970.
-  ---@param name string
-  ---@param line string?
-  ---@param subject string?
-  ---@param options { data: any, missed: "once"|"skip"|"all"?, timeout: number|string?, fence: any }?
+  ---@param name string The name of the schedule.
+  ---@param line string? A cron expression, such as "0 3 * * *". Omit it to get a handle for an existing schedule.
+  ---@param subject string? The subject on which the schedule publishes its messages.
+  ---@param options { data: any, missed: "once"|"skip"|"all"?, timeout: number|string?, fence: any }? `data` is the
+  --- payload of each message. `missed` selects what happens to missed runs. `timeout` is the time limit of the call.
+  --- `fence` is a fencing token: see the section `fence`.
   ---@return myco.schedule?
   ---@return string? message
   ---@return string? code
@@ -194,7 +197,7 @@ function M.install(methods)
   --- Returns all schedules, as a list of tables that include these fields:
   ---
   --- - `id` and `line`: the schedule's name and its cron expression.
-  --- - `subject`: the subject on which it publishes. A schedule that pushes jobs also has the field `queue`.
+  --- - `subject`: the subject on which the schedule publishes. A schedule that pushes jobs also has the field `queue`.
   --- - `due_ms` and `last_ms`: the scheduled times of the next run and of the last run.
   --- - `fired` and `skipped`: the number of runs so far, and the number of runs that were skipped.
   --- - `paused`: true if the schedule is paused.

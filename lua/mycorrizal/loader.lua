@@ -42,8 +42,8 @@ end
 --- and share its result. If the load fails, all waiting callers on this node receive the error. If the load function
 --- returns nil, nothing is stored, and the call returns nil, with no error message.
 ---@param key string The key to read.
----@return any value
----@return integer|string|nil version or message
+---@return any value the value
+---@return integer|string|nil version the key's version, or the error message
 ---@return string? code
 function Loader:get(key)
   local item, version, code = self.septum:get(key)
@@ -72,10 +72,11 @@ return function(methods)
   local Septum <const> = methods
 
   --- Creates a read-through view of the septum. When you read a key that is not in the septum, the loader calls
-  --- load(key) to fetch the value. On success, `load` must return the value. On failure, it must return nil, an error
-  --- message and an error code. `load` runs in a task, so it can call functions that wait, such as for I/O. Across all
-  --- nodes that have a loader for this septum, at most one load per key runs at a time.
-  ---@param load fun(key: string): any, string?, string?
+  --- load(key) to fetch the value. On success, `load` must return the value. On failure, `load` must return nil, an
+  --- error message and an error code. `load` runs in a task, so it can call functions that wait, such as for I/O.
+  --- Across all nodes that have a loader for this septum, at most one load per key runs at a time.
+  ---@param load fun(key: string): any, string?, string? The function that fetches the value of a missing key, for
+  --- example from a database.
   ---@param options { ttl: number|string|nil, timeout: number|string|nil }? `ttl` is the TTL of loaded values, or 0
   --- for no expiry (default: the septum's TTL). `timeout` limits one load (default: the node's timeout).
   ---@return myco.loader?
@@ -94,7 +95,7 @@ return function(methods)
   --- pass a deletion to write-behind handlers, so the database keeps the value. If the key has a change that is not yet
   --- written to the database, the call waits for that write. Returns true if the key was cached, and false if it was
   --- not.
-  ---@param key string
+  ---@param key string The key within the septum.
   ---@return boolean?
   ---@return string? message
   ---@return string? code

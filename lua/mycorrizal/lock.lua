@@ -15,9 +15,10 @@ local check_barrier <const> = known("a barrier", {}, { "wait" })
 --- An acquired lock or semaphore permit, as `nodosum:lock()` returns it.
 ---@class myco.lock
 ---@field name string Name of the lock.
----@field fence string Name of the lock's fencing token. To protect an operation, pass the whole lock object as its
---- `fence` option, not this name.
----@field epoch integer Epoch of the lock's fencing token.
+---@field fence string Name of the lock's fencing token, such as "lock/import". To protect an operation, pass the lock
+--- object itself as the operation's `fence` option.
+---@field epoch integer A number that increases each time the lock is acquired. It is the epoch of the lock's fencing
+--- token.
 ---@field held boolean False after the lock was released or lost.
 local Lock <const> = {}
 Lock.__index = Lock
@@ -111,7 +112,7 @@ end
 --- Waits until all parties have entered the barrier. Returns an epoch number, and all parties that pass the barrier
 --- together get the same number.
 ---@param options { wait: number|string? }? `wait` is the maximum time to wait, in seconds or as a string such as "5s".
----@return integer? epoch
+---@return integer? epoch the epoch number
 ---@return string? message
 ---@return string? code
 function Barrier:enter(options)
@@ -121,7 +122,7 @@ end
 --- Waits until all parties have left the barrier. Use it after enter() when all parties must both start and finish
 --- their work together.
 ---@param options { wait: number|string? }? `wait` is the maximum time to wait, in seconds or as a string such as "5s".
----@return integer? epoch
+---@return integer? epoch an epoch number that is the same for all parties that leave together
 ---@return string? message
 ---@return string? code
 function Barrier:leave(options)

@@ -50,15 +50,16 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Reads several keys. Returns two tables: { [key] = value } and { [key] = version }. Keys that do not exist are
-  --- omitted. If some reads fail, returns nil, the message and code of the first failure, and { [key] = { message, code
-  --- } }.
-  ---@param keys string[]
-  ---@param options { timeout: number|string? }?
-  ---@return table<string, any>? values
-  ---@return table<string, integer>|string versions or message
+  --- Reads several keys. Returns two tables: one maps each key to its value, and the other maps each key to its
+  --- version. Keys that do not exist are omitted. If some reads fail, the call returns nil, the message and code of the
+  --- first failure, and a table that maps each failed key to its `message` and `code`.
+  ---@param keys string[] The keys to read.
+  ---@param options { timeout: number|string? }? `timeout` is the time limit, in seconds or as a string such as "5s".
+  ---@return table<string, any>? values the values by key
+  ---@return table<string, integer>|string versions the versions by key, or the error message
   ---@return string? code
-  ---@return table<string, table>? failures
+  ---@return table<string, table>? failures If only some keys failed, a fourth result maps each of those keys to its
+  --- error.
   function Septum:get_many(keys, options)
     check_get(options)
     local list, values, versions = {}, {}, {}
@@ -73,15 +74,17 @@ return function(methods)
   --- Stores several values, given as { [key] = value } or as an ordered list of { key, value }. In the list form, an
   --- item can be { key, value, ttl }, with the TTL in milliseconds. An item in the list can also have its own options
   --- as named fields, such as `if_version`, `if_absent` or `ttl`. An item's own options override the options of the
-  --- call. Returns { [key] = version }. If some writes fail, the call returns nil, the message and code of the first
-  --- failure, and a table that maps each failed key to its `message` and `code`. With options.raw, values are stored as
-  --- raw bytes.
-  ---@param items table
-  ---@param options (myco.change.options|{ raw: boolean? })?
-  ---@return table<string, integer>? versions
+  --- call. Returns a table that maps each key to its new version. If some writes fail, the call returns nil, the
+  --- message and code of the first failure, and a table that maps each failed key to its `message` and `code`. With
+  --- options.raw, values are stored as raw bytes.
+  ---@param items table The values to store, as a table that maps keys to values, or as a list of { key, value } pairs.
+  ---@param options (myco.change.options|{ raw: boolean? })? With `raw = true`, values are stored as raw bytes. For the
+  --- other options, see `change.options`.
+  ---@return table<string, integer>? versions the new versions by key
   ---@return string? message
   ---@return string? code
-  ---@return table<string, table>? failures
+  ---@return table<string, table>? failures If only some keys failed, a fourth result maps each of those keys to its
+  --- error.
   function Septum:put_many(items, options)
     changes.check_batch(options)
     local list, versions, pairs_of = {}, {}, items
@@ -105,12 +108,13 @@ return function(methods)
   end
 
   --- Deletes several keys. Returns the number of keys that were deleted.
-  ---@param keys string[]
-  ---@param options { timeout: number|string? }?
-  ---@return integer? deleted
+  ---@param keys string[] The keys to delete.
+  ---@param options { timeout: number|string? }? `timeout` is the time limit, in seconds or as a string such as "5s".
+  ---@return integer? deleted the number of deleted keys
   ---@return string? message
   ---@return string? code
-  ---@return table<string, table>? failures
+  ---@return table<string, table>? failures If only some keys failed, a fourth result maps each of those keys to its
+  --- error.
   function Septum:del_many(keys, options)
     check_del(options)
     local list, deleted = {}, 0

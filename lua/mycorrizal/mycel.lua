@@ -78,8 +78,9 @@ end
 --- Changes the given options of a septum, and leaves the others unchanged: mycel:alter("carts", { ttl = "1d" })
 ---@param name string The name of the septum (key-value bucket).
 ---@param options table|string The options to change, with their new values.
----@param if_version integer? Fail with ECONFLICT unless the septum's options have this version.
----@return integer? version of the options, which counts their changes
+---@param if_version integer? If you pass a version, the call fails with ECONFLICT unless the septum's options are at
+--- that version.
+---@return integer? version the new version number of the septum's options
 ---@return string? message
 ---@return string? code
 function Mycel.alter(self, name, options, if_version)
@@ -90,7 +91,8 @@ end
 --- available while the cluster moves the keys. `node:inspect("septa/NAME").reshard` shows the progress.
 ---@param name string The name of the septum (key-value bucket).
 ---@param hyphae integer? The new number of shards. By default, the number stays the same.
----@return integer? layout The value that `reshard.layout` will have once the new shards are in use
+---@return integer? layout the number that the field `reshard.layout` of the septum's status will have once the new
+--- shards are in use
 ---@return string? message
 ---@return string? code
 function Mycel.reshard(self, name, hyphae)
@@ -137,13 +139,14 @@ local LOSS_WITHOUT_STORE <const> = 4 -- MYCO_LOSS_WITHOUT_STORE
 --- Accepts data loss, to make lost hyphae (shards) available again. A shard is lost when all its in-sync replicas are
 --- permanently gone. A lost shard continues from its newest surviving replica or its backup, whichever is newer. A
 --- shard that has neither a surviving replica nor a backup starts empty. The argument `hyphae` is a list of shard
---- numbers in `septum` (default: all of its lost shards). The option `without_store` ignores the backup, and the option
---- `look` makes the call a dry run. If you set the option `away`, a shard also counts as lost when its replicas are
---- only unreachable and might return. `reason` is recorded in the log and the events. Returns one report per shard,
---- with the same fields as the report of myco_accept_loss_async() in C. Fails with EBUSY if an in-sync replica is
---- running or might return.
+--- numbers in `septum` (default: all of its lost shards). With the option `without_store`, the call ignores the backup
+--- in the object store. With the option `look`, the call only reports what it would do (a dry run). If you set the
+--- option `away`, a shard also counts as lost when its replicas are only unreachable and might return. `reason` is
+--- recorded in the log and the events. Returns one report per shard, with the same fields as the report of
+--- myco_accept_loss_async() in C. Fails with EBUSY if an in-sync replica is running or might return.
 ---@param options { septum: string, hyphae: integer[]?, look: boolean?, away: boolean?, without_store: boolean?,
----  reason: string?, timeout: any }
+--- reason: string?, timeout: any } `septum` names the septum that has the lost shards. The other options are described
+--- above.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -158,11 +161,12 @@ end
 
 local BACKUP_FULL <const>, BACKUP_CHECK <const>, BACKUP_VERIFY <const> = 1, 2, 3 -- MYCO_BACKUP_FULL and so on
 
---- Backs up now, and waits until the object store holds every acknowledged write. With `full`, all data is uploaded
---- again and older objects are re-encrypted with the current store key. Without `timeout`, the call waits for as long
---- as the backup makes progress. Returns a table with the fields that are listed for the C function
---- myco_backup_async().
----@param options { full: boolean?, timeout: any }?
+--- Backs up now, and waits until the object store holds every acknowledged write. With the option `full`, all data is
+--- uploaded again, and older backup objects are re-encrypted with the current encryption key. Without `timeout`, the
+--- call waits for as long as the backup makes progress. Returns a table with the fields that are listed for the C
+--- function myco_backup_async().
+---@param options { full: boolean?, timeout: any }? Set `full` to upload all data again. `timeout` is the time limit of
+--- the call.
 ---@return table?
 ---@return string? message
 ---@return string? code
@@ -174,9 +178,10 @@ function Mycel.backup_now(self, options)
 end
 
 --- Makes this node check the object store now. If the check finds a problem, the node starts to repair the backup. With
---- `everything`, all nodes read every object of the newest backup. To see the results of the check, call
+--- the option `everything`, all nodes read every object of the newest backup. To see the results of the check, call
 --- node:inspect("backup").
----@param options { everything: boolean?, timeout: any }?
+---@param options { everything: boolean?, timeout: any }? Set `everything` to read every object of the newest backup.
+--- `timeout` is the time limit of the call.
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -205,12 +210,13 @@ local META <const> = { __index = index, __names = names, __methods = Mycel, __to
 
 -- ── One key ──
 
---- Stores a value. The options are `ttl`, `keep_ttl`, `if_version`, `if_absent`, `if_present`, `timeout` and `fence`:
---- see `change.options`. Fails with EFENCED if the septum has seen a newer epoch for the fencing token in `fence`.
----@param key string
----@param item any A string, number or boolean, or a table of such values.
+--- Stores a value. For the options `ttl`, `keep_ttl`, `if_version`, `if_absent`, `if_present`, `timeout` and `fence`,
+--- see `change.options`. Fails with EFENCED if the fencing token in the option `fence` is stale, because its lock or
+--- election has had a newer holder.
+---@param key string The key within the septum.
+---@param item any The value to store: a string, number or boolean, or a table of such values.
 ---@param options myco.change.options? Options of the write: see `change.options`.
----@return integer? version
+---@return integer? version the key's new version
 ---@return string? message
 ---@return string? code
 function Septum:put(key, item, options)
@@ -222,8 +228,8 @@ end
 --- Stores raw bytes without encoding them, for example for another program to read.
 ---@param key string The key within the septum.
 ---@param bytes string The bytes to store.
----@param options table?
----@return integer? version
+---@param options table? Options of the write, such as a TTL or a condition: see `change.options`.
+---@return integer? version the key's new version
 ---@return string? message
 ---@return string? code
 function Septum:put_bytes(key, bytes, options)
@@ -237,15 +243,18 @@ function Septum:put_bytes(key, bytes, options)
   return task.await(core.put, self.handle, key, bytes, version, ttl_ms, if_absent, timeout_ms, name, epoch)
 end
 
---- Returns the value and its version, or nil (with no error message) if the key does not exist. If you pass a fencing
---- token with the read, the septum afterwards rejects operations whose token has an older epoch. If the septum has the
---- option read=local or read=near, a read can miss a recent write that was made through another node. To be sure that
---- the read sees a particular write, pass that write's version as the option `version_min`.
+--- Returns the value and its version, or nil (with no error message) if the key does not exist. If you pass the fencing
+--- token of a lock or election with the read, the septum afterwards rejects operations from earlier holders of that
+--- lock or leadership. If the septum has the option read=local or read=near, a read can miss a recent write that was
+--- made through another node. To be sure that the read sees a particular write, pass that write's version as the option
+--- `version_min`.
 ---@param key string The key within the septum.
----@param options { timeout: number|string?, fence: any, version_min: integer? }?
----@return any value
----@return integer|string? version or message
----@return integer|string? expires_in_ms or code
+---@param options { timeout: number|string?, fence: any, version_min: integer? }? `version_min` makes the read see at
+--- least the write with that version. `timeout` is the time limit of the call. `fence` is a fencing token: see the
+--- section `fence`.
+---@return any value the value
+---@return integer|string? version the key's version, or the error message
+---@return integer|string? expires_in_ms the key's remaining TTL in milliseconds, or the error code
 function Septum:get(key, options)
   local bytes, version, expires = self:get_bytes(key, options)
   if not bytes then return nil, version, expires end
@@ -254,10 +263,12 @@ end
 
 --- Returns the stored bytes of a value without decoding them.
 ---@param key string The key within the septum.
----@param options { timeout: number|string?, fence: any, version_min: integer? }?
----@return string? bytes
----@return integer|string? version or message
----@return integer|string? expires_in_ms or code
+---@param options { timeout: number|string?, fence: any, version_min: integer? }? `version_min` makes the read see at
+--- least the write with that version. `timeout` is the time limit of the call. `fence` is a fencing token: see the
+--- section `fence`.
+---@return string? bytes the stored bytes
+---@return integer|string? version the key's version, or the error message
+---@return integer|string? expires_in_ms the key's remaining TTL in milliseconds, or the error code
 function Septum:get_bytes(key, options)
   if options == nil and at_once < AT_ONCE_MAX and task.current() then
     local here, bytes, at_version, expires = core.get_now(self.handle, key)
@@ -275,7 +286,9 @@ end
 
 --- Deletes a key. Returns true if the key was deleted, and false if it did not exist.
 ---@param key string The key within the septum.
----@param options { if_version: integer?, timeout: number|string?, fence: any }?
+---@param options { if_version: integer?, timeout: number|string?, fence: any }? With `if_version`, the key is deleted
+--- only if it has that version. `timeout` is the time limit of the call. `fence` is a fencing token: see the section
+--- `fence`.
 ---@return boolean?
 ---@return string? message
 ---@return string? code
@@ -296,8 +309,8 @@ require("mycorrizal.behind")(Septum)
 require("mycorrizal.containers")(Septum)
 
 --- Returns the number of the hypha (shard) that contains a key. You can use the shard number to check whether a write
---- is backed up. node:inspect("hyphae") reports each shard's newest backed-up version in the field `persisted`. Compare
---- that field with the write's version.
+--- is backed up. node:inspect("hyphae") reports each shard's newest backed-up version in the field `persisted`. A write
+--- is backed up once its shard's `persisted` is at least the write's version.
 ---@param key string The key within the septum.
 ---@return integer
 function Septum:hypha_of(key) return core.hypha_of(self.handle, key) end
@@ -319,7 +332,7 @@ end
 --- The options of `septum:scan()` and `septum:page()`.
 ---@class myco.scan.options
 ---@field limit integer? Number of records per page. (default: 512)
----@field keys_only boolean? Omits the values.
+---@field keys_only boolean? If true, the scan returns only the keys, without their values.
 ---@field timeout number|string? Timeout for each page.
 
 --- Returns one page of a prefix scan. The first result is a flat list with three elements per entry: key, value bytes
@@ -329,10 +342,10 @@ end
 ---@param prefix string? Selects the keys that start with this string. (default: all keys)
 ---@param cursor string? The cursor that the previous page returned, or nil for the first page.
 ---@param options myco.scan.options? Options of the scan: see `scan.options`.
----@return table? page
----@return string cursor or message
----@return table<string, integer>|string|nil expires_ms by key, or code
----@return table<string, string>? types by key
+---@return table? page the page
+---@return string cursor the next cursor, or the error message
+---@return table<string, integer>|string|nil expires_ms the TTLs by key, or the error code
+---@return table<string, string>? types the types by key
 function Septum:page(prefix, cursor, options)
   check_scan(options)
   local limit, keys_only = options and options.limit or PAGE_SIZE, options and options.keys_only or false
@@ -344,7 +357,7 @@ end
 --- shard, and then by key. Raises an error if a page cannot be read.
 ---@param prefix string? Selects the keys that start with this string. (default: all keys)
 ---@param options myco.scan.options? Options of the scan: see `scan.options`.
----@return fun(): string?, any, integer?
+---@return fun(): string?, any, integer? next an iterator that yields each key with its value and version
 function Septum:scan(prefix, options)
   check_scan(options)
   local page, cursor, at = {}, nil, 1

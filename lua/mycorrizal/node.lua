@@ -17,19 +17,22 @@ local M <const> = {}
 --- A running node, as `myco.open()` returns it. Its fields give access to the subsystems.
 ---@class myco.node
 ---@field name string Name of the node.
----@field writers table<myco.behind, true> The open write-behind writers. Do not modify the table.
+---@field writers table<myco.behind, true> The set of this node's open writers from `septum:write_behind()`. Do not
+--- modify the table.
 ---@field id string ID of the node, as 16 hexadecimal digits.
 ---@field listen string Address on which the node listens for other nodes.
----@field admin string TCP address for pulse, or "" if there is none.
+---@field admin string TCP address at which the `pulse` command-line client can connect, or "" if there is none.
 ---@field data string Path of the data directory.
----@field socket string Path of the Unix socket for pulse, or "" if the path would be too long for a socket.
+---@field socket string Path of the Unix socket for the `pulse` command-line client, or "" if the path would be too long
+--- for a socket.
 ---@field mycel myco.mycel The key-value store.
 ---@field cytoplasm myco.cytoplasm Messaging and streams.
 ---@field nodosum myco.nodosum Membership, elections, locks and policies.
----@field hypha myco.hypha The local node: status, events, services and host functions.
+---@field hypha myco.hypha Functions for the local node: its status, events, services, and the functions that the host
+--- program has registered.
 ---@field jobs myco.jobs Job queues.
 ---@field traces myco.traces OpenTelemetry tracing.
----@field access myco.access Access control for pulse users.
+---@field access myco.access Access control: the users and roles of clients such as the `pulse` command.
 ---@field modules table<string, myco.running_module> The running modules, by name.
 ---@field workflows myco.workflows? The workflows that the node's configuration declares.
 ---@field private asks myco.asks? of daemons
@@ -74,8 +77,8 @@ function Node:ready(timeout)
   return true
 end
 
---- Returns a status document about the node or the cluster. The available documents include members, leaders, septa,
---- hyphae, policies, status and metrics.
+--- Returns a status document about the node or the cluster. The available documents include "members", "leaders",
+--- "septa" (key-value buckets), "hyphae" (shards), "policies", "status" and "metrics".
 ---@param topic string The name of the status document, such as "members" or "status".
 ---@return table? document
 ---@return string? message
@@ -86,8 +89,9 @@ end
 
 --- Shuts the node down gracefully: hands over its work, flushes its data and frees its resources. If the node is
 --- declared as `local node <close>`, Lua closes it automatically. Fails with EUNAVAILABLE if other nodes could not take
---- over the node's data. In that case, keep the data directory and open the node again. The call also fails if closing
---- the node discards cached changes that a write-behind handler has not yet written to the database.
+--- over the node's data. After EUNAVAILABLE, keep the node's data directory, because it holds the only copy of some
+--- data, and open the node again. The call also fails if closing the node discards cached changes that a write-behind
+--- handler has not yet written to the database.
 ---@return true?
 ---@return string? message
 ---@return string? code

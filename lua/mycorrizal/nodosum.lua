@@ -81,15 +81,17 @@ local function label_text(labels)
 end
 
 --- Makes this node a candidate in the election `name`. When the node becomes the leader, on_gained(duty) runs as a
---- task. When the node loses the leadership, that task is cancelled, and on_lost(duty) runs. on_change(duty) runs on
---- every change of leader. The callbacks' `duty` argument describes the leadership, and you can pass it to other
---- operations as a fencing token. The options `priority` and `labels` are passed to the election policy. Candidates
---- with a higher `priority` are preferred (default: 0). The option `labels` overrides the node's labels for this
---- election. The option `cooldown` sets how long a node that has lost the leadership waits before it becomes a
+--- task. When the node loses the leadership, the on_gained task is cancelled, and on_lost(duty) runs. on_change(duty)
+--- runs on every change of leader. The callbacks' `duty` argument describes the leadership, and you can pass it to
+--- other operations as a fencing token. The options `priority` and `labels` are passed to the election policy.
+--- Candidates with a higher `priority` are preferred (default: 0). The option `labels` overrides the node's labels for
+--- this election. The option `cooldown` sets how long a node that has lost the leadership waits before it becomes a
 --- candidate again (default: no wait).
 ---@param name string The name of the election.
----@param handlers table<"on_gained"|"on_lost"|"on_change", fun(duty: myco.duty)>?
----@param options { priority: integer?, labels: table<string, any>?, cooldown: number|string? }?
+---@param handlers table<"on_gained"|"on_lost"|"on_change", fun(duty: myco.duty)>? The callbacks to run when the
+--- leadership changes.
+---@param options { priority: integer?, labels: table<string, any>?, cooldown: number|string? }? Options of the
+--- candidacy, which are described above.
 ---@return myco.election?
 ---@return string? message
 ---@return string? code
@@ -133,7 +135,7 @@ Observer.__tostring = function(self) return ("observer of %s"):format(self.name)
 --- table with the election's `name`, its `leader`, the leader's `epoch`, and the `reason` for the change. The parameter
 --- `name` is the name of one election, or a prefix pattern such as "jobs.*".
 ---@param name string The name of the election.
----@param handler fun(leadership: table) The function to call with each leader.
+---@param handler fun(leadership: table) The function to call with the current leader, and after each change.
 ---@return myco.observer?
 ---@return string? message
 ---@return string? code
@@ -169,11 +171,12 @@ end
 -- ── Locks ──
 
 --- Acquires a lock, waiting if necessary: local lock <close> = assert(nodosum:lock("import", { wait = "2s" })).
---- With wait = 0, the call fails immediately if the lock is taken. on_lost(lock) runs if the node's lease expires.
---- Locks are not re-entrant: a task that already holds the lock gets EBUSY. Pass the lock as a fencing token to the
---- operations that it protects: septum:put(key, value, { fence = lock }).
+--- With wait = 0, the call fails immediately if the lock is taken. The callback on_lost(lock) runs if the node loses
+--- the lock because its lease has expired. Locks are not re-entrant: a task that already holds the lock gets EBUSY.
+--- Pass the lock as a fencing token to the operations that it protects: septum:put(key, value, { fence = lock }).
 ---@param name string The name of the lock.
----@param options { wait: number|string?, on_lost: fun(lock: myco.lock)? }?
+---@param options { wait: number|string?, on_lost: fun(lock: myco.lock)? }? `wait` is the maximum time to wait (default:
+--- the node's timeout). `on_lost` is called if the node loses the lock.
 ---@return myco.lock?
 ---@return string? message
 ---@return string? code
@@ -181,11 +184,12 @@ function Nodosum:lock(name, options)
   return lock.lock(self.node, name, 1, options)
 end
 
---- Acquires one permit of a semaphore. `permits` is the total number of permits. In all other respects, it works like
---- lock(). All callers that use the same name must pass the same number of permits.
+--- Acquires one permit of a semaphore. `permits` is the total number of permits. Apart from allowing several holders, a
+--- semaphore works like nodosum:lock(). All callers that use the same name must pass the same number of permits.
 ---@param name string The name of the semaphore.
 ---@param permits integer The maximum number of concurrent holders.
----@param options { wait: number|string?, on_lost: fun(lock: myco.lock)? }?
+---@param options { wait: number|string?, on_lost: fun(lock: myco.lock)? }? `wait` is the maximum time to wait (default:
+--- the node's timeout). `on_lost` is called if the node loses the permit.
 ---@return myco.lock?
 ---@return string? message
 ---@return string? code
@@ -214,9 +218,9 @@ end
 
 -- ── What there is ──
 
---- Waits until this node has applied all Raft log entries that were committed before the call. Subsequent reads of
---- cluster state are therefore linearizable. The call writes a barrier entry to the Raft log, and does not depend on
---- clocks.
+--- Waits until this node has applied all Raft log entries that were committed before the call. After the call, reads of
+--- the cluster's state, such as its members and leaders, include every change that was made before the call. The call
+--- works by writing a marker entry to the Raft log, so it does not depend on the accuracy of clocks.
 ---@param options { timeout: number|string? }? `timeout` is the time limit, in seconds or as a string such as "5s".
 ---@return true?
 ---@return string? message
@@ -227,9 +231,10 @@ function Nodosum:sync(options)
 end
 
 --- Sets the minimum length of node leases for the whole cluster, from 50ms to 60s.
----@param lease number|string Lease duration.
+---@param lease number|string The minimum lease duration, in seconds or as a string such as "300ms".
 ---@param options { timeout: number|string? }? `timeout` is the time limit, in seconds or as a string such as "5s".
----@return integer? ms the effective lease, which is longer if round-trip times require it
+---@return integer? ms the lease duration in milliseconds that the cluster uses, which is longer than `lease` if the
+--- network is too slow for that value
 ---@return string? message
 ---@return string? code
 function Nodosum:set_lease(lease, options)
@@ -240,7 +245,8 @@ end
 --- Permanently removes a member, given by name or ID. Unless you set the option `force`, the member must be down and
 --- must not hold the last replica of any data.
 ---@param member string The member's name or ID.
----@param options { force: boolean?, timeout: number|string? }?
+---@param options { force: boolean?, timeout: number|string? }? Set `force` to remove a member that is running or holds
+--- the last replica of some data. `timeout` is the time limit of the call.
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -253,8 +259,9 @@ end
 --- Starts to drain a running member: its data and its role as a Raft voter move to other nodes. The option `undo`
 --- cancels the drain, so that the member can hold data and vote again.
 ---@param member string Name or ID of the member.
----@param options { undo: boolean?, timeout: number|string? }?
----@return string? id
+---@param options { undo: boolean?, timeout: number|string? }? Set `undo` to cancel the drain. `timeout` is the time
+--- limit of the call.
+---@return string? id the member's ID
 ---@return string? message
 ---@return string? code
 function Nodosum:drain(member, options)
@@ -276,8 +283,8 @@ end
 --- Returns the members, as a list. Each member has a `name`, `id`, `addr`, `labels` and `state` ("alive", "suspect",
 --- "dead" or "left"). `generation` is a counter that increases each time the member starts. `role` is its role in the
 --- Raft group, such as "voter" or "standby". `self` is true for this node.
----@param options { linearizable: boolean?, timeout: number|string? }? With `linearizable`, the call runs sync() first,
---- so that the result is up to date.
+---@param options { linearizable: boolean?, timeout: number|string? }? With `linearizable = true`, the call first waits
+--- until this node has applied all committed cluster changes, so that the result is up to date.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -287,8 +294,8 @@ end
 
 --- Returns the elections, as a list. Each entry has the election's `name`, its `leader` and the leader's `epoch`.
 --- `held_here` is true if this node is the leader.
----@param options { linearizable: boolean?, timeout: number|string? }? With `linearizable`, the call runs sync() first,
---- so that the result is up to date.
+---@param options { linearizable: boolean?, timeout: number|string? }? With `linearizable = true`, the call first waits
+--- until this node has applied all committed cluster changes, so that the result is up to date.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -311,9 +318,9 @@ end
 
 -- ── Keys of gossip ──
 
---- Returns the gossip encryption keys as a list. Each entry has the key's `id` and the `version` of the key ring.
---- The field `seals` is true for the key that currently encrypts gossip messages. That key is listed first. The secret
---- keys themselves are never returned.
+--- Returns the gossip encryption keys as a list. Each entry has the key's `id`, and the `version` of the cluster's list
+--- of keys. The field `seals` is true for the key that currently encrypts gossip messages. The key that currently
+--- encrypts is listed first. The secret keys themselves are never returned.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -349,9 +356,10 @@ end
 ---@param kind string The kind of policy, such as "placement".
 ---@param name string The name of the policy.
 ---@param source string The policy's Lua source code.
----@param options { author: string?, reason: string?, if_version: integer?, timeout: number|string? }?
---- With `if_version`, the call fails with ECONFLICT unless that version is active (0: the built-in policy).
----@return integer? version
+---@param options { author: string?, reason: string?, if_version: integer?, timeout: number|string? }? `author` and
+--- `reason` are recorded in the policy history. With `if_version`, the call fails with ECONFLICT unless that version of
+--- the policy is active. Version 0 is the built-in policy.
+---@return integer? version the policy's new version number
 ---@return string? message
 ---@return string? code
 function Nodosum:apply_policy(kind, name, source, options)
@@ -361,14 +369,16 @@ function Nodosum:apply_policy(kind, name, source, options)
     options.reason or "", options.if_version, text.optional_ms(options, "timeout"))
 end
 
---- Rolls back to the previously active policy, or to the version `to` (0: the built-in policy). With `if_version`, the
---- rollback happens only if that version is active. If you roll back because a policy failed, pass the failed version's
---- number as the option `failed`. If you pass the option `failed`, the rollback happens only if that version is still
---- active. The policy history then also records that the version failed.
+--- Rolls back to the previously active policy, or to the version that you pass as the option `to`. Version 0 is the
+--- built-in policy. With `if_version`, the rollback happens only if that version is active. If you roll back because a
+--- policy failed, pass the failed version's number as the option `failed`. If you pass the option `failed`, the
+--- rollback happens only if that version is still active. With the option `failed`, the policy history also records
+--- that this version failed.
 ---@param kind string The kind of policy, such as "placement".
 ---@param options { author: string?, reason: string?, to: integer?, failed: integer?, if_version: integer?,
---- timeout: number|string? }?
----@return integer? version
+--- timeout: number|string? }? `author` and `reason` are recorded in the policy history. The options `to`, `failed` and
+--- `if_version` are described above.
+---@return integer? version the new version number of the restored policy
 ---@return string? message
 ---@return string? code
 function Nodosum:rollback_policy(kind, options)

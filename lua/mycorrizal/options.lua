@@ -12,7 +12,8 @@ local M <const> = {}
 ---@field cluster string? Name of the cluster. (default: "default")
 ---@field listen string? TCP and UDP address for connections from other nodes. (default: "127.0.0.1:0")
 ---@field advertise string? Address that other nodes connect to, if it differs from `listen`.
----@field admin string? TCP address for pulse, in addition to the Unix socket in the data directory.
+---@field admin string? TCP address at which the `pulse` command-line client can connect to this node, in addition to
+--- the Unix socket in the data directory.
 ---@field join string|table? Where to find the cluster: "HOST:PORT", { dns = "shop.internal" }, or a list of these.
 ---@field data string? Directory in which this node stores its data. (default: "NAME.myco")
 ---@field store string? Object store for backups, such as "file:DIR".
@@ -21,11 +22,13 @@ local M <const> = {}
 ---@field tls_mode "require"|"prefer"|"accept"? Whether peers must use TLS. The modes "prefer" and "accept" also admit
 --- peers without TLS. (default: "require")
 ---@field insecure_network boolean? Allow listening without TLS on an address that other machines can reach.
----@field key string? File of gossip encryption keys from `mycorrizal keygen`.
----@field store_key string? File of encryption keys for the object store, or "env:NAME".
+---@field key string? File of the keys that encrypt gossip (membership) messages. Create a key with `mycorrizal keygen`.
+---@field store_key string? File of the keys that encrypt backups in the object store, or "env:NAME" to read the keys
+--- from the environment variable NAME.
 ---@field expect integer? Number of new nodes that must find each other before they bootstrap a cluster.
 ---@field timeout number|string? Timeout for calls that do not specify one.
----@field lease number|string? Minimum duration of node leases. It applies only when a new cluster is created.
+---@field lease number|string? Minimum duration of a lease, which is a node's time-limited permission to act as a leader
+--- or primary. The option applies only when a new cluster is created.
 ---@field value_size_max integer|string? Maximum size of a value. (default: "8MiB")
 ---@field disk_reserve integer|string? Free disk space below which streams reject new messages. (default: "64MiB")
 ---@field memory integer|string? Memory limit of the process. When memory use nears this limit, caches evict entries,

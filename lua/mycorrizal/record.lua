@@ -8,7 +8,7 @@
 ---@class myco.record.module
 local record = {}
 
---- Creates the record engine for one workflow. Objects that one engine creates cannot be used with another engine.
+--- Creates the engine that processes one workflow's records. Its objects cannot be used with another engine.
 ---@param limits? { memory: integer?, batch_ms: integer? } Limits for Lua steps. (default: 64 MiB, 10 s per batch)
 ---@return myco.record.engine
 function record.engine(limits) end
@@ -19,30 +19,30 @@ function record.engine(limits) end
 ---@return myco.record.bulk?, string? message, string? code
 function record.bulk(fd, size) end
 
---- Compiles a regular expression. The syntax is the same as for the `pattern` format. Matching takes linear time.
----@param pattern string
----@return myco.record.regex?, string? message, string? code (EINVAL for an invalid pattern)
+--- Compiles a regular expression. The syntax is that of the input format `pattern`. Matching takes linear time.
+---@param pattern string The regular expression to compile.
+---@return myco.record.regex?, string? message, string? code An invalid pattern gives the code EINVAL.
 function record.regex(pattern) end
 
 --- Returns text as a JSON string, with its quotes. Bytes that are not valid UTF-8 are copied unchanged.
----@param engine myco.record.engine
----@param text string
+---@param engine myco.record.engine The workflow's record engine, from record.engine().
+---@param text string The string to encode as JSON.
 ---@return string
 function record.quote(engine, text) end
 
 --- Returns the input from which a batch's records were parsed, including blank lines and line ends.
----@param batch myco.record.batch
+---@param batch myco.record.batch The batch whose input to return.
 ---@return string
 function record.input(batch) end
 
---- Returns valid JSON in a form that is the same for equal values, such as `1` and `1.0`.
----@param json string
+--- Returns the canonical form of a JSON value. Equal values, such as `1` and `1.0`, have the same canonical form.
+---@param json string One value as valid JSON text.
 ---@return string
 function record.canonical(json) end
 
---- Compares two JSON values as `min` and `max` of `aggregate` do. The result is negative if `a` is less than `b`.
----@param a string
----@param b string
+--- Compares two JSON values in the order that the `aggregate` transform uses. Returns a negative number if `a` < `b`.
+---@param a string The first value, as JSON text.
+---@param b string The second value, as JSON text.
 ---@return integer
 function record.compare(a, b) end
 
@@ -62,7 +62,7 @@ local engine = {}
 --- Creates a parser for a format, such as "jsonl".
 ---@param format string The name of the format, such as "jsonl" or "csv".
 ---@param options? table The options of the format.
----@return myco.record.parser?, string? message, string? code (EINVAL for an invalid option)
+---@return myco.record.parser?, string? message, string? code An invalid option gives the code EINVAL.
 function engine:parser(format, options) end
 
 --- Creates a writer for a format, such as "jsonl".
@@ -96,10 +96,10 @@ function engine:steps(list) end
 ---@field before? myco.record.found The encoding and format that were detected for the previous input.
 ---@field once? boolean True if the input cannot be read again.
 
---- Creates a detector for an input's encoding and format. For tabular data, it also detects the separator, the header
---- and the date order. Pass the raw input to the detector's feed() method, starting at the first byte.
----@param input myco.record.input
----@return myco.record.sniff?, string? message, string? code (EINVAL for an invalid option)
+--- Creates a detector for an input's encoding and format. For tabular data, the detector also finds the separator, the
+--- header and the date order. Pass the raw input to the detector's feed() method, starting at the first byte.
+---@param input myco.record.input What is already known about the input, such as its file name.
+---@return myco.record.sniff?, string? message, string? code An invalid option gives the code EINVAL.
 function record.sniff(input) end
 
 --- Detects the encoding and format of an input.
@@ -107,7 +107,7 @@ function record.sniff(input) end
 local sniff = {}
 
 --- Supplies the next bytes of the input.
----@param bytes string Input bytes. 64 KiB is usually enough.
+---@param bytes string The next bytes of the input. 64 KiB is usually enough to detect the format.
 ---@param is_end? boolean True if no more input is available.
 ---@return boolean more true if the detector needs more input
 function sniff:feed(bytes, is_end) end
@@ -126,7 +126,7 @@ function sniff:feed(bytes, is_end) end
 
 --- Returns the detected encoding and format.
 ---@return myco.record.found?
----@return string? message if the input is ambiguous; it names the affected rows and the option to set
+---@return string? message If the input is ambiguous, the error message names the affected rows and the option to set.
 ---@return string? code
 function sniff:found() end
 
@@ -136,12 +136,12 @@ function sniff:found() end
 --- the method.
 ---@class myco.record
 ---@field [string] any The value of the field with that name.
----@field cast fun(record: myco.record, field: string, type: string, ...: string) Converts fields to other types.
+---@field cast fun(record: myco.record, field: string, type: string, ...: string) Converts each `field` to `type`.
 ---@field clean fun(record: myco.record, ...: string) Applies the transform `clean` to the fields that you pass.
----@field drop fun(record: myco.record, ...: string) Removes these fields.
----@field keep fun(record: myco.record, ...: string) Removes all fields except these.
+---@field drop fun(record: myco.record, ...: string) Removes the fields whose names you pass.
+---@field keep fun(record: myco.record, ...: string) Removes all fields except those whose names you pass.
 ---@field mask fun(record: myco.record, ...: string) Applies the transform `mask` to the fields that you pass.
----@field rename fun(record: myco.record, from: string, to: string, ...: string) Renames fields.
+---@field rename fun(record: myco.record, from: string, to: string, ...: string) Renames the field `from` to `to`.
 ---@field trim fun(record: myco.record, ...: string) Applies the transform `trim` to the fields that you pass.
 
 --- A compiled list of transforms.
@@ -154,7 +154,7 @@ local steps = {}
 ---@param last? integer The number of the last step to run.
 function steps:run(batch, first, last) end
 
---- Returns the cumulative counters of each step, in the order of the steps.
+--- Returns one table per step, with its total running time and its numbers of received, sent and failed records.
 ---@return { received: integer, sent: integer, failed: integer, took_ms: number }[]
 function steps:counts() end
 
@@ -175,7 +175,7 @@ local parser = {}
 ---@param batch myco.record.batch The batch that holds the input.
 ---@param is_end? boolean True if this is the end of the input.
 ---@return integer? records the number of records, including failed ones
----@return string? message if the whole input is rejected
+---@return string? message The call fails only if the whole input is rejected.
 ---@return string? code
 function parser:parse(batch, is_end) end
 
@@ -218,7 +218,7 @@ function batch:name(name) end
 
 --- Appends input bytes to the batch, for a parser to read.
 ---@param bytes string The input to append.
----@return true?, string? message, string? code (ENOMEM if the batch's size limit is exceeded)
+---@return true?, string? message, string? code If the batch would exceed its size limit, the code is ENOMEM.
 function batch:fill(bytes) end
 
 --- Reads input bytes from a file directly into the batch.
@@ -230,11 +230,11 @@ function batch:fill(bytes) end
 ---@return true?, string? message, string? code
 function batch:read(fd, offset, size, callback) end
 
---- Synchronous form of read(), for bytes that are in the page cache. If the read would block, returns nil.
+--- Reads like batch:read(), but synchronously. Returns nil if the bytes are not in the page cache.
 ---@param fd integer An open file descriptor.
 ---@param offset integer The position in the file, in bytes.
 ---@param size integer The maximum number of bytes to read.
----@return integer? count the bytes read, which can be fewer than requested; 0 at the end of the file
+---@return integer? count the number of bytes read, which can be less than `size`, and is 0 at the end of the file
 function batch:read_now(fd, offset, size) end
 
 --- Returns the input offset at which the batch starts. The batch's last complete record ends at the input offset
@@ -277,7 +277,7 @@ function batch:rows() end
 --- dropped and failed records. Use it for previews.
 ---@param first integer The row at which to start.
 ---@param most integer The maximum number of records to return.
----@return table<integer, string>
+---@return table<integer, string> records the records by row
 ---@return integer last the number of the last row
 function batch:sample(first, most) end
 
@@ -298,21 +298,21 @@ function batch:write(writer, options) end
 --- Encodes the records, and writes them to a file asynchronously.
 ---@param fd integer An open file descriptor.
 ---@param writer? myco.record.writer|string A writer or a format name. (default: JSON Lines)
----@param callback fun(size?: integer, message?: string, code?: string)
+---@param callback fun(size?: integer, message?: string, code?: string) Receives the byte count, or an error.
 ---@return true?, string? message, string? code
 function batch:write_fd(fd, writer, callback) end
 
 --- Encodes the records, and writes them to a file synchronously. The call is usually fast, because it only copies the
 --- data to the page cache.
 ---@param fd integer An open file descriptor.
----@param writer? myco.record.writer|string
+---@param writer? myco.record.writer|string A writer from engine:writer(), or the name of an output format.
 ---@return integer? size, string? message, string? code
 function batch:write_now(fd, writer) end
 
 --- Starts to write the records with a bulk writer. Call it only when bulk:is_ready() is true.
 ---@param bulk myco.record.bulk The bulk writer.
----@param writer? myco.record.writer|string
----@return integer size
+---@param writer? myco.record.writer|string A writer from engine:writer(), or the name of an output format.
+---@return integer size the size of the encoded records in bytes
 function batch:write_bulk(bulk, writer) end
 
 --- Writes many records to a file in whole blocks.
@@ -324,7 +324,7 @@ local bulk <const> = {}
 function bulk:is_ready() end
 
 --- Calls the callback once bulk:is_ready() is true. If a write fails, the next call of wait() retries that write.
----@param callback fun(ok?: true, message?: string, code?: string)
+---@param callback fun(ok?: true, message?: string, code?: string) Receives true, or the error of a failed write.
 ---@return true
 function bulk:wait(callback) end
 
@@ -356,8 +356,8 @@ function batch:failures() end
 function batch:origin(row) end
 
 --- Builds a key string from the given fields of each record, and returns the keys indexed by row. Dropped and failed
---- records are omitted. Equal field values produce equal keys, even if the values are written differently in the input.
---- No key is returned for a record that lacks one of the fields.
+--- records are omitted. Equal field values give the same key string, even if the input spells them differently. No key
+--- is returned for a record that lacks one of the fields.
 ---@param fields string[] The names of the fields that form the key.
 ---@param wanted? table<string, any> A set of key strings. If you pass it, the result includes only the records whose
 --- key string is in the set.
@@ -371,20 +371,20 @@ function batch:keyed(fields, wanted) end
 ---@return table<integer, string|false>
 function batch:column(field, as_json) end
 
---- Groups the records and returns partial results, for the `aggregate` transform. It stops before the first record
---- that has an unusual value or arrived too late, and leaves that record and all later ones to the caller.
----@param plan table `by` lists the fields to group by. `measures` lists tables with `reduce` (count, sum, min, max,
---- first or last) and `of` (a field). `time`, `now_ms`, `every_ms` and `closed_ms` define the time windows.
----@return table[] groups Each has `start_ms`, `by` (NUL-separated canonical JSON), and one result per measure.
----@return integer high_ms The latest time of a summarized record.
----@return integer? rest The first row that was not summarized.
+--- Groups the records and returns partial results, for the `aggregate` transform. The method stops before the first
+--- record that it cannot summarize or that is too late for its time window. The caller must process the remaining
+--- records. Each group has its start time (`start_ms`), its key (`by`, as NUL-separated canonical JSON) and results.
+---@param plan table `by` lists the fields to group by. Each table in `measures` names a function (`reduce`: count, sum,
+--- min, max, first or last) and its field (`of`). `time`, `now_ms`, `every_ms` and `closed_ms` define the time windows.
+---@return table[] groups the groups
+---@return integer high_ms the latest time of a summarized record
+---@return integer? rest the first row that was not summarized
 function batch:summarize(plan) end
 
 --- Copies fields from the records of `other` into this batch's records, and overwrites fields that have the same name.
 --- Both batches must belong to the same engine.
 ---@param other myco.record.batch The batch from which to copy the fields.
----@param rows table<integer, integer> A table that maps row numbers in this batch to the matching row numbers in
---- `other`.
+---@param rows table<integer, integer> Maps each row number in this batch to the matching row number in `other`.
 ---@param anew? boolean Replace all fields of each record, instead of merging the fields of both records.
 function batch:take(other, rows, anew) end
 

@@ -35,19 +35,20 @@ Stream.__tostring = function(self) return ("stream %s"):format(self.name) end
 
 -- ── Publishing and reading ──
 
---- Appends a message, and returns once the message is stored as the stream's durability level requires. The option
---- `key` is the partition key, and messages with the same key stay in order (default: the subject). If you publish a
---- message twice with the same `id`, the stream stores it only once. `headers` is a table of message headers. If you
---- set `if_next` to an offset, the message is appended only if it would get that offset; otherwise the call fails with
---- ECONFLICT. If you set the option `bytes`, `item` must be a string, and is stored without encoding. The option
---- `timeout` limits the duration of the call. `fence` is a fencing token: a lock, an election's `duty` object, { name
---- =, epoch = } or "NAME:EPOCH". Fails with EFENCED if the partition has seen a newer epoch for that fencing token.
+--- Appends a message, and returns once the message is stored as safely as the stream's durability level requires (by
+--- default, on disk). The option `key` selects the partition, and defaults to the subject. Messages with the same key
+--- stay in order. If you publish a message twice with the same `id`, the stream stores it only once. `headers` is a
+--- table of message headers. If you set `if_next` to an offset, the message is appended only if it would get that
+--- offset; otherwise the call fails with ECONFLICT. If you set the option `bytes`, `item` must be a string, and is
+--- stored without encoding. The option `timeout` limits the duration of the call. The option `fence` is a fencing
+--- token: pass a lock, an election's `duty` object, a table with `name` and `epoch`, or the string "NAME:EPOCH". Fails
+--- with EFENCED if the fencing token is stale, because its lock or election has had a newer holder.
 ---@param subject string The message's subject.
 ---@param item any The value to store in the message.
----@param options { key: string?, id: string?, headers: table?, if_next: integer?, bytes: boolean?,
----  timeout: any, fence: any }?
----@return integer? offset
----@return integer|string? partition or the error message
+---@param options { key: string?, id: string?, headers: table?, if_next: integer?, bytes: boolean?, timeout: any,
+--- fence: any }? Options of the message, such as its partition `key` and its `id`. They are described above.
+---@return integer? offset the message's offset
+---@return integer|string? partition the number of its partition, or the error message
 ---@return string? code
 function Stream:publish(subject, item, options)
   options = options or {}
@@ -67,9 +68,10 @@ end
 --- message. Each message is { subject, item, headers }. The options are those of publish(), and apply to all
 --- messages.
 ---@param messages { [1]: string, [2]: any, [3]: table? }[] Up to 1,024 messages, with at most 8 MiB in total.
----@param options { key: string?, id: string?, if_next: integer?, bytes: boolean?, timeout: any, fence: any }?
----@return integer? offset
----@return integer|string? partition or the error message
+---@param options { key: string?, id: string?, if_next: integer?, bytes: boolean?, timeout: any, fence: any }? The same
+--- options as for stream:publish(), except `headers`. They apply to all messages.
+---@return integer? offset the first message's offset
+---@return integer|string? partition the number of its partition, or the error message
 ---@return string? code
 function Stream:publish_many(messages, options)
   options = options or {}
@@ -96,16 +98,16 @@ end
 --- producer sends it again much later. Each partition records the highest sequence number that it has received from the
 --- producer. A partition skips a message as a duplicate unless its sequence number is higher than the highest one
 --- recorded so far. The argument `after` states that the producer has already sent all its messages up to that sequence
---- number. The call fails with ECONFLICT if the stream lacks some of those earlier messages, for example after a
---- restore from a backup.
+--- number. The call fails with ECONFLICT if the stream lacks some of the producer's messages with numbers up to
+--- `after`, for example after a restore from a backup.
 ---@param producer string The name that identifies the producer.
----@param after integer
+---@param after integer The highest sequence number that the producer has sent in earlier calls.
 ---@param messages { number: integer, subject: string, data: any, key: string?, headers: table? }[] Up to 1,023
 --- messages, with increasing sequence numbers.
----@param options { upto: integer?, bytes: boolean?, timeout: any }? The option `upto` is the number that every
---- partition records as the producer's highest sequence number. If you set the option `bytes`, each message's `data`
---- must be a string, and is stored without encoding.
----@return integer? mark
+---@param options { upto: integer?, bytes: boolean?, timeout: any }? After the call, every partition records `upto` as
+--- the producer's highest sequence number (default: the number of the last message). If you set the option `bytes`,
+--- each message's `data` must be a string, and is stored without encoding.
+---@return integer? mark the sequence number after which the producer should continue sending
 ---@return string? message
 ---@return string? code
 function Stream:carry(producer, after, messages, options)
@@ -128,8 +130,8 @@ end
 --- result is a list with one table per `partition`. In each table, `number` is the sequence number, or 0 if the
 --- partition has recorded nothing for this producer. `version` is the position in the partition's log at which `number`
 --- was stored. To resume, the producer should resend every message whose sequence number is above the lowest `number`
---- in the list. To check whether the messages up to `number` are backed up, compare `version` with the backed-up log
---- position, which node:inspect("hyphae") reports as `persisted`.
+--- in the list. The producer's messages in a partition are backed up once the partition's field `persisted` in
+--- node:inspect("hyphae") is at least `version`.
 ---@param producer string The name that identifies the producer.
 ---@return { partition: integer, number: integer, version: integer }[]?
 ---@return string? message
@@ -153,11 +155,12 @@ function Stream:unmark(producer)
 end
 
 --- Reads messages from one partition (default: 0) in order, without a consumer group. Returns a list of messages. The
---- list's field `next` is the offset at which to continue reading. Set the start with `from` ("start", "end" or an
---- offset; default: "start"), `since` (such as "1h") or `at` (milliseconds since 1970). The option `wait` sets how long
---- the call waits for the first message. With `bytes = true`, the data is returned as raw bytes.
+--- list's field `next` is the offset at which to continue reading. To choose where reading starts, set one of three
+--- options: `from` ("start", "end" or an offset), `since` (an age, such as "1h") or `at` (a time in milliseconds since
+--- 1970). By default, reading starts at the oldest message. The option `wait` sets how long the call waits for the
+--- first message. With `bytes = true`, the data is returned as raw bytes.
 ---@param options { partition: integer?, from: string|integer?, since: any, at: integer?, count: integer?, wait: any,
----  bytes: boolean? }?
+--- bytes: boolean? }? `count` is the maximum number of messages to return. The other options are described above.
 ---@return myco.kept[]?
 ---@return string? message
 ---@return string? code
@@ -193,10 +196,10 @@ function Stream:trim(offset, partition)
 end
 
 --- Records that a reader, which you identify by name, has processed a partition up to the given offset. Offset 0 means
---- that the reader has processed nothing yet. The reader's position is stored as durably as the messages. stream:look()
---- lists the reader among the consumer groups, and reports the reader's position as `floor`. If you use stream:read()
---- on a stream with keep = "unread", call this method to report how far you have read. The stream retains every message
---- that this reader has not processed yet.
+--- that the reader has processed nothing yet. The reader's position is stored as durably as the messages. In the result
+--- of stream:look(), the reader appears as a consumer group, whose field `floor` is the reader's position. If you use
+--- stream:read() on a stream with keep = "unread", call this method to report how far you have read. The stream retains
+--- every message that this reader has not processed yet.
 ---@param reader string The name of the reader.
 ---@param offset integer The offset up to which the reader has processed the partition.
 ---@param partition integer? Partition number. (default: 0)
@@ -211,12 +214,13 @@ end
 --- this method for a message that any consumer in the group received.
 ---@param group string The name of the consumer group.
 ---@param offset integer The message's offset in its partition.
----@param verdict "ack"|"nack"|"working"|"put back" The outcome of processing the message.
+---@param verdict "ack"|"nack"|"working"|"put back" "ack" if processing succeeded, "nack" if it failed, "working" if it
+--- needs more time, or "put back" if it has not started.
 ---@param options { partition: integer?, after: any }? `after` is the retry delay for the verdict "nack". (default: the
 --- group's backoff)
 ---@return true?
----@return string? message ENOTFOUND if the group does not exist
----@return string? code
+---@return string? message
+---@return string? code The error code is ENOTFOUND if the group does not exist.
 function Stream:settle(group, offset, verdict, options)
   options = options or {}
   check_settle(options)
@@ -227,8 +231,8 @@ end
 --- Deletes a reader or a consumer group, so that the stream no longer retains messages for it.
 ---@param reader string The name of the reader or consumer group.
 ---@return true?
----@return string? message ENOTFOUND if the reader or group does not exist
----@return string? code
+---@return string? message
+---@return string? code The error code is ENOTFOUND if the reader or group does not exist.
 function Stream:forget(reader)
   local parts, message, code = self:look()
   if not parts then return nil, message, code end
@@ -246,22 +250,23 @@ end
 --- Returns the state of the stream, as a list with one table per partition. A table has these fields:
 ---
 --- - `partition`: the partition's number.
---- - `first` and `last`: the offsets of its oldest and newest messages.
---- - `first_ms`: the time of its oldest message.
---- - `bytes`: its size in memory.
---- - `stored` and `segments`: how many bytes and segments of the partition are in the object store.
+--- - `first` and `last`: the offsets of the partition's oldest and newest messages.
+--- - `first_ms`: the time at which the partition's oldest message was appended.
+--- - `bytes`: the partition's size in memory.
+--- - `stored` and `segments`: how much of the partition is in the object store, in bytes and in segments (stored
+---   objects).
 --- - `asked`: the number of reads that are waiting for messages.
---- - `groups`: its consumer groups.
+--- - `groups`: the list of consumer groups that read the partition.
 ---
 --- Each consumer group has these fields:
 ---
---- - `name` and `members`: the group's name, and the names of its members' nodes.
+--- - `name` and `members`: the group's name, and the names of the nodes on which its consumers run.
 --- - `floor`: the offset up to which the group has finished processing all messages.
 --- - `lag`: the number of messages that the group has not finished processing.
 --- - `given`: the number of messages that have been delivered but not yet acknowledged.
 --- - `waiting`: the number of messages that are waiting to be redelivered.
 --- - `held`: the number of messages that must wait for an earlier message, because the group delivers in order.
---- - `dead`: the number of dead letters.
+--- - `dead`: the number of dead letters, which are messages that failed on every attempt.
 --- - `failures`: the number of failed delivery attempts. The count restarts when another node takes over the group.
 ---@return table[]?
 ---@return string? message
@@ -279,19 +284,21 @@ end
 --- child tasks have finished. If the handler or a child task raises an error, the message is retried later. The message
 --- is also retried if the handler returns nil and an error string. Each message is delivered at least once, to one
 --- member of each group. If you pass no handler, pull messages with consumer:fetch(). To set where a new group starts
---- reading, use `from` ("start", "end" or an offset), `since` or `at`. `filter` is a subject pattern that selects the
---- messages to deliver. `retries` is the maximum number of times that a message is retried. After the last retry, the
---- message moves to the stream given in the option `dead_letters`. The option `ack` is the time within which a message
---- must be acknowledged (default: "30s"). To get more time, call msg:working(). `backoff` is the first retry delay
---- (default: "1s"). The delay doubles with each retry, up to `backoff_max` (default: "1m"). With order = "key", only
---- one message per key is processed at a time. With order = "all", only one message per partition is processed at a
---- time. `parallel` is the number of concurrent handlers (default: 1). `in_flight` limits the unacknowledged messages
---- of this consumer (default: 256). `pending` limits the group's unacknowledged messages per partition (default:
---- 1,024). If you set the option `idle`, the group is deleted after it has been unused for that long. The options
---- `parallel` and `in_flight` apply only to this consumer, not to its whole group. All other options apply to the whole
---- group. If consumers pass different values, the group uses those of the consumer that joined most recently.
+--- reading, use the option `from` ("start", "end" or an offset), `since` (an age, such as "1h") or `at` (a time in
+--- milliseconds since 1970). `filter` is a subject pattern that selects the messages to deliver. `retries` is the
+--- maximum number of times that a message is retried. After the last retry, the message moves to the stream given in
+--- the option `dead_letters`. The option `ack` is the time within which a message must be acknowledged (default:
+--- "30s"). To get more time, call msg:working(). `backoff` is the first retry delay (default: "1s"). The delay doubles
+--- with each retry, up to `backoff_max` (default: "1m"). With order = "key", only one message per key is processed at a
+--- time. With order = "all", only one message per partition is processed at a time. `parallel` is the number of
+--- concurrent handlers (default: 1). `in_flight` limits the unacknowledged messages of this consumer (default: 256).
+--- `pending` limits the group's unacknowledged messages per partition (default: 1,024). If you set the option `idle`,
+--- the group is deleted after it has been unused for that long. The options `parallel` and `in_flight` apply only to
+--- this consumer, not to its whole group. All other options apply to the whole group. If consumers pass different
+--- values, the group uses those of the consumer that joined most recently.
 ---@param name string? The name of the consumer group.
----@param options table?
+---@param options table? Options of the consumer and its group, such as `filter` and `retries`. They are described
+--- above.
 ---@param handler fun(msg: myco.kept)? The function to call with each message.
 ---@return myco.consumer?
 ---@return string? message
@@ -318,16 +325,18 @@ return function(methods)
   local Cytoplasm <const> = methods
 
   --- Opens a stream. If the stream does not exist and you pass options, the call creates it. Three options limit
-  --- retention: `retain` by age (such as "7d"), `size` by bytes (such as "1GiB"), and `messages` by count. `memory`
-  --- (such as "256MiB") limits how much of the stream stays on the nodes. Beyond that limit, the oldest messages move
-  --- to the object store. The stream also accepts `replicas`, `partitions` (default: 1), `level`, `dedupe` (default:
-  --- "2m") and the other options of a durable septum. With keep = "unread", a message is deleted once all consumer
-  --- groups and named readers have processed it. With eviction = "none", only trim() deletes messages. With keep =
-  --- "unread" or eviction = "none", a full stream rejects new messages with ENOSPC. The option `subjects` lists the
-  --- subjects that the stream stores, such as { "orders.>" }. A message that is published on one of these subjects is
-  --- first stored, and then delivered to subscribers.
-  ---@param name string
-  ---@param options table?
+  --- retention: `retain` by age (such as "7d"), `size` by bytes (such as "1GiB"), and `messages` by count. The option
+  --- `memory` (such as "256MiB") limits how much of the stream the nodes hold themselves. When the stream grows beyond
+  --- its `memory` limit, the oldest messages move to the object store. The option `partitions` is the number of
+  --- partitions (default: 1). The option `dedupe` is how long the stream remembers message IDs to detect duplicates
+  --- (default: "2m"). A stream also accepts the options of a durable septum, such as `replicas` and the durability
+  --- `level`. With the option keep = "unread", a message is deleted once all consumer groups and all readers (see
+  --- stream:reached()) have processed it. With the option eviction = "none", messages are deleted only when you call
+  --- stream:trim(). With keep = "unread" or eviction = "none", a full stream rejects new messages with ENOSPC. The
+  --- option `subjects` lists the subjects that the stream stores, such as { "orders.>" }. A message that is published
+  --- on one of these subjects is first stored, and then delivered to subscribers.
+  ---@param name string The name of the stream.
+  ---@param options table? The options with which to create the stream if it does not exist.
   ---@return myco.stream?
   ---@return string? message
   ---@return string? code
@@ -351,8 +360,8 @@ return function(methods)
 
   --- Deletes a stream on all nodes, with its messages and consumer groups. To delete only a consumer group, use
   --- stream:forget().
-  ---@param name string
-  ---@param options { timeout: number|string? }?
+  ---@param name string The name of the stream.
+  ---@param options { timeout: number|string? }? `timeout` is the time limit, in seconds or as a string such as "5s".
   ---@return true?
   ---@return string? message
   ---@return string? code

@@ -15,7 +15,8 @@ local M <const> = {}
 ---@field queue string? Queue group. Each message is delivered to only one subscriber in the group.
 ---@field slow "block"|"drop_oldest"|"drop_newest"|"disconnect"|nil What happens when the subscriber's queue is full.
 ---@field waiting integer|string|nil Maximum size of the messages that are queued for the handler.
----@field on_gap fun(missed: integer, ended: boolean)? Called when messages were lost.
+---@field on_gap fun(missed: integer, ended: boolean)? Called when messages were lost. `missed` is their number, and
+--- `ended` is true if the subscription will receive no more messages.
 
 --- A subscription, as `cytoplasm:subscribe()` returns it.
 ---@class myco.subscription

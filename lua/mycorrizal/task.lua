@@ -114,11 +114,11 @@ local function running_task()
 end
 
 --- Calls start(…, callback), waits for the callback, and returns the callback's arguments. If `start` returns nil or
---- false, task.await() does not wait for the callback. In that case, task.await() immediately returns nil with the
+--- false, task.await() does not wait for the callback. If `start` fails, task.await() immediately returns nil with the
 --- error message and code from `start`.
----@param start fun(...): any, string?, string? Starts the operation. Returns a true value, or nil, message and code.
+---@param start fun(...): any, string?, string? Starts the operation, and returns true (or nil, message and code).
 ---@param ... any The arguments to pass to `start`, before the callback.
----@return any ...
+---@return any ... the arguments of the callback
 function M.await(start, ...)
   local task = running_task()
   check_cancelled(task)
@@ -135,7 +135,7 @@ function M.await(start, ...)
 end
 
 --- Suspends the running task for a duration.
----@param duration number|string Seconds, or a string such as "200ms".
+---@param duration number|string How long to sleep, in seconds or as a string such as "200ms".
 function M.sleep(duration)
   local ms = text.duration_ms(duration)
   local stop
@@ -264,7 +264,7 @@ end
 
 --- Starts a child of the running task. If the child task raises an error and no task waits for it with join(), the
 --- error also terminates the parent task.
----@param fn fun(...): ... The function to run.
+---@param fn fun(...): ... The function to run. It receives the remaining arguments (`...`).
 ---@return myco.task
 function M.spawn(fn, ...)
   local parent = running_task()
@@ -275,7 +275,7 @@ end
 --- Runs fn(…) immediately as a child task, waits until it and its own children have finished, and returns that task.
 --- Unlike pcall(), task.try() also catches errors in tasks that `fn` spawns. If the calling task is cancelled,
 --- task.try() does not catch the cancellation.
----@param fn fun(...): ... The function to run.
+---@param fn fun(...): ... The function to run. It receives the remaining arguments (`...`).
 ---@return myco.task
 function M.try(fn, ...)
   local parent = running_task()
@@ -289,8 +289,8 @@ function M.try(fn, ...)
   return child
 end
 
---- Starts a task without a parent. It can be called outside a task.
----@param fn fun(...): ... The function to run.
+--- Starts a task without a parent. You can call task.start() outside a task.
+---@param fn fun(...): ... The function to run. It receives the remaining arguments (`...`).
 ---@return myco.task
 function M.start(fn, ...)
   return belongings.add(new(nil, nil, fn, ...))
@@ -300,8 +300,8 @@ end
 --- parent. Call task.serve() whenever new work arrives. The number of running tasks is stored in `owner.working`.
 ---@generic T: { working: integer }
 ---@param owner T The value to pass to `has_work` and `work`.
----@param has_work fun(owner: T): boolean Returns true while work remains.
----@param work fun(owner: T) Does the next piece of work.
+---@param has_work fun(owner: T): boolean A function that returns true while work remains.
+---@param work fun(owner: T) A function that does the next piece of work.
 ---@param parallel integer? Maximum number of concurrent tasks. (default: 1)
 function M.serve(owner, has_work, work, parallel)
   if owner.working >= (parallel or 1) or not has_work(owner) then return end
@@ -316,9 +316,9 @@ end
 
 --- Starts a task that has no parent, and suspends it regularly so that it cannot block the event loop. Use it for
 --- long-running code, such as REPL input. The task is suspended after every 10 ms of execution. If the task runs for
---- longer than `limit`, it is stopped with an error. Such a task runs more slowly, because its time is checked.
----@param limit number|string
----@param fn fun(...): ... The function to run.
+--- longer than `limit`, it is stopped with an error. Checking the time limit makes the task run more slowly.
+---@param limit number|string The task's time limit, in seconds or as a string such as "5s".
+---@param fn fun(...): ... The function to run. It receives the remaining arguments (`...`).
 ---@return myco.task
 function M.start_guarded(limit, fn, ...)
   local ms = text.duration_ms(limit)
@@ -346,7 +346,7 @@ Task.close = Task.cancel
 
 --- Returns the results of a finished task, or raises its error. Returns nil, a message and a code if the task was
 --- cancelled.
----@return any ...
+---@return any ... the results of the task's function
 function Task:result()
   if self.status == "failed" then error(self.error, 0) end
   if self.status == "cancelled" then
@@ -356,8 +356,8 @@ function Task:result()
   return table.unpack(self.results, 1, self.results.n)
 end
 
---- Waits until the task has finished, and returns its result().
----@return any ...
+--- Waits until the task has finished, and returns the same results as task:result().
+---@return any ... the results of the task's function
 function Task:join()
   self.joined = true
   if self.status == "running" then
@@ -371,8 +371,8 @@ end
 
 --- Runs fn(…) with a time limit. If `limit` expires, the call returns nil, "timed out", "ETIMEDOUT".
 ---@param limit number|string The time limit, in seconds or as a string such as "5s".
----@param fn fun(...): ... The function to run.
----@return any ...
+---@param fn fun(...): ... The function to run. It receives the remaining arguments (`...`).
+---@return any ... the results of `fn`
 function M.deadline(limit, fn, ...)
   local child = M.spawn(fn, ...)
   child.on_end[1] = loop.after(text.duration_ms(limit), function() child:cancel("ETIMEDOUT") end)
@@ -380,8 +380,8 @@ function M.deadline(limit, fn, ...)
 end
 
 --- Runs fn(…) to completion, even if the task is cancelled meanwhile. Use it for cleanup code that needs to wait.
----@param fn fun(...): ... The function to run.
----@return any ...
+---@param fn fun(...): ... The function to run. It receives the remaining arguments (`...`).
+---@return any ... the results of `fn`
 function M.shield(fn, ...)
   local task = running_task()
   task.shields = task.shields + 1

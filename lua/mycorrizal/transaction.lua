@@ -172,7 +172,7 @@ end
 
 --- Deletes a key. The deletion takes effect only if the transaction commits.
 ---@param key string The key within the septum.
----@param options myco.change.options? Conditions, as for `put`.
+---@param options myco.change.options? Conditions for the deletion, such as `if_version`: see `change.options`.
 function Transaction:del(key, options)
   add_write(self, key, { kind = "del" }, options)
 end
@@ -222,18 +222,21 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Applies several operations atomically, in one round trip. An operation is { "put", key, item, options },
-  --- { "swap", … }, { "append", key, … }, { "incr", key, delta }, { "process", key, name, argument }, or
-  --- { kind, key, options } for get, del, take, touch, expire and check. Each operation sees the data as it was before
-  --- the commit, without the effects of the commit's other operations. A commit can write each key only once. Returns
-  --- the commit's version and a table with the result of each operation, by index. If an operation's key does not
-  --- exist, that operation's result is nil. If a condition (if_version, if_absent, if_present) fails, nothing is
-  --- changed and the call fails with ECONFLICT. With the option `raw`, a put stores a string as raw bytes. You can also
-  --- write an operation's options directly in its table, as in { "put", key, item, if_absent = true }.
-  ---@param items table[]
-  ---@param options { timeout: number|string?, fence: any }?
-  ---@return integer? version
-  ---@return table|string results or message
+  --- Applies several operations atomically, in one round trip. Each operation is a list of the operation's name, a key
+  --- and any arguments, such as { "put", key, item, options }, { "incr", key, delta } or { "process", key, name,
+  --- argument }. The operations "swap" and "append" take the same form as "put". The operations "get", "del", "take",
+  --- "touch", "expire" and "check" take only a key and options, as in { "del", key, options }. Each operation sees the
+  --- data as it was before the commit, without the effects of the commit's other operations. A commit can write each
+  --- key only once. Returns the commit's version and a table with the result of each operation, by index. If an
+  --- operation's key does not exist, that operation's result is nil. If a condition (if_version, if_absent, if_present)
+  --- fails, nothing is changed and the call fails with ECONFLICT. With the option `raw`, a put stores a string as raw
+  --- bytes. You can also write an operation's options directly in its table, as in { "put", key, item, if_absent = true
+  --- }.
+  ---@param items table[] The list of operations to apply, such as { { "put", "a", 1 } }.
+  ---@param options { timeout: number|string?, fence: any }? `timeout` is the time limit of the call. `fence` is a
+  --- fencing token: see the section `fence`.
+  ---@return integer? version the commit's version
+  ---@return table|string results the operations' results, or the error message
   ---@return string? code
   function Septum:commit(items, options)
     check(options)
@@ -259,10 +262,11 @@ return function(methods)
   --- Nothing is written if the `body` function returns false or raises an error. If the body returns `nil, message`,
   --- nothing is written and the call fails with that message. The commit waits for the tasks that `body` starts with
   --- task.spawn(), and includes their writes. An error in such a task counts as an error in `body`.
-  ---@param key string
-  ---@param body fun(tx: myco.transaction): any
-  ---@param options { timeout: number|string?, fence: any }?
-  ---@return any ...
+  ---@param key string A key that selects the shard in which the transaction runs.
+  ---@param body fun(tx: myco.transaction): any The function that reads and writes keys through its argument `tx`.
+  ---@param options { timeout: number|string?, fence: any }? `timeout` is the time limit of the call. `fence` is a
+  --- fencing token: see the section `fence`.
+  ---@return any ... the results of `body`
   function Septum:transaction(key, body, options)
     check(options)
     for attempt = 1, ATTEMPTS_MAX do
@@ -283,15 +287,16 @@ return function(methods)
   end
 
   --- Updates a value with compare-and-set, and retries on conflict. change(value) receives the current value or nil,
-  --- and returns the new value, or nil to leave the value unchanged. If it returns `nil, message`, the call fails with
-  --- that message. The `change` function runs again after each conflict. The function is not called if a condition in
-  --- the options, such as `if_version`, does not hold. An existing key keeps its expiry time, unless the options have
-  --- `ttl` or `keep_ttl = false`.
-  ---@param key string
-  ---@param change fun(value: any): any, any, string?
-  ---@param options table? The options of `put`.
-  ---@return any value the new value, or the existing value if `change` returned nil
-  ---@return integer|string? version or message
+  --- and returns the new value, or nil to leave the value unchanged. If `change` returns `nil, message`, the call fails
+  --- with that message. The `change` function runs again after each conflict. The function is not called if a condition
+  --- in the options, such as `if_version`, does not hold. An existing key keeps its expiry time, unless the options
+  --- have `ttl` or `keep_ttl = false`.
+  ---@param key string The key within the septum.
+  ---@param change fun(value: any): any, any, string? The function that receives the current value and returns the new
+  --- value.
+  ---@param options table? Options of the write, such as a TTL or a condition: see `change.options`.
+  ---@return any value the value that the key now has
+  ---@return integer|string? version the key's version, or the error message
   ---@return string? code
   function Septum:update(key, change, options)
     changes.check(options)

@@ -14,14 +14,14 @@ local TOKEN <const>, ANY_EPOCH <const> = "<I1i8I4i8i8", -1
 
 --- A change or notification that a watch passes to its handler.
 ---@class myco.watch.event
----@field kind string "put", "del", "expire", "edit" (the elements of a hash, list, set or sorted set changed),
---- "resync" (changes were missed, so read the data again) or "end" (the watch has stopped).
+---@field kind string The kind of event: "put", "del", "expire", "edit" (the elements of a hash, list, set or sorted set
+--- changed), "resync" (changes were missed, so read the data again) or "end" (the watch has stopped).
 ---@field key string? The key that changed.
 ---@field value any The key's new value, if `kind` is "put".
 ---@field version integer? Version of the change.
 ---@field time_ms integer? Unix time of the change in milliseconds.
----@field rest integer? Number of further events in the batch that contains this event. If you resume from
---- watch:token(), the new watch starts after the whole batch.
+---@field rest integer? Events arrive in batches. This is the number of events that follow this event in its batch. A
+--- watch that resumes from watch:token() starts after the whole batch.
 ---@field message string? Reason for a "resync" or "end" event.
 ---@field code string? The error code, if the event reports a failure.
 
@@ -102,8 +102,8 @@ function Watch:token()
   return core.watch_token(self.held)
 end
 
---- Returns the version up to which the watch has seen all changes. To resume from that version, pass it to a later
---- watch as the option `after`. This method works only for a septum that has a single shard.
+--- Returns the version of the septum's data up to which the watch has seen all changes. To resume from that version,
+--- pass it to a later watch as the option `after`. This method works only for a septum that has a single shard.
 ---@return integer? version
 ---@return string? message
 ---@return string? code
@@ -143,13 +143,15 @@ return function(methods)
 
   --- Calls handler(event) for each committed change to a key with the prefix, one event at a time. The handler runs in
   --- a task, so it can call functions that wait, such as for I/O. The watch receives every change that is made after
-  --- this call returns. If the handler is slow, each primary buffers about 256 KiB of changes per shard. If that buffer
-  --- overflows, a "resync" event (ECOMPACTED) reports that changes were missed. To resume an earlier watch, pass its
-  --- token as `from`. If the septum has only one shard, you can also resume after a given version, by passing that
-  --- version as `after`. With `bytes = true`, values are delivered as raw bytes.
-  ---@param prefix string?
-  ---@param handler fun(event: myco.watch.event)
-  ---@param options { from: string?, after: integer?, bytes: boolean? }?
+  --- this call returns. If the handler is slow, the cluster buffers about 256 KiB of changes per shard. If the handler
+  --- falls further behind than that, it receives a "resync" event with the code ECOMPACTED, which means that it has
+  --- missed changes. To resume an earlier watch, pass the result of its watch:token() as the option `from`. If the
+  --- septum has only one shard, you can also resume after a given version, by passing that version as `after`. With
+  --- `bytes = true`, values are delivered as raw bytes.
+  ---@param prefix string? Only keys that start with this string are watched. (default: all keys)
+  ---@param handler fun(event: myco.watch.event) The function to call with each change.
+  ---@param options { from: string?, after: integer?, bytes: boolean? }? To resume an earlier watch, set `from` to its
+  --- token or `after` to a version. With `bytes = true`, values are delivered as raw bytes.
   ---@return myco.watch?
   ---@return string? message
   ---@return string? code

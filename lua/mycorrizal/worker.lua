@@ -25,8 +25,8 @@ local NOTICE_MS <const> = 250 -- Time for a handler to learn from job:progress()
 ---@field data any The payload.
 ---@field attempts integer Number of this attempt, starting at 1.
 ---@field note string Last progress note or failure reason of the previous attempt.
----@field epoch integer A number that increases with each attempt. Use { name = …, epoch = job.epoch } as a fencing
---- token.
+---@field epoch integer A number that increases with each attempt. To reject writes from earlier attempts, use it as the
+--- `epoch` of a fencing token with a name of your choice.
 ---@field private node myco.node
 ---@field private timeout_ms integer
 ---@field private percent integer? as it was last said
@@ -67,7 +67,7 @@ local function report(job, verb, fields)
 end
 
 --- Reports the job's progress. The call fails with ENOTFOUND or EFENCED if the job was cancelled, or if this attempt
---- expired because its node was unreachable for too long. After either error, the job's handler will be cancelled
+--- expired because its node was unreachable for too long. After ENOTFOUND or EFENCED, the job's handler is cancelled
 --- shortly.
 ---@param percent integer How much of the job is complete, in percent.
 ---@param note string? A description of the progress.
@@ -83,7 +83,7 @@ end
 --- Marks the attempt as failed. If `retry` is false, the job is not retried. If `retry` is a duration, the job is
 --- retried after that delay.
 ---@param reason string Why the attempt failed.
----@param retry (number|string|false)? The delay before the next attempt, or false for no retry.
+---@param retry (number|string|false)? The delay before the next attempt, or false to fail the job permanently.
 function Job:fail(reason, retry)
   local delay_ms <const> = retry and text.duration_ms(retry) or nil
   self.ended = true

@@ -4,9 +4,13 @@ local json <const> = require "mycorrizal.json"
 local pages <const> = require "scripts.manual.page"
 local source <const> = require "scripts.manual.source"
 
+local UNITS <const> = { size = " bytes", duration = " s" }
+
 local function default_of(option)
   if option.required then return "required" end
   local value <const> = option.default
+  if value == nil then return "not set" end
+  if value == "" or type(value) == "table" and not next(value) then return "empty" end
   if type(value) == "string" and value:find("[%c`]") or type(value) == "table" then
     return pages.code(json.encode(value))
   end
@@ -14,10 +18,10 @@ local function default_of(option)
 end
 
 local function type_of(option)
-  if option.choices then return "`" .. table.concat(option.choices, "`, `") .. "`" end
-  local parts <const> = { option.type }
-  if option.min then parts[#parts + 1] = "at least " .. option.min end
-  if option.max then parts[#parts + 1] = "at most " .. option.max end
+  if option.choices then return "one of `" .. table.concat(option.choices, "`, `") .. "`" end
+  local parts, unit = { option.type }, UNITS[option.type] or ""
+  if option.min then parts[#parts + 1] = "at least " .. option.min .. unit end
+  if option.max then parts[#parts + 1] = "at most " .. option.max .. unit end
   if option.secret then parts[#parts + 1] = "secret" end
   return table.concat(parts, ", ")
 end
@@ -29,8 +33,13 @@ end
 return function(page, owner, options)
   local rows <const> = {}
   for name, option in source.sorted(options) do
-    local description <const> = page:entry(("option %s of %s"):format(name, owner), option.doc)
-    rows[#rows + 1] = { pages.code(name), type_of(option), default_of(option), description }
+    local description = page:entry(("option %s of %s"):format(name, owner), option.doc)
+    local default = default_of(option)
+    -- If an option declares no default value, its description can end with the behaviour that applies without it.
+    local before, fallback = description:match("^(.*) %(default: ([^()]*)%)$")
+    if fallback and option.default == nil then description, default = before, fallback end
+    if name:find("_ms$") and not description:find("millisecond") then description = description .. " (milliseconds)" end
+    rows[#rows + 1] = { pages.code(name), type_of(option), default, description }
   end
   page:table({ "Option", "Type", "Default", "Description" }, rows)
 end

@@ -30,7 +30,7 @@ describe("pulse, for people,", function()
   it("explains functions, objects and words by their annotations", function()
     local function ask(code) return helper.pulse(node, { "-e", code }).out end
     local put = ask("help(mycel.carts.put)")
-    assert.matches("^septum:put%(key, item, options%)\n  Stores a value.*\n  key +string\n", put)
+    assert.matches("^septum:put%(key, item, options%)\n  Stores a value.*\n  key +string +The key within", put)
     assert.matches("%.ttl +number.*returns +integer%?", put)
     assert.matches("^mycel\n  The key%-value store[^\n]*\n  :septum%(name, options%)\n      Opens a septum",
       ask("help(mycel)"))

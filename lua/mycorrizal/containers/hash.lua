@@ -45,7 +45,8 @@ end
 
 --- Returns the value of a field, or nil (with no error message) if the field does not exist.
 ---@param field string The name of the field.
----@param options table?
+---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+--- the section `fence`.
 ---@return any
 ---@return string? message
 ---@return string? code
@@ -58,7 +59,8 @@ end
 
 --- Returns the values of the given fields, omitting fields that do not exist.
 ---@param fields string[] The names of the fields to read.
----@param options table?
+---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+--- the section `fence`.
 ---@return table<string, any>?
 ---@return string? message
 ---@return string? code
@@ -80,7 +82,8 @@ function Hash:del(fields, options) return shared.del(self, fields, options) end
 
 --- Returns all fields with their values. A large hash is read in parts, so concurrent changes may or may not be
 --- included.
----@param options table?
+---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+--- the section `fence`.
 ---@return table<string, any>?
 ---@return string? message
 ---@return string? code

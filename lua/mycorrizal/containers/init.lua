@@ -64,38 +64,38 @@ return function(methods)
   --- Returns a handle for the hash at a key. The hash is created when its first field is set, and deleted when its last
   --- field is removed. Operations fail with EINVAL if the key has another type, or if the septum was created without
   --- types=yes.
-  ---@param key string
+  ---@param key string The key that holds the collection.
   ---@return myco.hash
   function Septum:hash(key) return new(self, "hash", key) end
 
   --- Returns a handle for the list at a key.
-  ---@param key string
+  ---@param key string The key that holds the collection.
   ---@return myco.list
   function Septum:list(key) return new(self, "list", key) end
 
   --- Returns a handle for the set at a key.
-  ---@param key string
+  ---@param key string The key that holds the collection.
   ---@return myco.set
   function Septum:set(key) return new(self, "set", key) end
 
   --- Returns a handle for the sorted set at a key.
-  ---@param key string
+  ---@param key string The key that holds the collection.
   ---@return myco.sorted
   function Septum:sorted(key) return new(self, "sorted", key) end
 
   --- Returns a handle for the Redis stream at a key. Redis clients create such streams with XADD.
-  ---@param key string
+  ---@param key string The key that holds the collection.
   ---@return myco.entries
   function Septum:entries(key) return new(self, "stream", key) end
 
   --- Replaces the value of a key with a whole collection. To store a hash, pass a table that maps field names to
   --- values. To store a list or a set, pass a Lua array of its elements. To store a sorted set, pass an array of {
   --- member, score } pairs. A large collection is written in several requests.
-  ---@param key string
-  ---@param kind string The type: "hash", "list", "set", "sorted" or "stream". For "stream", pass a value that
-  --- septum:whole() returned.
-  ---@param items table
-  ---@param options myco.change.options?
+  ---@param key string The key that holds the collection.
+  ---@param kind string The type of the collection: "hash", "list", "set", "sorted" (a sorted set) or "stream" (a Redis
+  --- stream). For "stream", `items` must be a value that septum:whole() returned.
+  ---@param items table The contents of the collection, in the form that `kind` requires.
+  ---@param options myco.change.options? Options of the write, such as a TTL or a condition: see `change.options`.
   ---@return true?
   ---@return string? message
   ---@return string? code
@@ -120,10 +120,11 @@ return function(methods)
   --- Returns the whole contents of a key, and the key's type. A hash is returned as a table of fields, and a list or
   --- set as a Lua array. A sorted set is returned as a list of { member, score }. A Redis stream is returned as a table
   --- with the fields `entries` and `state`.
-  ---@param key string
-  ---@param options table?
-  ---@return any
-  ---@return string? type or message
+  ---@param key string The key that holds the collection.
+  ---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+  --- the section `fence`.
+  ---@return any contents the contents
+  ---@return string? type the name of the key's type, or the error message
   ---@return string? code
   function Septum:whole(key, options)
     local elements, message, code = shared.ask(new(self, "hash", key), "elements", core.query { max = 1 }, options)

@@ -39,16 +39,16 @@ function List:push_all(items, options) return insert_all(self, lists.check("push
 --- Prepends a value to the list.
 ---@param item any The value to store.
 ---@param options myco.change.options? Options of the write: see `change.options`.
----@return integer?
+---@return integer? length the new length of the list
 ---@return string? message
 ---@return string? code
 function List:push_first(item, options) return insert_all(self, { item }, 0, options) end
 
---- Inserts a value at the given position. Position 1 is the first, and -1 is the last.
+--- Inserts a value at the given position. Position 1 is the start of the list, and -1 is the end.
 ---@param place integer A position in the list. 1 is the first, and -1 is the last.
 ---@param item any The value to store.
 ---@param options myco.change.options? Options of the write: see `change.options`.
----@return integer?
+---@return integer? length the new length of the list
 ---@return string? message
 ---@return string? code
 function List:insert(place, item, options) return insert_all(self, { item }, shared.place_of(place), options) end
@@ -85,7 +85,7 @@ function List:pop_first(options) return take_one(self, 0, options) end
 ---@param place integer A position in the list. 1 is the first, and -1 is the last.
 ---@param count integer? Number of values to remove. (default: 1)
 ---@param options myco.change.options? Options of the write: see `change.options`.
----@return any[]?
+---@return any[]? removed the removed values
 ---@return string? message
 ---@return string? code
 function List:remove(place, count, options) return take(self, shared.place_of(place), count or 1, options) end
@@ -108,7 +108,8 @@ end
 
 --- Returns the value at a position, or nil (with no error message) if the position is out of range.
 ---@param place integer A position in the list. 1 is the first, and -1 is the last.
----@param options table?
+---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+--- the section `fence`.
 ---@return any
 ---@return string? message
 ---@return string? code
@@ -122,7 +123,8 @@ end
 --- Returns the values at positions `first` to `last`, or all values by default.
 ---@param first integer? The position of the first element to return.
 ---@param last integer? The position of the last element to return.
----@param options table?
+---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+--- the section `fence`.
 ---@return any[]?
 ---@return string? message
 ---@return string? code

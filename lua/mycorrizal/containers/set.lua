@@ -30,7 +30,8 @@ function Set:del(members, options) return shared.del(self, members, options) end
 
 --- Returns whether the set contains a member.
 ---@param member string The member to look for.
----@param options table?
+---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+--- the section `fence`.
 ---@return boolean?
 ---@return string? message
 ---@return string? code
@@ -41,7 +42,8 @@ function Set:has(member, options)
 end
 
 --- Returns all members, in no particular order.
----@param options table?
+---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+--- the section `fence`.
 ---@return string[]?
 ---@return string? message
 ---@return string? code

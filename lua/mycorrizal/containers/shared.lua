@@ -82,7 +82,8 @@ function M.each(self, options, call)
 end
 
 --- Returns the number of elements, or 0 if the key does not exist.
----@param options table?
+---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+--- the section `fence`.
 ---@return integer?
 ---@return string? message
 ---@return string? code

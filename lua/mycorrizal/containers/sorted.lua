@@ -43,9 +43,10 @@ function Sorted:del(members, options) return shared.del(self, members, options) 
 
 --- Returns the score and the position of a member, or nil (with no error message) if the member does not exist.
 ---@param member string The member of the sorted set.
----@param options table?
----@return number?
----@return integer|string? place or message
+---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+--- the section `fence`.
+---@return number? score the member's score
+---@return integer|string? place the member's position, or the error message
 ---@return string? code
 function Sorted:score(member, options)
   local elements, scores, code = shared.look(self, { keys = { member } }, options)
@@ -58,9 +59,10 @@ end
 --- ascending order of score.
 ---@param first integer? The position of the first element to return.
 ---@param last integer? The position of the last element to return.
----@param options table?
----@return string[]?
----@return number[]|string scores or message
+---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+--- the section `fence`.
+---@return string[]? members the members
+---@return number[]|string scores their scores, or the error message
 ---@return string? code
 function Sorted:range(first, last, options) return shared.range(self, first or 1, last or -1, options) end
 
@@ -71,9 +73,10 @@ Sorted.all = function(self, options) return self:range(1, -1, options) end
 ---@param low number The lower bound of the scores.
 ---@param high number The upper bound of the scores.
 ---@param limit integer? Maximum number of members to return.
----@param options table?
----@return string[]?
----@return number[]|string scores or message
+---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+--- the section `fence`.
+---@return string[]? members the members
+---@return number[]|string scores their scores, or the error message
 ---@return string? code
 function Sorted:between(low, high, limit, options)
   local out, scores = {}, {}
@@ -89,8 +92,8 @@ end
 
 --- Removes and returns the member with the lowest score. Returns nil, with no error message, if the set is empty.
 ---@param options myco.change.options? Options of the write: see `change.options`.
----@return string? member
----@return number|string? score or message
+---@return string? member the member
+---@return number|string? score its score, or the error message
 ---@return string? code
 function Sorted:pop_first(options)
   local elements, scores, code = shared.edit(self, { { kind = "remove", place = 0, count = 1 } }, options)
@@ -100,8 +103,8 @@ end
 
 --- Removes and returns the member with the highest score. Returns nil, with no error message, if the set is empty.
 ---@param options myco.change.options? Options of the write: see `change.options`.
----@return string? member
----@return number|string? score or message
+---@return string? member the member
+---@return number|string? score its score, or the error message
 ---@return string? code
 function Sorted:pop(options)
   local elements, scores, code = shared.edit(self, { { kind = "remove", place = -1, count = 1 } }, options)

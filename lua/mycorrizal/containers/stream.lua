@@ -80,7 +80,8 @@ end
 -- ── Calls ──
 
 --- Returns the number of entries.
----@param options table?
+---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+--- the section `fence`.
 ---@return integer?
 ---@return string? message
 ---@return string? code
@@ -93,7 +94,8 @@ end
 --- Returns the entries at positions `first` to `last`. Position 1 is the oldest entry, and -1 is the newest.
 ---@param first integer The position of the first element to return.
 ---@param last integer The position of the last element to return.
----@param options table?
+---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+--- the section `fence`.
 ---@return myco.entries.entry[]?
 ---@return string? message
 ---@return string? code
@@ -110,7 +112,8 @@ function Entries:range(first, last, options)
 end
 
 --- Returns the whole stream, in the form that `put_whole` accepts.
----@param options table?
+---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
+--- the section `fence`.
 ---@return myco.entries.whole?
 ---@return string? message
 ---@return string? code

@@ -61,8 +61,8 @@ end
 function Socket:listen(listener) self.listener = listener end
 
 --- Waits for the next message and returns it.
----@return string? bytes
----@return boolean|string is_text or the reason why the connection closed
+---@return string? bytes the content of the message
+---@return boolean|string is_text whether it is a text message, or the error message
 ---@return string? code
 function Socket:receive()
   while self.first > self.last do

@@ -76,9 +76,9 @@ function Policy:check()
   return discovery.run_examples(self.name, policy)
 end
 
---- Evaluates the policy as a cluster would. Returns the policy's result. If the policy fails in a way that would make a
---- real cluster roll it back, the call returns nil and the reason.
----@param world table The test input, such as one that kit.world() built.
+--- Evaluates the policy on a test input, in the same way as a real cluster would. Returns the policy's result. If the
+--- policy fails in a way that would make a real cluster roll it back, the call returns nil and the reason.
+---@param world table The test input, which describes an imaginary cluster. Build it with kit.world().
 ---@return any
 ---@return string? message
 ---@return string? code
@@ -87,8 +87,9 @@ function Policy:ask(world)
 end
 
 --- Returns the number of Lua instructions and the bytes of memory that one evaluation of the policy uses. An evaluation
---- may use up to 2,000,000 instructions, plus 500 for each member and each shard copy. The memory limit is 16 MiB.
----@param world table The test input, such as one that kit.world() built.
+--- may use up to 2,000,000 instructions, plus 500 for each member and each shard replica in the test input. The memory
+--- limit is 16 MiB.
+---@param world table The test input, which describes an imaginary cluster. Build it with kit.world().
 ---@return { instructions: integer, bytes: integer }?
 ---@return string? message
 ---@return string? code
@@ -172,11 +173,11 @@ local WORLDS <const> = {
 }
 
 --- Builds a test input for a policy of the given kind. The input, called a "world", describes an imaginary cluster.
---- `given.nodes` is the number of nodes, or a list of {name, labels, …}. `given.zones` sets the zones across which the
---- nodes are spread. `given.labels` adds labels by node name, as in { n4 = { voter = "true" } }. Any other field of
---- `given` is copied into the test input, and overrides the default. Node names are used as node IDs. For a placement
---- policy, you can pass per-shard statistics as `given.shards`. Each node in the test input then gets the totals of the
---- statistics of the shards that it holds.
+--- `given.nodes` is the number of nodes, or a list of tables that give each node's `name` and `labels`. `given.zones`
+--- is the number of zones across which the nodes are spread. `given.labels` adds labels by node name, as in { n4 = {
+--- voter = "true" } }. Any other field of `given` is copied into the test input, and overrides the default. Node names
+--- are used as node IDs. For a placement policy, you can pass per-shard statistics as `given.shards`. If you pass
+--- `given.shards`, each node's statistics are the sum of the statistics of the shards that it holds.
 ---@param kind string The kind of policy, such as "placement".
 ---@param given table? The properties of the imaginary cluster.
 ---@return table
@@ -193,7 +194,7 @@ function M.world(kind, given)
 end
 
 --- Returns a copy of the test input `world` from which the named node is removed.
----@param world table The test input, such as one that kit.world() built.
+---@param world table The test input, which describes an imaginary cluster. Build it with kit.world().
 ---@param name string The name of the node to remove.
 ---@return table
 function M.without(world, name)
@@ -225,7 +226,7 @@ end
 
 --- Measures how evenly a placement spreads the replicas. The result is the highest replica count of any member, divided
 --- by the mean count. 1.0 means a perfectly even distribution.
----@param world table The test input, such as one that kit.world() built.
+---@param world table The test input, which describes an imaginary cluster. Build it with kit.world().
 ---@param map string[][] The placement: the nodes of each shard.
 ---@return number
 function M.spread(world, map)
@@ -241,7 +242,7 @@ end
 
 --- Counts the hyphae (shards) that have two replicas on nodes with the same value of `label`. For example, with the
 --- label "zone", it counts the shards that have two replicas in one zone.
----@param world table The test input, such as one that kit.world() built.
+---@param world table The test input, which describes an imaginary cluster. Build it with kit.world().
 ---@param map string[][] The placement: the nodes of each shard.
 ---@param label string The name of a node label, such as "zone".
 ---@return integer

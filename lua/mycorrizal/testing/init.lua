@@ -130,16 +130,18 @@ end
 ---@field directory string? Base directory of the workflow's relative paths. (default: the directory of the workflow
 --- file, or the working directory for a list of steps)
 ---@field connections table? Named connections, as in a node's configuration.
----@field follow boolean? Return immediately, and keep the workflow running until the test ends (or the `describe`
---- block, in `setup`).
+---@field follow boolean? If true, testing.workflow() returns immediately, and the workflow keeps running until the test
+--- ends. If you call it in `setup`, the workflow runs until the `describe` block ends.
 
 local WORKFLOW_OPTIONS <const> = { directory = true, connections = true, follow = true }
 
 --- Runs a workflow on a node until the end of its input. A failed record or a failure of the workflow fails the test.
----@param node myco.node The node that stores the positions, and whose septa and streams the workflow uses.
+---@param node myco.node The node that stores the workflow's read positions, and whose septa and streams the workflow
+--- uses.
 ---@param workflow string|table Path of a workflow file, or a list of steps.
----@param options myco.testing.workflow_options?
----@return { read: integer, written: integer, failed: integer }? counts Numbers of records, or nil with `follow`.
+---@param options myco.testing.workflow_options? Options of the run: see `testing.workflow_options`.
+---@return { read: integer, written: integer, failed: integer }? counts the numbers of records that were read, were
+--- written and failed, or nil if the option `follow` is set
 function M.workflow(node, workflow, options)
   local scope <const> = scopes.current "workflow"
   options = options or {}
@@ -185,7 +187,7 @@ function M.expect_error(message)
 end
 
 --- Sets the time limit of each test and hook in the enclosing `describe` block or file. Call it outside tests.
----@param limit number|string Seconds, or a string such as "5m". (default: "60s")
+---@param limit number|string The time limit, in seconds or as a string such as "5m". (default: "60s")
 function M.timeout(limit)
   scopes.set_timeout(limit)
 end

@@ -24,9 +24,10 @@ local NO_SPAN <const> = setmetatable({
   headers = function(_, given) return given or {} end,
 }, { __close = function() end, __tostring = function() return "cannot create a span: tracing is disabled" end })
 
---- Starts to record spans in this Lua state, and to send them to a collector. It takes the same options as the `otel`
---- module, which exports a node's spans. Omitted options are read from the `OTEL_*` environment variables.
----@param options table?
+--- Starts to record the spans of this Lua program, and to send them to an OpenTelemetry collector. The method takes the
+--- same options as the `otel` module, which exports a node's spans. Omitted options are read from the `OTEL_*`
+--- environment variables.
+---@param options table? The options of the `otel` module, such as the address of the collector.
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -48,8 +49,8 @@ end
 --- Starts a span: local span <close> = node.traces:span("charge"). Until this span ends, it is the parent of every span
 --- that this task or its child tasks start. By default, the span continues the task's current trace. To continue the
 --- trace of a message or request instead, pass that message's or request's headers as the option `parent`.
----@param name string
----@param options myco.span.options?
+---@param name string The name of the operation that the span measures.
+---@param options myco.span.options? Options of the span: see `span.options`.
 ---@return myco.span
 function Traces:span(name, options)
   if not self.on then return NO_SPAN --[[@as myco.span]] end

@@ -7,6 +7,7 @@ local source <const> = require "scripts.manual.source"
 local INTRODUCTION <const> = [[
 This page describes every function, type and constant of the C API. For an introduction, see [Embedding in C](../c.md).
 For the meaning of each `MYCO_E…` code, see [Error codes](errors.md).
+The [glossary](../glossary.md) defines terms such as *septum*, *primary*, *lease*, *epoch* and *fencing token*.
 ]]
 
 -- Headers that are not named here follow in alphabetical order.
@@ -42,7 +43,8 @@ local function add_declaration(page, declaration, convert)
   page:heading(3, name)
   page:entry(name, table.concat(declaration.comment))
   if name == "MYCO_ERRORS" then
-    return page:add("Lists all error codes as `X(name, number, text)`. See [Error codes](errors.md).")
+    return page:add("An X macro that expands to `X(name, number, text)` for each error code. "
+      .. "For the meaning of each code, see [Error codes](errors.md).")
   end
   if declaration.code:find("\\\n") then
     page:listing(declaration.code:match("#define [%w_()]+") .. " …")

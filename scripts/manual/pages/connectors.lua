@@ -25,7 +25,7 @@ return function()
       local side, title = connector[role], name .. " " .. role
       if side then
         page:heading(3, title)
-        if not next(side.options or {}) then page:add("There are no options.") end
+        if not next(side.options or {}) then page:add(("As a %s, this connector has no options."):format(role)) end
         option_table(page, title, side.options)
       end
     end

@@ -30,18 +30,29 @@ local function add_plain_routes(page)
   page:table({ "Route", "Module", "Description" }, rows)
 end
 
+-- Adapts the help text of a pulse option to a route. The options that the text mentions become parameters, and a final
+-- sentence about a file or standard input is omitted, because a route can read neither.
+local function for_route(markdown, fields)
+  local text = markdown:gsub("^Print ", "Return "):gsub("%. [^.]* %-%-[%l-]*stdin[^.]*%.$", ".")
+  if not fields.file then text = text:gsub("%. [^.]* %-%-file%.$", ".") end
+  return (text:gsub(" %-%-([%l-]+)", function(name) return fields[name] and " " .. pages.code(name) end))
+end
+
 -- A route that runs a command of pulse.
 local function add_call(page, call, name)
   local definition, rows = assert(require("mycorrizal.command").find(call[3])), {}
-  page:add(("%s Runs [`pulse %s`](pulse.md#pulse-%s).%s"):format(
+  page:add(("%s The route runs the command [`pulse %s`](pulse.md#pulse-%s).%s"):format(
     page:entry(name, definition.summary), definition.name, pages.anchor(definition.name),
-    call.by and " Accepts the [list parameters](#list-parameters)." or ""))
+    call.by and " The route accepts the [list parameters](#list-parameters)." or ""))
   local arguments <const> = {}
   for _, row in ipairs(require("mycorrizal.command.help").arguments(definition)) do arguments[row[1]] = row[2] end
-  for field_name, field in source.sorted(require("control.handle_call").fields(call)) do
-    local doc <const> = field.doc == field_name and arguments[field_name:upper()]
+  local fields <const> = require("control.handle_call").fields(call)
+  for field_name, field in source.sorted(fields) do
+    local help <const> = field.doc == field_name and arguments[field_name:upper()] or field.doc
+    local description <const> = for_route(page:entry(name .. " " .. field_name, help), fields)
+    local is_required <const> = field.needed or not fields.file and help:find("Required unless you pass %-%-file")
     rows[#rows + 1] = { pages.code(field_name), call[1] == "GET" and "query" or "JSON body",
-      field.needed and "yes" or "", page:entry(name .. " " .. field_name, doc or field.doc) }
+      is_required and "required" or "optional", description }
   end
   page:table({ "Parameter", "Location", "Required", "Description" }, rows)
 end

@@ -2,6 +2,7 @@
 
 local pages <const> = require "scripts.manual.page"
 local reference <const> = require "mycorrizal.reference"
+local results <const> = require "scripts.manual.results"
 local source <const> = require "scripts.manual.source"
 
 local INTRODUCTION <const> = [[
@@ -9,8 +10,11 @@ This page describes the functions, objects and option tables of the Lua API. For
 [Lua programming](../lua.md). In the `pulse` REPL, `help "NAME"` prints the same descriptions.
 
 A type that ends in `?` is optional. A function that fails returns `nil`, a message and an [error code](errors.md).
-A *septum* is a key-value bucket. Mycel is the key-value store, Cytoplasm is messaging, Nodosum is membership and
-elections, and Hypha is the local node.
+Write a duration as a number of seconds, or as a string such as `"200ms"` or `"5m"`.
+
+A node has four subsystems: Mycel is the key-value store, Cytoplasm is messaging, Nodosum is membership and elections,
+and Hypha is the local node. A *septum* (plural: *septa*) is a key-value bucket. A lowercase *hypha* (plural: *hyphae*)
+is one shard of a septum. The [glossary](../glossary.md) defines the other terms, such as *epoch* and *fencing token*.
 ]]
 
 -- The modules whose functions are public, with the name by which programs call them.
@@ -108,42 +112,41 @@ end
 ---@param page manual.page
 ---@param entry myco.reference.entry
 ---@param class string
-local function add_function(page, entry, class)
-  local rows, results = item_rows(entry.params), {}
+---@param classes table<string, boolean> the names of the classes that have a section
+local function add_function(page, entry, class, classes)
   -- The suffix keeps the function record.engine from taking the anchor of the class record.engine.
   page:heading(3, class == "record.module" and entry.name .. " function" or entry.name:gsub("^.-:", class .. ":"))
   page:listing(entry.call or entry.name)
   page:entry(entry.name, table.concat(entry.lines))
   page:comment(entry.lines)
-  page:table({ "Parameter", "Type", "Description" }, rows)
-  for i, result in ipairs(entry.returns) do
-    results[i] = pages.code(result.type) .. (result.doc ~= "" and " " .. pages.inline(result.doc) or "")
-  end
-  if results[1] then page:add("Returns: " .. table.concat(results, "; ")) end
+  for _, param in ipairs(entry.params) do page:entry(("%s of %s"):format(param.name, entry.name), param.doc) end
+  page:table({ "Parameter", "Type", "Description" }, item_rows(entry.params))
+  page:add(results(page, entry, classes))
 end
 
-local function add_section(page, section)
+local function add_section(page, section, classes)
   page:heading(2, section.name)
   local library <const> = LIBRARIES[section.name]
-  if library then page:add(('`local %s = require "%s"`'):format(section.name, library)) end
+  if library then page:add(('Load this library with `local %s = require "%s"`.'):format(section.name, library)) end
   if section.class then
     page:entry(section.class.class, table.concat(section.class.lines))
     page:comment(section.class.lines)
     for _, field in ipairs(section.class.fields) do page:entry(section.name .. "." .. field.name, field.doc) end
     page:table({ "Field", "Type", "Description" }, item_rows(section.class.fields))
   end
-  for _, entry in ipairs(section.functions) do add_function(page, entry, section.name) end
+  for _, entry in ipairs(section.functions) do add_function(page, entry, section.name, classes) end
 end
 
 ---@return manual.page
 return function()
   local page <const> = pages.new("Lua API reference", "the annotations in lua/mycorrizal", INTRODUCTION)
   local entries <const> = reference.read(public_modules())
-  local sections, links = group(entries), {}
+  local sections, links, classes = group(entries), {}, {}
   check_modules(page, entries)
   check_types(page, sections)
   for i, section in ipairs(sections) do links[i] = ("[`%s`](#%s)"):format(section.name, pages.anchor(section.name)) end
+  for _, section in ipairs(sections) do classes[section.name] = true end
   page:add("Contents: " .. table.concat(links, ", "))
-  for _, section in ipairs(sections) do add_section(page, section) end
+  for _, section in ipairs(sections) do add_section(page, section, classes) end
   return page
 end

@@ -47,6 +47,7 @@ local function module_rows(page)
   for name, help, kind, sample in output:gmatch("# HELP (%S+) ([^\n]*)\n# TYPE %S+ (%S+)\n([^\n]*)") do
     local labels <const> = {}
     for label in sample:gmatch('([%w_]+)="') do labels[#labels + 1] = pages.code(label) end
+    if not labels[1] then labels[1] = "none" end
     rows[#rows + 1] = { pages.code(name), kind, table.concat(labels, ", "), page:entry(name, help) }
   end
   for prefix in (source.read(EXPOSITION) .. source.read(FLEET)):gmatch('write_%a+%(out, %(?"([%w_]+)') do

@@ -10,7 +10,8 @@ local INTRODUCTION <const> = [[
 A policy is a Lua function that makes one kind of decision for the cluster. This page lists each kind of policy with its
 built-in policies and their options. [Policies](../policies.md) explains how to write and apply a policy, and gives the
 [inputs and results](../policies.md#inputs-and-results) of each kind.
-A *septum* is a key-value bucket, and *hyphae* are its shards.
+A *septum* (plural: *septa*) is a key-value bucket, and *hyphae* are its shards. The [glossary](../glossary.md) defines
+the other terms.
 ]]
 
 local function add_built_in(page, kind)
@@ -31,9 +32,9 @@ return function()
     "Policy kinds and built-in policies", HEADER .. " and lua/mycorrizal/policy", INTRODUCTION)
   local descriptions <const> = source.macro_descriptions(HEADER, "MYCO_POLICY_KINDS")
   for _, kind in ipairs(policies.kinds()) do
-    local default <const> = kind.default and (" The default policy is `%s`."):format(kind.default) or ""
+    local default <const> = kind.default and (" The default is the built-in policy `%s`."):format(kind.default) or ""
     page:heading(2, kind.kind)
-    page:add(("%s The policy's function is `%s`.%s"):format(
+    page:add(("%s A policy of this kind must define the Lua function `%s`.%s"):format(
       page:entry(kind.kind, descriptions[kind.kind]), kind.asks, default))
     add_built_in(page, kind.kind)
   end

@@ -106,7 +106,7 @@ local function default_table(self, name)
   if not source then source, message, code = self.flat.claim(own, name) end
   if not source then return nil, message, code end
   self.sources[own] = source
-  if source ~= name then
+  if source ~= name and source ~= "public." .. name and name ~= "public." .. source then
     return nil, ("the source tables %s and %s would both be written to table %s: map one with the option `tables`, "
       .. "such as tables = { [%q] = \"another_table\" }"):format(source, name, own, name), "EINVAL"
   end

@@ -25,6 +25,7 @@ struct change {
 struct table {
     uint64_t hash; /* of its name */
     uint32_t part, count;
+    bool is_named;
 };
 
 struct changes {
@@ -97,7 +98,7 @@ static uint32_t find_table(
         if (changes->tables[i].hash == hash) return i;
     changes->tables = rows_room(L, changes->tables, changes->table_count, &changes->table_capacity,
         sizeof *changes->tables);
-    changes->tables[changes->table_count++] = (struct table){.hash = hash};
+    changes->tables[changes->table_count++] = (struct table){.hash = hash, .is_named = name.size > 0};
     lua_pushlstring(L, name.data, name.size);
     lua_rawseti(L, names, changes->table_count);
     return changes->table_count - 1;
@@ -171,6 +172,8 @@ struct effect {
     int refused, unknown;
     bool in_order;
     uint32_t op_column; /* The table's own column named _op, + 1; 0 if there is none. */
+    bool has_table_column; /* The table has its own column named _table. */
+    bool names_table;      /* The current record has the field _table. */
     uint32_t row, stage;
     struct place *places;
     size_t place_count; /* a power of two */
@@ -450,14 +453,15 @@ static void forget_all(struct effect *effect)
 }
 
 /* A row that was read from a table with a column named _op looks like a change record. If this
- * table has such a column too, a real change record has the field _op_, or has no values at all
- * besides the key. Returns whether the record is neither. */
+ * table has such a column too, a real change record has the field _op_, or a field _table that
+ * is not a column, or no values besides the key. Returns whether the record has none of these. */
 static bool may_be_plain_row(const struct effect *effect, enum operation operation)
 {
     const struct rows *rows = effect->rows;
     if (!effect->op_column || rows_has(rows->has, effect->op_column - 1) ||
         rows_has(rows->unchanged, effect->op_column - 1))
         return false;
+    if (effect->names_table && !effect->has_table_column) return false;
     if (operation != DELETE && operation != TRUNCATE) return true;
     for (uint32_t i = 0; i < rows->column_count; i++)
         if (rows_has(rows->has, i) && (operation == TRUNCATE || !rows->columns[i].is_key))
@@ -531,6 +535,7 @@ void effect_take(lua_State *L, struct rows *rows, struct rec_batch *batch, uint3
         .unknown = unknown,
         .in_order = in_order,
         .op_column = rows_column_named(rows, batch, myco_str("_op_")),
+        .has_table_column = rows_column_named(rows, batch, myco_str("_table_")) != 0,
         .stage = 1};
     size_t count = 0;
     for (uint32_t i = 0; i < changes->table_count; i++)
@@ -543,6 +548,7 @@ void effect_take(lua_State *L, struct rows *rows, struct rec_batch *batch, uint3
         if (is_ours) {
             if (in_order && !follows) effect.stage++;
             effect.row = change->row;
+            effect.names_table = changes->tables[change->table].is_named;
             take_change(&effect, (enum operation)change->operation);
         }
         follows = is_ours;

@@ -112,7 +112,12 @@ describe("changes of PostgreSQL", function()
     assert.equal("EINVAL", code)
     assert.same({ '{"_op":"insert","_table":"public.t","id":2,"name":"b"}' }, run { columns = "ignore" })
     server:ask [[insert into t values (3, 'd', 'e')]]
-    assert.same({ '{"_op":"insert","_table":"public.t","id":3,"name":"d","note":"e"}' }, run { columns = "add" })
+    assert.same({
+      '{"_op":"insert","_table":"public.t","id":3,"name":"d","note":"e"}',
+      '{"_op":"copy","_table":"public.t","id":1,"name":"a","note":null}',
+      '{"_op":"copy","_table":"public.t","id":2,"name":"b","note":"c"}',
+      '{"_op":"copy","_table":"public.t","id":3,"name":"d","note":"e"}',
+    }, run { columns = "add" })
     server:ask [[alter table t drop note; insert into t values (4, 'f')]]
     assert.same({ '{"_op":"insert","_table":"public.t","id":4,"name":"f"}' }, run())
     server:ask [[alter table t alter name type int using 0; insert into t values (5, 6)]]
@@ -142,7 +147,7 @@ describe("changes of PostgreSQL", function()
     server:ask(("select pg_replication_slot_advance('%s', pg_current_wal_lsn())"):format(slot))
     refused(("another consumer read from the replication slot %s: the changes from 0/"):format(slot))
     context.positions, context.start = {}, "start"
-    assert.equal(3, #run())
+    assert.equal(4, #run()) -- A truncate and three rows.
     context.positions.changes.system = "4711"
     context.start = nil
     refused "the server is not the database that the workflow read before"
@@ -163,6 +168,7 @@ describe("changes of PostgreSQL", function()
     server:ask "insert into u values (3); insert into t values (3, 'c')"
     assert.same({ '{"_op":"insert","_table":"public.t","id":3,"name":"c"}' }, run())
     assert.same({
+      '{"_op":"truncate","_table":"public.u"}',
       '{"_op":"copy","_table":"public.u","id":1}', '{"_op":"copy","_table":"public.u","id":2}',
       '{"_op":"copy","_table":"public.u","id":3}',
     }, run { tables = { "t", "u" } })

@@ -8,6 +8,7 @@ local core <const> = require "mycorrizal.core"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 local postgres <const> = require "spec.support.postgres"
+local replicas <const> = require "spec.support.postgres_replica"
 local sources <const> = require "spec.support.postgres_changes"
 local task <const> = require "mycorrizal.task"
 
@@ -59,6 +60,44 @@ describe("the first copy of a table", function()
       "copy 1 0 whole", "update 1 1 -", "copy 2 0 whole", "update 22 0 -", "copy 3 0 whole", "delete 3 - -",
       "copy 4 0 whole", "copy 5 0 whole", "copy 22 0 whole",
     }, seen)
+  end)
+
+  -- Runs `sql` after the first chunk was selected, and checks that the records reproduce the table.
+  local function assert_equal_despite(sql, options)
+    local fault = core.fault
+    finally(function() core.fault = fault end)
+    function core.fault(name)
+      if name ~= "changes.piece" then return end
+      core.fault = fault
+      server:ask(sql)
+    end
+    local rows = replicas.apply({}, assert(source:run(options)))
+    assert.same(replicas.read(server, "t"), rows)
+  end
+
+  for name, sql in pairs {
+    ["into the copied range"] = "update t set id = -1 where id = 40",
+    ["twice"] = "update t set id = -1 where id = 40; update t set id = -2 where id = -1",
+    ["and another row takes its key"] = [[update t set id = -1 where id = 40; update t set id = -2 where id = -1;
+      update t set id = -1 where id = 39]],
+    ["and is deleted"] = "update t set id = -1 where id = 40; delete from t where id = -1",
+  } do
+    it("keeps the large value of an uncopied row that moves " .. name, function()
+      server:ask [[alter table t alter name set storage external;
+        insert into t select i, repeat(i::text, 3000) from generate_series(1, 40) i]]
+      assert_equal_despite(sql)
+    end)
+  end
+
+  it("does not treat the included columns of a primary key as key columns", function()
+    server:ask [[alter table t drop constraint t_pkey, add primary key (id) include (name);
+      insert into t select i, 'old' from generate_series(1, 5) i]]
+    assert_equal_despite "update t set name = 'new'"
+  end)
+
+  it("copies a column that is added during the copy", function()
+    server:ask "insert into t select i, 'old' from generate_series(1, 40) i"
+    assert_equal_despite("alter table t add note text; update t set note = 'new'", { columns = "add" })
   end)
 
   -- Commits wait for a standby that does not come.

@@ -5,17 +5,18 @@
 local backoff <const> = require "mycorrizal.backoff"
 local copies <const> = require "connectors.postgres-changes.initial_copy"
 local loop <const> = require "mycorrizal.io.loop"
+local moved_rows <const> = require "connectors.postgres-changes.moved_rows"
 local native <const> = require "mycorrizal.native_module"
-local publications <const> = require "connectors.postgres-changes.publication"
+local schema_changes <const> = require "connectors.postgres-changes.schema_changes"
 local servers <const> = require "connectors.postgres.connection_options"
 local sessions <const> = require "connectors.postgres.session"
+local setup <const> = require "connectors.postgres-changes.setup"
 local slots <const> = require "connectors.postgres-changes.replication_slot"
 local streams <const> = require "connectors.postgres-changes.stream"
-local tables <const> = require "connectors.postgres-changes.tables"
 local trouble <const> = require "connectors.postgres.errors"
 local watching <const> = require "connectors.postgres-changes.wal_retention"
 
-local PART <const> = "changes"
+local PART <const> = setup.PART
 local BATCH_MAX <const> = 1 << 30
 local QUIET_MS <const> = 10000 -- so often a position moves on though nothing comes
 local LOOKED_AT <const> = 100  -- rows of each table that `try` shows at most
@@ -26,10 +27,6 @@ local SAID_MS <const> = 10000  -- so long it may be tried before that is said
 local OPTIONS <const> = {
   tables = { type = "list", doc = 'tables to capture changes from, such as { "orders", "shop.items" }' },
   copy = { type = "boolean", default = true, doc = "copy the existing rows before reading changes" },
-  columns = {
-    type = "string", default = "stop", choices = { "stop", "add", "ignore" },
-    doc = "what to do when a table gains a column or a column changes its type",
-  },
   slot = { type = "string", doc = "name of the replication slot (default: derived from the workflow's name)" },
   publication = {
     type = "string",
@@ -37,7 +34,7 @@ local OPTIONS <const> = {
       .. "the slot's name)",
   },
 }
-for _, more in ipairs { servers.OPTIONS, watching.OPTIONS } do
+for _, more in ipairs { schema_changes.OPTIONS, servers.OPTIONS, watching.OPTIONS } do
   for name, option in pairs(more) do OPTIONS[name] = option end
 end
 
@@ -59,6 +56,15 @@ end
 --- a piece can't be had yet
 ---@field ends integer? with context.once: where
 ---@field safe integer up to here all destinations have it
+---@field system connectors.changes.system
+---@field tables connectors.changes.table[]
+---@field given table<string, table> The position of each part after the last batch that was returned.
+---@field stored table<string, table> The position of each part that all destinations have stored.
+---@field check connectors.changes.check?
+---@field inspections table<integer, connectors.changes.inspection> By the table's OID.
+---@field next_check_ms number
+---@field is_unsaved boolean? `place` has changed since it was remembered.
+---@field visible integer? The ID of a transaction that other sessions can see.
 
 -- ── Opening ──
 
@@ -70,7 +76,8 @@ local function connect(handle)
   if handle.control:version() < 140000 then
     return nil, "the server is too old: reading changes requires PostgreSQL 14 or later", "ENOTSUP"
   end
-  local done, failed = handle.control:ask "set synchronous_commit = local" -- marks need no standby
+  -- Marks need no standby. A query that a row security policy would filter must fail instead.
+  local done, failed = handle.control:ask "set synchronous_commit = local; set row_security = off"
   if not done then return nil, trouble.explain(failed) end
   return true
 end
@@ -82,51 +89,6 @@ local function close(handle)
   handle.stream, handle.control = nil, nil
 end
 
--- With context.once: what was committed until now. The message makes the server write it all out.
-local function find_end(handle)
-  local rows, failed = handle.control:ask(
-    "select pg_wal_lsn_diff(pg_logical_emit_message(true, 'mycorrizal', ''), '0/0')")
-  if not rows then return nil, trouble.explain(failed) end
-  handle.ends = math.tointeger(tonumber(rows[1][1]))
-  return true
-end
-
--- Compares a table with what the workflow knows of it; what is new is remembered, if it may be.
-local function note_columns(handle, found)
-  local place = handle.place
-  place.known[found.name] = place.known[found.name] or tables.columns(found)
-  local news, message, code = tables.compare(found, place.known[found.name], handle.options.columns)
-  if not news then return nil, message, code end
-  for _, sentence in ipairs(news) do handle.context.log("info", sentence) end
-  if news[1] then return handle.context.remember(place) end
-  return true
-end
-
--- The slot, the publication, and where it goes on.
-local function prepare(handle)
-  local context = handle.context
-  local session, system, code = streams.open(handle.parameters, handle.options.patience)
-  if not session then return nil, system, code end
-  session:close()
-  local found, message
-  found, message, code = publications.tables(handle.control, handle.options)
-  if not found then return nil, message, code end
-  handle.system = system
-  handle.place, handle.at, code = slots.prepare(
-    handle.control, handle.options, context, context.positions[PART], system, found)
-  if not handle.place then return nil, handle.at, code end
-  handle.safe = handle.at.offset
-  handle.copies = copies.list(found, handle.place, context)
-  for _, copy in ipairs(handle.copies) do
-    local done
-    done, message, code = note_columns(handle, copy.table)
-    if not done then return nil, message, code end
-  end
-  handle.stops = table.move(context.stops[PART] or {}, 1, #(context.stops[PART] or {}), 1, {})
-  if not context.once then return true end
-  return find_end(handle)
-end
-
 local function open(options, context)
   local parameters, message, code = servers.read(options, context)
   if not parameters then return nil, message, code end
@@ -135,7 +97,7 @@ local function open(options, context)
   handle.changes = native.load("postgres").changes(handle.batch)
   local done
   done, message, code = connect(handle)
-  if done and not context.dry then done, message, code = prepare(handle) end
+  if done and not context.dry then done, message, code = setup.prepare(handle) end
   if done and not context.dry then handle.watcher = watching.start(handle) end
   if done then return handle end
   close(handle)
@@ -172,7 +134,8 @@ local function start_stream(handle)
   if not session then return nil, system, code end
   handle.system = system
   local checked, message
-  checked, message, code = slots.check(handle.control, handle.place, handle.at, system)
+  checked, message, code = slots.check(handle.control, handle.place, handle.at, system, handle.tables)
+  if checked then checked, message, code = setup.check_history(handle) end
   if not checked then
     session:close()
     return nil, message, code
@@ -186,12 +149,17 @@ local function start_stream(handle)
   handle.changes:watch(handle.copies[1] ~= nil)
   table.sort(handle.stops, is_before)
   set_stop(handle)
-  handle.piece, handle.is_due = nil, nil
+  handle.piece, handle.is_due, handle.check, handle.next_check_ms = nil, nil, nil, 0
   return true
 end
 
 -- What was read so far is a batch, and this the position after it.
 local function give(handle)
+  local done, message, code = schema_changes.save(handle)
+  if not done then
+    handle.stream:close() -- The next stream repeats the batch.
+    return nil, message, code
+  end
   local lsn, change = handle.changes:at()
   local stop = handle.stops[1]
   local at = { system = handle.system.id, timeline = handle.system.timeline, offset = lsn, change = change }
@@ -206,44 +174,40 @@ local function give_piece(handle)
   handle.batch:turn()
   handle.changes:rows(handle.batch)
   handle.piece, handle.is_due = nil, nil
-  copies.move_on(copy)
+  copies.move_on(copy, handle.system.timeline, (handle.changes:at()))
+  handle.given[copy.part] = copy.position
   if copy.position.done then
-    handle.changes:copied(copy.table.oid)
+    local inspection = handle.inspections[copy.table.oid]
+    handle.changes:copying(copy.table.oid, inspection and inspection.differs)
     table.remove(handle.copies, 1)
     handle.changes:watch(handle.copies[1] ~= nil)
   end
   return handle.batch, copy.part, copy.position
 end
 
--- The stream speaks of a table that it did not speak of before, or that has changed.
-local function learn(handle, described)
-  local found, message, code = tables.complete(handle.control, described)
-  if not found then return nil, message, code end
-  if slots.left_out(handle.place, found.name) then
-    found.ignore = true
-    handle.changes:know(handle.batch, found)
-    return true
+-- All truncates come before any rows, because several tables can share a destination table. They are in reverse order,
+-- because a table is listed after the tables that its foreign keys refer to.
+local function give_truncate(handle)
+  for i = #handle.copies, 1, -1 do
+    local copy = handle.copies[i]
+    if copy.must_empty then
+      handle.context.log("info", ("emptying %s in the destinations before it is copied again"):format(copy.table.name))
+      handle.batch:turn()
+      handle.changes:truncate(handle.batch, copy.table)
+      copy.must_empty, copy.position = false, { offset = 0, change = 1 }
+      handle.given[copy.part] = copy.position
+      return handle.batch, copy.part, copy.position
+    end
   end
-  local done
-  if not handle.place.known[found.name] then -- somebody put it into a publication of theirs
-    handle.context.log("warn", found.name
-      .. " was added to the publication; its existing rows will be copied when the workflow next starts")
-    found.copying = true
-  end
-  done, message, code = note_columns(handle, found)
-  if not done then return nil, message, code end
-  for _, copy in ipairs(handle.copies) do found.copying = found.copying or copy.table.oid == found.oid end
-  handle.changes:know(handle.batch, found)
-  return true
 end
 
 -- The next piece of the first table that is not copied yet; once more if its columns are others now.
 local function begin_piece(handle)
   local copy, size = handle.copies[1], handle.context.batch_size
-  local done, message, code = copies.begin(handle.control, handle.changes, copy, size)
-  if code == "ENOTFOUND" then
-    copy.table, message, code = tables.find(handle.control, copy.table.oid)
-    if copy.table then done, message, code = note_columns(handle, copy.table) end
+  local done, message, code
+  if not copy.is_outdated then done, message, code = copies.begin(handle.control, handle.changes, copy, size) end
+  if copy.is_outdated or code == "ENOTFOUND" then
+    done, message, code = setup.update_copy(handle, copy)
     if done then done, message, code = copies.begin(handle.control, handle.changes, copy, size) end
   end
   if done then handle.piece, handle.missing = copy, nil end
@@ -264,12 +228,12 @@ end
 
 -- Has a piece under way where one is to be copied, and says how long to wait for what comes, in ms.
 local function look_for_piece(handle)
-  if not handle.copies[1] or handle.piece or handle.stops[1] then return WAIT_MS end
+  if not handle.copies[1] or handle.piece or handle.stops[1] or handle.check then return WAIT_MS end
   local left_ms = handle.missing and handle.missing.next_ms - loop.now_ms() or 0
   if left_ms > 0 then return left_ms end
   local done, message, code = begin_piece(handle)
   if done == nil then return nil, message, code end
-  if done then return WAIT_MS end
+  if done or handle.check then return WAIT_MS end
   put_off(handle)
   return handle.missing.next_ms - loop.now_ms()
 end
@@ -283,6 +247,7 @@ local function rest(handle)
   if is_open then return false end
   if handle.batch:count() > 0 then return true end
   local moved = lsn > handle.at.offset
+  if handle.check then return lsn >= handle.check.lsn end
   if handle.ends and lsn >= handle.ends and not handle.copies[1] then
     if moved then return true end
     return nil
@@ -301,31 +266,45 @@ end
 local function read_changes(handle)
   handle.batch:turn()
   while true do
-    local what, described = handle.changes:take(handle.stream.session.pq, handle.batch, handle.context.batch_size)
+    local what, described, is_full = handle.changes:take(
+      handle.stream.session.pq, handle.batch, handle.context.batch_size)
     if what == "full" then return give(handle) end
     if what == "ended" then return fail(handle) end
     if what == "broken" then
       handle.stream:close() -- nothing is passed over: it comes again
       return nil, "the server sent a replication message that is not valid pgoutput", "EIO"
     end
-    if what == "mark" then
+    if what == "moved" then
+      local done, message, code = moved_rows.complete(handle, described)
+      if not done then
+        handle.stream:close() -- The next stream repeats the batch.
+        return nil, message, code
+      end
+      if is_full then return give(handle) end
+    elseif what == "mark" and handle.piece.must_continue and handle.piece.next.done then
+      copies.drop_piece(handle)
+    elseif what == "mark" then
       handle.is_due = true
       if handle.batch:count() > 0 then return give(handle) end
       return give_piece(handle)
     elseif what == "table" then
-      local done, message, code = learn(handle, described)
+      local done, message, code = schema_changes.learn(handle, described)
       if not done then
         handle.stream:close() -- and what it said now, it says again
         if handle.batch:count() > 0 then return give(handle) end
         return nil, message, code
       end
     else
-      local is_batch = rest(handle)
+      local done, message, code = schema_changes.poll(handle)
+      local is_batch = done and rest(handle)
       if is_batch then return give(handle) end
-      if is_batch == nil then return nil end
-      local done, message, code = look_for_piece(handle)
+      if done and is_batch == nil then return nil end
+      if done then done, message, code = look_for_piece(handle) end
       if done then done, message, code = handle.stream.session:more(math.max(1, done // 1)) end
-      if not done and code ~= "ETIMEDOUT" then return nil, message, code end
+      if not done and code ~= "ETIMEDOUT" then
+        handle.stream:close() -- The batch can contain a part of a transaction, which the next stream repeats.
+        return nil, message, code
+      end
     end
   end
 end
@@ -334,7 +313,7 @@ end
 
 local function look(handle)
   if handle.is_shown then return nil end
-  local found, message, code = publications.tables(handle.control, handle.options)
+  local found, message, code = setup.find_tables(handle)
   if not found then return nil, message, code end
   handle.is_shown = true
   for _, each in ipairs(found) do
@@ -350,10 +329,15 @@ local function read(handle)
   local done, message, code = connect(handle)
   if not done then return nil, message, code end
   if handle.context.dry then return look(handle) end
-  done, message, code = start_stream(handle)
+  if handle.is_due and not handle.stream.session.closed then return give_piece(handle) end
+  if handle.check and handle.at.offset >= handle.check.lsn then done, message, code = setup.apply_check(handle) end
+  if done then done, message, code = schema_changes.start_tracking(handle) end
+  if done then done, message, code = start_stream(handle) end
   if not done then return nil, message, code end
-  if handle.is_due then return give_piece(handle) end
-  done, message, code = look_for_piece(handle)
+  local batch, part, to = give_truncate(handle)
+  if batch then return batch, part, to end
+  done, message, code = schema_changes.poll(handle)
+  if done then done, message, code = look_for_piece(handle) end
   if not done then return nil, message, code end
   return read_changes(handle)
 end
@@ -373,6 +357,7 @@ return {
   close = close,
 
   settled = function(handle, part, to)
+    handle.stored[part] = to
     if part ~= PART then return end
     handle.safe = math.max(handle.safe, to.offset)
     if handle.stream then handle.stream.safe = handle.safe end

@@ -3,9 +3,12 @@
 -- postgres/changes_initial_copy.c.
 --
 --     part "copy public.orders"     {offset = 3000, key = {"3000"}} … {offset = 4711, done = true}
+--
+-- A copy that replaces earlier rows begins with a truncate record, whose position is {offset = 0, change = 1}.
 
 local core <const> = require "mycorrizal.core"
 local pages <const> = require "connectors.postgres.paging"
+local tables <const> = require "connectors.postgres-changes.tables"
 local trouble <const> = require "connectors.postgres.errors"
 
 local M <const> = {}
@@ -17,31 +20,65 @@ local LOOKED_AT <const> = 1 << 20 -- bytes of a table that `try` shows
 ---@class connectors.changes.copy
 ---@field part string
 ---@field table connectors.changes.table
----@field position { offset: integer, key: string[]?, done: boolean? }
+---@field position { offset: integer, change: integer?, key: string[]?, done: boolean? }
+---@field must_empty boolean? The truncate record has not been delivered yet.
+---@field must_continue boolean? The current chunk must not be the last one: see moved_rows.lua.
+---@field is_outdated boolean? The table's definition must be read again before the next chunk.
 ---@field stops table[] a piece ends exactly there
 ---@field next table? the position after the piece that is under way
 ---@field private rows integer how many make a piece
 
+local function part_of(place, name)
+  local round = place.copy[name]
+  return round and ("%s%s%s"):format(PREFIX, name, round > 1 and " " .. round or "")
+end
+
+--- Schedules a new copy of a table. The caller then increments `place.round`.
+---@param place connectors.changes.place
+---@param name string
+---@param must_empty boolean? Begin with a truncate, which removes rows that the table no longer has.
+function M.schedule(place, name, must_empty)
+  place.copy[name], place.emptied[name] = place.round, must_empty and place.round or nil
+end
+
+--- Returns whether a table's latest copy begins with a truncate that `positions` do not include.
+---@param place connectors.changes.place
+---@param name string
+---@param positions table<string, table>
+---@return boolean
+function M.awaits_truncate(place, name, positions)
+  return place.emptied[name] ~= nil and place.emptied[name] == place.copy[name] and not positions[part_of(place, name)]
+end
+
 --- What is still to be copied.
 ---@param found connectors.changes.table[]
 ---@param place connectors.changes.place
----@param context table
+---@param positions table<string, table> The position of each part.
+---@param all_stops table<string, table[]> The positions of the destinations that are ahead.
 ---@return connectors.changes.copy[]
-function M.list(found, place, context)
+function M.list(found, place, positions, all_stops)
   local list = {}
   for _, each in ipairs(found) do
-    local round = place.copy[each.name]
-    local part = ("%s%s%s"):format(PREFIX, each.name, (round or 1) > 1 and " " .. round or "")
-    local position = context.positions[part]
-    if round and not (position and position.done) then
-      local stops = table.move(context.stops[part] or {}, 1, #(context.stops[part] or {}), 1, {})
-      table.sort(stops, function(a, b) return a.offset < b.offset end)
+    local part = part_of(place, each.name)
+    local position = positions[part] or { offset = 0 }
+    if part and not position.done then
+      local stops = {}
+      for _, stop in ipairs(all_stops[part] or {}) do
+        if stop.done or stop.offset > position.offset then stops[#stops + 1] = stop end
+      end
+      table.sort(stops, function(a, b) return a.offset < b.offset or a.offset == b.offset and b.done and not a.done end)
       list[#list + 1] = {
-        part = part, table = each, position = position or { offset = 0 }, stops = stops, rows = ROWS_FIRST,
+        part = part, table = each, position = position, stops = stops, rows = ROWS_FIRST,
+        must_empty = M.awaits_truncate(place, each.name, positions),
       }
     end
   end
   return list
+end
+
+-- A position from an older version can also contain the columns of the key's INCLUDE clause.
+local function compare_key(session, copy, order, sign, key)
+  return pages.compare(session, order, sign, table.move(key, 1, #copy.table.keys, 1, {}))
 end
 
 -- Up to a stop there is no limit: a destination is at most a few pieces ahead of another. What came behind the last key
@@ -51,9 +88,9 @@ local function select_sql(session, copy, size)
   for i, column in ipairs(copy.table.keys) do keys[i] = session:name(column.name) end
   local order = table.concat(keys, ", ")
   if copy.table.filter then where[1] = ("(%s)"):format(copy.table.filter) end
-  if copy.position.key then where[#where + 1] = pages.compare(session, order, ">", copy.position.key) end
-  if stop and stop.key then where[#where + 1] = pages.compare(session, order, "<=", stop.key) end
-  local rows = { columns = copy.table.columns, from = copy.table.sql, order = order }
+  if copy.position.key then where[#where + 1] = compare_key(session, copy, order, ">", copy.position.key) end
+  if stop and stop.key then where[#where + 1] = compare_key(session, copy, order, "<=", stop.key) end
+  local rows = { columns = copy.table.columns, from = tables.own_rows(copy.table), order = order }
   if not stop then return pages.next(session, rows, where, copy.rows, size) end
   return pages.all(session, rows, where) .. (stop.key and "" or " limit 0")
 end
@@ -64,13 +101,14 @@ local function order_key(copy, values)
   return pages.order_key(copy.table.columns, names, values)
 end
 
--- The rows of a snapshot, and which one it was.
+-- A table that is rewritten after a snapshot was taken looks empty in that snapshot, so the lock must come first.
 local function select(session, changes, copy, mark, size)
-  session:send(("begin isolation level repeatable read read only; select pg_current_snapshot()::text; %s"):format(
+  session:send(("begin isolation level repeatable read read only; %sselect pg_current_snapshot()::text; %s"):format(
+    copy.table.can_lock and ("lock table %s in access share mode; "):format(tables.own_rows(copy.table)) or "",
     select_sql(session, copy, size)))
   local kind, value = session:answer()
   local snapshot
-  if kind == "done" then kind, value = session:answer() end
+  while kind == "done" do kind, value = session:answer() end
   if kind == "rows" then
     snapshot = value[1][1]
     kind, value = session:answer(true)
@@ -78,7 +116,7 @@ local function select(session, changes, copy, mark, size)
   if kind ~= "rows" then
     session:rest()
     session:ask("rollback")
-    return nil, trouble.explain(value or { message = "the database connection was closed" })
+    return nil, tables.explain_read(value or { message = "the database connection was closed" })
   end
   local count, key = changes:hold(session.pq, copy.table, snapshot, mark, not copy.stops[1])
   session:rest()
@@ -107,7 +145,7 @@ function M.begin(session, changes, copy, size)
   local mark <const> = ("%s %d"):format(copy.table.oid, math.random(1 << 60))
   local count, key, code = select(session, changes, copy, mark, size)
   if not count then return count, key, code end
-  copy.next = next_position(copy, count, key)
+  copy.next, copy.must_continue = next_position(copy, count, key), nil
   copy.rows = math.min(ROWS_MOST, math.max(ROWS_FIRST, count * (count == copy.rows and 4 or 2)))
   core.fault "changes.piece"
   local done, failed = session:ask(
@@ -118,9 +156,22 @@ end
 
 --- The piece was given: the next one follows.
 ---@param copy connectors.changes.copy
-function M.move_on(copy)
-  if copy.next == copy.stops[1] then table.remove(copy.stops, 1) end
+---@param timeline integer
+---@param lsn integer The WAL location at which the rows were current. It reveals a failover that lost some of them.
+function M.move_on(copy, timeline, lsn)
+  if copy.next == copy.stops[1] then
+    table.remove(copy.stops, 1)
+  else
+    copy.next.timeline, copy.next.lsn = timeline, lsn
+  end
   copy.position = copy.next
+end
+
+--- Discards the current chunk. The next chunk starts at the same key.
+---@param handle connectors.changes.handle
+function M.drop_piece(handle)
+  handle.changes:drop_rows()
+  handle.piece, handle.is_due = nil, nil
 end
 
 --- The first rows of a table, for looking at them.

@@ -5,6 +5,7 @@
 -- Killed between the first two, the slot of that name is nobody's: it is dropped, and made anew. Later a slot that is
 -- gone, or that went on without us, is a gap: the workflow stops and names it, and somebody decides (--from).
 
+local copies <const> = require "connectors.postgres-changes.initial_copy"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
@@ -12,6 +13,7 @@ local publications <const> = require "connectors.postgres-changes.publication"
 local tables <const> = require "connectors.postgres-changes.tables"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
+local timelines <const> = require "connectors.postgres-changes.timeline"
 local trouble <const> = require "connectors.postgres.errors"
 
 local M <const> = {}
@@ -27,18 +29,12 @@ local BUSY_TRIES <const> = 25 -- a session of ours that was just closed may not 
 ---@field tables string[] whose changes are told
 ---@field known table<string, table<string, string>> columns by table
 ---@field copy table<string, integer> tables whose rows are copied first, and in which round
+---@field schemas table<string, connectors.changes.schema> The last accepted definition of each table.
+---@field emptied table<string, integer> Tables whose copy begins with a truncate, and the round of that copy.
+---@field earlier table<string, boolean> Tables that the workflow read before, so destinations may have old rows.
 ---@field round integer the next one: each time that there are new tables
 ---@field dropped string? why we dropped the slot
 ---@field gaps table[]? where somebody decided to begin anew
-
----@class connectors.changes.system
----@field id string of the database cluster
----@field timeline integer
-
---- 24000000 as the server writes it: 0/16E3600
----@param lsn integer
----@return string
-function M.show(lsn) return ("%X/%X"):format(lsn >> 32, lsn & 0xffffffff) end
 
 --- Bytes, for a sentence.
 ---@param bytes number
@@ -79,7 +75,7 @@ local function find_gap(place, position, slot, system)
     return ("the server is not the database that the workflow read before (system identifier %s, expected %s)"):format(
       system.id, position.system)
   end
-  local from = M.show(position.offset)
+  local from = timelines.show(position.offset)
   if not slot then
     return ("the replication slot %s no longer exists%s, so the changes since %s are lost"):format(
       place.slot, place.dropped and (" (%s)"):format(place.dropped) or "", from)
@@ -90,9 +86,11 @@ local function find_gap(place, position, slot, system)
   if slot.status == "lost" then
     return ("the server discarded the changes since %s because they exceeded max_slot_wal_keep_size"):format(from)
   end
+  local divergence = timelines.find_divergence(position, system)
+  if divergence then return divergence end
   if slot.confirmed > position.offset then
     return ("another consumer read from the replication slot %s: the changes from %s to %s are missing"):format(
-      place.slot, from, M.show(slot.confirmed))
+      place.slot, from, timelines.show(slot.confirmed))
   end
 end
 
@@ -104,6 +102,15 @@ end
 function M.stop_at(gap)
   return nil, gap .. ". Use --from start to copy the tables again, or --from now to continue without the "
     .. "missing changes", "ENOTSUP"
+end
+
+--- Returns the error for a table whose name now belongs to another table.
+---@param name string
+---@return nil
+---@return string message
+---@return string code
+function M.stop_at_replacement(name)
+  return M.stop_at(("%s was replaced by another table of the same name, whose rows are missing"):format(name))
 end
 
 -- Slots that nobody reads fill a server's disk: they are shown until somebody dropped them.
@@ -183,8 +190,11 @@ local function new_place(context, options, before)
   local name = options.slot or ("%s%s_%s"):format(PREFIX, word, core.hash(context.home or ""):sub(1, 8):lower())
   local place = {
     slot = name, publication = options.publication or name, tables = {}, known = {}, copy = {}, round = 1,
+    schemas = {}, emptied = {}, earlier = {},
   }
   if not before then return place end
+  place.earlier = before.earlier
+  for _, table_name in ipairs(before.begin and before.tables or {}) do place.earlier[table_name] = true end
   place.gaps = before.gaps or {}
   table.insert(place.gaps, {
     time_ms = loop.wall_ms() // 1, from = context.start, began = before.begin, why = before.dropped,
@@ -192,26 +202,78 @@ local function new_place(context, options, before)
   return place
 end
 
--- Tables that are new to the workflow are copied first, unless it is told otherwise. One that was left out for a while
--- is new again, since nobody told of its changes. Gives whether there is something to remember.
-local function learn(context, options, place, found)
-  local copy, before, has_news = options.copy and context.start ~= "now", {}, #found ~= #place.tables
-  for _, name in ipairs(place.tables) do before[name] = true end
+--- Returns a copy of what the workflow remembers, with the fields that older versions did not store.
+---@param context table
+---@return connectors.changes.place?
+function M.recall(context)
+  if not context.place then return nil end
+  local place = json.decode(json.encode(context.place))
+  place.schemas, place.emptied = place.schemas or {}, place.emptied or {}
+  if place.earlier then return place end
+  place.earlier = {}
+  for name in pairs(place.begin and place.copy or {}) do place.earlier[name] = true end
+  return place
+end
+
+--- Makes `found` the tables of the workflow. A new table is copied first, unless the options turn that off. A table
+--- that was removed for a while is new again, because its changes were not read.
+---@param place connectors.changes.place
+---@param found connectors.changes.table[]
+---@param copy boolean
+---@return boolean? has_news Whether `place` has changed.
+---@return string? message
+---@return string? code
+function M.set_tables(place, found, copy)
+  local removed, names, has_news = {}, {}, false
+  for _, name in ipairs(place.tables) do removed[name] = true end
   for i, each in ipairs(found) do
     local name = each.name
-    place.tables[i] = name
-    if not before[name] then
+    if not removed[name] then
       if copy and #each.keys == 0 then
         return nil, name .. " has no primary key, which the initial copy requires: add one, or set copy = false",
           "EINVAL"
       end
       has_news = true
-      place.known[name], place.copy[name] = tables.columns(each), copy and place.round or nil
+      place.known[name], place.copy[name] = tables.columns(each), nil
+      if copy then copies.schedule(place, name, place.earlier[name]) end
     end
+    names[i], removed[name] = name, nil
   end
-  for i = #place.tables, #found + 1, -1 do place.tables[i] = nil end
+  for name in pairs(removed) do has_news, place.earlier[name], place.schemas[name] = true, true, nil end
+  place.tables = names
   if has_news then place.round = place.round + 1 end
   return has_news
+end
+
+local function find_replaced(place, wanted)
+  for _, each in ipairs(wanted) do
+    local schema = place.schemas[each.name]
+    if schema and schema.oid ~= each.oid then return each.name end
+  end
+end
+
+--- Fails if a table that the workflow has read was replaced, or was removed from the source's own publication.
+---@param session connectors.postgres.session
+---@param place connectors.changes.place
+---@param found connectors.changes.table[] The tables to read. Tables that are new to the workflow are not checked.
+---@return true?
+---@return string? message
+---@return string? code
+function M.check_tables(session, place, found)
+  local is_read, wanted = {}, {}
+  for _, name in ipairs(place.tables) do is_read[name] = true end
+  for _, each in ipairs(found) do wanted[#wanted + 1] = is_read[each.name] and each or nil end
+  if place.publication == place.slot then
+    local missing, why, which = publications.lacks(session, place.publication, wanted)
+    if missing == nil then return nil, why, which end
+    if missing then
+      return M.stop_at(("the publication %s no longer contains %s, possibly because the table was recreated: its "
+        .. "changes are missing"):format(place.publication, missing))
+    end
+  end
+  local replaced = find_replaced(place, wanted)
+  if replaced then return M.stop_at_replacement(replaced) end
+  return true
 end
 
 --- Whether the server still has what follows this position.
@@ -219,44 +281,16 @@ end
 ---@param place connectors.changes.place
 ---@param position table
 ---@param system connectors.changes.system
----@param wanted string[]? tables; default: all that were read. Somebody's own publication says itself which these are
+---@param found connectors.changes.table[]
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.check(session, place, position, system, wanted)
+function M.check(session, place, position, system, found)
   local slot, message, code = M.look(session, place.slot)
   if slot == nil then return nil, message, code end
   local gap = find_gap(place, position, slot, system)
-  local is_ours = place.publication == place.slot
-  local missing = not gap and is_ours and publications.lacks(session, place.publication, wanted or place.tables)
-  if missing then
-    gap = ("the publication %s no longer contains %s, possibly because the table was recreated: its changes "
-      .. "are missing"):format(
-      place.publication, missing)
-  end
   if gap then return M.stop_at(gap) end
-  return true
-end
-
---- Whether the stream still speaks of a table that was taken out of the definition. What somebody's own publication
---- tells is always wanted.
----@param place connectors.changes.place
----@param name string
----@return boolean
-function M.left_out(place, name)
-  if place.publication ~= place.slot then return false end
-  for _, wanted in ipairs(place.tables) do
-    if wanted == name then return false end
-  end
-  return true
-end
-
--- Tables that were read, and are to be read on.
-local function still_wanted(place, found)
-  local names, wanted = {}, {}
-  for _, each in ipairs(found) do names[each.name] = true end
-  for _, name in ipairs(place.tables) do wanted[#wanted + 1] = names[name] and name or nil end
-  return wanted
+  return M.check_tables(session, place, found)
 end
 
 --- Makes all that is needed there, or finds that it can go on.
@@ -270,14 +304,14 @@ end
 ---@return any position or message
 ---@return string? code
 function M.prepare(session, options, context, position, system, found)
-  local place = context.place and json.decode(json.encode(context.place)) -- it counts once it is remembered
+  local place = M.recall(context) -- it counts once it is remembered
   if not place or context.start then place = new_place(context, options, place) end
   position = position or place.begin
   local done, message, code = true, nil, nil
-  if position then done, message, code = M.check(session, place, position, system, still_wanted(place, found)) end
+  if position then done, message, code = M.check(session, place, position, system, found) end
   if not done then return nil, message, code end
   local has_news
-  has_news, message, code = learn(context, options, place, found)
+  has_news, message, code = M.set_tables(place, found, options.copy and context.start ~= "now")
   if has_news == nil then return nil, message, code end
   done, message, code = publications.make(session, options, place.publication, found)
   if not done then return nil, message, code end

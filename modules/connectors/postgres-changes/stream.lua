@@ -3,8 +3,8 @@
 
 local loop <const> = require "mycorrizal.io.loop"
 local sessions <const> = require "connectors.postgres.session"
-local slots <const> = require "connectors.postgres-changes.replication_slot"
 local task <const> = require "mycorrizal.task"
+local timelines <const> = require "connectors.postgres-changes.timeline"
 local trouble <const> = require "connectors.postgres.errors"
 
 local M <const> = {}
@@ -27,23 +27,24 @@ local BUSY_TRIES <const> = 25 -- a former session of ours may not have ended yet
 ---@param parameters table<string, string>
 ---@param patience number
 ---@return connectors.postgres.session?
----@return any message or { id: string, timeline: integer } of the server
+---@return any message or the server's connectors.changes.system
 ---@return string? code
 function M.open(parameters, patience)
   local given = { replication = "database" }
   for name, value in pairs(parameters) do given[name] = value end
   local session, message, code = sessions.open(given, patience, { tcp_user_timeout = "0" })
   if not session then return nil, message, code end
-  local rows, failed = session:ask("IDENTIFY_SYSTEM")
-  if rows then return session, { id = rows[1][1], timeline = math.tointeger(tonumber(rows[1][2])) } end
+  local system
+  system, message, code = timelines.identify(session)
+  if system then return session, system end
   session:close()
-  return nil, trouble.explain(failed)
+  return nil, message, code
 end
 
 local function start(session, place, lsn)
   for attempt = 1, BUSY_TRIES do
     session:send(("START_REPLICATION SLOT %s LOGICAL %s (proto_version '1', messages 'true', publication_names %s)")
-      :format(session:name(place.slot), slots.show(lsn), session:text(session:name(place.publication))))
+      :format(session:name(place.slot), timelines.show(lsn), session:text(session:name(place.publication))))
     local kind, failed = session:answer()
     if kind == "stream" then return true end
     session:rest()

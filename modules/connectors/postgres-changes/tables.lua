@@ -11,6 +11,7 @@ local M <const> = {}
 ---@field form string how its text becomes a value: changes_table.c
 ---@field list boolean? an array of these
 ---@field key integer? its place in the key
+---@field is_included boolean? The key's index has the column only in its INCLUDE clause.
 ---@field ignore boolean?
 
 ---@class connectors.changes.table
@@ -19,7 +20,12 @@ local M <const> = {}
 ---@field sql string quoted
 ---@field columns connectors.changes.column[]
 ---@field keys connectors.changes.column[] in the key's order
----@field identity string pg_class.relreplident
+---@field is_partitioned boolean?
+---@field can_lock boolean? False if the user may only select some columns, which does not allow LOCK TABLE.
+---@field listed string? The table's name in the `tables` option.
+---@field ignore boolean? The decoder skips the table's changes.
+---@field after integer? Of a table in the stream: the OID of the table that the previous message described, or 0.
+---@field commit integer? Of a table in the stream: the WAL location of the transaction's commit.
 ---@field copying boolean? some of its rows may not be at the destinations
 ---@field filter string? SQL: which rows are told
 
@@ -30,13 +36,13 @@ local FORMS <const> = {
 }
 
 local TABLE <const> = [[select c.oid, n.nspname || '.' || c.relname, format('%%I.%%I', n.nspname, c.relname),
-    c.relreplident, c.relkind
+    c.relkind, has_table_privilege(c.oid, 'select')
   from pg_class c join pg_namespace n on n.oid = c.relnamespace where c.oid = %s]]
 
 -- The key is what the server tells of a row that changed: a primary key, or the index that was chosen.
 local COLUMNS <const> = [[
 select a.attname, format_type(a.atttypid, null), coalesce(b.typname, t.typname), e.typname,
-  array_position(i.indkey::int2[], a.attnum)
+  array_position(i.indkey::int2[], a.attnum), array_position(i.indkey::int2[], a.attnum) >= i.indnkeyatts
 from pg_attribute a join pg_class c on c.oid = a.attrelid join pg_type t on t.oid = a.atttypid
   left join pg_type b on t.typtype = 'd' and b.oid = t.typbasetype
   left join pg_type e on e.oid = coalesce(b.typelem, t.typelem) and coalesce(b.typcategory, t.typcategory) = 'A'
@@ -95,17 +101,47 @@ function M.find(session, name)
   if not rows then return nil, trouble.explain(failed) end
   local row = rows[1]
   if not row then return suggest(session, name) end
-  if row[5] ~= "r" and row[5] ~= "p" then
+  if row[4] ~= "r" and row[4] ~= "p" then
     return nil, ("%s is not a table: to capture changes of a view, list its underlying tables"):format(row[2]), "EINVAL"
   end
-  local found = { oid = math.tointeger(tonumber(row[1])), name = row[2], sql = row[3], identity = row[4], columns = {} }
+  local found = {
+    oid = math.tointeger(tonumber(row[1])), name = row[2], sql = row[3], is_partitioned = row[4] == "p", columns = {},
+    can_lock = row[5] == "t",
+  }
   rows, failed = session:ask(COLUMNS:format(found.oid))
   if not rows then return nil, trouble.explain(failed) end
   for i, column in ipairs(rows) do
     found.columns[i] = set_form({ name = column[1], type = column[2], key = math.tointeger(tonumber(column[5])) },
       column[3], column[4])
+    found.columns[i].is_included = column[6] == "t" or nil
   end
   return set_keys(found)
+end
+
+--- Removes the columns of an INCLUDE clause from a table's key. The stream does not treat them as key columns.
+---@param found connectors.changes.table
+---@return connectors.changes.table
+function M.drop_included_keys(found)
+  for _, column in ipairs(found.columns) do
+    if column.is_included then column.key = nil end
+  end
+  return set_keys(found)
+end
+
+--- Returns the SQL that selects from a table, with its partitions but without the tables that inherit from it.
+---@param found connectors.changes.table
+---@return string
+function M.own_rows(found) return found.is_partitioned and found.sql or "only " .. found.sql end
+
+--- Explains an error of a query that reads a table's rows.
+---@param failed table
+---@return string message
+---@return string code
+function M.explain_read(failed)
+  local message, code = trouble.explain(failed)
+  if failed.state ~= "42501" then return message, code end
+  return message .. ". The copy needs all rows: grant SELECT on the table, and if it has row-level security, ask a "
+    .. "superuser to run: alter role ROLE_NAME bypassrls", code
 end
 
 --- What the workflow is to know of a table: its columns' types by name.
@@ -148,7 +184,7 @@ local function find_keys(session, described)
   local now, message, code = M.find(session, described.oid)
   if not now and code ~= "ENOTFOUND" then return nil, message, code end
   local keys = {}
-  for _, column in ipairs(now and now.keys or {}) do keys[column.name] = true end
+  for _, column in ipairs(now and M.drop_included_keys(now).keys or {}) do keys[column.name] = true end
   for _, column in ipairs(described.columns) do column.key = keys[column.name] or next(keys) == nil end
   return true
 end
@@ -174,30 +210,6 @@ function M.complete(session, described)
     set_form(column, found[3], found[4])
   end
   return described
-end
-
---- Those of the options, each with a way to tell its rows apart.
----@param session connectors.postgres.session
----@param names string[]
----@return connectors.changes.table[]?
----@return string? message
----@return string? code
-function M.find_all(session, names)
-  local found, without = {}, {}
-  for i, name in ipairs(names) do
-    local message, code
-    found[i], message, code = M.find(session, name)
-    if not found[i] then return nil, message, code end
-    local is_known = found[i].identity == "f" or #found[i].keys > 0 and found[i].identity ~= "n"
-    if not is_known then without[#without + 1] = found[i] end
-  end
-  if not without[1] then return found end
-  local which, sql = {}, {}
-  for i, each in ipairs(without) do
-    which[i], sql[i] = each.name, ("alter table %s replica identity full;"):format(each.sql)
-  end
-  return nil, ("there is no primary key in %s: PostgreSQL rejects updates and deletes on a published table without "
-    .. "one. Add a primary key, or run: %s"):format(table.concat(which, ", "), table.concat(sql, " ")), "EINVAL"
 end
 
 return M

@@ -72,15 +72,10 @@ static bool count_change(struct changes *changes)
     return true;
 }
 
+/* An identical description is reported too, because it can follow DDL that changed rows. */
 static enum end read_relation(struct changes *changes, struct message message)
 {
-    struct message rest = message;
-    const struct change_table *table =
-        change_find_table(changes, (uint32_t)message_number(&rest, 4), NULL);
-    size_t size = (size_t)(message.end - message.at);
-    if (table && table->described.size == size &&
-        memcmp(table->described.data, message.at, size) == 0)
-        return GO_ON;
+    changes->described = (uint32_t)message_number(&message, 4);
     return DESCRIBED;
 }
 
@@ -100,6 +95,8 @@ static enum end read_message(
 {
     uint64_t kind = message_number(&message, 1);
     enum end end = GO_ON;
+    changes->described_after = changes->described;
+    if (kind != 'Y') changes->described = 0; /* Type messages precede their Relation message. */
     switch (kind) {
     case 'B': return read_begin(changes, message);
     case 'C': end = read_commit(changes, message); break;
@@ -142,6 +139,13 @@ static enum end read_any(
 
 /* ── What Lua asks ── */
 
+static void forget_tables(struct changes *changes)
+{
+    for (uint32_t i = 0; i < changes->table_count; i++) change_table_free(changes->tables[i]);
+    changes->table_count = 0;
+    changes->table = NULL;
+}
+
 /* start(lsn, change, transaction): the stream begins anew, and this was there before. Of what began before that
  * transaction it may have had any. A piece has to be taken again. */
 static int start(lua_State *L)
@@ -149,7 +153,8 @@ static int start(lua_State *L)
     struct changes *changes = check(L);
     changes->at =
         (struct change_place){(uint64_t)luaL_checkinteger(L, 2), (uint32_t)luaL_checkinteger(L, 3)};
-    changes->is_open = changes->is_marked = false;
+    changes->is_open = changes->is_marked = changes->is_move_waiting = false;
+    forget_tables(changes); /* A new stream describes them again. */
     changes->seen.past = (uint32_t)luaL_optinteger(L, 4, 0);
     changes->seen.count = 0;
     piece_free(&changes->piece);
@@ -173,10 +178,7 @@ static int know(lua_State *L)
     luaL_checktype(L, 3, LUA_TTABLE);
     luaL_argcheck(L, batch->keys == changes->keys, 2,
         "the batch and the change decoder must be created by the same record.engine()");
-    struct change_table *table =
-        change_table_new(L, 3, changes->keys, changes->fields, (struct myco_slice){0});
-    table->described = myco_buf_as_slice(&changes->scratch);
-    table->described.data = myco_memdup(table->described.data, table->described.size);
+    struct change_table *table = change_table_new(L, 3, changes->keys, changes->fields);
     change_make_room(changes, table->count);
     uint32_t place;
     struct change_table *before = change_find_table(changes, table->oid, &place);
@@ -194,13 +196,13 @@ static int know(lua_State *L)
     return 0;
 }
 
-/* copied(oid): all rows of this table are at the destinations. */
-static int copied(lua_State *L)
+/* copying(oid, on): sets whether the destinations may lack rows of this table. */
+static int set_copying(lua_State *L)
 {
     struct changes *changes = check(L);
     struct change_table *table =
         change_find_table(changes, (uint32_t)luaL_checkinteger(L, 2), NULL);
-    if (table) table->is_copying = false;
+    if (table) table->is_copying = lua_toboolean(L, 3);
     return 0;
 }
 
@@ -210,16 +212,27 @@ static int push_end(lua_State *L, struct changes *changes, enum end end, struct 
         [FULL] = "full", [DESCRIBED] = "table", [MARKED] = "mark", [BROKEN] = "broken"};
     lua_pushstring(L, words[end]);
     if (end != DESCRIBED) return 1;
-    message.at += 26;                  /* behind what all messages begin with */
-    myco_buf_clear(&changes->scratch); /* for know() */
-    myco_buf_bytes(&changes->scratch, message.at, (size_t)(message.end - message.at));
+    message.at += 26; /* behind what all messages begin with */
     change_table_describe(L, message);
+    lua_pushinteger(L, changes->described_after);
+    lua_setfield(L, -2, "after");
+    lua_pushinteger(L, (lua_Integer)changes->commit);
+    lua_setfield(L, -2, "commit");
     return 2;
+}
+
+static int push_move(lua_State *L, struct changes *changes, struct rec_batch *batch, enum end end)
+{
+    lua_pushliteral(L, "moved");
+    change_describe_move(L, changes, batch);
+    lua_pushboolean(L, end == FULL);
+    return 3;
 }
 
 /* take(session, batch, size): adds what came, until the batch has so many bytes ("full"), or nothing more
  * is there ("wait"). "table" and its description: know() wants to be called first. "mark": the piece has
- * its turn. "ended": the server stopped streaming, and says why. "broken": this is not pgoutput. */
+ * its turn. "ended": the server stopped streaming, and says why. "broken": this is not pgoutput.
+ * "moved", a description and whether the batch is full: the caller must call complete() next. */
 static int take(lua_State *L)
 {
     struct changes *changes = check(L);
@@ -246,6 +259,7 @@ static int take(lua_State *L)
         int results = end == GO_ON ? 0 : push_end(L, changes, end, message);
         PQfreemem(bytes);
         if (batch->failed) return luaL_error(L, "a change exceeds the maximum batch size");
+        if (changes->is_move_waiting) return push_move(L, changes, batch, end);
         if (results) return results;
     }
 }
@@ -260,7 +274,7 @@ static int hold(lua_State *L)
     const char *mark = luaL_checkstring(L, 5);
     struct piece *piece = &changes->piece;
     piece_free(piece);
-    piece->table = change_table_new(L, 3, changes->keys, changes->fields, (struct myco_slice){0});
+    piece->table = change_table_new(L, 3, changes->keys, changes->fields);
     piece->rows = pg_take_result(L, 2);
     luaL_argcheck(L, piece->rows, 2, "the PostgreSQL session has no result rows to read");
     piece->is_for_all = lua_toboolean(L, 6);
@@ -280,6 +294,58 @@ static int rows(lua_State *L)
     piece_free(piece);
     if (batch->failed) return luaL_error(L, "the rows exceed the maximum batch size");
     return 0;
+}
+
+/* drop_rows(): discards the piece. */
+static int drop_rows(lua_State *L)
+{
+    piece_free(&check(L)->piece);
+    return 0;
+}
+
+/* complete(batch, values): adds the update that take() reported as "moved", and returns true. */
+static int complete(lua_State *L)
+{
+    struct changes *changes = check(L);
+    struct rec_batch *batch = connector_batch(L, 2);
+    luaL_argcheck(L, changes->is_move_waiting, 1, "no update is waiting for its values");
+    change_complete(L, changes, batch, 3);
+    if (batch->failed) return luaL_error(L, "a change exceeds the maximum batch size");
+    lua_pushboolean(L, 1);
+    return 1;
+}
+
+/* truncate(batch, table): adds a truncate record for the table. */
+static int add_truncate(lua_State *L)
+{
+    struct changes *changes = check(L);
+    struct rec_batch *batch = connector_batch(L, 2);
+    luaL_checktype(L, 3, LUA_TTABLE);
+    struct change_table *table = change_table_new(L, 3, changes->keys, changes->fields);
+    change_begin_batch(changes, batch);
+    change_add_truncate(changes, batch, table);
+    change_table_free(table);
+    if (batch->failed) return luaL_error(L, "a change exceeds the maximum batch size");
+    return 0;
+}
+
+/* truncates(): returns the truncates in the stream since the last call, as {{oid =, transaction =}, …}. */
+static int take_truncates(lua_State *L)
+{
+    struct changes *changes = check(L);
+    uint32_t pair[2];
+    lua_newtable(L);
+    for (size_t i = 0; i < changes->truncates.size / sizeof pair; i++) {
+        memcpy(pair, changes->truncates.data + i * sizeof pair, sizeof pair);
+        lua_createtable(L, 0, 2);
+        lua_pushinteger(L, pair[0]);
+        lua_setfield(L, -2, "oid");
+        lua_pushinteger(L, pair[1]);
+        lua_setfield(L, -2, "transaction");
+        lua_rawseti(L, -2, (lua_Integer)i + 1);
+    }
+    myco_buf_clear(&changes->truncates);
+    return 1;
 }
 
 /* watch(on): remembers transactions, for pieces. */
@@ -318,7 +384,8 @@ static int close_changes(lua_State *L)
 {
     struct changes *changes = check(L);
     piece_free(&changes->piece);
-    for (uint32_t i = 0; i < changes->table_count; i++) change_table_free(changes->tables[i]);
+    forget_tables(changes);
+    myco_buf_free(&changes->truncates);
     myco_free(changes->tables);
     myco_free(changes->cells);
     myco_free(changes->old);
@@ -347,9 +414,11 @@ static int new_changes(lua_State *L)
 void pg_open_changes(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"start", start}, {"stop", set_stop}, {"know", know},
-        {"copied", copied}, {"take", take}, {"hold", hold}, {"rows", rows}, {"watch", watch},
-        {"at", tell_place}, {"is_asked", is_asked}, {"close", close_changes},
-        {"__gc", close_changes}, {"__close", close_changes}, {NULL, NULL}};
+        {"copying", set_copying}, {"take", take}, {"hold", hold}, {"rows", rows}, {"watch", watch},
+        {"drop_rows", drop_rows}, {"complete", complete}, {"truncate", add_truncate},
+        {"truncates", take_truncates}, {"at", tell_place}, {"is_asked", is_asked},
+        {"close", close_changes}, {"__gc", close_changes}, {"__close", close_changes},
+        {NULL, NULL}};
     luaL_newmetatable(L, CHANGES);
     luaL_setfuncs(L, methods, 0);
     lua_pushvalue(L, -1);

@@ -28,16 +28,15 @@ struct change_table {
     bool is_copying;     /* rows may be missing at the destinations */
     bool is_left_out;    /* nobody wants its changes any more */
     struct myco_slice name;
-    struct myco_slice described; /* by this message */
     struct change_column columns[];
 };
 
 enum { CHANGE_FIELDS = 3, CHANGE_NOWHERE = UINT32_MAX }; /* _op, _table, _time come first */
 
-/* From {oid =, name =, plain =, copying =, ignore =, columns = {{name =, form =, key =, ignore =}, …}} at `index`; takes
- * `described`. Raises before it has allocated anything. */
-struct change_table *change_table_new(lua_State *L, int index, struct rec_keys *keys,
-    const uint16_t fields[CHANGE_FIELDS], struct myco_slice described);
+/* From {oid =, name =, plain =, copying =, ignore =, columns = {{name =, form =, key =, ignore =}, …}} at `index`.
+ * Raises before it has allocated anything. */
+struct change_table *change_table_new(
+    lua_State *L, int index, struct rec_keys *keys, const uint16_t fields[CHANGE_FIELDS]);
 void change_table_free(struct change_table *table);
 /* Pushes what a Relation message says: {oid =, name =, full =, columns = {{name =, type =, key =}, …}} */
 void change_table_describe(lua_State *L, struct message message);
@@ -105,6 +104,10 @@ struct changes {
     struct myco_buf scratch;
     struct piece piece;
     struct seen seen;
+    uint32_t described;       /* The OID in the previous message if it was a Relation, or 0. */
+    uint32_t described_after; /* The value of `described` before the latest message. */
+    bool is_move_waiting; /* `cells` and `old` hold an update that change_complete() must add. */
+    struct myco_buf truncates; /* Pairs of a table's OID and the transaction that truncated it. */
 };
 
 /* Texts that rows share are written anew in a batch that is empty. */
@@ -116,6 +119,14 @@ void change_make_room(struct changes *changes, uint32_t columns);
 /* Adds what an insert, update or delete ('I', 'U', 'D') says, or a truncate ('T'). false: it is broken. */
 bool change_read_row(
     struct changes *changes, struct rec_batch *batch, struct message message, uint64_t kind);
+/* Pushes {oid =, transaction =, key = {name = text}, missing = {name, …}} for the waiting update. */
+void change_describe_move(
+    lua_State *L, const struct changes *changes, const struct rec_batch *batch);
+/* Adds the waiting update. The list at `values`, unless it is nil, has the missing values as text. */
+void change_complete(lua_State *L, struct changes *changes, struct rec_batch *batch, int values);
+/* Adds a truncate record that does not come from the stream. */
+void change_add_truncate(
+    struct changes *changes, struct rec_batch *batch, struct change_table *table);
 /* Adds what is left of the piece. */
 void change_add_piece(struct changes *changes, struct rec_batch *batch);
 

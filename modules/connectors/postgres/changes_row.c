@@ -87,7 +87,7 @@ static struct rec_row *add_row(struct changes *changes, struct rec_batch *batch,
     if (table->head) {
         head[0] = op_cell(changes, batch, op);
         head[1] = shared(batch, &table->name_at, table->name);
-        if (op != OP_COPY) head[2] = time_cell(changes, batch); /* else REC_GONE */
+        if (op != OP_COPY && changes->time) head[2] = time_cell(changes, batch); /* else REC_GONE */
     }
     for (int i = 0; i < CHANGE_FIELDS; i++) head[i].id = changes->fields[i];
     struct rec_row *row = rec_row_add(batch, 0, 0);
@@ -226,14 +226,10 @@ static bool is_in_piece(struct changes *changes, struct rec_batch *batch,
     return false;
 }
 
-static void read_update(
-    struct changes *changes, struct rec_batch *batch, struct change_table *table, bool has_old)
+static void add_update(
+    struct changes *changes, struct rec_batch *batch, struct change_table *table, bool moved)
 {
     struct rec_cell *cells = changes->cells, *old = changes->old;
-    bool moved = has_old && is_moved(table, batch, old, cells);
-    if (is_in_piece(changes, batch, table, moved ? old : cells) && !moved) return;
-    for (uint32_t i = 0; i < table->count && has_old; i++)
-        if (cells[i].type == REC_UNCHANGED && old[i].type == REC_STRING) cells[i] = old[i];
     struct myco_buf unchanged = {0};
     bool lacks = list_unchanged(changes, table, cells);
     if (lacks) myco_buf_move(&unchanged, &changes->scratch);
@@ -249,6 +245,71 @@ static void read_update(
         if (table->is_copying) add_field(changes, batch, row, FIELD_COPYING, REC_TRUE);
     }
     myco_buf_free(&unchanged);
+}
+
+static void read_update(
+    struct changes *changes, struct rec_batch *batch, struct change_table *table, bool has_old)
+{
+    struct rec_cell *cells = changes->cells, *old = changes->old;
+    for (uint32_t i = 0; i < table->count && has_old; i++)
+        if (cells[i].type == REC_UNCHANGED && old[i].type == REC_STRING) cells[i] = old[i];
+    bool moved = has_old && is_moved(table, batch, old, cells);
+    uint32_t rows_before = batch->row_count;
+    if (is_in_piece(changes, batch, table, moved ? old : cells) && !moved) return;
+    bool may_be_missing = table->is_copying && batch->row_count == rows_before;
+    changes->is_move_waiting = moved && may_be_missing && list_unchanged(changes, table, cells);
+    if (!changes->is_move_waiting) add_update(changes, batch, table, moved);
+}
+
+static bool is_missing(const struct changes *changes, uint32_t column)
+{
+    return changes->cells[column].type == REC_UNCHANGED &&
+           !changes->table->columns[column].is_left_out;
+}
+
+void change_describe_move(
+    lua_State *L, const struct changes *changes, const struct rec_batch *batch)
+{
+    const struct change_table *table = changes->table;
+    lua_Integer count = 0;
+    lua_createtable(L, 0, 4);
+    lua_pushinteger(L, table->oid);
+    lua_setfield(L, -2, "oid");
+    lua_pushinteger(L, changes->transaction);
+    lua_setfield(L, -2, "transaction");
+    lua_newtable(L); /* key */
+    lua_newtable(L); /* missing */
+    for (uint32_t i = 0; i < table->count; i++) {
+        const struct rec_cell *cell = &changes->cells[i];
+        bool is_key = table->columns[i].is_key && cell->type == REC_STRING;
+        if (!is_key && !is_missing(changes, i)) continue;
+        lua_pushlstring(L, table->columns[i].name.data, table->columns[i].name.size);
+        if (is_key) {
+            lua_pushlstring(L, (const char *)batch->data + cell->at, cell->size);
+            lua_rawset(L, -4);
+        } else {
+            lua_rawseti(L, -2, ++count);
+        }
+    }
+    lua_setfield(L, -3, "missing");
+    lua_setfield(L, -2, "key");
+}
+
+void change_complete(lua_State *L, struct changes *changes, struct rec_batch *batch, int values)
+{
+    lua_Integer count = 0;
+    for (uint32_t i = 0; i < changes->table->count && lua_istable(L, values); i++) {
+        if (!is_missing(changes, i)) continue;
+        size_t size = 0;
+        lua_rawgeti(L, values, ++count);
+        const char *text = lua_tolstring(L, -1, &size);
+        changes->cells[i] =
+            (struct rec_cell){.type = text ? REC_STRING : REC_NULL, .size = (uint32_t)size};
+        if (text) changes->cells[i].at = rec_batch_text(batch, text, (uint32_t)size);
+        lua_pop(L, 1);
+    }
+    changes->is_move_waiting = false;
+    if (!batch->failed) add_update(changes, batch, changes->table, true);
 }
 
 static void read_delete(
@@ -290,6 +351,24 @@ static bool read_change(
     return true;
 }
 
+static void add_truncate(
+    struct changes *changes, struct rec_batch *batch, struct change_table *table)
+{
+    for (uint32_t i = 0; i < table->count; i++)
+        changes->cells[i] = (struct rec_cell){.type = REC_GONE};
+    add_row(changes, batch, table, OP_TRUNCATE, changes->cells);
+}
+
+void change_add_truncate(
+    struct changes *changes, struct rec_batch *batch, struct change_table *table)
+{
+    uint64_t time = changes->time;
+    changes->time = 0; /* The record has no commit time. */
+    change_make_room(changes, table->count);
+    add_truncate(changes, batch, table);
+    changes->time = time;
+}
+
 static bool read_truncate(struct changes *changes, struct rec_batch *batch, struct message message)
 {
     uint64_t count = message_number(&message, 4);
@@ -304,9 +383,10 @@ static bool read_truncate(struct changes *changes, struct rec_batch *batch, stru
             piece->rows && piece->table->oid == oid && !piece_sees(piece, changes->transaction);
         if (is_gone)
             memset(piece->hashes, 0, (size_t)PQntuples(piece->rows) * sizeof *piece->hashes);
-        for (uint32_t i = 0; i < table->count; i++)
-            changes->cells[i] = (struct rec_cell){.type = REC_GONE};
-        add_row(changes, batch, table, OP_TRUNCATE, changes->cells);
+        add_truncate(changes, batch, table);
+        const uint32_t pair[] = {oid, changes->transaction};
+        myco_buf_bytes(&changes->truncates, pair, sizeof pair);
+        if (changes->truncates.failed) batch->failed = true;
     }
     return !message.bad;
 }

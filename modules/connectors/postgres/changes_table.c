@@ -99,8 +99,8 @@ static void read_column(
     column->id = rec_declare(keys, column->name);
 }
 
-struct change_table *change_table_new(lua_State *L, int index, struct rec_keys *keys,
-    const uint16_t fields[CHANGE_FIELDS], struct myco_slice described)
+struct change_table *change_table_new(
+    lua_State *L, int index, struct rec_keys *keys, const uint16_t fields[CHANGE_FIELDS])
 {
     lua_getfield(L, index, "columns");
     int columns = lua_gettop(L);
@@ -117,8 +117,7 @@ struct change_table *change_table_new(lua_State *L, int index, struct rec_keys *
         .head = is_set(L, index, "plain") ? 0 : CHANGE_FIELDS,
         .is_copying = is_set(L, index, "copying"),
         .is_left_out = is_set(L, index, "ignore"),
-        .name = copy_field(L, index, "name"),
-        .described = described};
+        .name = copy_field(L, index, "name")};
     lua_pop(L, 1);
     table->shape = REC_EMPTY;
     for (int i = 0; i < table->head; i++)
@@ -139,6 +138,5 @@ void change_table_free(struct change_table *table)
     if (!table) return;
     for (uint32_t i = 0; i < table->count; i++) myco_free((void *)table->columns[i].name.data);
     myco_free((void *)table->name.data);
-    myco_free((void *)table->described.data);
     myco_free(table);
 }

@@ -1,0 +1,280 @@
+-- Reads the definitions of tables from the server's catalog, and compares them with earlier definitions. Some DDL
+-- statements change rows without writing changes to the replication stream, and only the catalog shows them.
+
+local errors <const> = require "connectors.postgres.errors"
+local json <const> = require "mycorrizal.json"
+
+local M <const> = {}
+
+---@class connectors.changes.schema_column
+---@field number integer The attribute number, which a rename does not change.
+---@field version string The ID of the transaction that last altered the column.
+---@field default string? The OID of the default expression, which ALTER COLUMN TYPE replaces.
+---@field is_filled boolean? Rows that are older than the column have its default value.
+---@field is_gone boolean? The column was dropped or renamed, but destinations may still have it.
+
+---@class connectors.changes.partition
+---@field name string
+---@field file string? The OID of its storage, which TRUNCATE replaces. Nil if only the stream has shown the partition.
+---@field link string? Identifies the statement that made the table a partition.
+---@field parent string? The OID of its parent.
+---@field version string? The ID of the transaction that last altered the partition.
+---@field is_attached boolean? The table was created separately and then attached.
+---@field has_rows boolean? Only set for an attached partition that is new.
+---@field streamed integer? The WAL location of a change to the partition, if only the stream has shown it.
+
+---@class connectors.changes.schema
+---@field oid integer
+---@field sql string The quoted name under which the workflow first read the table.
+---@field listed string? The table's name in the `tables` option.
+---@field name string The current name.
+---@field successor string? The OID of another table that now has the name `sql`.
+---@field lsn integer The definition contains no DDL that was committed after this WAL location.
+---@field file string
+---@field key string The numbers of the key columns.
+---@field width integer The highest attribute number.
+---@field last_dropped integer The highest attribute number of a dropped column.
+---@field columns table<string, connectors.changes.schema_column>
+---@field children string The OIDs of the tables that inherit from it.
+---@field partitions table<string, connectors.changes.partition>? By OID. Nil unless the table is partitioned.
+---@field truncates string[]? The IDs of the latest transactions that truncated the whole partitioned table.
+---@field omitted table<string, boolean>? Columns that records omitted because of columns = "ignore".
+---@field renamed string? Describes a rename of a column that the stream has shown.
+
+---@class connectors.changes.difference A reason why the destinations may differ from a table.
+---@field option "columns"|"partitions" The option that determines what happens.
+---@field reason string
+---@field must_empty boolean? The destinations may have rows that a copy would not overwrite.
+---@field is_rename boolean?
+
+-- This query takes no locks on the tables. ATTACH PARTITION updates the catalog rows of all user columns, so a table
+-- was created as a partition if one of these rows is as old as the row of a system column.
+local SCHEMAS <const> = [[
+with recursive wanted(oid, sql) as (values %s),
+tree(root, oid, parent, link) as (
+  select oid, oid, null::oid, null::text from wanted union all
+  select tree.root, i.inhrelid, i.inhparent, i.inhparent || ' ' || i.xmin::text
+  from tree join pg_inherits i on i.inhparent = tree.oid join pg_class c on c.oid = i.inhrelid and c.relispartition)
+select json_strip_nulls(json_build_object('oid', c.oid::int8, 'sql', w.sql, 'name', n.nspname || '.' || c.relname,
+  'successor', (select oid from pg_class where oid = to_regclass(w.sql) and oid <> c.oid and relkind in ('r', 'p')),
+  'lsn', pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0'), 'file', c.relfilenode, 'width', c.relnatts,
+  'key', coalesce((select string_agg(k::text, ' ') from pg_index i, unnest((i.indkey::int2[])[0:i.indnkeyatts - 1]) k
+    where i.indrelid = c.oid and case c.relreplident when 'i' then i.indisreplident else i.indisprimary end), ''),
+  'last_dropped', (select coalesce(max(attnum), 0) from pg_attribute where attrelid = c.oid and attisdropped),
+  'columns', (select coalesce(json_object_agg(a.attname, json_build_object('number', a.attnum,
+      'version', a.xmin::text, 'default', (select oid from pg_attrdef where adrelid = c.oid and adnum = a.attnum),
+      'is_filled', nullif(a.atthasmissing or c.relkind = 'p' and exists (select from tree t join pg_attribute p
+        on p.attrelid = t.oid and p.attname = a.attname where t.root = c.oid and p.atthasmissing), false))), '{}')
+    from pg_attribute a where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped and a.attgenerated = '' %s),
+  'children', (select coalesce(string_agg(k.oid::text, ' ' order by k.oid), '') from pg_inherits i
+    join pg_class k on k.oid = i.inhrelid where i.inhparent = c.oid and not k.relispartition),
+  'partitions', case c.relkind when 'p' then (select coalesce(json_object_agg(p.oid, json_build_object(
+      'name', p.relnamespace::regnamespace || '.' || p.relname, 'file', p.relfilenode, 'link', t.link,
+      'parent', t.parent, 'version', p.xmin::text,
+      'is_attached', not exists (select from pg_attribute a join pg_attribute s on s.attrelid = p.oid
+        and s.attname = 'tableoid' where a.attrelid = p.oid and a.attnum > 0 and a.attinhcount > 0
+        and a.xmin = s.xmin and a.cmin = s.cmin))), '{}')
+    from tree t join pg_class p on p.oid = t.oid where t.root = c.oid and t.oid <> c.oid) end))
+from wanted w join pg_class c on c.oid = w.oid join pg_namespace n on n.oid = c.relnamespace]]
+
+local IS_PUBLISHED <const> = [[and not exists (select from pg_publication p join pg_publication_rel r
+  on r.prpubid = p.oid where p.pubname = %s and r.prrelid = c.oid and a.attnum <> all (r.prattrs::int2[]))]]
+
+--- Returns the current definitions by OID. A table that was dropped has no entry.
+---@param session connectors.postgres.session
+---@param publication string
+---@param wanted { oid: integer, sql: string }[]
+---@return table<integer, connectors.changes.schema>?
+---@return string? message
+---@return string? code
+function M.read(session, publication, wanted)
+  if not wanted[1] then return {} end
+  local values = {}
+  for i, each in ipairs(wanted) do values[i] = ("(%d::oid, %s)"):format(each.oid, session:text(each.sql)) end
+  local filter = session:version() >= 150000 and IS_PUBLISHED:format(session:text(publication)) or ""
+  -- The planner overestimates the query, and compiling it would take much longer than running it.
+  local rows, failed = session:ask("set local jit = off; " .. SCHEMAS:format(table.concat(values, ", "), filter))
+  if not rows then return nil, errors.explain(failed) end
+  local schemas = {}
+  for _, row in ipairs(rows) do
+    local schema = json.decode(row[1])
+    schemas[schema.oid] = schema
+  end
+  return schemas
+end
+
+local function is_new(before, oid) return not (before.partitions[oid] and before.partitions[oid].file) end
+
+-- A new partition can bring rows along if it, or a new table above it, was attached.
+local function was_attached(before, now, oid)
+  local partition = now.partitions[oid]
+  if not partition or not is_new(before, oid) then return false end
+  return partition.is_attached or was_attached(before, now, partition.parent)
+end
+
+--- Sets `has_rows` in the partitions that were attached since the earlier definition.
+---@param session connectors.postgres.session
+---@param before connectors.changes.schema
+---@param now connectors.changes.schema
+---@return true?
+---@return string? message
+---@return string? code
+function M.measure_attached(session, before, now)
+  for oid, partition in pairs(now.partitions or {}) do
+    if was_attached(before, now, oid) then
+      local rows, failed = session:ask(("select pg_relation_size(%s::oid) > 0"):format(session:text(oid)))
+      if not rows then return nil, errors.explain(failed) end
+      partition.has_rows = rows[1][1] ~= "f"
+    end
+  end
+  return true
+end
+
+local function sorted_keys(map)
+  local keys = {}
+  for key in pairs(map or {}) do keys[#keys + 1] = key end
+  table.sort(keys)
+  return keys
+end
+
+local function has_new_storage(before, oid, partition)
+  if not is_new(before, oid) then return partition.file ~= before.partitions[oid].file end
+  -- A table's first storage has the table's OID. An attached table may have been rewritten before it was attached.
+  if partition.file == oid or partition.file == "0" then return false end
+  return not partition.is_attached or before.partitions[oid] ~= nil
+end
+
+local function describe_partition(before, now, oid)
+  local partition = now.partitions[oid]
+  if partition.has_rows or not is_new(before, oid) and partition.link ~= before.partitions[oid].link then
+    return "was attached with existing rows"
+  end
+  if not has_new_storage(before, oid, partition) then return nil end
+  for _, transaction in ipairs(before.truncates or {}) do
+    if transaction == partition.version then return nil end -- The stream has delivered this truncate.
+  end
+  return "was truncated or rewritten"
+end
+
+local function compare_partitions(name, before, now, since, differences)
+  local function add(partition, what, must_empty)
+    local reason = ("the partition %s of %s %s"):format(partition.name, name, what)
+    table.insert(differences, { option = "partitions", reason = reason, must_empty = must_empty })
+  end
+  for _, oid in ipairs(sorted_keys(before.partitions)) do
+    local partition = before.partitions[oid]
+    if not now.partitions[oid] and (partition.streamed or 0) < since then
+      add(partition, "was detached or dropped", true)
+    end
+  end
+  for _, oid in ipairs(sorted_keys(now.partitions)) do
+    local what = describe_partition(before, now, oid)
+    local is_addition = now.partitions[oid].has_rows and not before.partitions[oid]
+    if what then add(now.partitions[oid], what, not is_addition) end
+  end
+end
+
+local function was_rewritten(before, now)
+  for oid, partition in pairs(now.partitions or {}) do
+    if has_new_storage(before, oid, partition) then return true end
+  end
+  return now.file ~= before.file
+end
+
+--- Returns the name of the column with this attribute number, or nil if the table has no such column.
+---@param schema connectors.changes.schema
+---@param number integer
+---@return string?
+function M.column_name(schema, number)
+  for name, column in pairs(schema.columns) do
+    if column.number == number and not column.is_gone then return name end
+  end
+end
+
+local function describe_column(table_name, name, before, now, is_rewritten)
+  local old, new = before.columns[name], now.columns[name]
+  if before.omitted and before.omitted[name] then
+    return ("earlier records omitted the column %s.%s"):format(table_name, name)
+  end
+  if not old then
+    local may_have_values = new.is_filled or is_rewritten or new.number <= before.width
+      or now.last_dropped > before.width
+    return may_have_values
+      and ("%s has a new column %s, which existing rows may have a default value for"):format(table_name, name)
+  end
+  if old.is_gone or old.number ~= new.number then
+    return ("column %s.%s was dropped and added again"):format(table_name, name)
+  end
+  -- VACUUM FULL also alters a column, when it writes the column's default value into old rows.
+  local is_vacuumed = old.is_filled and old.default and old.default == new.default
+  return is_rewritten and old.version ~= new.version and not is_vacuumed
+    and ("column %s.%s was altered and the table was rewritten, which can change its values"):format(table_name, name)
+end
+
+local function compare_columns(name, before, now, is_ignored, differences)
+  local is_rewritten = was_rewritten(before, now)
+  for _, column in ipairs(sorted_keys(now.columns)) do
+    local number = now.columns[column].number
+    local old_name = M.column_name(before, number)
+    local is_rename = old_name ~= nil and old_name ~= column
+    local reason = is_rename and ("column %s.%s was renamed to %s"):format(name, old_name, column)
+      or not is_ignored(column) and describe_column(name, column, before, now, is_rewritten)
+    if reason then
+      local is_key = (" %s "):format(now.key):find((" %d "):format(number), 1, true) ~= nil
+      table.insert(differences, { option = "columns", reason = reason, is_rename = is_rename, must_empty = is_key })
+    end
+  end
+  if now.key ~= before.key then
+    local reason = ("the key of %s changed"):format(name)
+    table.insert(differences, { option = "columns", reason = reason, must_empty = true })
+  end
+  if before.renamed and not differences[1] then
+    table.insert(differences, { option = "columns", reason = before.renamed, is_rename = true })
+  end
+end
+
+--- Lists the changes to a table's definition that changed its rows without a record in the stream.
+---@param name string
+---@param before connectors.changes.schema
+---@param now connectors.changes.schema
+---@param since integer The current definition contains all DDL that was committed before this WAL location.
+---@param is_ignored fun(column: string): boolean
+---@return connectors.changes.difference[]
+function M.compare(name, before, now, since, is_ignored)
+  local differences = {}
+  compare_columns(name, before, now, is_ignored, differences)
+  compare_partitions(name, before, now, since, differences)
+  return differences
+end
+
+--- Returns the definition to remember in place of `before`.
+---@param before connectors.changes.schema?
+---@param now connectors.changes.schema
+---@param since integer As for compare().
+---@param known table<string, string> The columns that records have contained.
+---@param is_ignored fun(column: string): boolean
+---@return connectors.changes.schema
+function M.merge(before, now, since, known, is_ignored)
+  local merged = json.decode(json.encode(now))
+  for name in pairs(known) do
+    merged.columns[name] = merged.columns[name] or { number = 0, version = "", is_gone = true }
+  end
+  for name in pairs(now.columns) do
+    if is_ignored(name) then merged.columns[name] = nil end
+  end
+  for _, partition in pairs(merged.partitions or {}) do
+    partition.has_rows, partition.version, partition.parent, partition.is_attached = nil, nil, nil, nil
+  end
+  if not before then return merged end
+  for oid, partition in pairs(before.partitions or {}) do
+    if not merged.partitions[oid] and (partition.streamed or 0) >= since then merged.partitions[oid] = partition end
+  end
+  for name in pairs(before.omitted or {}) do
+    merged.omitted = merged.omitted or {}
+    merged.omitted[name] = is_ignored(name) or nil
+  end
+  merged.listed, merged.truncates = before.listed, before.truncates
+  return merged
+end
+
+return M

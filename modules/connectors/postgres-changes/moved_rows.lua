@@ -1,0 +1,87 @@
+-- Completes updates that change a row's key while its table is being copied. The row can move into the range of keys
+-- that the copy has already passed, and the update does not contain the row's unchanged large (TOASTed) values. The
+-- source reads these values from the table. If they have changed since, a later change corrects them.
+
+local errors <const> = require "connectors.postgres.errors"
+local publications <const> = require "connectors.postgres-changes.publication"
+local tables <const> = require "connectors.postgres-changes.tables"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local VISIBLE_TRIES <const> = 50
+
+---@class connectors.changes.move
+---@field oid integer
+---@field transaction integer
+---@field key table<string, string> The new key, by column name.
+---@field missing string[] The columns that the update lacks.
+
+-- The server streams a commit shortly before other sessions can see it. The transaction holds its lock until then.
+local function wait_until_visible(handle, transaction)
+  if handle.visible == transaction then return true end
+  for _ = 1, VISIBLE_TRIES do
+    local rows, failed = handle.control:ask(
+      ("select 1 from pg_locks where transactionid = '%d' and mode = 'ExclusiveLock'"):format(transaction))
+    if not rows then return nil, errors.explain(failed) end
+    if not rows[1] then
+      handle.visible = transaction
+      return true
+    end
+    task.sleep("20ms")
+  end
+  return nil, ("the copy is waiting for transaction %d, which may be waiting for a standby server"):format(transaction),
+    "EBUSY"
+end
+
+-- Returns nil if the table's key is no longer the key of the update. The table is then copied again.
+local function select_sql(session, found, move)
+  local exists, columns, conditions = tables.columns(found), {}, {}
+  for i, name in ipairs(move.missing) do columns[i] = exists[name] and session:name(name) or "null" end
+  for name, value in pairs(move.key) do
+    if not exists[name] then return nil end
+    table.insert(conditions, ("%s = %s"):format(session:name(name), session:text(value)))
+  end
+  return ("select xmin, %s from %s where %s"):format(
+    table.concat(columns, ", "), tables.own_rows(found), table.concat(conditions, " and "))
+end
+
+-- Returns the row's transaction ID and then its missing values, or false if no row has the key.
+local function read_row(session, found, move)
+  local sql = select_sql(session, found, move)
+  if not sql then return false end
+  local rows, failed = session:ask(sql)
+  if rows then return rows[1] or false end
+  if errors.is_data(failed) then return false end -- The key's type has changed, so the table is copied again.
+  return nil, tables.explain_read(failed)
+end
+
+--- Adds the update that the decoder has reported as "moved" to the batch.
+---@param handle connectors.changes.handle
+---@param move connectors.changes.move
+---@return true?
+---@return string? message
+---@return string? code
+function M.complete(handle, move)
+  local copy = handle.copies[1]
+  for _, each in ipairs(handle.copies) do
+    if each.table.oid == move.oid then copy = each end
+  end
+  local has_begun = copy and copy.table.oid == move.oid and (copy.position.key or copy.stops[1] or handle.piece == copy)
+  if not has_begun then return handle.changes:complete(handle.batch) end
+  local done, message, code = wait_until_visible(handle, move.transaction)
+  if not done then return nil, message, code end
+  local row
+  row, message, code = read_row(handle.control, copy.table, move)
+  if code == "ENOTFOUND" then
+    local found, why, which = publications.find_table(handle.control, handle.options, handle.place, move.oid)
+    if not found then return nil, why, which end
+    row, message, code = read_row(handle.control, found, move)
+  end
+  if row == nil then return nil, message, code end
+  -- The row may have moved again. The copy must not end before the stream has delivered that change too.
+  if not row or row[1] ~= tostring(move.transaction) then copy.must_continue = true end
+  return handle.changes:complete(handle.batch, row and table.move(row, 2, #move.missing + 1, 1, {}) or nil)
+end
+
+return M

@@ -1,0 +1,143 @@
+-- Checks that tables are safe to publish. PostgreSQL accepts a table without a usable replica identity in a
+-- publication, and then rejects every UPDATE and DELETE that the application runs on it.
+
+local errors <const> = require "connectors.postgres.errors"
+local json <const> = require "mycorrizal.json"
+
+local M <const> = {}
+
+-- Returns the table, and then all its partitions. The index is the one that identifies the rows.
+local MEMBERS <const> = [[
+with recursive tree(oid) as (
+  select %d::oid union all
+  select i.inhrelid from tree join pg_inherits i on i.inhparent = tree.oid
+    join pg_class c on c.oid = i.inhrelid and c.relispartition)
+select json_strip_nulls(json_build_object('oid', c.oid::int8, 'name', n.nspname || '.' || c.relname,
+  'sql', format('%%I.%%I', n.nspname, c.relname), 'kind', c.relkind, 'identity', c.relreplident,
+  'is_logged', c.relpersistence = 'p', 'is_deferrable', not i.indimmediate,
+  'key', array(select attname from pg_attribute
+    where attrelid = c.oid and attnum = any ((i.indkey::int2[])[0:i.indnkeyatts - 1])),
+  'generated', array(select attname from pg_attribute
+    where attrelid = c.oid and attgenerated <> '' and not attisdropped)))
+from tree join pg_class c on c.oid = tree.oid join pg_namespace n on n.oid = c.relnamespace
+  left join pg_index i on i.indrelid = c.oid and i.indisvalid
+    and case c.relreplident when 'i' then i.indisreplident else i.indisprimary end
+order by c.oid <> %d::oid, c.oid]]
+
+local OTHER_INDEX <const> = "create a unique index on other NOT NULL columns and run: alter table %s replica identity "
+  .. "using index INDEX_NAME"
+
+local function contains(list, value)
+  for _, each in ipairs(list) do
+    if each == value then return true end
+  end
+  return false
+end
+
+local function deferrable_key(member)
+  return ("the primary key of %s is deferrable, so it does not identify a row while a transaction runs. Make the key "
+    .. "not deferrable, or " .. OTHER_INDEX):format(member.name, member.sql)
+end
+
+local function find_generated_problem(member, version)
+  for _, name in ipairs(member.generated) do
+    if contains(member.key, name) then
+      return ("the key of %s contains the generated column %s, which PostgreSQL does not publish. Choose another "
+        .. "primary key, or " .. OTHER_INDEX):format(member.name, name, member.sql)
+    end
+  end
+  if member.identity ~= "f" or not member.generated[1] or version < 180000 then return nil end
+  return ("%s has replica identity full and the generated column %s: PostgreSQL rejects updates and deletes on such a "
+    .. "table once it is published. Give the table a primary key, and run: alter table %s replica identity default")
+    :format(member.name, member.generated[1], member.sql)
+end
+
+local function find_storage_problem(member)
+  if member.kind == "f" then
+    return ("the partition %s is a foreign table, whose changes PostgreSQL does not publish: list the other partitions "
+      .. "instead of the partitioned table"):format(member.name)
+  end
+  if member.is_logged or member.kind == "p" then return nil end
+  return ("%s is unlogged, so PostgreSQL does not publish its changes. Run: alter table %s set logged"):format(
+    member.name, member.sql)
+end
+
+-- The server sends the old values of the partition's identity, and the records use the key of the partitioned table.
+local function find_partition_problem(member, root)
+  if member.identity == "f" or not member.key[1] then return nil end
+  for _, name in ipairs(root.key) do
+    if not contains(member.key, name) then
+      return ("the replica identity of the partition %s lacks the key column %s of %s. Run: alter table %s replica "
+        .. "identity full"):format(member.name, name, root.name, member.sql)
+    end
+  end
+end
+
+local function find_problem(member, root, version, listed)
+  local problem = find_storage_problem(member) or find_generated_problem(member, version)
+  if problem then return problem end
+  if member.is_deferrable and member.identity ~= "f" then return deferrable_key(member) end
+  if member == root then return nil end
+  if listed[member.oid] then
+    return ("%s is a partition of %s, whose changes include it: list only one of them"):format(member.name, root.name)
+  end
+  return find_partition_problem(member, root)
+end
+
+local function read_members(session, oid)
+  local rows, failed = session:ask(MEMBERS:format(oid, oid))
+  if not rows then return nil, errors.explain(failed) end
+  local members = {}
+  for i, row in ipairs(rows) do members[i] = json.decode(row[1]) end
+  return members
+end
+
+local function refuse_keyless(members)
+  local names, statements = {}, {}
+  for i, member in ipairs(members) do
+    names[i], statements[i] = member.name, ("alter table %s replica identity full;"):format(member.sql)
+  end
+  return nil, ("there is no primary key in %s that serves as the replica identity: PostgreSQL rejects updates and "
+    .. "deletes on a published table without one. Add a primary key, or run: %s"):format(
+    table.concat(names, ", "), table.concat(statements, " ")), "EINVAL"
+end
+
+-- Returns a risk of a table with replica identity full that does not affect the application today.
+local function find_risk(root)
+  if root.identity ~= "f" then return nil end
+  if root.is_deferrable then
+    return deferrable_key(root) .. ". Until then, a transaction that gives two rows the same key can lose one of them "
+      .. "in the destinations"
+  end
+  if root.kind ~= "p" or root.key[1] then return nil end
+  return ("%s has no primary key, and new partitions do not inherit replica identity full. Set it on each new "
+    .. "partition, or PostgreSQL rejects updates and deletes there"):format(root.name)
+end
+
+--- Fails if publishing the tables would break the application, or if their changes would not identify their rows.
+---@param session connectors.postgres.session
+---@param found connectors.changes.table[]
+---@return string[]? warnings
+---@return string? message
+---@return string? code
+function M.check(session, found)
+  local listed, keyless, warnings = {}, {}, {}
+  for _, each in ipairs(found) do listed[each.oid] = true end
+  for _, each in ipairs(found) do
+    local members, message, code = read_members(session, each.oid)
+    if not members then return nil, message, code end
+    for _, member in ipairs(members) do
+      local is_intermediate = member.kind == "p" and member ~= members[1] and not listed[member.oid]
+      if not is_intermediate then
+        local problem = find_problem(member, members[1], session:version(), listed)
+        if problem then return nil, problem, "EINVAL" end
+        if member.identity == "n" or member.identity ~= "f" and not member.key[1] then table.insert(keyless, member) end
+      end
+    end
+    warnings[#warnings + 1] = members[1] and find_risk(members[1])
+  end
+  if keyless[1] then return refuse_keyless(keyless) end
+  return warnings
+end
+
+return M

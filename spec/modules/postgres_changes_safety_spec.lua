@@ -1,0 +1,173 @@
+-- The postgres-changes source never breaks the application that owns the tables, and it reports every gap.
+
+package.path = package.path:find("./modules/?.lua", 1, true) and package.path
+  or "./modules/?.lua;./modules/?/init.lua;" .. package.path
+
+local postgres <const> = require "spec.support.postgres"
+local sources <const> = require "spec.support.postgres_changes"
+
+describe("postgres-changes", function()
+  local server, source
+
+  if postgres.why_not() then return pending(postgres.why_not()) end
+  setup(function() server = postgres.start() end)
+  teardown(function() server:stop() end)
+  before_each(function() source = sources.new(server) end)
+  after_each(function() source:close() end)
+
+  local function assert_stops(text, options)
+    local lines, message = source:run(options)
+    assert.is_nil(lines)
+    assert.matches(text, message, 1, true)
+    return message
+  end
+
+  describe("before it publishes a table", function()
+    local PARTITIONED <const> = [[create table u (id int not null, v int not null) partition by range (id);
+      create table u1 partition of u default;]]
+
+    for name, case in pairs {
+      ["an inheritance child without a key"] = {
+        "create table u (id int primary key, v int); create table c () inherits (u); create table d () inherits (c)",
+        "alter table public.c replica identity full; alter table public.d replica identity full;",
+      },
+      ["a deferrable key"] = { "create table u (id int primary key deferrable, v int)", "public.u is deferrable" },
+      ["a partition without an identity"] = {
+        PARTITIONED .. "alter table u replica identity full", "alter table public.u1 replica identity full;",
+      },
+      ["a partition whose identity is nothing"] = {
+        PARTITIONED .. "alter table u add primary key (id); alter table u1 replica identity nothing",
+        "alter table public.u1 replica identity full;",
+      },
+      ["a partition that is identified by other columns"] = {
+        PARTITIONED .. [[alter table u add primary key (id); create unique index i on u1 (v);
+          alter table u1 replica identity using index i]], "public.u1 lacks the key column id",
+      },
+      ["an unlogged partition"] = {
+        PARTITIONED .. "alter table u add primary key (id); alter table u1 set unlogged", "public.u1 set logged",
+      },
+      ["a generated key"] = {
+        "create table u (id int, v int, k int generated always as (id * 2) stored primary key)", "generated column k",
+      },
+    } do
+      it("rejects " .. name, function()
+        server:ask(case[1])
+        assert_stops(case[2], { tables = { "u" }, copy = false })
+        assert.equal("0", server:ask "select count(*) from pg_publication")
+        server:ask "insert into u values (1, 1); update u set v = 2; delete from u"
+      end)
+    end
+
+    it("rejects replica identity full with a generated column, if the server would", function()
+      server:ask "alter table t replica identity full, add g int generated always as (id * 2) stored"
+      local is_affected = tonumber(server:ask "show server_version_num") >= 180000
+      assert.equal(is_affected, source:run() == nil)
+      server:ask "insert into t values (1); update t set name = 'a'; delete from t"
+    end)
+
+    it("rejects a partition that is listed beside its table", function()
+      server:ask(PARTITIONED .. "alter table u add primary key (id)")
+      assert_stops("public.u1 is a partition of public.u", { tables = { "u", "u1" } })
+    end)
+
+    it("does not publish a child that is created later and has no key", function()
+      assert.same({}, source:run())
+      server:ask "create table c () inherits (t); insert into c values (1)"
+      assert_stops "there is no primary key in public.c"
+      server:ask "update t set name = 'a'"
+    end)
+  end)
+
+  it("reads the rows of an inheritance child once, under the child's name", function()
+    server:ask "create table c (primary key (id)) inherits (t); insert into t values (1); insert into c values (2)"
+    assert.same({
+      '{"_op":"copy","_table":"public.t","id":1,"name":null}', '{"_op":"copy","_table":"public.c","id":2,"name":null}',
+    }, source:run())
+    server:ask "delete from t where id = 2"
+    assert.same({ '{"_op":"delete","_table":"public.c","id":2}' }, source:run { tables = { "t", "c" } })
+  end)
+
+  it("does not copy a table that row security would filter", function()
+    server:ask [[create role tenant login password 'x' replication; grant usage on schema public to tenant;
+      grant select (id, name) on t to tenant; insert into t values (1, 'a'), (2, 'b');
+      alter table t enable row level security; create policy own on t using (name = 'a');
+      create publication p for table t]]
+    local options = { url = server.url:gsub("mycorrizal@", "tenant:x@"), publication = "p", tables = false }
+    assert.matches("bypassrls", assert_stops("row-level security", options))
+    server:ask "alter role tenant bypassrls"
+    assert.equal(2, #source:run(options))
+  end)
+
+  it("begins a new copy after a gap with a truncate, also if it is interrupted", function()
+    server:ask "insert into t values (1, 'a'), (2, 'b')"
+    source.context.start = "start"
+    assert.equal(2, #source:run())
+    server:drop_slots()
+    server:ask "delete from t where id = 1"
+    source.context.positions = {}
+    assert(source:open())
+    source:leave()
+    source.context.start = nil
+    assert.equal('{"_op":"truncate","_table":"public.t"}\n', source:take(source:open()):json())
+    source:leave()
+    assert.same({ '{"_op":"copy","_table":"public.t","id":2,"name":"b"}' }, source:run())
+  end)
+
+  it("resumes from what version 0.1.0 stored", function()
+    server:ask "insert into t select i, 'a' from generate_series(1, 3) i"
+    assert.equal(3, #source:run())
+    local place = source.context.place
+    source.context.place = {
+      slot = place.slot, publication = place.publication, begin = place.begin, tables = { "public.t" }, round = 2,
+      known = { ["public.t"] = { id = "integer", name = "text" } }, copy = { ["public.t"] = 1 },
+    }
+    source.context.positions["copy public.t"] = { offset = 2, key = { "2" } }
+    server:ask "delete from t where id = 1"
+    assert.same({
+      '{"_op":"delete","_table":"public.t","id":1}', '{"_op":"copy","_table":"public.t","id":3,"name":"a"}',
+    }, source:run())
+  end)
+
+  describe("after the server was replaced by a copy", function()
+    local function back_up()
+      assert(os.execute(("scripts/postgres-server stop %s && cp -a %s/data %s/backup"):format(
+        server.folder, server.folder, server.folder)))
+      server:start()
+    end
+
+    local function restore(is_standby)
+      server:kill()
+      assert(os.execute(("cd %s && rm -r data && mv backup data"):format(server.folder)))
+      if is_standby then assert(io.open(server.folder .. "/data/standby.signal", "w")):close() end
+      server:start()
+      if is_standby then assert.equal("t", server:ask "select pg_promote()") end
+    end
+
+    it("continues on a new timeline that has everything, and stops on one that lacks delivered data", function()
+      assert.same({}, source:run())
+      server:ask "insert into t values (1, 'a')"
+      back_up()
+      restore(true)
+      server:ask "insert into t values (2, 'b'); create table u (id int primary key)"
+      assert.equal(2, #source:run())
+      back_up()
+      local before = source.context.positions.changes
+      server:ask "insert into t values (3, 'lost'); insert into u values (1)"
+      assert.equal(2, #source:run { tables = { "t", "u" } })
+      restore(true)
+      server:ask "insert into t select i, 'new' from generate_series(10, 1000) i"
+      assert.matches("--from start", assert_stops "but the server switched to timeline 3 at", 1, true)
+      source.context.positions.changes = before -- Only the copy of u has rows from beyond the switch.
+      assert_stops "but the server switched to timeline 3 at"
+    end)
+
+    it("stops if the server's WAL ends before the position", function()
+      assert.same({}, source:run())
+      back_up()
+      server:ask "insert into t select i, repeat('x', 100) from generate_series(1, 2000) i"
+      assert.equal(2000, #source:run())
+      restore(false)
+      assert_stops "as after a restore from a backup"
+    end)
+  end)
+end)

@@ -29,8 +29,14 @@ def syntax():
     compile("x = (", "order.py", "exec")
 
 
+def never_raised():
+    cause = OSError("no route")
+    cause.__cause__ = KeyError("card")
+    raise ValueError("no payment") from cause
+
+
 log("INFO started\n@@")
-for action in pay, recurse, several, syntax:
+for action in pay, never_raised, recurse, several, syntax:
     try:
         action()
     except Exception:

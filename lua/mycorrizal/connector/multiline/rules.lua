@@ -12,6 +12,8 @@ local JAVA_EXCEPTION <const> = [[^([\w$]+\.)+[\w$]*(Exception|Error|Throwable|Fa
 local JAVA_CLASS <const> = [[^([\w$]+[.$])+[A-Z][\w$]*(: .*)?$]] -- An exception can have any name.
 local TRACEBACK <const> = [[^Traceback \(most recent call last\):$]]
 local GROUP_TRACEBACK <const> = [[^\s+\+ Exception Group Traceback \(most recent call last\):$]]
+local PYTHON_ERROR <const> = [[^([\w<>]+\.)*\w*(Error|Exception)(: .*)?$]]
+local PYTHON_CLASS <const> = [[^([\w<>]+\.)*[A-Z]\w*[a-z]\w*(: .*)?$]]
 local GOROUTINE <const> = [=[^(goroutine \d+ .*\]|runtime stack):$]=]
 
 -- A rule is { states in which it applies, regular expression, verdict, next state }. The first rule that matches wins.
@@ -32,16 +34,19 @@ local PRESETS <const> = {
     { "text python_chain", TRACEBACK, "join", "python_frames" },
     { "text python_chain", GROUP_TRACEBACK, "join", "python_group" },
     { "python_frames", [[^\s]], "join", "python_frames" },
-    { "python_frames", [[^[\w.<>]+(:.*)?$]], "join", "python_end" },
+    { "python_frames python_chain", [[^[\w.<>]+(:.*)?$]], "join", "python_end" },
     { "python_group", [=[^\s+[|+]]=], "join", "python_group" },
+    -- A cause that was never raised has no traceback, so its chain starts with the name of the exception.
+    { "text", PYTHON_ERROR, "maybe", "python_end" },
+    { "text", PYTHON_CLASS, "maybe", "python_cause" },
+    { "python_message", PYTHON_ERROR, "start", "text" },
     {
-      "python_end python_group", "^(During handling of the above exception|The above exception was the direct cause)",
-      "join", "python_chain",
+      "*", "^(During handling of the above exception|The above exception was the direct cause)", "join", "python_chain",
     },
     { "*", TRACEBACK, "start", "python_frames" },
     { "*", GROUP_TRACEBACK, "start", "python_group" },
     { "*", [[^  File ".*", line \d+]], "start", "python_frames" },
-    { "python_end", nil, "maybe", "python_end" },
+    { "python_end python_message", nil, "maybe", "python_message" },
   },
   go = {
     { "text go_message go_frames", GOROUTINE, "join", "go_frames" },
@@ -76,8 +81,9 @@ local function rules_for(names, state)
   return list
 end
 
-local function from_presets(names)
-  local by_state <const> = {}
+local function from_presets(chosen)
+  local by_state <const>, names <const> = {}, table.move(chosen, 1, #chosen, 1, {})
+  table.sort(names) -- Java's rules for the name of an exception are more specific than Python's.
   return function(state, line)
     by_state[state] = by_state[state] or rules_for(names, state)
     for _, rule in ipairs(by_state[state]) do

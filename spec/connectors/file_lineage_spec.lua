@@ -130,6 +130,71 @@ describe("the file source", function()
     assert.matches("node.4.log is not read", warnings(reader:once()), 1, true)
   end)
 
+  it("retains the format of a log that is truncated within a line", function()
+    logs:append("logs/app.log", lines(1, 1))
+    local reader <const> = logs:reader("logs/app.log"):once()
+    logs:append("logs/app.log", '{"n":2,"m"')
+    rotate "copytruncate"
+    logs:append("logs/app.log", ':"x"}\n' .. lines(3, 4))
+    assert.same({ 1, 3, 4 }, reader:once():field "n")
+    assert.equal(2, #reader.failures)
+  end)
+
+  it("retains the columns of a table that is truncated, whether or not its header is repeated", function()
+    logs:append("logs/app.log", "name,city\na,Rome\n")
+    local reader <const> = logs:reader("logs/app.log", { format = "csv" }):once()
+    rotate "copytruncate"
+    reader:once()
+    logs:append("logs/app.log", "b,Oslo\n")
+    rotate "copytruncate"
+    logs:append("logs/app.log", "c,Bern\n")
+    reader:once()
+    rotate "copytruncate"
+    logs:append("logs/app.log", "name,city\nd,Riga\n")
+    assert.same({ "a", "b", "c", "d" }, reader:once():field "name")
+    rotate "create"
+    logs:append("logs/app.log", "id,price\n7,2\n")
+    assert.equal(5, #reader:once().rows)
+    assert.is_not_nil(reader.rows[5].price)
+  end)
+
+  it("does not take the repeated header of a truncated table for a row", function()
+    logs:append("logs/app.log", "name,city\na,Rome\n")
+    local reader <const> = logs:reader("logs/app.log", { format = "csv" }):once()
+    rotate "copytruncate"
+    logs:append("logs/app.log", "name,city\n")
+    reader:open():at_hand(9):close()
+    logs:append("logs/app.log", "b,Oslo\n")
+    assert.same({ "a", "b" }, reader:once():field "name")
+  end)
+
+  it("fails only the first line of JSON Lines if that line is torn", function()
+    logs:append("a.log", '{"m":"torn\n' .. lines(1, 2))
+    logs:append("b.log", '{"m":"torn\n')
+    local reader <const> = logs:reader("*.log"):open():at_hand(9)
+    logs:append("b.log", lines(3, 4))
+    helper.wait_until("all lines", 20, function() return #reader:at_hand(9).rows == 4 end)
+    assert.same(numbers(1, 4), reader:close():field "n")
+  end)
+
+  it("does not split a line that is unfinished when it starts at the end", function()
+    logs:append("app.log", "old\nhalf a ")
+    logs:age "app.log"
+    local reader <const> = logs:reader("app.log"):open { start = "now", once = true }:to_end():close():once()
+    logs:append("app.log", "line\n")
+    assert.same({ "half a line" }, reader:once():field "line")
+  end)
+
+  it("reads a whole file again if it is dropped again after a run has seen it deleted", function()
+    local reader <const> = logs:reader("logs/*", { mode = "whole", min_age = 0 })
+    for count = 1, 3 do
+      logs:append("logs/a.jsonl", lines(1, 1))
+      assert.equal(count, #reader:once():once().rows)
+      logs:run "rm logs/a.jsonl"
+      reader:once()
+    end
+  end)
+
   it("reads the last lines of deleted files when it follows many files", function()
     for n = 1, 300 do logs:append(("logs/%d.log"):format(n), lines(n, n)) end
     local reader <const> = logs:reader("logs/*.log"):open()

@@ -41,6 +41,9 @@ local TIME_ERROR <const> = 0.0002 -- seconds; a destination that stores position
 ---@field changed number likewise, seconds since 1970
 ---@field turn integer counts the files that a part had
 ---@field found myco.record.found? what the file is
+---@field former myco.record.found? what the file was before it was copied and truncated
+---@field skipped_size integer? the file's size at `--from now`, while the line that was unfinished then is unread
+---@field is_deleted boolean? with mode = "whole": the source has seen that the file is gone
 ---@field is_read boolean? of a compressed one: nothing more is in there
 
 --- The two hashes, of the bytes themselves.

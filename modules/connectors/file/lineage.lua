@@ -10,6 +10,7 @@
 local file <const> = require "mycorrizal.io.file"
 local copies <const> = require "connectors.file.copies"
 local core <const> = require "mycorrizal.core"
+local formats <const> = require "connectors.file.input_format"
 local identity <const> = require "connectors.file.identity"
 local names <const> = require "connectors.file.rotated_names"
 local task <const> = require "mycorrizal.task"
@@ -352,6 +353,7 @@ function M.resolve(finder, family)
       floor = floor, born = born, schemes = schemes, newest = newest, is_unread = is_unread,
       is_rotated = current ~= nil and not current.turn,
     })
+    formats.inherit(family, current)
   end
   for _, tail in ipairs(family.strangers) do
     if not tail.turn or tail.is_left then tail:close() end

@@ -4,6 +4,7 @@ local confinement <const> = require "mycorrizal.connector.confinement"
 local form <const> = require "mycorrizal.connector.format_detection"
 local finder <const> = require "connectors.file.discovery"
 local known <const> = require "connectors.file.tracked_files"
+local formats <const> = require "connectors.file.input_format"
 local listing <const> = require "connectors.file.listing"
 local loop <const> = require "mycorrizal.io.loop"
 local own_outputs <const> = require "connectors.file.own_outputs"
@@ -24,6 +25,14 @@ local RETRY_MS <const> = 5000     -- between attempts to read a file that has fa
 local WAITS_MAX <const> = 3       -- looks for which the first read of a changing file can be put off
 local IDLE_MS <const> = 300000    -- A file that was written in one go is complete after this time.
 local LOG_SECONDS <const> = 60    -- A file that has grown for longer is a log, whose writer may pause within a line.
+
+---@class connectors.file.settings what all files of a source share
+---@field confinement myco.confinement
+---@field record_max integer bytes
+---@field sheet any the settings of the workbook reader
+---@field is_whole boolean the option `mode` is "whole"
+---@field has_dated_names boolean? the names of generations give their order, and their modification times do not
+---@field packed_class table the metatable of a compressed file
 
 ---@class connectors.file.source
 ---@field private context table
@@ -151,10 +160,9 @@ end
 
 -- What it is; nil without a message: there is too little yet.
 local function find_out(self, tail)
-  if tail.found then return tail.found end
-  local function read(size, offset) return tail:bytes(size, offset) end
-  local found, message, code = form.find_out(
-    tail.path, read, said_of(self, tail), self.before, is_last(self, tail), self.context.once)
+  if tail.found and not formats.is_provisional(tail) then return tail.found end
+  local found, message, code =
+    formats.detect(tail, said_of(self, tail), self.before, is_last(self, tail), self.context.once)
   if not found then return nil, message, code end
   if not self.before or self.before.says ~= found.says then
     self.context.log("info", ("%s: %s"):format(tail.path, found.says))
@@ -166,7 +174,7 @@ end
 
 -- A parser for what it is.
 local function prepare(self, tail)
-  if tail.parser then return tail.parser end
+  if tail.parser and not formats.is_provisional(tail) then return tail.parser end
   local found, message, code = find_out(self, tail)
   if not found then return nil, message, code end
   tail.parser, message, code = self.context.engine:parser(found.format, found.options)
@@ -187,6 +195,8 @@ end
 -- "records", "end", "emptied" or "failed" as of a tail; nil, message, code.
 local function read_one(self, tail)
   if tail.is_read then return "end" end
+  -- After --from now, an unfinished line counts only once the writer has continued it.
+  if tail.skipped_size and tail:lag() == 0 and tail:is_whole() then return "end" end
   local last = is_last(self, tail)
   local parser, message, code = prepare(self, tail)
   if not parser and message then return nil, message, code end
@@ -287,6 +297,11 @@ end
 
 function M.at_hand(self)
   notice(self, self.watch:take())
+  local deleted <const> = self.known:take_deleted()
+  if deleted then
+    self.batch:seek(deleted.position.offset, deleted.position.lines)
+    return self.batch, deleted.part, deleted.position
+  end
   for tail in self.known.first, self.known do
     local batch <const>, message, code = step(self, tail)
     if message then return nil, message, code end

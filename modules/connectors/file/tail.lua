@@ -22,14 +22,6 @@ local PIECE <const> = 1 << 20
 local LONG_HEAD <const> = 4096 -- bytes that are kept of a line that is too long
 local HOLE <const> = ("\0"):rep(16) -- letters of UTF-16 have one zero
 
----@class connectors.file.settings what all files of a source share
----@field confinement myco.confinement
----@field record_max integer bytes
----@field sheet any the settings of the workbook reader
----@field is_whole boolean the option `mode` is "whole"
----@field has_dated_names boolean? the names of generations give their order, and their modification times do not
----@field packed_class table the metatable of a compressed file
-
 ---@class connectors.file.tail
 ---@field path string the name under which the source reports the file
 ---@field file string the file's own path; differs from `path` behind a link, and after a rotation out of the patterns
@@ -61,6 +53,8 @@ local HOLE <const> = ("\0"):rep(16) -- letters of UTF-16 have one zero
 ---@field private is_going boolean? the last read gave records
 ---@field private searched integer? of a line that is too long: up to here there is no end
 ---@field found myco.record.found? what it is
+---@field former myco.record.found? what it was before it was copied and truncated
+---@field skipped_size integer? its size at `--from now`, while the line that was unfinished then is unread
 ---@field parser myco.record.parser? for that
 ---@field kind myco.io.packed.kind?
 ---@field is_packed boolean? it is compressed
@@ -218,6 +212,7 @@ function Tail:resume(position, digest)
   self.offset, self.lines, self.found = position.offset, position.lines, position.found
   self.head, self.last, self.digest = position.head, position.tail, digest
   self.since, self.read_changed = position.since or position.changed, position.changed
+  self.former, self.skipped_size = position.former, position.skipped_size
 end
 
 --- Whether what was given away still stands there. The file must be open.
@@ -241,7 +236,7 @@ local function advance(self, offset, lines)
   if self.settings.is_whole and (stat.size ~= self.size or stat.changed ~= self.changed) then return false end
   if not self:is_whole() then return false end
   self.offset, self.lines, self.digest, self.head, self.last = offset, lines, digest, identity.hashes(head, last)
-  self.read_size, self.read_changed = stat.size, stat.changed
+  self.read_size, self.read_changed, self.skipped_size = stat.size, stat.changed, nil
   return true
 end
 
@@ -258,13 +253,15 @@ function Tail:skip(is_complete)
   end
   self.digest = nil -- It would require reading what is skipped.
   advance(self, at, 0)
+  self.skipped_size = at < self.size and self.size or nil
 end
 
 --- Bytes that were not given away yet.
 ---@return integer
 function Tail:lag()
   local stat = self.descriptor and file.stat_open(self.descriptor)
-  return math.max(0, (stat and stat.size or self.size) - self.offset)
+  local size <const> = stat and stat.size or self.size
+  return size == self.skipped_size and 0 or math.max(0, size - self.offset)
 end
 
 --- Finds the records in a batch. A last line without an end was whole if a batch ended behind it before.
@@ -391,6 +388,7 @@ function Tail:position()
     origin = self.origin ~= self.path and self.origin or nil, device = self.device, inode = self.inode,
     born = self.born, head = self.head, tail = self.last, digest = self.digest, offset = self.offset,
     lines = self.lines, size = self.read_size, changed = self.read_changed, since = self.since, turn = self.turn,
+    former = not self.found and self.former or nil, skipped_size = self.skipped_size,
     found = self.found, content = self.content, touched = self.content and self.touched,
     floor = not self.settings.is_whole and self.floor ~= self.read_changed and self.floor or nil,
   }

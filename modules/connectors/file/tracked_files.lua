@@ -25,6 +25,7 @@ end
 ---@field tails table<string, connectors.file.tail> by device and inode
 ---@field count integer
 ---@field lanes connectors.file.lanes
+---@field private deleted connectors.file.lane[] whose positions have to be stored again
 ---@field private open_max integer
 ---@field private log fun(level: string, sentence: string)? for the warning about that limit, until it has been logged
 ---@field private stops table<string, connectors.file.position[]>
@@ -42,7 +43,7 @@ Known.__index = Known
 function M.new(context)
   return setmetatable({
     tails = {}, count = 0, lanes = positions.new(context.positions, context.stops), stops = context.stops, parts = {},
-    paths = {}, queue = {}, front = 1, back = 0, open_max = find_open_max(),
+    deleted = {}, paths = {}, queue = {}, front = 1, back = 0, open_max = find_open_max(),
     log = not context.once and context.log or nil,
   }, Known)
 end
@@ -138,6 +139,23 @@ function Known:leave(tail)
   for _, stop in ipairs(self.stops[tail.part] or {}) do
     if stop.turn == tail.turn and stop.offset > tail.offset then lane.has_stops = true end
   end
+  return lane
+end
+
+--- Records in the position of a lane that its file no longer exists.
+---@param lane connectors.file.lane
+function Known:mark_deleted(lane)
+  local position <const> = {}
+  for name, value in pairs(lane.position) do position[name] = value end
+  lane.position, position.is_deleted = position, true
+  if not lane.has_stops then self.deleted[#self.deleted + 1] = lane end
+end
+
+--- Returns a lane that mark_deleted() has changed, so that its position can be stored.
+---@return connectors.file.lane?
+function Known:take_deleted()
+  local lane = table.remove(self.deleted)
+  while lane and not self.lanes:is_free(lane) do lane = table.remove(self.deleted) end
   return lane
 end
 

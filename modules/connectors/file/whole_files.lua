@@ -6,6 +6,7 @@ local discovery <const> = require "connectors.file.discovery"
 local file <const> = require "mycorrizal.io.file"
 local identity <const> = require "connectors.file.identity"
 local loop <const> = require "mycorrizal.io.loop"
+local names <const> = require "connectors.file.rotated_names"
 local tails <const> = require "connectors.file.tail"
 
 local M <const> = {}
@@ -20,6 +21,7 @@ local PIECE <const> = 1 << 20
 ---@field private log fun(level: string, sentence: string)
 ---@field private min_age number seconds
 ---@field private at_end boolean the files that exist at the start are skipped
+---@field private missing table<connectors.file.lane, number>? since when a file is gone; nil before the first look
 ---@field private young table<string, { size: integer, changed: number, seen_ms: number }> by device and inode
 local Finder <const> = {}
 Finder.__index = Finder
@@ -64,7 +66,7 @@ end
 -- Returns the lane of the same file with the same content, if there is one.
 local function find_lane(self, tail, latest)
   local own = self.known.lanes:of_file(tail.key)
-  if own and not identity.is_same_time(own.position.born, tail.born) then own = nil end
+  if own and (own.position.is_deleted or not identity.is_same_time(own.position.born, tail.born)) then own = nil end
   local position <const> = own and own.position ---@type connectors.file.position?
   local is_unchanged <const> = position and identity.is_same_time(position.changed, tail.changed)
     and identity.is_same_time(position.touched, tail.touched)
@@ -75,7 +77,7 @@ local function find_lane(self, tail, latest)
   if position and position.content == tail.content then return own end
   local named <const> = latest[tail.path]
   return named and tail.content and named.position.content == tail.content and self.known.lanes:is_free(named)
-    and named or nil
+    and not named.position.is_deleted and named or nil
 end
 
 local function identify(self, tail, latest)
@@ -116,6 +118,24 @@ local function find_strangers(self)
   return strangers
 end
 
+-- A file that appears after its predecessor was seen to be deleted is new, whatever its content. Editors remove a file
+-- for a moment when they save it, so a running source waits for the minimum age first.
+local function mark_deleted(self, paths, young)
+  local missing <const>, now_ms <const> = {}, loop.now_ms()
+  for _, lane in pairs(self.known.lanes.free) do
+    local position <const> = lane.position
+    if not position.is_deleted and not paths[position.path] and not young[names.key(position.device, position.inode)]
+      and not file.stat(position.path) then
+      missing[lane] = self.missing and (self.missing[lane] or now_ms) or -math.huge
+      -- A directory that is missing may only be unmounted.
+      if now_ms - missing[lane] >= self.min_age * 1000 and file.stat(names.folder(position.path) .. "/") then
+        self.known:mark_deleted(lane)
+      end
+    end
+  end
+  self.missing = missing
+end
+
 --- Lists the files again.
 function Finder:look()
   local strangers <const>, lanes <const> = find_strangers(self), self.known.lanes
@@ -130,6 +150,7 @@ function Finder:look()
     if self.at_end or is_old_enough(self, tail, young) then identify(self, tail, latest) end
   end
   self.young, self.at_end, self.is_pending = young, false, self.is_pending or next(young) ~= nil
+  mark_deleted(self, paths, young)
   for _, lane in pairs(lanes.free) do
     local position <const> = lane.position
     if not lane.is_known and not (paths[position.path] and latest[position.path] == lane) then

@@ -6,6 +6,8 @@
 #include "connectors/mysql/mysql.h"
 #include "connectors/sql/result_page.h"
 #include "record/float.h"
+#include "record/json.h"
+#include "record/json_string.h"
 
 /* ── Into records ── */
 
@@ -60,28 +62,60 @@ static void write_time(
     rec_set_text(batch, cell, types[form], (struct myco_slice){written, text.size});
 }
 
+/* ZEROFILL and YEAR columns have leading zeros, which JSON does not allow. */
+static void write_number(struct rec_batch *batch, struct rec_cell *cell, struct myco_slice text)
+{
+    const uint8_t *digits = text.data;
+    size_t size = text.size;
+    while (size > 1 && digits[0] == '0' && digits[1] >= '0' && digits[1] <= '9') digits++, size--;
+    rec_set_text(batch, cell, page_type_of_number(digits, size), (struct myco_slice){digits, size});
+}
+
+/* MariaDB's utf8mb4 accepts surrogates, and an enum may have the character set `binary`. */
+static void write_text(struct rec_batch *batch, struct rec_cell *cell, struct myco_slice text)
+{
+    rec_set_text(batch, cell, rec_is_utf8(text.data, text.size) ? REC_STRING : REC_BYTES, text);
+}
+
+/* MariaDB accepts some text that is not JSON, such as `1.`. Such a value becomes a string. */
+static void write_json(struct rec_batch *batch, struct rec_cell *cell, struct myco_slice text)
+{
+    uint8_t *to = rec_batch_reserve(batch, text.size + REC_PAD);
+    if (!to) return;
+    memcpy(to, text.data, text.size);
+    memset(to + text.size, 0, REC_PAD);
+    uint32_t begin = rec_batch_made(batch, text.size + REC_PAD);
+    struct rec_json json = {.batch = batch};
+    struct rec_cell ignored;
+    uint32_t end = rec_json_value(&json, rec_json_space(&json, begin), &ignored);
+    if (!end || rec_json_space(&json, end) != begin + text.size ||
+        !rec_is_utf8(text.data, text.size)) {
+        write_text(batch, cell, text);
+        return;
+    }
+    cell->type = REC_STRING;
+    cell->at = begin;
+    cell->size = (uint32_t)text.size;
+    page_read_json(batch->data + begin, cell);
+}
+
 static void write_value(struct rec_batch *batch, struct rec_cell *cell,
     const struct page_field *field, struct myco_reader *values)
 {
     if (!myco_read_u8(values)) return;
     struct myco_slice text = myco_read_slice(values);
     switch ((enum my_form)field->form) {
-    case MY_AS_NUMBER:
-        rec_set_text(batch, cell, page_type_of_number(text.data, text.size), text);
-        return;
+    case MY_AS_NUMBER: write_number(batch, cell, text); return;
     case MY_AS_FLOAT: write_float(batch, cell, text); return;
     case MY_AS_BITS: write_bits(batch, cell, text); return;
     case MY_AS_BYTES: rec_set_text(batch, cell, REC_BYTES, text); return;
     case MY_AS_UUID: rec_set_text(batch, cell, REC_UUID, text); return;
-    case MY_AS_JSON:
-        rec_set_text(batch, cell, REC_STRING, text);
-        if (!batch->failed) page_read_json(batch->data + cell->at, cell);
-        return;
+    case MY_AS_JSON: write_json(batch, cell, text); return;
     case MY_AS_DATE:
     case MY_AS_TIME:
     case MY_AS_DATETIME:
     case MY_AS_TIMESTAMP: write_time(batch, cell, text, (enum my_form)field->form); return;
-    default: rec_set_text(batch, cell, REC_STRING, text);
+    default: write_text(batch, cell, text);
     }
 }
 

@@ -103,11 +103,17 @@ static enum rows_verdict write_integer(
     return ROWS_TOO_WIDE;
 }
 
-/* As a number where it is one to the digit, since a text is compared with keys as if it were a float. */
+/* As a number where it is one to the digit, since a text is compared with keys as if it were a float.
+ * `size` is 256 times the column's digits before the point, plus its digits after the point. */
 static enum rows_verdict write_decimal(
-    struct myco_buf *out, struct myco_slice text, int places, struct myco_buf *reason)
+    struct myco_buf *out, struct myco_slice text, int size, struct myco_buf *reason)
 {
-    int behind = number_scale(text);
+    int behind = number_scale(text), places = size % 256;
+    if (number_magnitude(text) > size / 256) {
+        myco_buf_printf(reason, "%.*s%s is out of range for the column", shown(text),
+            (const char *)text.data, rest(text));
+        return ROWS_TOO_WIDE;
+    }
     if (behind > places) {
         myco_buf_printf(reason, "%.*s%s has %d decimal places, but the column stores only %d",
             shown(text), (const char *)text.data, rest(text), behind, places);

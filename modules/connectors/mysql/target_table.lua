@@ -16,6 +16,7 @@ local M <const> = {}
 ---@field type string as the server calls it
 ---@field whole string with its size
 ---@field collation string?
+---@field comment string
 ---@field modified string? what is said behind another type; nil: it would lose something with it
 
 ---@class connectors.mysql.target
@@ -40,13 +41,18 @@ local EMPTY <const> = {
   json = "missing",
 }
 
--- Types of new columns, by what values are. Texts are compared to the letter.
+-- These column comments carry information that a MySQL type cannot express. TIMESTAMP ends in 2038, so a DATETIME with
+-- the comment UTC takes its place. A number column whose type was inferred may be widened further than others.
+local UTC <const>, INFERRED <const> = "UTC", "inferred type"
+
+-- Types of new columns, by what values are.
 local NEW <const> = {
-  integer = "bigint", decimal = "decimal(38,10)", string = "text", boolean = "boolean", bytes = "longblob",
-  uuid = "char(36)", date = "date", time = "time(6)", timestamp = "timestamp(6) null default null", map = "json",
-  list = "json",
+  integer = ("bigint comment '%s'"):format(INFERRED), decimal = ("decimal(38,10) comment '%s'"):format(INFERRED),
+  string = "longtext", boolean = "boolean", bytes = "longblob", uuid = "char(36)", date = "date", time = "time(6)",
+  timestamp = ("datetime(6) comment '%s'"):format(UTC), map = "json", list = "json",
 }
-local NEW_KEY <const> = { string = "varchar(190)", bytes = "varbinary(190)", timestamp = "timestamp(6)" }
+local KEY_SIZE_MAX <const> = 3072 -- InnoDB's limit for an index entry, in bytes.
+local FIXED_KEY_SIZE <const> = 144 -- The largest key column of a fixed size is char(36).
 
 -- What takes more than a type does.
 local WIDER <const> = {
@@ -89,7 +95,9 @@ end
 local function kind_of(type, whole, length, precision, scale)
   if INTEGERS[type] then return "integer", INTEGERS[type] * (whole:find "unsigned" and -1 or 1) end
   if type == "bit" then return "integer", -((precision + 7) // 8) end
-  if scale and (type == "decimal" or type == "float" or type == "double") then return "decimal", scale end
+  if scale and (type == "decimal" or type == "float" or type == "double") then
+    return "decimal", (precision - scale) * 256 + scale
+  end
   if type == "float" or type == "double" then return "float", type == "float" and 4 or 8 end
   if type == "char" or type == "varchar" then return "text", length end
   if type == "enum" or type == "set" then return whole:find "'%d+'" and "long" or "word" end
@@ -101,7 +109,8 @@ local function kind_of(type, whole, length, precision, scale)
 end
 
 local COLUMNS <const> = [[select column_name, data_type, column_type, character_maximum_length,
-    coalesce(datetime_precision, numeric_precision), numeric_scale, is_nullable, extra, column_default, collation_name
+    coalesce(datetime_precision, numeric_precision), numeric_scale, is_nullable, extra, column_default, collation_name,
+    column_comment
   from information_schema.columns
   where table_schema = %s and table_name = %s and coalesce(generation_expression, '') = '' order by ordinal_position]]
 
@@ -216,9 +225,10 @@ function M.find(session, name, keys)
   for i, row in ipairs(rows) do
     local type <const> = is_json[row[1]] and "json" or row[2]
     local kind, size = kind_of(type, row[3], number(row[4]), number(row[5]), number(row[6]))
+    if kind == "datetime" and row[11] == UTC then kind = "timestamp" end
     target.columns[i] = {
       name = row[1], kind = kind, size = size, type = type, whole = row[3], modified = modified(row),
-      collation = row[10], empty = EMPTY[kind] or EMPTY[type],
+      collation = row[10], comment = row[11], empty = EMPTY[kind] or EMPTY[type],
     }
   end
   return set_keys(target, found[3], keys)
@@ -251,6 +261,16 @@ local function change(session, sql)
   return nil, trouble.explain(failed)
 end
 
+-- Strings and bytes share the part of the index entry that the other key columns leave.
+local function key_types(keys, types)
+  local count = 0
+  for _, key in ipairs(keys) do
+    if types[key] == "string" or types[key] == "bytes" then count = count + 1 end
+  end
+  local size <const> = (KEY_SIZE_MAX - (#keys - count) * FIXED_KEY_SIZE) // math.max(count, 1)
+  return { string = ("varchar(%d)"):format(size // 4), bytes = ("varbinary(%d)"):format(size) }
+end
+
 --- Makes the table for records with these fields.
 ---@param session connectors.mysql.session
 ---@param name string
@@ -261,8 +281,9 @@ end
 ---@return string? code
 function M.create(session, name, keys, types)
   local parts, is_key, quoted = {}, {}, {}
+  local of_keys <const> = key_types(keys, types)
   for i, key in ipairs(keys) do
-    local type <const> = NEW_KEY[types[key]] or NEW[types[key]]
+    local type <const> = of_keys[types[key]] or NEW[types[key]]
     if not type then
       return nil, ("cannot create the table: no record has a value for the key column %s"):format(key), "EINVAL"
     end
@@ -275,8 +296,10 @@ function M.create(session, name, keys, types)
   if #quoted > 0 then parts[#parts + 1] = ("primary key (%s)"):format(table.concat(quoted, ", ")) end
   local resolved <const>, message, code = M.resolve(session, name)
   if not resolved then return nil, message, code end
-  return change(session, ("create table %s (%s) engine = InnoDB character set utf8mb4 collate utf8mb4_bin"):format(
-    resolved.sql, table.concat(parts, ", ")))
+  -- Unlike utf8mb4_bin, these collations do not ignore trailing spaces.
+  local collation <const> = session.is_mariadb and "utf8mb4_nopad_bin" or "utf8mb4_0900_bin"
+  return change(session, ("create table %s (%s) engine = InnoDB row_format = dynamic character set utf8mb4 collate %s")
+    :format(resolved.sql, table.concat(parts, ", "), collation))
 end
 
 --- Adds columns for these fields.
@@ -295,6 +318,14 @@ function M.add(session, target, types)
   return true
 end
 
+-- Only text holds a number such as 1e300 exactly. A key never becomes text, in which 1.5 and 1.50 would differ.
+local function wider_type(column)
+  local wider <const>, is_inferred <const> = WIDER[column.type], column.comment == INFERRED
+  if not column.modified or column.key and not (is_inferred and wider ~= "longtext") then return nil end
+  if wider ~= column.whole then return wider end
+  return is_inferred and not column.key and "longtext" or nil
+end
+
 --- Gives a column the next wider type. false: there is none, or the column would lose more than it gains.
 ---@param session connectors.mysql.session
 ---@param target connectors.mysql.target
@@ -304,12 +335,11 @@ end
 ---@return string? code
 function M.widen(session, target, name)
   for _, column in ipairs(target.columns) do
-    local wider <const> = column.name == name and WIDER[column.type]
+    local wider <const> = column.name == name and wider_type(column)
     if wider then
-      if not column.modified or column.key or wider == column.whole then return false end
       local collation <const> = column.collation and " collate " .. column.collation or ""
-      return change(session, ("alter table %s modify column %s %s%s%s"):format(
-        target.sql, sessions.name(name), wider, collation, column.modified))
+      return change(session, ("alter table %s modify column %s %s%s%s comment %s"):format(
+        target.sql, sessions.name(name), wider, collation, column.modified, session:text(column.comment)))
     end
   end
   return false

@@ -99,3 +99,9 @@ int number_scale(struct myco_slice text)
     struct number number;
     return read_number(&number, text) ? number.scale : 0;
 }
+
+int number_magnitude(struct myco_slice text)
+{
+    struct number number;
+    return read_number(&number, text) ? number.count - number.scale : 0;
+}

@@ -15,5 +15,7 @@ bool number_floats(struct myco_slice text, int bytes);
 size_t number_whole(struct myco_slice text, char whole[NUMBER_WHOLE_MAX]);
 /* Digits behind the point, zeros at the end not counted; less than 0 for 1200. */
 int number_scale(struct myco_slice text);
+/* Returns the number of digits before the point, or at most 0 if there are none. */
+int number_magnitude(struct myco_slice text);
 
 #endif

@@ -98,7 +98,8 @@ static uint32_t find_table(
         if (changes->tables[i].hash == hash) return i;
     changes->tables = rows_room(L, changes->tables, changes->table_count, &changes->table_capacity,
         sizeof *changes->tables);
-    changes->tables[changes->table_count++] = (struct table){.hash = hash, .is_named = name.size > 0};
+    changes->tables[changes->table_count++] =
+        (struct table){.hash = hash, .is_named = name.size > 0};
     lua_pushlstring(L, name.data, name.size);
     lua_rawseti(L, names, changes->table_count);
     return changes->table_count - 1;
@@ -171,7 +172,7 @@ struct effect {
     struct rec_batch *batch;
     int refused, unknown;
     bool in_order;
-    uint32_t op_column; /* The table's own column named _op, + 1; 0 if there is none. */
+    uint32_t op_column;    /* The table's own column named _op, + 1; 0 if there is none. */
     bool has_table_column; /* The table has its own column named _table. */
     bool names_table;      /* The current record has the field _table. */
     uint32_t row, stage;

@@ -49,7 +49,7 @@ enum rec_type page_type_of_number(const uint8_t *text, size_t size)
 {
     if (size == 0 || text[size - 1] < '0' || text[size - 1] > '9') return REC_STRING;
     for (size_t i = 0; i < size; i++)
-        if (text[i] == '.' || text[i] == 'e') return REC_DECIMAL;
+        if (text[i] == '.' || text[i] == 'e' || text[i] == 'E') return REC_DECIMAL;
     return REC_INTEGER;
 }
 

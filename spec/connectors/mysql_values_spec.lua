@@ -62,7 +62,8 @@ describe("mysql", function()
       end
     end
     server:ask(("set sql_mode = ''; /*M! set check_constraint_checks = 0 */;"
-      .. "create table t (id serial primary key, %s); %s"):format(table.concat(columns, ", "), table.concat(inserts, "; ")))
+      .. "create table t (id serial primary key, %s); %s")
+      :format(table.concat(columns, ", "), table.concat(inserts, "; ")))
     local parsed <const> = helper.run_program { "python3", "-c", PARSE, helper.write(folder .. "/out.jsonl", read()) }
     assert.equal(#inserts .. "\n", parsed.out, parsed.err)
   end)

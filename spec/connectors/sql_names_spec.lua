@@ -5,6 +5,13 @@ local mysql <const> = require "spec.support.mysql"
 local postgres <const> = require "spec.support.postgres"
 local workflow <const> = require "spec.support.workflow_once"
 
+local function sorted_lines(text)
+  local lines <const> = {}
+  for line in text:gmatch "[^\n]+" do lines[#lines + 1] = line end
+  table.sort(lines)
+  return lines
+end
+
 describe("the SQL connectors", function()
   if postgres.why_not() or mysql.why_not() then return pending(postgres.why_not() or mysql.why_not()) end
   local source, copy, maria, folder
@@ -34,8 +41,8 @@ describe("the SQL connectors", function()
   before_each(function() folder = helper.new_folder() end)
   after_each(function() helper.remove(folder) end)
 
-  local function changes(tables)
-    return ('{ "postgres-changes", url = %q, tables = { %s } }'):format(source.url, tables)
+  local function changes(tables, options)
+    return ('{ "postgres-changes", url = %q, tables = { %s }, %s }'):format(source.url, tables, options or "")
   end
 
   local function load(lines, destination)
@@ -122,6 +129,43 @@ describe("the SQL connectors", function()
       local out <const>, log <const> = workflow.succeed(folder, steps)
       assert.equal('{"id":3,"at":6}\n', out)
       assert.matches("rows in which the column at is null are not read", log, 1, true)
+    end)
+  end
+
+  it("apply updates and deletes to a table without a key", function()
+    local steps <const> = { changes('"visits"', "copy = false") }
+    local of_bytes <const> = { postgres = "bytea", mysql = "blob", sqlite = "blob" }
+    for name, database in pairs(databases) do
+      database.ask(("create table visits (n int, name text, f float4, j json, data %s)"):format(of_bytes[name]))
+      steps[#steps + 1] = ('{ %s, name = %q, after = "postgres-changes" }'):format(database.step, name)
+    end
+    local function replicate(sql)
+      source:ask(sql)
+      workflow.succeed(folder, table.concat(steps, ", "))
+      local all <const> = "select n, coalesce(name, '-'), coalesce(length(data), -1) from visits"
+      for name, database in pairs(databases) do
+        assert.same(sorted_lines(source:ask(all)), sorted_lines(database.ask(all)), name)
+      end
+    end
+    replicate [[create table visits (n int, name text, f float4, j json, data bytea);
+      alter table visits replica identity full]]
+    replicate [[insert into visits select n, name, 0.1, '{"a": [1]}', '\x00ff'
+      from unnest('{1,2,2,2}'::int[]) n, unnest('{a,A,"a ",null}'::text[]) name]]
+    replicate [[delete from visits where n = 1 and name in ('A', 'a ');
+      delete from visits where ctid in (select ctid from visits where n = 2 and name = 'a' limit 2);
+      update visits set n = 3, data = null where name is null; update visits set n = n + 1;
+      insert into visits (n) values (9); delete from visits where n = 9; insert into visits (n) values (9)]]
+  end)
+
+  for _, name in ipairs { "postgres", "mysql", "sqlite" } do
+    it("stop if a table without a key lacks the row to change, in " .. name, function()
+      local database <const> = databases[name]
+      database.ask "create table pairs (a int, b int unique); insert into pairs values (1, 1)"
+      local update <const> = '{"_op":"update","_table":"pairs","a":%d,"b":1,"_old":{"a":%d,"b":1}}\n'
+      assert.equal(0, load(update:format(2, 1), database.step).status)
+      assert_stops(load('{"_op":"update","_table":"pairs","a":5,"b":5,"_old":{"a":2}}\n', database.step),
+        "no row has the record's previous values")
+      assert.equal("2|1", database.ask "select * from pairs")
     end)
   end
 

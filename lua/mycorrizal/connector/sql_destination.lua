@@ -11,6 +11,10 @@ local kept <const> = require "mycorrizal.connector.positions"
 
 local M <const> = {}
 
+--- The reason for rejecting a change whose row is missing from a table without a key.
+M.NO_EQUAL_ROW = "cannot apply the change: the table has no primary key, and no row has the record's previous values. "
+  .. "Insert the missing row, or set the option `key`"
+
 ---@class myco.workflow.tables.group what one statement does
 ---@field part table the myco.workflow.fit of its table
 ---@field number integer among all of them
@@ -134,6 +138,11 @@ local function parts_of(self, names)
   return fits, numbers
 end
 
+--- Returns whether a group deletes rows that are identified by all their values, one row for each record.
+---@param group myco.workflow.tables.group
+---@return boolean
+function M.deletes_by_value(group) return group.what == "delete" and #group.part.target.keys == 0 end
+
 --- Looks at the table that the definition names, if it does.
 ---@return true?
 ---@return string? message
@@ -249,6 +258,8 @@ function Tables:take(batch, in_order)
     for _, group in ipairs(fit.rows:groups()) do
       group.part, group.number = fit, #groups
       groups[#groups + 1] = group
+      -- Without a key, an update is a delete and an insert. One must not be committed without the other.
+      if group.what == "delete" then groups.waits = true end
     end
   end
   if more and #groups > 1 then table.sort(groups, in_order and is_before or by_turn(fits)) end

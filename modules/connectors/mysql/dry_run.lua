@@ -3,6 +3,7 @@
 
 local positions <const> = require "connectors.mysql.positions"
 local statements <const> = require "connectors.mysql.statement"
+local tables <const> = require "mycorrizal.connector.sql_destination"
 local targets <const> = require "connectors.mysql.target_table"
 local trouble <const> = require "connectors.mysql.errors"
 local writing <const> = require "connectors.mysql.write"
@@ -88,7 +89,7 @@ end
 
 -- The statement that writes a group, for one row of nulls.
 local function sample_statement(group)
-  if group.what == "truncate" then return "delete from " .. group.part.target.sql end
+  if group.what == "truncate" or tables.deletes_by_value(group) then return "delete from " .. group.part.target.sql end
   local parts <const> = statements.parts(group)
   local count <const> = #group.columns * (group.what == "move" and 2 or 1)
   return parts[1] .. parts[2] .. ("null"):rep(count, ", ") .. parts[4] .. parts[5]

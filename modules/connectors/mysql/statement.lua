@@ -9,6 +9,7 @@
 -- it is made sure that it is the key: else it would change somebody else's row.
 
 local sessions <const> = require "connectors.mysql.session"
+local tables <const> = require "mycorrizal.connector.sql_destination"
 
 local M <const> = {}
 
@@ -41,7 +42,36 @@ function parts.put(group)
   return { ("insert into %s (%s) values "):format(target.sql, each_column(group, nil, "N")), "(", ",", ")", tail }
 end
 
+-- The values pass through a temporary table, so that they are compared in the types of their columns.
+local OLD_ROW <const> = "mycorrizal_old_row"
+
+--- The SQL that must run before a group that deletes by value.
+---@param group myco.workflow.tables.group
+---@return string
+function M.prepare_delete(group)
+  return ("drop temporary table if exists %s; create temporary table %s select %s from %s where false"):format(
+    OLD_ROW, OLD_ROW, each_column(group, nil, "N"), group.part.target.sql)
+end
+
+-- This statement takes a single row. Strings are compared as bytes, because a collation may consider them equal.
+local function delete_by_value(group)
+  local target <const>, conditions <const> = group.part.target, {}
+  for i, at in ipairs(group.columns) do
+    local column <const> = target.columns[at]
+    local name <const> = sessions.name(column.name)
+    local format <const> = column.collation and "cast(%s.%s as binary) <=> cast(%s.%s as binary)" or "%s.%s <=> %s.%s"
+    conditions[i] = format:format(target.sql, name, OLD_ROW, name)
+  end
+  return {
+    ("delete from %s; insert into %s (%s) values "):format(OLD_ROW, OLD_ROW, each_column(group, nil, "N")),
+    "(", ",", ")",
+    ("; delete from %s where exists (select 1 from %s where %s) limit 1"):format(
+      target.sql, OLD_ROW, table.concat(conditions, " and ")),
+  }
+end
+
 function parts.delete(group)
+  if tables.deletes_by_value(group) then return delete_by_value(group) end
   return {
     ("delete from %s where (%s) in ("):format(group.part.target.sql, each_column(group, true, "N")), "(", ",", ")", ")",
   }

@@ -2,6 +2,7 @@
 -- again with fewer of them, until it is a single row, and that one has failed.
 
 local core <const> = require "mycorrizal.core"
+local destination <const> = require "mycorrizal.connector.sql_destination"
 local statements <const> = require "connectors.mysql.statement"
 local trouble <const> = require "connectors.mysql.errors"
 
@@ -43,6 +44,22 @@ local function fewer(failed, count, size)
   return math.max(1, count // size // 2) * size
 end
 
+local function delete_by_value(session, group, failures)
+  local done <const>, unprepared = session:ask(statements.prepare_delete(group))
+  if not done then return nil, unprepared end
+  local rows <const>, parts <const> = group.part.rows, statements.parts(group)
+  for number = group.from, group.to do
+    local left <const>, found = session:write(parts, rows, number, number, 1)
+    if not left and not trouble.is_data(found) then return nil, found end
+    if found ~= 1 then
+      local reason <const> = left and destination.NO_EQUAL_ROW or trouble.sentence(found)
+      failures[#failures + 1] = { row = rows:row(number), reason = reason }
+      return true
+    end
+  end
+  return true
+end
+
 --- Writes the rows of a group that can be, and notes the others.
 ---@param session connectors.mysql.session
 ---@param group myco.workflow.tables.group
@@ -55,6 +72,7 @@ function M.group(session, group, failures, stops)
     local done, failed = session:ask("delete from " .. group.part.target.sql)
     return done and true, failed
   end
+  if destination.deletes_by_value(group) then return delete_by_value(session, group, failures) end
   local rows <const>, parts <const> = group.part.rows, statements.parts(group)
   local size <const> = group.what == "move" and 2 or 1
   local from, count = group.from, group.to - group.from + 1

@@ -11,6 +11,7 @@ local core <const> = require "mycorrizal.core"
 local kept <const> = require "mycorrizal.connector.positions"
 local positions <const> = require "connectors.postgres.positions"
 local statements <const> = require "connectors.postgres.statement"
+local tables <const> = require "mycorrizal.connector.sql_destination"
 local trouble <const> = require "connectors.postgres.errors"
 
 local M <const> = {}
@@ -22,7 +23,7 @@ local M <const> = {}
 ---@field batch myco.record.batch
 ---@field stops boolean? a row that fails ends it: a later one with its key would overtake it
 ---@field has_changes boolean?
----@field staging string? The SQL that creates the temporary tables of a pooled session.
+---@field staging string? The SQL that creates the temporary tables that last for one transaction.
 ---@field replica fun(): string what a transaction begins with that has some
 ---@field keep (fun(failures: table[], key: string[]?): true?, string?, string?)? makes them durable
 
@@ -41,9 +42,10 @@ end
 
 local function staging_sql(session, groups)
   local parts, seen = {}, {}
-  for _, group in ipairs(session.is_pooled and groups or {}) do
+  for _, group in ipairs(groups) do
     local target <const> = group.part.target
-    if #target.keys > 0 and not seen[target.waiting] then
+    local is_needed <const> = #target.keys > 0 and session.is_pooled or tables.deletes_by_value(group)
+    if is_needed and not seen[target.waiting] then
       parts[#parts + 1], seen[target.waiting] = statements.prepare(session, target), true
     end
   end

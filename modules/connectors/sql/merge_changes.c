@@ -453,6 +453,62 @@ static void forget_all(struct effect *effect)
     effect->stage++;
 }
 
+/* ── Tables without a key ── */
+
+/* Whether `_old` has base64 for this column. If the new value is null, only the column's kind tells. */
+static bool holds_bytes(const struct effect *effect, uint32_t column)
+{
+    const struct rows *rows = effect->rows;
+    uint8_t type = effect->batch->cells[rows->cell_of[column]].type;
+    const char *kind = rows->format->kinds[rows->columns[column].as.kind];
+    if (type != REC_NULL) return type == REC_BYTES;
+    return strcmp(kind, "bytes") == 0 || strcmp(kind, "fixed") == 0 || strcmp(kind, "blob") == 0;
+}
+
+/* Reads the whole previous row. A column that `_old` omits was null. */
+static void read_old_row(struct effect *effect, struct rec_cell *cells, const struct rec_cell *old)
+{
+    struct rows *rows = effect->rows;
+    for (uint32_t i = 0; i < rows->column_count; i++)
+        cells[i] = (struct rec_cell){.type = REC_NULL};
+    struct rec_inner inner = rec_inner(effect->batch, old);
+    for (; rec_inner_next(&inner); inner.data = effect->batch->data) {
+        struct rec_cell named = {.key = inner.key, .id = REC_NO_ID};
+        struct rec_cell value = rec_inner_cell(&inner);
+        uint32_t column = rows_column_named(rows, effect->batch, rec_key(effect->batch, &named));
+        if (!column) continue;
+        bool is_bytes = value.type == REC_STRING && holds_bytes(effect, column - 1);
+        cells[column - 1] = is_bytes ? read_bytes(effect->batch, value) : value;
+    }
+}
+
+/* All values of a row identify it. A delete removes one of the rows that have them, and an update
+ * is a delete and an insert. Equal rows are interchangeable, so the deletes can follow all inserts. */
+static void change_without_key(struct effect *effect, enum operation operation)
+{
+    struct rows *rows = effect->rows;
+    uint32_t old = rows->about[CHANGE_OLD];
+    bool has_old = old && effect->batch->cells[old - 1].type == REC_MAP;
+    if (rows->column_count == 0 || !is_complete(rows) || (operation == UPDATE && !has_old)) {
+        refuse(effect, "cannot identify the row to change: the table has no primary key, the `key` "
+                       "option is not set, and the record lacks the row's previous values");
+        return;
+    }
+    struct rec_cell *cells = new_cells(effect, rows->column_count);
+    if (operation == UPDATE)
+        read_old_row(effect, cells, &effect->batch->cells[old - 1]);
+    else
+        for (uint32_t i = 0; i < rows->column_count; i++)
+            cells[i] = effect->batch->cells[rows->cell_of[i]];
+    add(effect, ROWS_DELETE, rows->has, NULL);
+    struct sent *sent = &rows->sent[rows->sent_count - 1];
+    sent->cells = (uint32_t)(cells - rows->known) + 1;
+    if (!effect->in_order) sent->stage++;
+    if (operation == UPDATE) add(effect, ROWS_PUT, rows->has, NULL);
+}
+
+/* ── One change ── */
+
 /* A row that was read from a table with a column named _op looks like a change record. If this
  * table has such a column too, a real change record has the field _op_, or a field _table that
  * is not a column, or no values besides the key. Returns whether the record has none of these. */
@@ -495,8 +551,7 @@ static void take_change(struct effect *effect, enum operation operation)
         return;
     }
     if (rows->key_count == 0 && operation != PUT) {
-        refuse(effect, "cannot identify the row to change: the table has no primary key, and the "
-                       "`key` option is not set");
+        change_without_key(effect, operation);
         return;
     }
     if (!rows_is_whole(effect->L, rows, effect->batch, effect->row, effect->refused)) return;

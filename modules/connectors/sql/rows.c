@@ -408,7 +408,7 @@ static bool write_row(lua_State *L, struct rows *rows, struct rec_batch *batch,
     const struct rows_format *format = rows->format;
     const uint64_t *has = rows->sets[sent->set].has;
     size_t begin = rows->text.size;
-    bool first = !format->is_numbered || rows->key_count == 0;
+    bool first = !format->is_numbered || (rows->key_count == 0 && sent->what != ROWS_DELETE);
     if (!sent->cells && sent->what != ROWS_DELETE) rows_look_at(L, rows, batch, sent->row, 0);
     if (!first) write_count(&rows->text, number);
     for (uint32_t word = 0; word < rows->words; word++) {

@@ -27,7 +27,7 @@ struct rows_format {
     const char *type;         /* the userdata's name */
     const char *const *kinds; /* of columns; NULL ends them */
     const char *between, *end;
-    bool is_numbered; /* with a key, rows begin with their number */
+    bool is_numbered; /* Rows with a key, and deleted rows, begin with their number. */
     bool is_ordered;  /* they are sent as they came, not by their fields */
     /* Appends a value. */
     enum rows_verdict (*write)(struct myco_buf *out, struct rec_batch *batch,

@@ -109,12 +109,14 @@ local function write_group(handle, group, failures)
     return session:ask("delete from " .. sessions.name(group.part.target.table))
   end
   local size = group.what == "move" and 2 or 1
-  local must_find = not group.may_miss and (group.what == "move" or group.what == "update")
+  local by_value <const> = tables.deletes_by_value(group)
+  local must_find = by_value or not group.may_miss and (group.what == "move" or group.what == "update")
   local refused, message, code = session:write(
     targets.statement(group), rows, group.from, group.to, #group.columns, size, must_find)
   if not refused then return nil, message, code end
   for _, each in ipairs(refused) do
-    failures[#failures + 1] = { row = rows:row(group.from + each.number * size), reason = each.reason }
+    local reason <const> = by_value and each.reason:find "^cannot apply " and tables.NO_EQUAL_ROW or each.reason
+    failures[#failures + 1] = { row = rows:row(group.from + each.number * size), reason = reason }
   end
   core.fault "sqlite.rows"
   return true

@@ -2,6 +2,7 @@
 
 local fit <const> = require "mycorrizal.connector.schema"
 local sessions <const> = require "connectors.sqlite.session"
+local tables <const> = require "mycorrizal.connector.sql_destination"
 
 local M <const> = {}
 
@@ -115,6 +116,10 @@ end
 local statement <const> = {}
 
 function statement.delete(group, name)
+  if tables.deletes_by_value(group) then
+    return ("delete from %s where _rowid_ = (select _rowid_ from %s where %s limit 1)"):format(
+      name, name, each_column(group, nil, "N is O collate binary", " and "))
+  end
   return ("delete from %s where %s"):format(name, each_column(group, true, "N = O", " and "))
 end
 

@@ -262,6 +262,8 @@ static enum rows_verdict write_value(struct myco_buf *out, struct rec_batch *bat
     case MY_DATETIME:
     case MY_TIMESTAMP: return write_moment(out, text, column, reason);
     case MY_YEAR:
+        if (cell->type == REC_INTEGER && text.size == 1 && *(const char *)text.data == '0')
+            return write_text(out, myco_str("0000")); /* The string '0' would be the year 2000. */
         if (!is_all_digits(text) || text.size == 4) return write_text(out, text);
         myco_buf_printf(reason, "%.*s is not a four-digit year such as 2026", shown(text),
             (const char *)text.data);

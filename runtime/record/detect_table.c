@@ -328,7 +328,8 @@ static bool is_label(struct rows *rows, uint32_t index)
     const uint8_t *at = (const uint8_t *)rows->text.data + field->at;
     uint32_t size = field->size;
     while (size && at[size - 1] == ' ') size--;
-    return size && at[size - 1] == ':';
+    bool has_wide_colon = size >= 3 && memcmp(at + size - 3, "\xef\xbc\x9a", 3) == 0;
+    return has_wide_colon || (size && at[size - 1] == ':');
 }
 
 /* Whether a row is a comment, a label, or a title of several words. */

@@ -63,7 +63,7 @@ for name, rows in {
                     ["Cy", "Oslo", "a", "b", "c"]],
     "notes-headless": [["Ada", 1], ["Bo", "none", "a", "b", "c"], ["Cy", "none", "a", "b", "c"], ["Di", "none"]],
     "two-tables": [["name", "city"], ["Al", "Bonn"], [], ["sku", "qty", "price"], ["x", 1, 2], ["y", 3, 4]],
-    "labels": [["Account:", "DE12"], ["Owner:", "Ada"], [], ["sku", "qty", "price"], ["x", 1, 2]],
+    "labels": [["Account\uff1a", "DE12"], ["Owner\uff1a", "Ada"], [], ["sku", "qty", "price"], ["x", 1, 2]],
     "headless": [["Ada", 1], ["Bo", 2]],
     "years": [["Sales"], ["land", 2024, 2025], ["FR", 5, 6]],
 }.items():

@@ -153,6 +153,7 @@ describe("format detection", function()
       end
     end
     assert.equal("Ada", read("a.csv", "name,city,,,\nAda,Bonn,called,no answer,retry\n")[1].name)
+    assert.equal("Ada", read("a.csv", "By\u{ff1a},Bo,,,\nname,a,b,c,d\nAda,w,x,y,z\n")[1].name)
     assert.equal("Ada", read("a.csv", "Customers,,\nname,city,land\nAda,Bonn,DE\n")[1].name)
     assert.equal("Ada", read("a.csv", "Printed by,Bo,,,\nname,a,b,c,d\nAda,1,2,3,4\n")[1].name)
   end)

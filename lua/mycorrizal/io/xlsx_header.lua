@@ -63,7 +63,7 @@ end
 -- Whether a row is blank, a comment, or a label such as "Account:" with its value.
 local function is_label(row)
   local value <const> = first_value(row)
-  return not value or value:find "^#" or value:find ":%s*$"
+  return not value or value:find "^#" or value:find ":%s*$" or value:find "\u{ff1a}%s*$" -- A full-width colon.
 end
 
 -- Whether a row is blank, a comment, a label, or a title of several words.

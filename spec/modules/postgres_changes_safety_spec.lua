@@ -87,6 +87,11 @@ describe("postgres-changes", function()
     assert.same({ '{"_op":"delete","_table":"public.c","id":2}' }, source:run { tables = { "t", "c" } })
   end)
 
+  it("reads a table whose name contains a dot", function()
+    server:ask 'create table "a.b" (id int primary key); insert into "a.b" values (1)'
+    assert.same({ '{"_op":"copy","_table":"public.a.b","id":1}' }, source:run { tables = { "a.b" } })
+  end)
+
   it("does not copy a table that row security would filter", function()
     server:ask [[create role tenant login password 'x' replication; grant usage on schema public to tenant;
       grant select (id, name) on t to tenant; insert into t values (1, 'a'), (2, 'b');

@@ -89,6 +89,17 @@ describe("the first copy of a table", function()
     end)
   end
 
+  it("keeps the large value of a moved row in a column that is named like a field of change records", function()
+    server:ask [[alter table t add _op text; alter table t alter _op set storage external;
+      insert into t select i, 'a', repeat('x', 3000) from generate_series(1, 40) i]]
+    local fault = core.fault
+    finally(function() core.fault = fault end)
+    function core.fault(name)
+      if name == "changes.piece" then server:ask "update t set id = -1 where id = 40" end
+    end
+    assert.equal(("x"):rep(3000), json.decode(source:run()[1])._op_)
+  end)
+
   it("does not treat the included columns of a primary key as key columns", function()
     server:ask [[alter table t drop constraint t_pkey, add primary key (id) include (name);
       insert into t select i, 'old' from generate_series(1, 5) i]]

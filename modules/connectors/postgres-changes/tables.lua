@@ -1,6 +1,7 @@
 -- Tables whose changes are read: what the server says of them, and what to do when that is not what it was.
 
 local core <const> = require "mycorrizal.core"
+local table_names <const> = require "connectors.postgres.table_name"
 local trouble <const> = require "connectors.postgres.errors"
 
 local M <const> = {}
@@ -93,9 +94,9 @@ end
 function M.find(session, name)
   local oid = tostring(name)
   if type(name) == "string" then
-    local schema, rest = name:match("^([^.]+)%.([^.]+)$")
-    local quoted = schema and ("%s.%s"):format(session:name(schema), session:name(rest)) or session:name(name)
-    oid = ("to_regclass(%s)"):format(session:text(quoted))
+    local resolved, message, code = table_names.resolve(session, name)
+    if not resolved then return nil, message, code end
+    oid = ("to_regclass(%s)"):format(session:text(resolved.sql))
   end
   local rows, failed = session:ask(TABLE:format(oid))
   if not rows then return nil, trouble.explain(failed) end

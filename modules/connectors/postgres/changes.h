@@ -15,7 +15,8 @@ const char *message_text(struct message *message); /* ends with a zero; "" where
 
 struct change_column {
     struct myco_slice name;
-    uint16_t id; /* in the batch's keys; or REC_NO_ID */
+    size_t source_size; /* The column's name on the server is this prefix of `name`. */
+    uint16_t id;        /* in the batch's keys; or REC_NO_ID */
     uint8_t form;
     bool is_key, is_left_out;
 };

@@ -283,7 +283,7 @@ void change_describe_move(
         const struct rec_cell *cell = &changes->cells[i];
         bool is_key = table->columns[i].is_key && cell->type == REC_STRING;
         if (!is_key && !is_missing(changes, i)) continue;
-        lua_pushlstring(L, table->columns[i].name.data, table->columns[i].name.size);
+        lua_pushlstring(L, table->columns[i].name.data, table->columns[i].source_size);
         if (is_key) {
             lua_pushlstring(L, (const char *)batch->data + cell->at, cell->size);
             lua_rawset(L, -4);

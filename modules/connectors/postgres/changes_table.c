@@ -91,6 +91,7 @@ static void read_column(
     column->is_key = is_set(L, index, "key");
     column->is_left_out = is_set(L, index, "ignore");
     column->name = copy_field(L, index, "name");
+    column->source_size = column->name.size;
     if (is_change && change_is_reserved(column->name)) {
         char *field = myco_realloc((void *)column->name.data, column->name.size + 1);
         field[column->name.size] = '_';

@@ -84,7 +84,8 @@ local function read_all(place, more)
   for name, value in pairs(more or {}) do context[name] = value end
   local runner = open(place, context)
   if place.finish then place.finish() end
-  while runner:take() do end
+  -- Like a workflow, let the event loop run between reads, so that a stall is the work of a single read.
+  while runner:take() do task.yield() end
   return runner:close()
 end
 

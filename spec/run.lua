@@ -23,17 +23,18 @@ end
 
 local seed = os.getenv("SPEC_SEED") or tostring(math.random(1, 1 << 30))
 local words = { "--shuffle", "--seed=" .. seed, "--output=spec/support/tap.lua", "--pattern=_spec%.lua$" }
-local given, pages, without = {}, {}, {}
+local given, pages, without, has_path = {}, {}, {}, false
 for _, word in ipairs { ... } do
   local left_out = word:match("^%-%-without=(.*)$")
   local into = word:match("^[^-].*%.md$") and pages or given
   if left_out then without[left_out] = true else into[#into + 1] = word end
+  has_path = has_path or not word:match("^%-")
 end
 table.move(given, 1, #given, #words + 1, words)
 if #pages > 0 then
   require("luv").os_setenv("SPEC_PAGES", table.concat(pages, " "))
   words[#words + 1] = "spec/docs"
-elseif #given == 0 or given[#given]:match("^%-") then
+elseif not has_path then
   for _, folder in ipairs(FOLDERS) do
     if has_specs(folder) and not without[folder] then words[#words + 1] = folder end
   end

@@ -32,8 +32,8 @@ MYCO_API int myco_keys_change(
 /* ── Cluster events ──────────────────────────────────────────────────────────────────────────── */
 
 /* An event that this node observed. The node retains the most recent events in memory. The option
- * `events_max` sets how many events it retains (default: 4,096). docs/reference/events.md lists the
- * kinds. */
+ * `events_max` sets how many events it retains (default: 4,096). For the kinds of events, see
+ * docs/reference/events.md. */
 struct myco_event {
     /* Sequence number on this node. It starts at 1 whenever the node starts. */
     uint64_t sequence;
@@ -78,9 +78,9 @@ MYCO_API void myco_unfollow(struct myco_follower *follower, void (*done)(void *d
  * `result->version` is the version of the policy.
  *
  * The node first compiles the policy and runs its examples. If either step fails, the call fails
- * with MYCO_EPOLICY, and the error message gives the reason. A `timeout_ms` of 0 uses the node's
- * default. May be called from any thread. The callback runs once on the event-loop thread, unless
- * the call itself returns an error. */
+ * with MYCO_EPOLICY, and the error message gives the reason. If `timeout_ms` is 0, the node's
+ * default timeout applies. May be called from any thread. The callback runs once on the event-loop
+ * thread, unless the call itself returns an error. */
 MYCO_API int myco_policy_apply_async(struct myco *node, const char *kind, const char *name,
     struct myco_slice source, const char *author, unsigned timeout_ms, myco_result_cb cb,
     void *data);
@@ -89,13 +89,14 @@ MYCO_API int myco_policy_apply_async(struct myco *node, const char *kind, const 
  * further call goes back one more version, until the built-in policy is active. The restored policy
  * gets a new version number, which is returned in `result->version`.
  *
- * Fails with MYCO_ENOTFOUND if the built-in policy is already active. A `timeout_ms` of 0 uses the
- * node's default. May be called from any thread. The callback runs once on the event-loop thread,
- * unless the call itself returns an error. */
+ * Fails with MYCO_ENOTFOUND if the built-in policy is already active. If `timeout_ms` is 0, the
+ * node's default timeout applies. May be called from any thread. The callback runs once on the
+ * event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_policy_rollback_async(struct myco *node, const char *kind, const char *author,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* A version number that denotes the built-in policy. */
+/* A special value for the version fields of `struct myco_policy_options`. It denotes the built-in
+ * policy. */
 #define MYCO_POLICY_BUILT_IN UINT64_MAX
 
 /* Options for applying or rolling back a policy. */
@@ -145,9 +146,10 @@ MYCO_API int myco_policy_rollback_with_async(struct myco *node, const char *kind
  * which costs one round trip and a disk write. The guarantee does not depend on the accuracy of any
  * clock.
  *
- * A `timeout_ms` of 0 uses the node's default. Fails with MYCO_ETIMEDOUT or MYCO_EUNKNOWN if no
- * quorum confirms the marker entry in time. It can also fail with MYCO_EFULL or MYCO_ECLOSED. This
- * function blocks. If you call it on the event-loop thread, it fails with MYCO_EBUSY. */
+ * If `timeout_ms` is 0, the node's default timeout applies. Fails with MYCO_ETIMEDOUT or
+ * MYCO_EUNKNOWN if no quorum confirms the marker entry in time. The call can also fail with
+ * MYCO_EFULL (a queue is full) or MYCO_ECLOSED (the node is closed). This function blocks. If you
+ * call it on the event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_sync(struct myco *node, unsigned timeout_ms, struct myco_err *err);
 
 /* Asynchronous form of myco_sync(). May be called from any thread. The callback runs once on the
@@ -165,10 +167,10 @@ MYCO_API int myco_sync_async(struct myco *node, unsigned timeout_ms, myco_result
  *
  * Fails with MYCO_ENOTFOUND if there is no such member. Without MYCO_REMOVE_FORCE, fails with
  * MYCO_EBUSY if the member is running or has the last replica of durable data. If any member runs
- * an older version that lacks permanent removal, you can remove only a dead member. In such a
- * mixed-version cluster, nothing prevents the removed member from joining again. In a mixed-version
- * cluster, you must also call this function on the Raft leader, or it fails with MYCO_ENOTLEADER. A
- * `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback runs once
+ * an older version that lacks permanent removal, you can remove only a dead member. While any
+ * member runs such an older version, nothing prevents the removed member from joining again, and
+ * you must call this function on the Raft leader, or it fails with MYCO_ENOTLEADER. If `timeout_ms`
+ * is 0, the node's default timeout applies. May be called from any thread. The callback runs once
  * on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_remove_async(struct myco *node, const char *member, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
@@ -177,17 +179,18 @@ MYCO_API int myco_remove_async(struct myco *node, const char *member, unsigned f
  * again. */
 #define MYCO_DRAIN_UNDO 1u
 
-/* Starts to drain a node. `member` is the name or ID of that node. The member keeps running, while
- * its replicas and its role as a Raft voter move to other nodes. A drained member gets no new
- * replicas and does not become a voter, even after a restart. The call completes when the cluster
- * has agreed to the drain. `result->version` is the member's ID. The `holdings` and `members`
- * reports of myco_inspect() show the progress of the drain.
+/* Starts to drain a node, which moves the node's data and roles to other nodes. `member` is the
+ * name or ID of that node. The member keeps running, while its replicas and its role as a Raft
+ * voter move to other nodes. A drained member gets no new replicas and does not become a voter,
+ * even after a restart. The call completes when the cluster has agreed to the drain.
+ * `result->version` is the member's ID. The `holdings` and `members` reports of myco_inspect() show
+ * the progress of the drain.
  *
  * Fails with MYCO_ENOTFOUND if there is no such member, MYCO_EUNAVAILABLE if it is not running, and
  * MYCO_EBUSY if too few nodes would remain. Fails with MYCO_EVERSION if any cluster member runs a
- * version that is too old to support this operation. A `timeout_ms` of 0 uses the node's default.
- * May be called from any thread. The callback runs once on the event-loop thread, unless the call
- * itself returns an error. */
+ * version that is too old to support this operation. If `timeout_ms` is 0, the node's default
+ * timeout applies. May be called from any thread. The callback runs once on the event-loop thread,
+ * unless the call itself returns an error. */
 MYCO_API int myco_drain_async(struct myco *node, const char *member, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -196,9 +199,9 @@ MYCO_API int myco_drain_async(struct myco *node, const char *member, unsigned fl
  * `result->version` is the duration in effect, in milliseconds.
  *
  * Fails with MYCO_EINVAL if `lease_ms` is out of range. Fails with MYCO_EVERSION if any cluster
- * member runs a version that is too old to support this operation. A `timeout_ms` of 0 uses the
- * node's default. May be called from any thread. The callback runs once on the event-loop thread,
- * unless the call itself returns an error. */
+ * member runs a version that is too old to support this operation. If `timeout_ms` is 0, the node's
+ * default timeout applies. May be called from any thread. The callback runs once on the event-loop
+ * thread, unless the call itself returns an error. */
 MYCO_API int myco_set_lease_async(
     struct myco *node, unsigned lease_ms, unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -212,16 +215,18 @@ MYCO_API int myco_set_lease_async(
  *
  * If `septum` is not NULL, the call traces a write of `key`. The document gives the `septum`, its
  * durability `level`, the key's shard (`hypha`), and the shard's `primary` and `in_sync` replicas.
- * `steps` is an array that gives each step's name (`step`), `node` and time (`at_ns`). The steps of
- * a write are named "asked", "sent", "taken" (the primary received the write), "logged", "reached"
- * (a replica received it), "held" (it is stored as the durability level requires), "committed" and
- * "answered". The trace of a read (MYCO_TRACE_READ) omits the steps that apply only to writes, such
- * as "logged", and has the step "found" instead. `at_ns` is the time since the start of the call,
- * in nanoseconds. The times of steps on other nodes are estimates, which assume that the network
- * delay is the same in both directions.
+ * `steps` is an array that gives each step's name (`step`), `node` and time (`at_ns`). A write
+ * starts with the steps "asked" (the call began), "sent" (the write was sent to the primary),
+ * "taken" (the primary received it) and "logged" (the primary added it to its log). The later steps
+ * of a write are "reached" (a replica received the write), "held" (one replica has stored it as the
+ * durability level requires), "committed" (all in-sync replicas have) and "answered" (the caller
+ * got the result). The trace of a read (MYCO_TRACE_READ) omits the steps that apply only to writes,
+ * such as "logged", and has the step "found" instead. `at_ns` is the time since the start of the
+ * call, in nanoseconds. The times of steps on other nodes are estimates, which assume that the
+ * network delay is the same in both directions.
  *
- * If `septum` is NULL, the call traces a message on the subject `key`. The document has these
- * fields:
+ * If `septum` is NULL, the call traces a message on the subject `key`. The trace of a message has
+ * these fields:
  *
  * - `subject`: the traced subject.
  * - `stream`: the name of the stream that stores messages on the subject, or "".
@@ -235,9 +240,9 @@ MYCO_API int myco_set_lease_async(
  * although a real message would go to only one of them.
  *
  * Fails with MYCO_ENOTFOUND if the septum does not exist. Fails with MYCO_EVERSION if any cluster
- * member runs a version that is too old to support this operation. A `timeout_ms` of 0 uses the
- * node's default. May be called from any thread. The callback runs once on the event-loop thread,
- * unless the call itself returns an error. */
+ * member runs a version that is too old to support this operation. If `timeout_ms` is 0, the node's
+ * default timeout applies. May be called from any thread. The callback runs once on the event-loop
+ * thread, unless the call itself returns an error. */
 MYCO_API int myco_trace_async(struct myco *node, const char *septum, struct myco_slice key,
     unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -265,8 +270,8 @@ MYCO_API int myco_reply_set(struct myco_reply *reply, struct myco_slice msgpack)
 /* Calls the host function `name` with a MessagePack array of arguments. The caller must release
  * `*value` with myco_value_release().
  *
- * Returns the function's error code, or MYCO_ENOTFOUND if there is no such function. Call it only
- * on the event-loop thread. On any other thread, the call fails with MYCO_EINVAL. */
+ * Returns the function's error code, or MYCO_ENOTFOUND if there is no such function. Call this
+ * function only on the event-loop thread. On any other thread, the call fails with MYCO_EINVAL. */
 MYCO_API int myco_call(struct myco *node, const char *name, struct myco_slice arguments,
     struct myco_value *value, struct myco_err *err);
 

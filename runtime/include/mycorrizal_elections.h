@@ -21,15 +21,15 @@ struct myco_duty {
     const char *name;
     /* True if this node is the leader now. */
     bool held;
-    /* The epoch, for use in a fencing token. It increases with every change of leader, and never
-     * repeats. */
+    /* A number that increases with every change of leader, and never repeats. Use it as the epoch
+     * of a `struct myco_fence`. */
     uint64_t epoch;
     /* Name of the leading node, or "" if no leader is known. */
     const char *leader;
 };
 
-/* Called on the event-loop thread when this node gains or loses a leadership, or when the leader
- * changes. `duty` is valid until the callback returns. */
+/* Called on the event-loop thread when this node becomes the leader or stops being the leader, or
+ * when the leader changes. `duty` is valid until the callback returns. */
 typedef void (*myco_duty_cb)(const struct myco_duty *duty, void *data);
 
 /* Makes this node a candidate in the election `name`, until myco_resign() is called or the node
@@ -64,9 +64,9 @@ struct myco_campaign_options {
 
 /* Like myco_campaign(), with options. `options` may be NULL. The `election` policy receives the
  * priority and the labels. The default policy, `spread`, considers priorities only when the
- * election has no leader. With the policy `preferred`, the leadership also moves from a current
- * leader to the candidate with the highest priority. During a rolling upgrade, these options have
- * no effect until every member supports them.
+ * election has no leader. With the election policy `preferred`, a candidate that has a higher
+ * priority also replaces a running leader. During a rolling upgrade, these options have no effect
+ * until every member supports them.
  *
  * Fails with MYCO_EINVAL if the name, the labels or `options->size` are invalid. May be called from
  * any thread. */
@@ -81,8 +81,9 @@ MYCO_API int myco_campaign_with(struct myco *node, const char *name,
 MYCO_API void myco_resign(struct myco_election *election, void (*done)(void *data), void *data);
 
 /* Transfers the leadership of the consensus (Raft) group from this node to the voter named `to`. If
- * `to` is NULL, the voter with the longest log is chosen. Returns when the transfer has started.
- * The event `leader.changed` reports that the transfer is complete, after about one round trip.
+ * `to` is NULL, the voter with the most up-to-date Raft log is chosen. Returns when the transfer
+ * has started. The event `leader.changed` reports that the transfer is complete, after about one
+ * round trip.
  *
  * If this node is not the leader, the call fails with MYCO_ENOTLEADER, and the error message names
  * the leader. Fails with MYCO_ENOTFOUND if there is no such member or no other voter, MYCO_EINVAL
@@ -96,7 +97,7 @@ struct myco_leadership {
     const char *name;
     /* Name of the leading node, or "" if there is no leader. */
     const char *leader;
-    /* The epoch of the leadership. */
+    /* A number that increases with every change of leader. */
     uint64_t epoch;
     /* The reason for the change: "elected", "hands over" (a transfer is in progress), "given up"
      * (the leader resigned or is gone), or "vacant". */
@@ -128,9 +129,9 @@ MYCO_API void myco_unobserve(struct myco_observer *observer, void (*done)(void *
  * and the new leader takes over a few milliseconds later. The `election` policy may move the
  * leadership again later.
  *
- * Fails with MYCO_ENOTFOUND if the election has no leader, or if `to` is not a candidate. A
- * `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback runs once
- * on the event-loop thread, unless the call itself returns an error. */
+ * Fails with MYCO_ENOTFOUND if the election has no leader, or if `to` is not a candidate. If
+ * `timeout_ms` is 0, the node's default timeout applies. May be called from any thread. The
+ * callback runs once on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_transfer_async(struct myco *node, const char *name, const char *to,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 

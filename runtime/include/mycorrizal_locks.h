@@ -17,12 +17,12 @@ struct myco_lock;
 /* Options for myco_lock(). This struct has no `size` field, so later library versions cannot extend
  * it. For an options struct that later library versions can extend, use myco_lock_with(). */
 struct myco_lock_options {
-    /* Number of concurrent holders, at most 1,024. A value above 1 makes the lock a semaphore.
-     * (default: 1) */
+    /* Maximum number of callers that can hold the lock at the same time, up to 1,024. A value above
+     * 1 makes the lock a semaphore. (default: 1) */
     unsigned permits;
-    /* If true, the request does not wait: it fails with MYCO_EBUSY when no permit is free. */
+    /* If true, the request does not wait: it fails with MYCO_EBUSY if the lock is not available. */
     bool at_once;
-    /* Maximum time to wait for a permit in milliseconds. 0 uses the node's default timeout. */
+    /* Maximum time to wait for the lock, in milliseconds. 0 uses the node's default timeout. */
     unsigned wait_ms;
 };
 
@@ -37,8 +37,9 @@ struct myco_lock_state {
     uint64_t epoch;
     /* The fencing token to pass to other operations. After the lock is released or lost, operations
      * that use this token are rejected. The token's name is "lock/NAME". In a semaphore, each
-     * permit has its own fencing token name. The first permit uses "lock/NAME", and the others use
-     * "lock/NAME/SLOT", where SLOT identifies the permit. */
+     * permit has its own fencing token name. The token of a semaphore's first permit is named
+     * "lock/NAME", and the tokens of its other permits are named "lock/NAME/SLOT", where SLOT
+     * identifies the permit. */
     struct myco_fence fence;
     /* The status is 0 while the lock is held. If the lock was acquired and then lost, the status is
      * MYCO_ECLOSED. If the lock could not be acquired, the status is MYCO_EBUSY, MYCO_ETIMEDOUT,
@@ -68,8 +69,8 @@ MYCO_API int myco_lock_async(struct myco *node, const char *name,
  *
  * A lock is held only for as long as the holder's node has a valid lease. If the node fails, the
  * lock becomes free once the cluster is sure that the lease has expired. A holder that is paused
- * for longer than the lease may still believe that it has the lock. Therefore, pass the fencing
- * token from myco_lock_held() with each write.
+ * for longer than the lease may still believe that it has the lock. To prevent a former holder from
+ * changing data, pass the fencing token from myco_lock_held() with each write.
  *
  * A cluster supports up to 65,536 lock names. Each lock can have up to 4,096 holders and waiters.
  * For the possible errors, see `struct myco_lock_state`. This function blocks. If you call it on
@@ -81,11 +82,12 @@ MYCO_API int myco_lock(struct myco *node, const char *name, const struct myco_lo
 struct myco_locking_options {
     /* Size of this struct, set by the initialiser. */
     size_t size;
-    /* Number of concurrent holders, at most 1,024. (default: 1) */
+    /* Maximum number of callers that can hold the lock at the same time, up to 1,024. (default:
+     * 1) */
     unsigned permits;
-    /* If true, the request does not wait: it fails with MYCO_EBUSY when no permit is free. */
+    /* If true, the request does not wait: it fails with MYCO_EBUSY if the lock is not available. */
     bool at_once;
-    /* Maximum time to wait for a permit in milliseconds. 0 uses the node's default timeout. */
+    /* Maximum time to wait for the lock, in milliseconds. 0 uses the node's default timeout. */
     unsigned wait_ms;
 };
 
@@ -94,14 +96,14 @@ struct myco_locking_options {
 #define MYCO_LOCKING_OPTIONS_INIT MYCO_SIZED(struct myco_locking_options)
 
 /* Like myco_lock_async(), with an options struct that later library versions can extend. If
- * `options` is NULL, the lock is a mutex. May be called from any thread. */
+ * `options` is NULL, only one caller can hold the lock at a time. May be called from any thread. */
 MYCO_API int myco_lock_with_async(struct myco *node, const char *name,
     const struct myco_locking_options *options, myco_lock_cb cb, void *data,
     struct myco_lock **lock, struct myco_err *err);
 
 /* Like myco_lock(), with an options struct that later library versions can extend. If `options` is
- * NULL, the lock is a mutex. This function blocks. If you call it on the event-loop thread, it
- * fails with MYCO_EBUSY. */
+ * NULL, only one caller can hold the lock at a time. This function blocks. If you call it on the
+ * event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_lock_with(struct myco *node, const char *name,
     const struct myco_locking_options *options, myco_lock_cb cb, void *data,
     struct myco_lock **lock, struct myco_err *err);
@@ -128,9 +130,9 @@ MYCO_API int myco_barrier_async(struct myco *node, const char *name, unsigned pa
  *
  * Fails with MYCO_ETIMEDOUT after `wait_ms`, and with MYCO_ECONFLICT if other callers wait for a
  * different number of parties. Fails with MYCO_EUNKNOWN if the node cannot tell whether the barrier
- * was passed. The outcome is unknown if the waiting node falls so far behind the Raft log that it
- * must catch up from a Raft snapshot. This function blocks. If you call it on the event-loop
- * thread, it fails with MYCO_EBUSY. */
+ * was passed. MYCO_EUNKNOWN occurs if the waiting node falls so far behind the cluster that it must
+ * catch up from a Raft snapshot. This function blocks. If you call it on the event-loop thread, it
+ * fails with MYCO_EBUSY. */
 MYCO_API int myco_barrier(
     struct myco *node, const char *name, unsigned parties, unsigned wait_ms, struct myco_err *err);
 

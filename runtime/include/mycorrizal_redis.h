@@ -26,13 +26,13 @@ extern "C" {
 
 /* Flag for myco_redis(): reply before the call returns, if the commands can be committed without
  * waiting for a disk or another node. Do not set this flag when you call myco_redis() from one of
- * the node's callbacks. Also do not set it if you will make more calls in the same event-loop
- * iteration. */
+ * the node's callbacks. Do not set MYCO_REDIS_PROMPT if you will call myco_redis() again in the
+ * same event-loop iteration. */
 #define MYCO_REDIS_PROMPT 16u
 
-/* Flag for myco_redis(): allow replies that are larger than 12 MiB. For such a reply,
- * `result->value` is `@ID\r\n`, where ID is a decimal number. Use this ID with MYCO_REDIS_FETCH to
- * read the reply in pieces. */
+/* Flag for myco_redis(): allow replies that are larger than 12 MiB. For a reply that is larger than
+ * 12 MiB, `result->value` is `@ID\r\n`, where ID is a decimal number. Use this ID with
+ * MYCO_REDIS_FETCH to read the reply in pieces. */
 #define MYCO_REDIS_PIECES 32u
 
 /* Flag for myco_redis(), together with MYCO_REDIS_READS: fetch the next piece of a large reply.
@@ -48,7 +48,7 @@ extern "C" {
 /* Runs RESP-encoded Redis commands in order on the primary of a single-shard septum (hyphae=1).
  * `result->value` contains the RESP replies. `result->count` is the number of bytes at the start of
  * `commands` that were processed. Commands after the first `result->count` bytes did not run, so
- * submit them again. A `timeout_ms` of 0 uses the node's default.
+ * submit them again. If `timeout_ms` is 0, the node's default timeout applies.
  *
  * If a single command fails, its reply contains the error, and the status is still 0. If no primary
  * was available before the timeout, no command ran, and the status is MYCO_EUNAVAILABLE. If the
@@ -56,16 +56,16 @@ extern "C" {
  * `commands` is malformed, the status is MYCO_EINVAL. If the septum does not exist, the status is
  * MYCO_ENOTFOUND.
  *
- * Call it only on the event-loop thread. On any other thread, the call fails with MYCO_EBUSY. `cb`
- * may run before this function returns. */
+ * Call this function only on the event-loop thread. On any other thread, the call fails with
+ * MYCO_EBUSY. `cb` may run before this function returns. */
 MYCO_API int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Reads keys like the GET command, without waiting. This works only if this node is the primary.
- * Returns how many keys were read, counting from the start of `keys`. Use myco_redis() for the
- * remaining keys. `values[i].data` is NULL if the key does not exist. The values are valid until
- * the next call on this node, or until the current callback returns. Call it only on the event-loop
- * thread. */
+/* Reads keys like the GET command, without waiting. The function can read keys only if this node is
+ * the septum's primary. Returns how many keys were read, counting from the start of `keys`. To read
+ * any keys that this function did not read, use myco_redis(). `values[i].data` is NULL if the key
+ * does not exist. The values are valid until the next call on this node, or until the current
+ * callback returns. Call this function only on the event-loop thread. */
 MYCO_API size_t myco_redis_peek(struct myco_septum *septum, const struct myco_slice *keys,
     size_t count, struct myco_slice *values);
 

@@ -1,7 +1,7 @@
 /* Stream access for a program that relays messages between streams and its own clients, as the
  * `nats` module does. These functions let the program tell a client whether its message was stored.
- * They also let a client acknowledge a message through a node other than the one that delivered it.
- * Include this header separately. */
+ * The functions also let a client acknowledge a message through a node other than the one that
+ * delivered it. Include this header separately. */
 #ifndef MYCORRIZAL_RELAY_H
 #define MYCORRIZAL_RELAY_H
 
@@ -14,7 +14,8 @@ extern "C" {
 /* ── Relaying streams ────────────────────────────────────────────────────────────────────────── */
 
 /* Returns the name of the stream that stores messages on `subject`, or NULL if there is none. The
- * string is valid until the next event-loop iteration. Call it only on the event-loop thread. */
+ * string is valid until the next event-loop iteration. Call this function only on the event-loop
+ * thread. */
 MYCO_API const char *myco_stream_keeper(struct myco *node, struct myco_slice subject);
 
 /* Appends a message to the stream that stores messages on its subject, and then delivers the
@@ -26,7 +27,7 @@ MYCO_API const char *myco_stream_keeper(struct myco *node, struct myco_slice sub
  * If the status is MYCO_ECONFLICT, `result->version` is the stream's last offset instead. A
  * non-empty `result->value` means that the message was a duplicate: the stream already had a
  * message with this ID. Fails with MYCO_ENOTFOUND if no stream stores messages on the subject. Call
- * it only on the event-loop thread. */
+ * this function only on the event-loop thread. */
 MYCO_API int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if_next,
     myco_result_cb cb, void *data, struct myco_err *err);
 
@@ -40,9 +41,9 @@ enum myco_verdict {
 
 /* Acknowledges a message of the consumer group `group`, regardless of which member received it.
  * `after_ms` is the retry delay for MYCO_VERDICT_NACK. The call completes when the acknowledgement
- * is committed. Fails with MYCO_ENOTFOUND if the group does not exist. A `timeout_ms` of 0 uses the
- * node's default. May be called from any thread. The callback runs once on the event-loop thread,
- * unless the call itself returns an error. */
+ * is committed. Fails with MYCO_ENOTFOUND if the group does not exist. If `timeout_ms` is 0, the
+ * node's default timeout applies. May be called from any thread. The callback runs once on the
+ * event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_stream_settle_async(struct myco_stream *stream, const char *group,
     const struct myco_position *position, enum myco_verdict verdict, unsigned after_ms,
     unsigned timeout_ms, myco_result_cb cb, void *data);

@@ -25,8 +25,8 @@ struct myco_septum;
 /* Opens a septum (a key-value bucket). If it does not exist and `spec` is not NULL, the call
  * creates it. `spec` contains space-separated options, such as "kind=durable ttl=30d replicas=1
  * hyphae=64 idle=10m size=1GiB". `pulse septum NAME` shows all options. Opening a septum twice
- * returns the same handle. In a cluster that was just bootstrapped, the call waits until the nodes
- * have agreed to enable the protocol features that the septum needs.
+ * returns the same handle. In a newly created cluster, the call may wait until the nodes have
+ * confirmed that they all support the capabilities that the septum needs.
  *
  * Fails with MYCO_ENOTFOUND if `spec` is NULL and the septum does not exist. Fails with
  * MYCO_EEXISTS if the septum already exists with a different kind, a different number of shards, or
@@ -41,9 +41,9 @@ MYCO_API int myco_septum(struct myco *node, const char *name, const char *spec,
 typedef void (*myco_septum_cb)(
     struct myco_septum *septum, int status, const char *message, void *data);
 
-/* Asynchronous form of myco_septum(). A `timeout_ms` of 0 uses the node's default. May be called
- * from any thread. The callback runs once on the event-loop thread, unless the call itself returns
- * an error. */
+/* Asynchronous form of myco_septum(). If `timeout_ms` is 0, the node's default timeout applies. May
+ * be called from any thread. The callback runs once on the event-loop thread, unless the call
+ * itself returns an error. */
 MYCO_API int myco_septum_async(struct myco *node, const char *name, const char *spec,
     unsigned timeout_ms, myco_septum_cb cb, void *data);
 
@@ -52,22 +52,23 @@ MYCO_API int myco_septum_async(struct myco *node, const char *name, const char *
 
 /* A fencing token. A leader or lock holder can lose its leadership or lock without noticing. The
  * token prevents a former leader or holder from changing data. For an election, take the token's
- * epoch from `struct myco_duty`. For a lock, take it from `struct myco_lock_state`. You can also
- * use a number of your own, provided that it increases with every new holder.
+ * epoch from `struct myco_duty`. For a lock, take the epoch from `struct myco_lock_state`. You can
+ * also use your own number as the epoch, provided that it increases with every new holder of the
+ * resource.
  *
  * Each shard records the highest epoch that it has seen for each token name, in both reads and
- * writes. The shard stores that epoch with the same durability as its data. The shard rejects an
- * operation whose token has a lower epoch with MYCO_EFENCED. If the token's name is that of an
- * election or a lock, its epoch is also compared with the epoch that the cluster has recorded
- * through Raft. You can also attach a fencing token to a message: see myco_publish_with() and
- * myco_stream_publish(). Backups need no fencing token from you, because the library itself
+ * writes. The shard stores the recorded epochs as durably as its data. If an operation's token has
+ * a lower epoch than the recorded one, the operation fails with MYCO_EFENCED. If the token's name
+ * is that of an election or a lock, its epoch is also compared with the epoch that the cluster has
+ * recorded through Raft. You can also attach a fencing token to a message: see myco_publish_with()
+ * and myco_stream_publish(). Backups need no fencing token from you, because the library itself
  * prevents former leaders from writing to the object store.
  *
- * A shard records at most 1,024 token names. Once a shard has reached this limit, an operation with
- * a new token name fails with MYCO_ETOOBIG. A septum of kind cache rejects all tokens with
- * MYCO_ENOTSUP, because a cache can lose the recorded epochs when its primary fails. Operations
- * with a token fail with MYCO_EVERSION while any cluster member runs an older version that does not
- * support fencing tokens. */
+ * A shard records the epochs of at most 1,024 different token names. Once a shard has recorded
+ * 1,024 names, an operation with a new token name fails with MYCO_ETOOBIG. A septum of kind cache
+ * rejects all tokens with MYCO_ENOTSUP, because a cache can lose the recorded epochs when its
+ * primary fails. Operations with a token fail with MYCO_EVERSION while any cluster member runs an
+ * older version that does not support fencing tokens. */
 struct myco_fence {
     const char *name; /* Name of the election, lock or other resource. NULL means no token. */
     uint64_t epoch;   /* The caller's epoch. It must not be 0. */
@@ -94,8 +95,8 @@ struct myco_put_options {
 struct myco_get_options {
     /* Timeout in milliseconds. 0 uses the node's default. */
     unsigned timeout_ms;
-    /* Optional fencing token. After this read, the key's shard rejects tokens with the same name
-     * and an older epoch. */
+    /* Optional fencing token. After this read, the key's shard rejects operations from earlier
+     * holders of the same lock or leadership. */
     struct myco_fence fence;
 };
 
@@ -112,9 +113,9 @@ MYCO_API int myco_septum_alter(
     struct myco *node, const char *name, const char *spec, struct myco_err *err);
 
 /* Asynchronous form of myco_septum_alter(). `result->version` is the number of times that the
- * options have been changed. A `timeout_ms` of 0 uses the node's default. May be called from any
- * thread. The callback runs once on the event-loop thread, unless the call itself returns an error.
- */
+ * options have been changed. If `timeout_ms` is 0, the node's default timeout applies. May be
+ * called from any thread. The callback runs once on the event-loop thread, unless the call itself
+ * returns an error. */
 MYCO_API int myco_septum_alter_async(struct myco *node, const char *name, const char *spec,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -125,12 +126,13 @@ MYCO_API int myco_septum_alter_async(struct myco *node, const char *name, const 
 MYCO_API int myco_septum_alter_if_async(struct myco *node, const char *name, uint64_t version,
     const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Starts to redistribute a septum's keys across `hyphae` shards, as the active `sharding` policy
- * specifies. The septum stays available in the meantime. If `hyphae` is 0, the number of shards
- * does not change. The call returns when the cluster has recorded the request. Once the request is
- * recorded, the cluster completes the resharding even if this node stops. Handles and watches stay
- * valid. To see the progress, read the field `reshard` in the `septa/NAME` report of
- * myco_inspect().
+/* Starts to redistribute a septum's keys across a new set of shards. The argument `hyphae` is the
+ * new number of shards, and the active `sharding` policy decides which shard holds each key. The
+ * septum stays available in the meantime. If `hyphae` is 0, the number of shards does not change.
+ * The call returns when the cluster has recorded the request. Once the request is recorded, the
+ * cluster completes the resharding even if this node stops. The septum's handles and watches stay
+ * valid during and after the resharding. To see the progress, read the field `reshard` in the
+ * `septa/NAME` report of myco_inspect().
  *
  * Fails with MYCO_EBUSY if the septum is already being resharded. Fails with MYCO_EINVAL for a
  * stream, an internal septum or a Redis database. Fails with MYCO_ENOTFOUND if the septum does not
@@ -140,9 +142,9 @@ MYCO_API int myco_septum_alter_if_async(struct myco *node, const char *name, uin
 MYCO_API int myco_septum_reshard(
     struct myco *node, const char *name, uint32_t hyphae, struct myco_err *err);
 
-/* Asynchronous form of myco_septum_reshard(). A `timeout_ms` of 0 uses the node's default. May be
- * called from any thread. The callback runs once on the event-loop thread, unless the call itself
- * returns an error. */
+/* Asynchronous form of myco_septum_reshard(). If `timeout_ms` is 0, the node's default timeout
+ * applies. May be called from any thread. The callback runs once on the event-loop thread, unless
+ * the call itself returns an error. */
 MYCO_API int myco_septum_reshard_async(struct myco *node, const char *name, uint32_t hyphae,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -164,9 +166,9 @@ MYCO_API int myco_septum_reshard_cancel_async(
  * fails with MYCO_EBUSY. */
 MYCO_API int myco_septum_delete(struct myco *node, const char *name, struct myco_err *err);
 
-/* Asynchronous form of myco_septum_delete(). A `timeout_ms` of 0 uses the node's default. May be
- * called from any thread. The callback runs once on the event-loop thread, unless the call itself
- * returns an error. */
+/* Asynchronous form of myco_septum_delete(). If `timeout_ms` is 0, the node's default timeout
+ * applies. May be called from any thread. The callback runs once on the event-loop thread, unless
+ * the call itself returns an error. */
 MYCO_API int myco_septum_delete_async(
     struct myco *node, const char *name, unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -181,16 +183,18 @@ MYCO_API uint32_t myco_septum_hypha(const struct myco_septum *septum, struct myc
 
 /* ── Reading and writing keys ────────────────────────────────────────────────────────────────── */
 
-/* Asynchronous form of myco_put(). `result->version` is the new version of the key. The call itself
- * can fail with MYCO_EINVAL, MYCO_ETOOBIG or MYCO_ECLOSED. May be called from any thread. The
- * callback runs once on the event-loop thread, unless the call itself returns an error. */
+/* Asynchronous form of myco_put(). `result->version` is the new version of the key. The call can
+ * fail immediately, without running the callback, with MYCO_EINVAL, MYCO_ETOOBIG or MYCO_ECLOSED.
+ * May be called from any thread. The callback runs once on the event-loop thread, unless the call
+ * itself returns an error. */
 MYCO_API int myco_put_async(struct myco_septum *septum, struct myco_slice key,
     struct myco_slice value, const struct myco_put_options *options, myco_result_cb cb, void *data);
 
 /* Asynchronous form of myco_get(). The result has `value`, `version` and `expires_in_ms`. The call
- * itself can fail with MYCO_EINVAL, MYCO_ETOOBIG or MYCO_ECLOSED. A `timeout_ms` of 0 uses the
- * node's default. May be called from any thread. The callback runs once on the event-loop thread,
- * unless the call itself returns an error. */
+ * can fail immediately, without running the callback, with MYCO_EINVAL, MYCO_ETOOBIG or
+ * MYCO_ECLOSED. If `timeout_ms` is 0, the node's default timeout applies. May be called from any
+ * thread. The callback runs once on the event-loop thread, unless the call itself returns an
+ * error. */
 MYCO_API int myco_get_async(struct myco_septum *septum, struct myco_slice key, unsigned timeout_ms,
     myco_result_cb cb, void *data);
 
@@ -199,15 +203,15 @@ MYCO_API int myco_get_async(struct myco_septum *septum, struct myco_slice key, u
 MYCO_API int myco_get_with_async(struct myco_septum *septum, struct myco_slice key,
     const struct myco_get_options *options, myco_result_cb cb, void *data);
 
-/* Asynchronous form of myco_del(). The call itself can fail with MYCO_EINVAL, MYCO_ETOOBIG or
- * MYCO_ECLOSED. May be called from any thread. The callback runs once on the event-loop thread,
- * unless the call itself returns an error. */
+/* Asynchronous form of myco_del(). The call can fail immediately, without running the callback,
+ * with MYCO_EINVAL, MYCO_ETOOBIG or MYCO_ECLOSED. May be called from any thread. The callback runs
+ * once on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_del_async(struct myco_septum *septum, struct myco_slice key,
     const struct myco_put_options *options, myco_result_cb cb, void *data);
 
-/* Asynchronous form of myco_count(). The number of keys is in `result->count`. A `timeout_ms` of 0
- * uses the node's default. May be called from any thread. The callback runs once on the event-loop
- * thread, unless the call itself returns an error. */
+/* Asynchronous form of myco_count(). The number of keys is in `result->count`. If `timeout_ms` is
+ * 0, the node's default timeout applies. May be called from any thread. The callback runs once on
+ * the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_count_async(
     struct myco_septum *septum, unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -218,7 +222,8 @@ MYCO_API int myco_count_async(
  * septum acknowledges a write once it is on the disk of every in-sync replica. At durability level
  * `object`, a write is acknowledged only once it is also in the object store. If the object store
  * is unreachable, writes at durability level `object` initially fail with MYCO_EUNKNOWN. Once the
- * node has detected that the store is unreachable, such writes fail with MYCO_EUNAVAILABLE.
+ * node has detected that the object store is unreachable, writes at durability level `object` fail
+ * with MYCO_EUNAVAILABLE.
  *
  * Fails with MYCO_ECONFLICT if a condition does not hold, MYCO_EFENCED if the fencing token is
  * stale, and MYCO_ETOOBIG if the key or value is too large. If the call fails with MYCO_ETIMEDOUT
@@ -229,8 +234,9 @@ MYCO_API int myco_put(struct myco_septum *septum, struct myco_slice key, struct 
     const struct myco_put_options *options, uint64_t *version, struct myco_err *err);
 
 /* Reads the value of `key`. If this node is the key's primary, the read runs on the calling thread.
- * Otherwise, the read is sent to the primary. The read is linearizable, unless the septum's `read`
- * option allows nodes other than the primary to answer.
+ * If another node is the key's primary, the read is sent to that node. The read is linearizable (it
+ * sees every write that was acknowledged before it), unless the septum's `read` option allows nodes
+ * other than the primary to answer.
  *
  * The caller must release `*value` with myco_value_release(). Fails with MYCO_ENOTFOUND if the key
  * does not exist. This function blocks. If you call it on the event-loop thread, it fails with
@@ -241,9 +247,10 @@ MYCO_API int myco_get(struct myco_septum *septum, struct myco_slice key, struct 
 /* Like myco_get(), but reads only locally and never blocks. The caller must release `*value` with
  * myco_value_release().
  *
- * If this node cannot answer the read from its own data, the call fails with MYCO_EUNAVAILABLE. In
- * that case, use myco_get() or myco_get_async(). The call always fails with MYCO_EUNAVAILABLE until
- * myco_get() has been called once on the septum. May be called from any thread or callback. */
+ * If this node cannot answer the read from its own data, the call fails with MYCO_EUNAVAILABLE.
+ * After MYCO_EUNAVAILABLE, read the key with myco_get() or myco_get_async(). The call always fails
+ * with MYCO_EUNAVAILABLE until myco_get() has been called once on the septum. May be called from
+ * any thread or callback. */
 MYCO_API int myco_get_now(
     struct myco_septum *septum, struct myco_slice key, struct myco_value *value);
 
@@ -265,7 +272,7 @@ MYCO_API int myco_count(struct myco_septum *septum, uint64_t *count, struct myco
 
 /* ── Scanning keys ───────────────────────────────────────────────────────────────────────────── */
 
-/* One key of a scan. */
+/* One key that a scan found, with its value. */
 struct myco_scan_item {
     /* The key. */
     struct myco_slice key;
@@ -299,11 +306,11 @@ typedef void (*myco_page_cb)(const struct myco_page *page, void *data);
 
 /* Reads one page of the keys that start with `prefix`, ordered by shard and then by key. Pass an
  * empty `cursor` for the first page, and the previous page's cursor afterwards. A cursor remains
- * valid when shards move. `keys_only` omits the values.
+ * valid when shards move. If `keys_only` is true, the page contains no values.
  *
  * A page has at most `limit` keys and about 4 MiB. A `limit` of 0 means 1,000, and the maximum is
- * 10,000. A `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback
- * runs once on the event-loop thread, unless the call itself returns an error. */
+ * 10,000. If `timeout_ms` is 0, the node's default timeout applies. May be called from any thread.
+ * The callback runs once on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_scan_async(struct myco_septum *septum, struct myco_slice prefix,
     struct myco_slice cursor, unsigned limit, bool keys_only, unsigned timeout_ms, myco_page_cb cb,
     void *data);

@@ -1,6 +1,6 @@
-/* Collections: hashes, lists, sets and sorted sets as the values of keys, in septa with types=yes.
- * This header is included by mycorrizal.h. The rules in mycorrizal.h for threads, errors and
- * ownership also apply here.
+/* Collections: hashes, lists, sets and sorted sets as the values of keys. Collections require a
+ * septum with the option types=yes. This header is included by mycorrizal.h. The rules in
+ * mycorrizal.h for threads, errors and ownership also apply here.
  *
  * The cost of an edit does not depend on the size of the collection, because only the change is
  * logged and replicated. A collection is created when its first element is added, and deleted when
@@ -32,8 +32,8 @@ enum myco_type {
     /* A sorted set. Its members are ordered by score, and members with equal scores are ordered
      * bytewise. */
     MYCO_TYPE_SORTED,
-    /* A Redis stream: its elements are the stream's entries in ID order, followed by the state of
-     * its consumer groups. */
+    /* A Redis stream. Its elements are the stream's entries in ID order, followed by elements that
+     * hold the state of its consumer groups. */
     MYCO_TYPE_STREAM,
 };
 
@@ -70,13 +70,13 @@ enum myco_edit_kind {
 
 /* One edit of a collection. */
 struct myco_edit {
-    /* The operation. */
+    /* The operation to perform. */
     enum myco_edit_kind kind;
     /* The element to add, replace or remove. */
     struct myco_element element;
     /* An index: 0 is the first element, and -1 is the last. An index that is out of range is
-     * treated as the nearest end of the collection. The exception is MYCO_EDIT_SET, which does
-     * nothing if the index is out of range. */
+     * treated as the nearest end of the collection. However, MYCO_EDIT_SET does nothing if the
+     * index is out of range. */
     int64_t place;
     /* The number of elements that MYCO_EDIT_REMOVE removes. */
     uint64_t count;
@@ -147,7 +147,8 @@ struct myco_query {
     /* Maximum number of elements. 0 means no limit. */
     uint64_t max;
     /* If true, the query selects only the elements of a sorted set whose scores are from `low` to
-     * `high`. The index `from` is then relative to the first element in that score range. */
+     * `high`. If `scored` is true, the index `from` counts from the first element in that score
+     * range. */
     bool scored;
     /* The lowest score to select, if `scored` is true. */
     double low;
@@ -155,9 +156,9 @@ struct myco_query {
     double high;
 };
 
-/* Reads elements of a collection. One call returns at most about 1 MiB. To continue, repeat the
- * query with `from` set to the result's `place + count`. The caller must release `*elements` with
- * myco_elements_release().
+/* Reads elements of a collection. One call returns at most about 1 MiB. To read the next elements,
+ * repeat the query with `from` set to the result's `place + count`. The caller must release
+ * `*elements` with myco_elements_release().
  *
  * Fails with MYCO_ENOTFOUND if the key does not exist, and with MYCO_EINVAL if the key does not
  * hold a collection. This function blocks. If you call it on the event-loop thread, it fails with
@@ -169,8 +170,8 @@ MYCO_API int myco_elements(struct myco_septum *septum, struct myco_slice key,
 /* ── Collections in asynchronous calls and transactions ──────────────────────────────────────── */
 
 /* Encodes edits as the `value` of a change of kind MYCO_CHANGE_EDIT. The caller must release
- * `*bytes` with myco_value_release(). Fails with MYCO_EINVAL if an edit does not apply to `type`,
- * or with MYCO_ENOMEM. */
+ * `*bytes` with myco_value_release(). Fails with MYCO_EINVAL if an edit is not valid for a
+ * collection of this `type`, and with MYCO_ENOMEM if memory is exhausted. */
 MYCO_API int myco_edits_pack(enum myco_type type, const struct myco_edit *edits, size_t count,
     struct myco_value *bytes, struct myco_err *err);
 

@@ -31,9 +31,9 @@ MYCO_API int myco_worker_open(
  * attempt.
  *
  * Fails with MYCO_ECLOSED after myco_worker_stop(), and when the node closes. While the queue is
- * unavailable, the call keeps retrying. The call can then take longer than `wait_ms`, by up to the
- * node's default timeout. This function blocks. If you call it on the event-loop thread, it fails
- * with MYCO_EBUSY. */
+ * unavailable, the call keeps retrying, and can exceed `wait_ms` by up to the node's default
+ * timeout. This function blocks. If you call it on the event-loop thread, it fails with
+ * MYCO_EBUSY. */
 MYCO_API int myco_worker_next(struct myco_worker *worker, unsigned wait_ms,
     const struct myco_job **job, struct myco_err *err);
 
@@ -78,9 +78,10 @@ MYCO_API int myco_job_finish_async(const struct myco_job *job, enum myco_job_out
     const char *reason, myco_result_cb cb, void *data);
 
 /* Stops taking jobs. Waiting and future calls of myco_worker_next() fail with MYCO_ECLOSED. A call
- * of myco_worker_next() that is in progress may still return a job. Either run that job, or give it
- * back with MYCO_JOB_RELEASE. The handle stays valid, so that you can join your threads before you
- * close it. May be called from any thread. */
+ * of myco_worker_next() that is in progress may still return a job. If you receive a job after
+ * stopping the worker, either run the job, or pass MYCO_JOB_RELEASE to myco_job_finish() to return
+ * it to its queue. The handle stays valid, so that you can join your threads before you close it.
+ * May be called from any thread. */
 MYCO_API void myco_worker_stop(struct myco_worker *worker);
 
 /* Stops a worker, as myco_worker_stop() does, and frees it. Jobs that the worker has already

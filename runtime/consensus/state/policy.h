@@ -10,21 +10,23 @@
  * takes the description of each kind from this list:
  *
  * - discovery: Finds the addresses of other nodes before a node joins a cluster.
- * - topology: Decides which nodes connect directly.
- * - voters: Decides which nodes are voters and standbys in the consensus group.
+ * - topology: Decides which nodes connect directly to each other.
+ * - voters: Decides which nodes vote in the consensus (Raft) group, and which are standbys that can
+ *   replace a failed voter.
  * - election: Decides which candidate leads an election.
  * - placement: Decides which nodes hold each shard.
- * - balance: Sets the concurrency and speed of rebalancing.
+ * - balance: Decides how many shards are moved between nodes at a time during rebalancing, and how
+ *   fast.
  * - persistence: Decides when a durable septum is uploaded to the object store, and how long
  *   backups are retained.
- * - topics: Decides, by subject, which stream stores a published message.
+ * - topics: Decides which stream stores a published message, based on the message's subject.
  * - queue: Decides what share of the messages each member of a queue group receives.
  * - slow_subscriber: Decides what happens when a subscriber's queue is full.
  * - eviction: Decides which entries a full cache evicts.
  * - authz: Determines a user's permissions.
  * - processor: Defines entry processors: Lua functions that update a key's value on the primary
  *   node of its shard.
- * - assignment: Decides which daemon runs a single-instance workflow.
+ * - assignment: Decides which daemon runs a workflow that must run on only one daemon at a time.
  * - rollout: Decides whether a new workflow version is deployed to more daemons or rolled back.
  * - sharding: Decides which shard of a septum holds each key. */
 #define MYCO_POLICY_KINDS(X)                                                                       \

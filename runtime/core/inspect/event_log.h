@@ -24,25 +24,29 @@
  * the description of each kind from this list:
  *
  * - member.joined: A node joined the cluster, or returned to it.
- * - member.suspected: A member did not answer gossip probes, and is suspected to have failed.
+ * - member.suspected: A member did not answer health probes from other nodes, and is suspected to
+ *   have failed.
  * - member.refuted: A member that was suspected to have failed showed that it is still running.
  * - member.dead: A member was declared dead. The field `reason` gives the cause.
  * - member.left: A member shut down gracefully.
  * - election.gained: An election that had no leader now has one.
- * - election.moved: A leadership moved to another node.
+ * - election.moved: Another node became the leader of an election.
  * - election.lost: An election lost its leader.
  * - leader.changed: The consensus (Raft) group has a new leader.
- * - voter.added: A node joined the consensus group.
- * - voter.changed: The role of a node in the consensus group changed.
- * - voter.removed: A node left the consensus group.
- * - quorum.lost: A majority of the voters is no longer reachable.
- * - quorum.regained: A majority of the voters is reachable again.
- * - snapshot.taken: This node took a snapshot of the consensus state.
- * - snapshot.installed: This node installed a snapshot of the consensus state.
- * - lease.lost: This node's lease expired, so it cannot act as a primary or leader.
+ * - voter.added: A node joined the consensus (Raft) group.
+ * - voter.changed: The role of a node in the consensus (Raft) group changed, for example from
+ *   standby to voter.
+ * - voter.removed: A node left the consensus (Raft) group.
+ * - quorum.lost: This node can no longer reach a majority of the Raft voters.
+ * - quorum.regained: This node can reach a majority of the Raft voters again.
+ * - snapshot.taken: This node saved a snapshot of the cluster state that Raft replicates.
+ * - snapshot.installed: This node replaced its copy of the cluster state with a Raft snapshot.
+ * - lease.lost: This node's lease (its time-limited permission to act as a shard's primary or as a
+ *   leader) expired.
  * - lease.regained: This node has a valid lease again.
  * - lease.changed: The duration of the cluster's leases changed.
- * - node.slow: This node's event loop lags so much that the node risks losing its lease.
+ * - node.slow: This node's event loop responds so slowly that the node may fail to renew its lease
+ *   in time.
  * - node.recovered: This node's event-loop lag is back to normal.
  * - node.rejoined: This node found that its own data was corrupt, and rejoined the cluster as a new
  *   member.
@@ -65,12 +69,13 @@
  *   the cluster.
  * - store.away: This node's uploads to the object store are failing.
  * - store.back: The object store is reachable again.
- * - keys.rotated: The gossip encryption keys changed.
+ * - keys.rotated: The keys that encrypt gossip (membership) messages changed.
  * - workflow.started: A workflow started.
  * - workflow.stopped: A workflow stopped.
  * - workflow.failed: A workflow failed. The field `reason` gives the cause.
- * - workflow.returned: A rollout was rolled back to the workflow's previous version.
- * - workflow.moved: A single-instance workflow moved to another daemon. */
+ * - workflow.returned: The deployment of a new workflow version was rolled back to the previous
+ *   version.
+ * - workflow.moved: A workflow that runs on only one daemon at a time moved to another daemon. */
 #define MYCO_EVENT_KINDS(X)                                                                        \
     X(MEMBER_JOINED, "member.joined", INFO, "gossip", EVENTS_MEMBER)                               \
     X(MEMBER_SUSPECTED, "member.suspected", WARN, "gossip", EVENTS_MEMBER)                         \

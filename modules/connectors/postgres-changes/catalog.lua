@@ -57,7 +57,7 @@ tree(root, oid, parent, link) as (
   from tree join pg_inherits i on i.inhparent = tree.oid join pg_class c on c.oid = i.inhrelid and c.relispartition)
 select json_strip_nulls(json_build_object('oid', c.oid::int8, 'sql', w.sql, 'name', n.nspname || '.' || c.relname,
   'successor', (select oid from pg_class where oid = to_regclass(w.sql) and oid <> c.oid and relkind in ('r', 'p')),
-  'lsn', pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0'), 'file', c.relfilenode, 'width', c.relnatts,
+  'file', c.relfilenode, 'width', c.relnatts,
   'key', coalesce((select string_agg(k::text, ' ') from pg_index i, unnest((i.indkey::int2[])[0:i.indnkeyatts - 1]) k
     where i.indrelid = c.oid and case c.relreplident when 'i' then i.indisreplident else i.indisprimary end), ''),
   'last_dropped', (select coalesce(max(attnum), 0) from pg_attribute where attrelid = c.oid and attisdropped),
@@ -74,7 +74,8 @@ select json_strip_nulls(json_build_object('oid', c.oid::int8, 'sql', w.sql, 'nam
       'is_attached', not exists (select from pg_attribute a join pg_attribute s on s.attrelid = p.oid
         and s.attname = 'tableoid' where a.attrelid = p.oid and a.attnum > 0 and a.attinhcount > 0
         and a.xmin = s.xmin and a.cmin = s.cmin))), '{}')
-    from tree t join pg_class p on p.oid = t.oid where t.root = c.oid and t.oid <> c.oid) end))
+    from tree t join pg_class p on p.oid = t.oid where t.root = c.oid and t.oid <> c.oid) end)),
+  pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')
 from wanted w join pg_class c on c.oid = w.oid join pg_namespace n on n.oid = c.relnamespace]]
 
 local IS_PUBLISHED <const> = [[and not exists (select from pg_publication p join pg_publication_rel r
@@ -84,23 +85,26 @@ local IS_PUBLISHED <const> = [[and not exists (select from pg_publication p join
 ---@param session connectors.postgres.session
 ---@param publication string
 ---@param wanted { oid: integer, sql: string }[]
----@return table<integer, connectors.changes.schema>?
----@return string? message
+---@param previous string? The fingerprint of an earlier reading. If nothing has changed since, the result is false.
+---@return table<integer, connectors.changes.schema>|false|nil
+---@return string? fingerprint Or an error message.
 ---@return string? code
-function M.read(session, publication, wanted)
+function M.read(session, publication, wanted, previous)
   if not wanted[1] then return {} end
   local values = {}
   for i, each in ipairs(wanted) do values[i] = ("(%d::oid, %s)"):format(each.oid, session:text(each.sql)) end
   local filter = session:version() >= 150000 and IS_PUBLISHED:format(session:text(publication)) or ""
-  -- The planner overestimates the query, and compiling it would take much longer than running it.
-  local rows, failed = session:ask("set local jit = off; " .. SCHEMAS:format(table.concat(values, ", "), filter))
+  local rows, failed = session:ask(SCHEMAS:format(table.concat(values, ", "), filter))
   if not rows then return nil, errors.explain(failed) end
-  local schemas = {}
+  local schemas, texts = {}, {}
+  for i, row in ipairs(rows) do texts[i] = row[1] end
+  local fingerprint = table.concat(texts)
+  if fingerprint == previous then return false end
   for _, row in ipairs(rows) do
     local schema = json.decode(row[1])
-    schemas[schema.oid] = schema
+    schemas[schema.oid], schema.lsn = schema, math.tointeger(tonumber(row[2]))
   end
-  return schemas
+  return schemas, fingerprint
 end
 
 local function is_new(before, oid) return not (before.partitions[oid] and before.partitions[oid].file) end

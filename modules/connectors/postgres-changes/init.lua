@@ -62,7 +62,8 @@ end
 ---@field stored table<string, table> The position of each part that all destinations have stored.
 ---@field check connectors.changes.check?
 ---@field inspections table<integer, connectors.changes.inspection> By the table's OID.
----@field next_check_ms number
+---@field next_check_ms number The time of the next reading of the catalog, or 0 for an early one.
+---@field fingerprint string? Identifies the last reading, if it showed no change.
 ---@field is_unsaved boolean? `place` has changed since it was remembered.
 ---@field visible integer? The ID of a transaction that other sessions can see.
 
@@ -77,7 +78,8 @@ local function connect(handle)
     return nil, "the server is too old: reading changes requires PostgreSQL 14 or later", "ENOTSUP"
   end
   -- Marks need no standby. A query that a row security policy would filter must fail instead.
-  local done, failed = handle.control:ask "set synchronous_commit = local; set row_security = off"
+  -- The planner overestimates catalog queries, and compiling them would take much longer than running them.
+  local done, failed = handle.control:ask "set synchronous_commit = local; set row_security = off; set jit = off"
   if not done then return nil, trouble.explain(failed) end
   return true
 end

@@ -13,10 +13,12 @@ local PUBLISHED <const> = [[select c.oid from pg_publication p
   left join pg_class c on c.relnamespace = n.oid and c.relname = t.tablename
   where p.pubname = %s order by t.schemaname || '.' || t.tablename]]
 
+-- The view is expensive, so it is only read for a table that has a column list or a row filter.
 local LIMITS <const> = [[select array_to_json(t.attnames), t.rowfilter from pg_class c
   join pg_namespace n on n.oid = c.relnamespace
   join pg_publication_tables t on t.schemaname = n.nspname and t.tablename = c.relname
-  where t.pubname = %s and c.oid = %d]]
+  where t.pubname = %s and c.oid = %d
+    and exists (select from pg_publication_rel where prrelid = %d and (prattrs is not null or prqual is not null))]]
 
 local CHILDREN <const> = [[select c.oid from pg_inherits i join pg_class c on c.oid = i.inhrelid
   where i.inhparent = %d and not c.relispartition and c.relpersistence <> 't' order by c.oid]]
@@ -39,7 +41,7 @@ end
 -- Since PostgreSQL 15, a publication can omit columns and rows. The copy omits them too.
 local function narrow(session, publication, found)
   if session:version() < 150000 then return found end
-  local rows, failed = session:ask(LIMITS:format(session:text(publication), found.oid))
+  local rows, failed = session:ask(LIMITS:format(session:text(publication), found.oid, found.oid))
   if not rows then return nil, errors.explain(failed) end
   if not rows[1] then return found end
   local is_published, columns = {}, {}

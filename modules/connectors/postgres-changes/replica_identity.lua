@@ -6,13 +6,13 @@ local json <const> = require "mycorrizal.json"
 
 local M <const> = {}
 
--- Returns the table, and then all its partitions. The index is the one that identifies the rows.
+-- Returns each table, and then all its partitions. The index is the one that identifies the rows.
 local MEMBERS <const> = [[
-with recursive tree(oid) as (
-  select %d::oid union all
-  select i.inhrelid from tree join pg_inherits i on i.inhparent = tree.oid
+with recursive tree(root, oid) as (
+  select oid, oid from unnest('{%s}'::oid[]) oid union all
+  select tree.root, i.inhrelid from tree join pg_inherits i on i.inhparent = tree.oid
     join pg_class c on c.oid = i.inhrelid and c.relispartition)
-select json_strip_nulls(json_build_object('oid', c.oid::int8, 'name', n.nspname || '.' || c.relname,
+select tree.root, json_strip_nulls(json_build_object('oid', c.oid::int8, 'name', n.nspname || '.' || c.relname,
   'sql', format('%%I.%%I', n.nspname, c.relname), 'kind', c.relkind, 'identity', c.relreplident,
   'is_logged', c.relpersistence = 'p', 'is_deferrable', not i.indimmediate,
   'key', array(select attname from pg_attribute
@@ -22,7 +22,7 @@ select json_strip_nulls(json_build_object('oid', c.oid::int8, 'name', n.nspname 
 from tree join pg_class c on c.oid = tree.oid join pg_namespace n on n.oid = c.relnamespace
   left join pg_index i on i.indrelid = c.oid and i.indisvalid
     and case c.relreplident when 'i' then i.indisreplident else i.indisprimary end
-order by c.oid <> %d::oid, c.oid]]
+order by c.oid <> tree.root, c.oid]]
 
 local OTHER_INDEX <const> = "create a unique index on other NOT NULL columns and run: alter table %s replica identity "
   .. "using index INDEX_NAME"
@@ -84,11 +84,13 @@ local function find_problem(member, root, version, listed)
   return find_partition_problem(member, root)
 end
 
-local function read_members(session, oid)
-  local rows, failed = session:ask(MEMBERS:format(oid, oid))
+-- Returns a list for each table's OID.
+local function read_members(session, found)
+  local oids, members = {}, {}
+  for i, each in ipairs(found) do oids[i], members[each.oid] = each.oid, {} end
+  local rows, failed = session:ask(MEMBERS:format(table.concat(oids, ",")))
   if not rows then return nil, errors.explain(failed) end
-  local members = {}
-  for i, row in ipairs(rows) do members[i] = json.decode(row[1]) end
+  for _, row in ipairs(rows) do table.insert(members[tonumber(row[1])], (json.decode(row[2]))) end
   return members
 end
 
@@ -121,11 +123,11 @@ end
 ---@return string? message
 ---@return string? code
 function M.check(session, found)
-  local listed, keyless, warnings = {}, {}, {}
-  for _, each in ipairs(found) do listed[each.oid] = true end
+  local listed, message, code = read_members(session, found)
+  if not listed then return nil, message, code end
+  local keyless, warnings = {}, {}
   for _, each in ipairs(found) do
-    local members, message, code = read_members(session, each.oid)
-    if not members then return nil, message, code end
+    local members = listed[each.oid]
     for _, member in ipairs(members) do
       local is_intermediate = member.kind == "p" and member ~= members[1] and not listed[member.oid]
       if not is_intermediate then

@@ -283,9 +283,11 @@ function M.poll(handle)
   for i, name in ipairs(place.tables) do wanted[i] = place.schemas[name] end
   local since, message, code = ask_lsn(handle.control, "pg_current_wal_insert_lsn()")
   if not since then return nil, message, code end
-  local schemas
-  schemas, message, code = catalog.read(handle.control, place.publication, wanted)
-  if not schemas then return nil, message, code end
+  local previous = handle.next_check_ms > 0 and handle.fingerprint or nil -- An early check compares everything.
+  local schemas, fingerprint, failure = catalog.read(handle.control, place.publication, wanted, previous)
+  if schemas == nil then return nil, fingerprint, failure end
+  handle.next_check_ms = schemas and 0 or loop.now_ms() + M.interval_ms
+  if not schemas then return true end
   for i, name in ipairs(place.tables) do
     local now = schemas[wanted[i].oid]
     is_changed = is_changed or has_changed(handle, name, now, since)
@@ -301,6 +303,7 @@ function M.poll(handle)
   else
     M.resolve(handle, since)
   end
+  handle.fingerprint = not is_changed and fingerprint or nil
   handle.next_check_ms = loop.now_ms() + M.interval_ms
   return true
 end

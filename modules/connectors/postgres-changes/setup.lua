@@ -69,9 +69,10 @@ function M.prepare(handle)
   found, message, code = M.find_tables(handle, not context.start and slots.recall(context) or nil)
   if not found then return nil, message, code end
   handle.system, handle.tables, handle.given, handle.stored = system, found, {}, {}
-  handle.place, handle.at, code = slots.prepare(
+  local place, at, failure = slots.prepare(
     handle.control, handle.options, context, context.positions[M.PART], system, found)
-  if not handle.place then return nil, handle.at, code end
+  if not place then return nil, tostring(at), failure end
+  handle.place, handle.at = place, at
   handle.safe, handle.next_check_ms, handle.inspections = handle.at.offset, 0, {}
   for part, position in pairs(context.positions) do handle.given[part], handle.stored[part] = position, position end
   local stops = context.stops[M.PART] or {}

@@ -41,6 +41,10 @@ return function(kind, options, ask)
   local names <const> = { Ada = true, ada = true, ["A'\\"] = true }
   assert.same({ Ada = '{"id":1}', ada = false, ["A'\\"] = false }, by_name:find(names))
   by_name:close()
+  ask "alter table users add price decimal(5, 2) default 7"
+  local by_price <const> = assert(open("price", { "id" }))
+  assert.same({ ["7"] = '{"id":1}', ["8"] = false }, by_price:find { ["7"] = true, ["8"] = true })
+  by_price:close()
   local _, message <const> = open("nam", { "id" })
   assert.equal("the column 'nam' does not exist: did you mean 'name'?", message)
 end

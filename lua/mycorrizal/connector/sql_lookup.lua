@@ -2,6 +2,7 @@
 -- their rows may be more than should lie in memory at once. What the server refuses, or has cut off, is asked for in
 -- halves, down to single keys.
 
+local lookups <const> = require "mycorrizal.connector.lookup_cache"
 local rows <const> = require "mycorrizal.connector.sql_source"
 local task <const> = require "mycorrizal.task"
 
@@ -81,8 +82,13 @@ end
 
 local function take(self, batch, found)
   local lines <const> = batch:sample(1, batch:count())
-  for row, key in pairs(batch:column(self.key)) do
+  local keys <const> = batch:column(self.key)
+  for row, key in pairs(keys) do
     if key then found[key] = lines[row] end
+  end
+  -- A decimal column returns 7.00 for the key 7.
+  for row, number in pairs(lookups.shortest_numbers(batch, self.key, keys)) do
+    found[number] = found[number] or lines[row]
   end
   return true
 end

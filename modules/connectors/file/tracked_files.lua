@@ -18,7 +18,7 @@ local function find_open_max()
   if not descriptor then return FEW end
   local limits <const> = file.read(descriptor, 4096, 0) or ""
   file.close(descriptor)
-  return (tonumber(limits:match "Max open files +(%d+)") or 2 * FEW) // 2
+  return (tonumber(limits:match "Max open files +(%d+)") or (2 * FEW)) // 2
 end
 
 ---@class connectors.file.known

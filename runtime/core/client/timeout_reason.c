@@ -60,7 +60,7 @@ static int why_waiting(
                       : !core_is_up(op->core, set->primary)
                           ? "the shard's primary is unreachable"
                           : "the shard's primary is not ready yet";
-    snprintf(message, size, "shard %u of %s: %s (%u in sync)", op->hypha,
+    snprintf(message, size, "shard %u of %s: %s (in-sync replicas: %u)", op->hypha,
         septum ? septum->name : "?", why, set ? set->in_sync_count : 0u);
     return MYCO_EUNAVAILABLE;
 }

@@ -9,6 +9,7 @@ local INTRODUCTION <const> = [[
 This page lists the options of each built-in connector as a source, as a destination, and as a lookup for the `enrich`
 transform. [Connectors](../connectors.md) compares the connectors and their delivery guarantees.
 Write a duration with its unit, such as `"5s"`, and a size such as `"64MiB"`.
+A database lookup accepts the options of the source, but does not use those for polling: `by`, `every` and `margin`.
 ]]
 
 ---@return manual.page

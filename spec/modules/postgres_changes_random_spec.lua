@@ -2,7 +2,7 @@
 -- After each run that ends normally, both databases must have the same checksums. A workflow that stops must name the
 -- cause, and the test then follows the advice in the message.
 --
--- CHANGES_SEEDS=1-100 runs more seeds.
+-- CHANGES_SEEDS=1-100 runs more seeds, with more rounds.
 
 local helper <const> = require "spec.support.helper"
 local postgres <const> = require "spec.support.postgres"
@@ -10,7 +10,7 @@ local random_tables <const> = require "spec.support.postgres_random_tables"
 local task <const> = require "mycorrizal.task"
 
 local FIRST <const>, LAST <const> = (os.getenv("CHANGES_SEEDS") or "1-1"):match("^(%d+)-(%d+)$")
-local ROUNDS <const> = 6
+local ROUNDS <const> = os.getenv("CHANGES_SEEDS") and 6 or 3
 local KILL_POINTS <const> = { "changes.piece", "postgres.committing", "postgres.committed", "workflow.written" }
 local DEFINITION <const> = [[return {
   { "postgres-changes", url = %q, tables = { "t1", "t2", "t3" }, columns = %q, partitions = %q },

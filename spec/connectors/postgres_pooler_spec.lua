@@ -63,6 +63,14 @@ describe("postgres behind PgBouncer", function()
     end)
   end
 
+  it("leaves no state if postgres-changes is pointed at the pool", function()
+    local pool <close> = pgbouncer.start(server)
+    finally(function() server:drop_slots() end)
+    local before <const> = pool:ask(SESSION_STATE)
+    workflow.run(folder, ('{ "postgres-changes", url = %q, tables = { "t" } }, { "stdout" }'):format(pool.url))
+    assert.equal(before, pool:ask(SESSION_STATE))
+  end)
+
   it("does not let the query of a source write", function()
     local pool <close> = pgbouncer.start(server)
     server:ask "create sequence s"

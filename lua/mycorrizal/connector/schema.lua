@@ -303,6 +303,8 @@ function Fit:take(batch, ...)
   for _ = 1, CHANGES_MAX do
     local done, message, code = self:look()
     if not done and code == "ENOTFOUND" and self.options.create and not self.made then
+      -- Changes without any value are truncates, and a table that does not exist has no rows to remove.
+      if ... and self.options.key and not new_columns(self, batch, ...) then return {} end
       done, message, code = create(self, batch, ...)
       if done then done, message, code = self:look() end
     end

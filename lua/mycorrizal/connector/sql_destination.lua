@@ -176,6 +176,9 @@ local function each(self, method, batch, in_order)
     if not refused then return nil, message, code end
     table.move(refused, 1, #refused, #all + 1, all)
   end
+  for i = #fits, 1, -1 do
+    if method == "take" and not fits[i].target then table.remove(fits, i) end
+  end
   return fits, all, true
 end
 

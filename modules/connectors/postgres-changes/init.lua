@@ -79,7 +79,9 @@ local function connect(handle)
   end
   -- Marks need no standby. A query that a row security policy would filter must fail instead.
   -- The planner overestimates catalog queries, and compiling them would take much longer than running them.
-  local done, failed = handle.control:ask "set synchronous_commit = local; set row_security = off; set jit = off"
+  local done, failed = handle.control:set("synchronous_commit", "local")
+  if done then done, failed = handle.control:set("row_security", "off") end
+  if done then done, failed = handle.control:set("jit", "off") end
   if not done then return nil, trouble.explain(failed) end
   return true
 end

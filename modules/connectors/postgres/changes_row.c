@@ -143,6 +143,7 @@ static void show_old(struct changes *changes, struct rec_batch *batch,
         myco_buf_bytes(&json, "\":", 2);
         rec_write_json_value(&json, batch, &old[i]);
     }
+    if (!json.size) myco_buf_u8(&json, '{');
     myco_buf_u8(&json, '}');
     if (json.failed) batch->failed = true;
     myco_buf_free(&changes->scratch);
@@ -226,6 +227,14 @@ static bool is_in_piece(struct changes *changes, struct rec_batch *batch,
     return false;
 }
 
+/* In a table without a key, every column is marked as part of the key. */
+static bool is_all_key(const struct change_table *table)
+{
+    for (uint32_t i = 0; i < table->count; i++)
+        if (!table->columns[i].is_key) return false;
+    return true;
+}
+
 static void add_update(
     struct changes *changes, struct rec_batch *batch, struct change_table *table, bool moved)
 {
@@ -253,7 +262,7 @@ static void read_update(
     struct rec_cell *cells = changes->cells, *old = changes->old;
     for (uint32_t i = 0; i < table->count && has_old; i++)
         if (cells[i].type == REC_UNCHANGED && old[i].type == REC_STRING) cells[i] = old[i];
-    bool moved = has_old && is_moved(table, batch, old, cells);
+    bool moved = has_old && (is_all_key(table) || is_moved(table, batch, old, cells));
     uint32_t rows_before = batch->row_count;
     if (is_in_piece(changes, batch, table, moved ? old : cells) && !moved) return;
     bool may_be_missing = table->is_copying && batch->row_count == rows_before;

@@ -94,7 +94,7 @@ local function check_identity(session, group, rows)
   end
   if not differences[1] then return "" end
   return ("select ('%s' || r.%s)::int from %s t, %s and (%s) limit 1;"):format(
-    IDENTITY_CHANGED, NUMBER, group.part.target.sql, rows, table.concat(differences, " or "))
+    IDENTITY_CHANGED, NUMBER, group.part.target.own, rows, table.concat(differences, " or "))
 end
 
 local function matching_rows(target, from, to)
@@ -105,7 +105,7 @@ local finish <const> = {}
 
 function finish.truncate(_, group)
   local target = group.part.target
-  return (target.referenced and "delete from %s;" or "truncate %s;"):format(target.sql)
+  return (target.referenced and "delete from %s;" or "truncate %s;"):format(target.own)
 end
 
 -- Rows are compared as text, because some types have no equality, and others consider 1.0 and 1.00 equal.
@@ -117,18 +117,18 @@ local DELETE_BY_VALUE <const> = [[delete from %s where (tableoid, ctid) in (sele
 function finish.delete(session, group, from, to)
   local target = group.part.target
   if tables.deletes_by_value(group) then
-    return expecting(group, to - from + 1, DELETE_BY_VALUE:format(target.sql, target.sql,
+    return expecting(group, to - from + 1, DELETE_BY_VALUE:format(target.own, target.own,
       table.concat(names(session, group), ", "), target.waiting, NUMBER, from, to,
       table.concat(names(session, group, "t."), ", ")))
   end
-  return ("delete from %s t using %s;"):format(target.sql, matching_rows(target, from, to))
+  return ("delete from %s t using %s;"):format(target.own, matching_rows(target, from, to))
 end
 
 function finish.update(session, group, from, to)
   local target = group.part.target
   local rows <const> = matching_rows(target, from, to)
   return check_identity(session, group, rows) .. expecting(group, to - from + 1,
-    ("update %s t set %s from %s"):format(target.sql, changes(session, group, "r"), rows))
+    ("update %s t set %s from %s"):format(target.own, changes(session, group, "r"), rows))
 end
 
 function finish.move(session, group, from, to)
@@ -137,7 +137,7 @@ function finish.move(session, group, from, to)
     where %s and old.%s between %d and %d and (old.%s - %d) %% 2 = 0]]):format(
     target.waiting, target.waiting, NUMBER, NUMBER, same_key(target, "old"), NUMBER, from, to, NUMBER, from)
   return check_identity(session, group, rows) .. expecting(group, (to - from + 1) // 2,
-    ("update %s t set %s from %s"):format(target.sql, changes(session, group, "r", true), rows))
+    ("update %s t set %s from %s"):format(target.own, changes(session, group, "r", true), rows))
 end
 
 -- Of rows with the same key the last one; changes were looked through for that (connectors/sql/merge_changes.c).

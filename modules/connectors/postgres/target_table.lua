@@ -25,6 +25,7 @@ local M <const> = {}
 ---@field waiting string where rows wait for those with their key: a table that only this session sees
 ---@field id string
 ---@field parents string[] ids of tables that it refers to
+---@field own string The table in UPDATE, DELETE and TRUNCATE, without the tables that inherit from it.
 ---@field referenced boolean? other tables refer to it, so that the server does not truncate it
 
 -- What a type keeps; all others are text that the server reads.
@@ -63,7 +64,8 @@ local COLUMNS <const> = [[
 select a.attname, coalesce(b.typname, t.typname), coalesce(b.typcategory, t.typcategory),
   case t.typtype when 'd' then t.typtypmod else a.atttypmod end, a.attidentity, format_type(a.atttypid, a.atttypmod),
   a.attrelid, exists (select from pg_constraint where confrelid = a.attrelid and conrelid <> a.attrelid),
-  (select string_agg(confrelid::text, ' ') from pg_constraint where conrelid = a.attrelid and contype = 'f')
+  (select string_agg(confrelid::text, ' ') from pg_constraint where conrelid = a.attrelid and contype = 'f'),
+  (select relkind = 'r' from pg_class where oid = a.attrelid)
 from pg_attribute a join pg_type t on t.oid = a.atttypid
   left join pg_type b on t.typtype = 'd' and b.oid = t.typbasetype
 where a.attrelid = to_regclass(%s) and a.attnum > 0 and not a.attisdropped and a.attgenerated = '' order by a.attnum]]
@@ -100,6 +102,7 @@ function M.find(session, name, keys)
   if #rows == 0 then return missing(session, name) end
   local target = {
     table = name, sql = sql, columns = {}, keys = {}, waiting = "pg_temp.mycorrizal_rows_" .. rows[1][7],
+    own = rows[1][10] == "t" and "only " .. sql or sql,
     referenced = rows[1][8] == "t", id = rows[1][7], parents = {},
   }
   for id in (rows[1][9] or ""):gmatch("%d+") do table.insert(target.parents, id) end

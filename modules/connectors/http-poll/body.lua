@@ -18,6 +18,9 @@ local HTML_TAGS <const> = { ["!doctype"] = true, html = true, head = true, body 
 ---@field shape string? The kind of content, which the following pages must also have.
 ---@field header string? A hash of the first line of a CSV page.
 ---@field encoding string?
+---@field is_array boolean? The body is a JSON array.
+---@field is_object boolean? The body may be a single JSON object.
+---@field path string? The path of the list of records within that object.
 
 -- Returns the start of a body without a byte order mark, leading spaces and the zero bytes of UTF-16.
 local function head_of(body)
@@ -36,7 +39,7 @@ local function may_be_empty(self, media_type)
   if not self.at.next then return true end
   if options.records or self.at.shape == ARRAY or media_type:find "html" then return false end
   local format <const> = options.format or content_type.format(media_type)
-  return options.paging ~= nil or format ~= nil and format ~= "json"
+  return (options.paging or options.cursor) ~= nil or format ~= nil and format ~= "json"
 end
 
 -- An unchanged record is written as it was read. Replacing its fields removes the server's spaces between them.
@@ -156,6 +159,8 @@ function M.parse(self, response, batch)
   if not found.format then return page end
   local done
   done, message, code = fill(self, batch, found, body)
+  page.path = found.options.path
+  page.is_array, page.is_object = shape == ARRAY, shape == OBJECT and (page.path ~= nil or batch:count() == 1)
   return done and page, message, code
 end
 

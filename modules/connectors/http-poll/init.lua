@@ -12,6 +12,7 @@ local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
 local bodies <const> = require "connectors.http-poll.body"
 local core <const> = require "mycorrizal.core"
 local endpoints <const> = require "mycorrizal.connector.http_endpoint"
+local envelopes <const> = require "connectors.http-poll.envelope"
 local etags <const> = require "connectors.http-poll.etags"
 local form <const> = require "mycorrizal.connector.format_detection"
 local http_client <const> = require "mycorrizal.io.http_client"
@@ -20,13 +21,12 @@ local paging <const> = require "connectors.http-poll.paging"
 local redact <const> = require "mycorrizal.redact"
 local shifts <const> = require "connectors.http-poll.shifts"
 local task <const> = require "mycorrizal.task"
-local text <const> = require "mycorrizal.text"
 local watermark <const> = require "connectors.http-poll.watermark"
 
 local PART <const> = "answers"
 local VISITED_MAX <const> = 10000
 local SHIFT_RESTARTS_MAX <const> = 5
-local SHOWN_MAX <const> = 100 -- Bytes of a value in a message.
+local RESET_WAIT_MAX <const> = 3600 -- Seconds.
 local EXPIRED <const> = { [400] = true, [404] = true, [410] = true, [422] = true } -- Statuses for an expired cursor.
 
 local OPTIONS <const> = {
@@ -45,8 +45,13 @@ local OPTIONS <const> = {
   },
   page = {
     type = "string",
-    doc = "name of the query parameter that selects the next page; it carries the cursor (see `next`), or the page "
-      .. "number or offset (see `paging`)",
+    doc = "name of the query parameter that selects the next page; it carries the cursor (see `next` and "
+      .. "`cursor`), or the page number or offset (see `paging`)",
+  },
+  cursor = {
+    type = "string",
+    doc = "record field, such as id, whose value in the last record of a page is the cursor of the next page; the "
+      .. "cursor is sent in the query parameter that `page` names",
   },
   paging = {
     type = "string", choices = { "number", "offset" },
@@ -79,6 +84,8 @@ for name, option in pairs(endpoints.options) do OPTIONS[name] = option end
 ---@field ties string?
 ---@field high string? The highest value of `by` so far, during a poll.
 ---@field high_ties string?
+---@field undated string?
+---@field had_array boolean? The last page with content was a JSON array. See envelope.lua.
 ---@field pages string? See etags.lua.
 ---@field single connectors.http_poll.single?
 ---@field etag string? The first page's ETag, as earlier versions stored it.
@@ -99,7 +106,7 @@ for name, option in pairs(endpoints.options) do OPTIONS[name] = option end
 ---@field is_link_fresh boolean? The link to the next page has just arrived, so it has not expired.
 ---@field restarted_at integer? The page at which this poll was restarted.
 ---@field is_done boolean?
----@field has_order_warning boolean? The warning about the order of strings was logged.
+---@field warned table<string, true> The topics of the warnings that were logged.
 ---@field is_next_checked boolean? The field that `next` names was found, or the warning about it was logged.
 
 local function is_before(a, b)
@@ -117,12 +124,16 @@ local function open(options, context)
     return nil, "the option `paging` needs the name of a query parameter in the option `page`, and cannot be combined "
       .. "with the option `next`", "EINVAL"
   end
+  if options.cursor and (options.next or options.paging or not options.page) then
+    return nil, "the option `cursor` needs the name of a query parameter in the option `page`, and cannot be combined "
+      .. "with the options `next` and `paging`", "EINVAL"
+  end
   local endpoint <const>, message, code = endpoints.new(options, context)
   if not endpoint then return nil, message, code end
   local self <const> = {
     options = options, context = context, endpoint = endpoint, at = copy_of(context.positions[PART] or {}), due_ms = 0,
     batch = context.engine:batch(), stops = ahead.stops(context, PART, is_before), known = {}, visited = {},
-    spare = context.engine:batch(), shift_restarts = 0,
+    spare = context.engine:batch(), shift_restarts = 0, warned = {},
   }
   if self.at.next and not paging.within_origin(self, self.at.next) then -- The option `url` has changed.
     self.at.next, self.at.page = nil, nil
@@ -146,18 +157,45 @@ local function is_repeated(self, url, batch)
   return false
 end
 
+local function warn_once(self, topic, message)
+  if not self.warned[topic] then self.context.log("warn", message) end
+  self.warned[topic] = true
+end
+
+-- Delays the next request if the server asks for that, and returns the error code. GitHub reports its rate limits with
+-- status 403, and with either Retry-After or the time at which the limit is reset.
+local function back_off(self, response)
+  local status <const>, fields <const>, seconds = response.status, response.fields, http_client.retry_after(response)
+  if not seconds and (status == 403 or status == 429) and fields["x-ratelimit-remaining"] == "0" then
+    local reset <const> = tonumber(fields["x-ratelimit-reset"] or "") or 0
+    seconds = math.max(0, math.min(reset - loop.wall_ms() / 1000, RESET_WAIT_MAX))
+  end
+  self.due_ms = loop.now_ms() + (seconds or 0) * 1000
+  return (endpoints.is_transient(status) or seconds and (status == 403 or status < 300)) and "EBUSY" or "EDENIED"
+end
+
 local function read_page(self, url, response, batch)
   local shown <const> = redact.text(url)
   local body, message, code = bodies.parse(self, response, batch)
   if not body then return nil, ("%s: %s"):format(shown, message), code, true end
+  local envelope <const> = envelopes.read(self, response, body) or { has_only_error = false }
+  local following, problem = paging.next_url(self, url, response, body, envelope.has_more)
   local count <const> = batch:count() + #batch:failures()
-  local following
-  following, message = paging.next_url(self, url, response, count, body.encoding)
-  if message then return nil, ("%s: %s"):format(shown, message), "EINVAL" end
   if following == url and count == 0 then following = nil end -- Some APIs repeat the last cursor at the end.
+  local failure <const>, is_certain <const> = envelopes.find_error(self, response, body, envelope, following)
+  if failure and is_certain then
+    local blames_cursor <const> = response.body:lower():find "cursor" or response.body:lower():find "page.?token"
+    return nil, ("%s: %s"):format(shown, failure), back_off(self, response), blames_cursor ~= nil
+  end
+  if failure then warn_once(self, "error", ("%s: %s"):format(shown, failure)) end
+  if not following and not problem then
+    local unread <const>, is_error <const> = envelopes.find_unread(self, envelope)
+    if is_error then problem = unread elseif unread then warn_once(self, "pages", ("%s: %s"):format(shown, unread)) end
+  end
+  if problem then return nil, ("%s: %s"):format(shown, problem), "EINVAL" end
   return {
     batch = batch, following = following, response = response, shape = body.shape, header = body.header,
-    seen = shifts.fingerprint(self.options, batch, following),
+    seen = shifts.fingerprint(self.options, batch, following), is_array = body.is_array,
   }
 end
 
@@ -176,9 +214,8 @@ local function fetch(self, url, batch, known)
   batch:turn()
   if status == 204 then return { batch = batch } end
   if status == 304 and etag then return { batch = batch, following = known.following, seen = known.seen } end
-  self.due_ms = loop.now_ms() + (http_client.retry_after(response) or 0) * 1000
   return nil, ("%s returned status %s"):format(redact.text(url), message or status),
-    endpoints.is_transient(status) and "EBUSY" or "EDENIED", EXPIRED[status]
+    back_off(self, response), EXPIRED[status]
 end
 
 local function return_to_first_page(self)
@@ -248,23 +285,6 @@ local function next_page(self)
   return checked, message, code, may_be_expired
 end
 
--- Logs a warning or returns an error message if the order of two `by` values is not certain.
-local function report_doubts(self, doubts)
-  local pair <const> = doubts.date or not self.has_order_warning and doubts.string
-  if not pair then return nil end
-  local first <const> = text.printable(pair[1]:sub(1, SHOWN_MAX))
-  local second <const> = text.printable(pair[2]:sub(1, SHOWN_MAX))
-  if doubts.date then
-    return ('cannot tell which of the dates %s and %s in the field %s is later: set dates = "dmy" if the day comes '
-      .. 'first, or dates = "mdy" if the month comes first'):format(first, second, self.options.by)
-  end
-  self.has_order_warning = true
-  self.context.log("warn", ("the values of the field %s are compared as strings, so '%s' counts as older than '%s'. If "
-    .. "that order is wrong, new records are skipped: set `by` to a field that holds a number or an RFC 3339 time")
-    :format(self.options.by, first, second))
-  return nil
-end
-
 -- Drops the page's records that were already delivered. Returns the position after the page, or nil and a message.
 local function position_after(self, url, page, limit)
   local at <const>, to <const> = self.at, copy_of(self.at)
@@ -275,8 +295,8 @@ local function position_after(self, url, page, limit)
     if not limit then to.single = etags.remember(self, url, page.response, page.following, page.seen) end
   end
   local doubts <const> = {}
-  to.high, to.high_ties = watermark.keep_new(page.batch, self.options, at, limit, doubts)
-  local problem <const> = report_doubts(self, doubts)
+  to.high, to.high_ties, to.undated = watermark.keep_new(page.batch, self.options, at, limit, doubts)
+  local problem <const> = watermark.report(self.options.by, doubts, function(...) warn_once(self, ...) end)
   if problem then return nil, problem end
   if to.high_ties == watermark.ALL_TIES and (at.high_ties or at.ties) ~= watermark.ALL_TIES then
     self.context.log("warn", ("more than %d records have the same value in the field %s, so later records with that "
@@ -285,6 +305,7 @@ local function position_after(self, url, page, limit)
   to.next, to.page = page.following, page.following and (at.page or not at.next and 1) and (at.page or 1) + 1 or nil
   to.seen = page.following and page.seen
   to.previous = to.seen and paging.within_origin(self, url)
+  if page.shape then to.had_array = page.is_array or nil end
   if page.shape or not page.following then
     to.shape, to.header = page.following and page.shape, page.following and page.header
   end
@@ -315,6 +336,7 @@ local function advance(self, page, to)
     self.restarted_at, self.shift_restarts, self.visited = nil, 0, {}
   end
   local has_changed <const> = to.next or at.next or to.ties ~= at.ties or to.pages ~= at.pages or to.single ~= at.single
+    or to.had_array ~= at.had_array
   if has_changed or page.batch:count() > 0 or page.batch:failures()[1] then self.at = to end
   return self.at == to
 end

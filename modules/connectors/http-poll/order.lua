@@ -8,6 +8,8 @@ local M <const> = {}
 local MONTHS <const> = "JanFebMarAprMayJunJulAugSepOctNovDec"
 local MONTH_NAMES <const> =
   " january february march april may june july august september october november december"
+local DAY_MS <const> = 86400 * 1000
+local YEAR_9000_MS <const> = 221845392000 * 1000
 local RANDOM_UUID <const> = "^%x+%-%x%x%x%x%-4%x%x%x%-%x%x%x%x%-%x+$"
 
 ---@class connectors.http_poll.key
@@ -83,6 +85,26 @@ function M.key(value, dates, is_json_number)
     if not key.time then key.dmy, key.mdy = read_date(value, dates) end
   end
   return key
+end
+
+--- Returns whether a value is a date such as 9999-12-31, which databases use for "never" or "unknown".
+---@param key connectors.http_poll.key?
+---@return boolean
+function M.is_placeholder(key)
+  if not key or key.number then return false end
+  return (key.time and key.time >= YEAR_9000_MS or key.text:find "^9999%-12%-31"
+    or key.text:find "^%d%d?[/.-]%d%d?[/.-]9999%f[%D]" or false) ~= false
+end
+
+--- Returns whether a value is a date or time that is more than a day ahead. The margin allows for time zones.
+---@param key connectors.http_poll.key
+---@param now_ms number
+---@return boolean
+function M.is_future(key, now_ms)
+  if key.time then return key.time > now_ms + DAY_MS end
+  if not key.dmy and not key.mdy then return M.is_placeholder(key) end
+  local tomorrow <const> = os.date("!%Y%m%d", math.floor((now_ms + DAY_MS) / 1000))
+  return (key.dmy or key.mdy):sub(1, 8) > tomorrow and (key.mdy or key.dmy):sub(1, 8) > tomorrow
 end
 
 local function order(a, b) return a == b and 0 or a < b and -1 or 1 end

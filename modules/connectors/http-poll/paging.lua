@@ -141,16 +141,32 @@ function M.within_origin(self, url, link)
   return (resolved:gsub("^(%a+://)[^/?]*@", "%1"))
 end
 
+-- Returns the URL of the page that starts after the last record of this page.
+local function after_last_record(self, url, batch)
+  local values <const>, last = batch:column(self.options.cursor), 0
+  for row in pairs(values) do last = math.max(last, row) end
+  local cursor <const> = values[last]
+  if not cursor or cursor == "" then
+    return nil, ("the last record of the page has no value in the field %s: set `cursor` to a field that every record "
+      .. "has"):format(self.options.cursor)
+  end
+  return M.within_origin(self, M.with_parameter(url, self.options.page, cursor))
+end
+
 --- Returns the URL of the next page, nothing after the last page, or nil and a message.
 ---@param self connectors.http_poll
 ---@param url string The URL that was requested.
 ---@param response myco.io.http_client.response
----@param count integer The number of records on the page, including failed records.
----@param encoding string? The encoding of the body.
+---@param body connectors.http_poll.body
+---@param has_more boolean? The value of a field such as has_more.
 ---@return string? url
 ---@return string? message
-function M.next_url(self, url, response, count, encoding)
-  local options <const> = self.options
+function M.next_url(self, url, response, body, has_more)
+  local options <const>, count <const> = self.options, body.batch:count() + #body.batch:failures()
+  if options.cursor then
+    if count == 0 or has_more == false then return nil end
+    return after_last_record(self, url, body.batch)
+  end
   if options.paging then
     if count == 0 then return nil end
     local number <const> = number_in(url, options.page) or FIRST[options.paging]
@@ -159,7 +175,7 @@ function M.next_url(self, url, response, count, encoding)
   end
   local link, message
   if options.next then
-    link, message = next_in_body(self, response.body, encoding)
+    link, message = next_in_body(self, response.body, body.encoding)
     if link and options.page then return M.within_origin(self, M.with_parameter(url, options.page, link)) end
   else
     link = M.next_link(response.fields.link or "")

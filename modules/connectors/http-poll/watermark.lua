@@ -2,13 +2,19 @@
 --
 -- A mark is the highest value so far, together with the hashes of the delivered records that have this value (`ties`).
 -- A record with the same value and another hash is new. Positions of earlier versions have no hashes.
+--
+-- A date such as 9999-12-31 never becomes the mark, because all later records would be skipped. The position holds the
+-- hashes of the delivered records that have such a date (`undated`).
 
 local core <const> = require "mycorrizal.core"
+local loop <const> = require "mycorrizal.io.loop"
 local order <const> = require "connectors.http-poll.order"
+local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
 local HASH_SIZE <const> = 12
+local SHOWN_MAX <const> = 100 -- Bytes of a value in a message.
 
 M.TIES_MAX = 1000
 M.ALL_TIES = "*" -- There were too many hashes to store, so every record with the value counts as delivered.
@@ -23,7 +29,12 @@ local function open_mark(value, ties, dates)
   return mark
 end
 
----@alias connectors.http_poll.doubts table<"date"|"string", string[]> Two values for each doubt. See order.lua.
+---@class connectors.http_poll.doubts
+---@field date string[]? Two values whose order is not certain. See order.lua.
+---@field string string[]? Likewise.
+---@field is_missing boolean? A record has no value.
+---@field placeholder string? A date such as 9999-12-31.
+---@field future string? The mark, if it is in the future.
 
 -- A wrong order of strings loses a record only if it puts the record before the mark.
 local function compare(key, mark, doubts)
@@ -49,6 +60,20 @@ local function hasher(batch, options)
   return function(row) return core.hash(values[row] or batch:sample(row, 1)[row]):sub(1, HASH_SIZE) end
 end
 
+-- Drops the rows with a placeholder date that were already delivered, and returns the new field `undated`.
+local function keep_undated(batch, rows, hash_of, at, limit)
+  local done <const>, most <const> = open_mark(nil, at.undated), limit and open_mark(nil, limit.undated)
+  for _, row in ipairs(rows) do
+    local hash <const> = hash_of(row)
+    if done.has[hash] or most and not most.has[hash] and #most.hashes < M.TIES_MAX then
+      batch:drop(row)
+    elseif #done.hashes < M.TIES_MAX then
+      done.hashes[#done.hashes + 1] = hash
+    end
+  end
+  return done.hashes[1] and table.concat(done.hashes)
+end
+
 --- Drops the records that were delivered before the current poll, and returns the new pending mark.
 ---@param batch myco.record.batch
 ---@param options table
@@ -57,14 +82,19 @@ end
 ---@param doubts connectors.http_poll.doubts Receives the values whose order is not certain.
 ---@return string? high
 ---@return string? high_ties
+---@return string? undated
 function M.keep_new(batch, options, at, limit, doubts)
   if not options.by then return nil end
   local dates <const>, as_json <const> = options.dates, batch:column(options.by, true)
   local done <const>, most <const> = open_mark(at.value, at.ties, dates), limit and pending_mark(limit, dates)
   local high, tied_rows = pending_mark(at, dates), {}
-  local hash_of <const>, dropped <const> = hasher(batch, options), {}
+  local hash_of <const>, dropped <const>, undated_rows <const> = hasher(batch, options), {}, {}
   for row, value in pairs(batch:column(options.by)) do
-    local key <const> = order.key(value, dates, value == as_json[row])
+    local key = order.key(value, dates, value == as_json[row])
+    if not key then doubts.is_missing = true end
+    if order.is_placeholder(key) and not order.is_placeholder(high.key) then
+      undated_rows[#undated_rows + 1], doubts.placeholder, key = row, value, nil
+    end
     local is_beyond <const> = key and most and most.key and not is_covered(most, key, hash_of, row, doubts)
     if is_beyond or key and is_covered(done, key, hash_of, row, doubts) then dropped[#dropped + 1] = row end
     local relation <const> = key and not is_beyond and compare(key, high, doubts) or -1
@@ -78,11 +108,46 @@ function M.keep_new(batch, options, at, limit, doubts)
     high.has_all = #high.hashes > M.TIES_MAX
   end
   for _, row in ipairs(dropped) do batch:drop(row) end
+  local undated <const> = keep_undated(batch, undated_rows, hash_of, at, limit)
+  if high.key and order.is_future(high.key, loop.wall_ms()) then doubts.future = high.key.text end
   -- The hashes for an old mark are collected only by a poll that began at its first page.
   if not high.key or high.is_old and (not tied_rows[1] or at.next and not at.page) then
-    return high.key and high.key.text
+    return high.key and high.key.text, nil, undated
   end
-  return high.key.text, high.has_all and M.ALL_TIES or table.concat(high.hashes)
+  return high.key.text, high.has_all and M.ALL_TIES or table.concat(high.hashes), undated
+end
+
+local function shown(value) return text.printable(value:sub(1, SHOWN_MAX)) end
+
+--- Reports the doubts of keep_new(). Returns an error message if the poll cannot continue.
+---@param by string
+---@param doubts connectors.http_poll.doubts
+---@param warn fun(topic: string, message: string)
+---@return string?
+function M.report(by, doubts, warn)
+  if doubts.date then
+    return ('cannot tell which of the dates %s and %s in the field %s is later: set dates = "dmy" if the day comes '
+      .. 'first, or dates = "mdy" if the month comes first'):format(shown(doubts.date[1]), shown(doubts.date[2]), by)
+  end
+  if doubts.string then
+    warn("order", ("the values of the field %s are compared as strings, so '%s' counts as older than '%s'. If that "
+      .. "order is wrong, new records are skipped: set `by` to a field that holds a number or an RFC 3339 time")
+      :format(by, shown(doubts.string[1]), shown(doubts.string[2])))
+  end
+  if doubts.is_missing then
+    warn("missing", ("records that have no value in the field %s are delivered again by every poll: check the spelling "
+      .. "of the option `by`, and set it to a field that every record has"):format(by))
+  end
+  if doubts.placeholder then
+    warn("placeholder", ("a record has the date %s in the field %s. The record is delivered, but its date does not "
+      .. "count as the highest value, so that later records are not skipped"):format(shown(doubts.placeholder), by))
+  end
+  if doubts.future then
+    warn("future", ("the highest value of the field %s is %s, which is in the future, so new records with an earlier "
+      .. "time are skipped. If that time is wrong, correct the record and run the workflow with `--from start`")
+      :format(by, shown(doubts.future)))
+  end
+  return nil
 end
 
 return M

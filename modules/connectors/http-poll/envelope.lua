@@ -1,0 +1,173 @@
+-- Reads the fields around the records of a JSON page for http-poll. They can show that a response with status 200 is an
+-- error, or that more pages follow. Records can have the same field names, so weak evidence gives only a warning.
+
+local base64 <const> = require "mycorrizal.base64"
+local http_client <const> = require "mycorrizal.io.http_client"
+
+local M <const> = {}
+
+local function set_of(words)
+  local set <const> = {}
+  for word in words:gmatch "%S+" do set[word] = true end
+  return set
+end
+
+-- These names are in lower case and without punctuation.
+local CONTAINERS <const> = set_of "meta metadata responsemetadata links paging pagination pageinfo"
+local FLAGS <const> = set_of "hasmore hasnext hasnextpage hasmorepages hasmoreresults"
+local LINKS <const> = set_of [[next nextcursor nexthref nextlink nextpage nextpagetoken nextpageurl nextpageuri
+  nexttoken nexturi nexturl nextrecordsurl odatanextlink]]
+local ERROR_FIELDS <const> = set_of [[error errors errorcode errordescription errormessage message code detail ok
+  status success]]
+
+local NO_VALUE <const> = set_of 'null false 0 "" "0" [] {}'
+local NO_ERROR <const> = set_of '"none" "ok" "success" "false" 200'
+local FAILED <const> = set_of '"error" "fail" "failed" "failure"'
+local LISTED <const> = set_of "data items pages records results"
+
+---@class connectors.http_poll.envelope
+---@field failure string? The name of the field that reports an error.
+---@field has_only_error boolean All fields have names that are usual in an error.
+---@field means_no_records boolean? The object is empty, or has a message such as "No more records".
+---@field flag string? The path of a field such as has_more.
+---@field has_more boolean? The value of that field.
+---@field link string? The path of a field that seems to identify the next page.
+
+local function plain(name) return (name:lower():gsub("%A", "")) end
+
+local function value_of(batch, field) return batch:column(field, true)[1] or "null" end
+
+local function has_value(as_json) return not NO_VALUE[as_json:gsub("%s", "")] end
+
+local function is_failure(batch, name)
+  local kind <const> = plain(name)
+  if not ERROR_FIELDS[kind] then return false end
+  local value <const> = value_of(batch, name):lower()
+  if kind == "ok" or kind == "success" then return value == "false" end
+  if kind == "status" then return FAILED[value] end
+  if kind ~= "error" and kind ~= "errors" or not has_value(value) or NO_ERROR[value] then return false end
+  if kind == "errors" and tonumber(value) then return false end -- This is a count.
+  local code <const> = value:find "^{" and value_of(batch, name .. ".code")
+  return code ~= "0" and code ~= "200"
+end
+
+-- Some APIs report the end of a list as an error, with a message such as "No more records".
+local function reports_end(batch)
+  for _, field in ipairs { "error", "message", "error.message" } do
+    local message <const> = value_of(batch, field):lower():gsub("_", " ")
+    if LISTED[message:match '^"no more (%a+)%.?"$' or message:match '^"no (%a+) found%.?"$'] then return true end
+  end
+  return false
+end
+
+local function with_object(engine, source, encoding, use)
+  local batch <const> = engine:batch()
+  local _ <close> = setmetatable({}, { __close = function() batch:shrink() end })
+  batch:encoding(encoding or "utf-8")
+  local done <const> = batch:fill(source) and assert(engine:parser("json", {})):parse(batch, true)
+  if done and batch:count() == 1 and not batch:failures()[1] then return use(batch) end
+  return nil
+end
+
+local function find_paging(engine, batch, envelope, parent, has_list)
+  for _, name in ipairs(batch:names()) do
+    local kind <const> = plain(name)
+    local value <const> = (FLAGS[kind] or LINKS[kind] or CONTAINERS[kind]) and value_of(batch, name) or "null"
+    if FLAGS[kind] and (value == "true" or value == "false") then
+      envelope.flag, envelope.has_more = parent .. name, value == "true"
+    elseif LINKS[kind] and has_value(value) and (has_list or value:find '^"https?:' or value:find '^"\\?[/?]') then
+      envelope.link = envelope.link or parent .. name
+    elseif CONTAINERS[kind] and parent == "" and value:find "^{" then
+      with_object(engine, value, nil, function(inner) find_paging(engine, inner, envelope, name .. ".", has_list) end)
+    end
+  end
+end
+
+--- Returns what a response reports about itself, or nil if the response is not one JSON object.
+---@param self connectors.http_poll
+---@param response myco.io.http_client.response
+---@param body connectors.http_poll.body
+---@return connectors.http_poll.envelope?
+function M.read(self, response, body)
+  if not body.is_object then return nil end
+  local engine <const>, list <const> = self.context.engine, (self.options.records or ""):match "^[^.]*"
+  return with_object(engine, response.body, body.encoding, function(batch)
+    local envelope <const> = { has_only_error = true }
+    for _, name in ipairs(batch:names()) do
+      if name ~= list and is_failure(batch, name) then envelope.failure = envelope.failure or name end
+      if not ERROR_FIELDS[plain(name)] then envelope.has_only_error = false end
+    end
+    envelope.means_no_records = not batch:names()[1] or reports_end(batch)
+    if envelope.means_no_records then envelope.failure = nil end
+    find_paging(engine, batch, envelope, "", body.path ~= nil)
+    return envelope
+  end)
+end
+
+-- Returns the start of the body for a message. The body can repeat an OAuth 2 token, which is not known here.
+local function excerpt(options, response)
+  if options.token_url then return "" end
+  local secrets <const> = {}
+  secrets[#secrets + 1] = options.token
+  secrets[#secrets + 1] = options.password
+  secrets[#secrets + 1] = options.user and base64.encode(options.user .. ":" .. (options.password or ""))
+  local headers <const> = {}
+  for name, value in pairs(options.headers) do headers[name] = tostring(value) end
+  return (" (status %s)"):format(http_client.describe(response, { url = options.url, headers = headers }, secrets))
+end
+
+-- Judges an object that would be delivered as a record. Returns the evidence of an error, and whether it is strong.
+local function judge_record(self, body, envelope)
+  local by <const>, at <const> = self.options.by, self.at
+  if by and select(2, next(body.batch:column(by))) then return nil, false end
+  if at.had_array then
+    return "is a JSON object, but earlier polls returned a JSON array",
+      envelope.failure ~= nil or by ~= nil and not envelope.means_no_records
+  end
+  if not envelope.failure or not by and not envelope.has_only_error then return nil, false end
+  return "reports an error in the field " .. envelope.failure, by ~= nil or at.next ~= nil
+end
+
+--- Checks whether a response with a successful status is an error.
+---@param self connectors.http_poll
+---@param response myco.io.http_client.response
+---@param body connectors.http_poll.body
+---@param envelope connectors.http_poll.envelope
+---@param following string? The URL of the next page.
+---@return string? message
+---@return boolean? is_certain If this is false, the message is a warning.
+function M.find_error(self, response, body, envelope, following)
+  if not body.is_object then return nil end
+  local evidence, is_certain
+  -- Without the option `records`, a list within an error can be mistaken for the records.
+  if not body.path or not self.options.records and (self.at.had_array or body.path == envelope.failure) then
+    evidence, is_certain = judge_record(self, body, envelope)
+  elseif envelope.failure then
+    evidence = "reports an error in the field " .. envelope.failure
+    is_certain = body.batch:count() == 0 or not following and (self.at.next or self.options.next) ~= nil
+  end
+  if not evidence then return nil end
+  return ("the response %s%s%s"):format(evidence, excerpt(self.options, response),
+    is_certain and "" or "; its records are delivered, but check that the request is correct"), is_certain
+end
+
+--- Checks whether a page after which the poll would end announces more pages.
+---@param self connectors.http_poll
+---@param envelope connectors.http_poll.envelope
+---@return string? message
+---@return boolean? is_certain If this is false, the message is a warning.
+function M.find_unread(self, envelope)
+  local options <const> = self.options
+  if options.next or options.paging or options.cursor or self.at.next then
+    if not envelope.has_more then return nil end
+    return ("the field %s announces more pages, but the response does not lead to a next page: check the options "
+      .. "`next`, `cursor` and `paging`"):format(envelope.flag),
+      options.cursor ~= nil or options.next ~= nil and self.at.next ~= nil
+  end
+  if envelope.has_more == false or not (envelope.has_more or envelope.link) then return nil end
+  return ("only the first page is read, although the field %s announces more pages: set the option `next`, `cursor` or "
+    .. "`paging`%s"):format(envelope.link or envelope.flag,
+    options.by and ". Then run the workflow once with `--from start` to read the older records" or ""), false
+end
+
+return M

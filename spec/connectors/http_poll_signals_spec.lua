@@ -1,0 +1,167 @@
+-- http-poll with responses that announce more pages, report errors or rate limits, or have unusable `by` values.
+
+package.path = package.path:find("./modules/?.lua", 1, true) and package.path
+  or "./modules/?.lua;./modules/?/init.lua;" .. package.path
+
+local http <const> = require "mycorrizal.http"
+local json <const> = require "mycorrizal.json"
+local loop <const> = require "mycorrizal.io.loop"
+local record <const> = require "mycorrizal.record"
+local source <const> = require "connectors.http-poll"
+
+describe("http-poll", function()
+  local server, respond, position, due_ms
+
+  setup(function()
+    server = assert(http.serve { listen = "127.0.0.1:0" })
+    server:route("GET", "/", function(request)
+      local response <const> = type(respond) == "function" and respond(request.query) or respond
+      if type(response) == "table" then return response end
+      return { headers = { ["Content-Type"] = "application/json" }, body = response }
+    end)
+  end)
+  teardown(function() server:close() end)
+  before_each(function() position = nil end)
+
+  -- Runs one poll from the stored position. Returns the IDs ("?" for none), and the warnings and the error.
+  local function poll(options)
+    options.url, options.headers, options.every = ("http://%s/"):format(server.address), {}, 1
+    local found, reported = "", ""
+    local handle <const> = assert(source.open(options, {
+      positions = { answers = position }, engine = record.engine(), once = true,
+      log = function(level, message) reported = ("%s%s: %s\n"):format(reported, level, message) end,
+    }))
+    local batch, message, to = source.read(handle)
+    while batch do
+      for line in batch:json():gmatch "[^\n]+" do found = found .. (json.decode(line).id or "?") end
+      position = json.decode(json.encode(to))
+      batch, message, to = source.read(handle)
+    end
+    due_ms = handle.due_ms
+    source.close(handle)
+    return found, message and ("%s%s: %s"):format(reported, to, message) or reported
+  end
+
+  local function expect(options, ids, pattern)
+    local found <const>, reported <const> = poll(options)
+    assert.matches(pattern or "^$", reported)
+    assert.equal(ids, found)
+  end
+
+  it("warns if it reads only the first of several pages", function()
+    for fields, name in pairs {
+      ['"has_more":true'] = "has_more", ['"next":"http://a/?p=2"'] = "next", ['"nextPageToken":"a"'] = "nextPageToken",
+      ['"meta":{"next_cursor":"a"}'] = "meta.next_cursor", ['"@odata.nextLink":"/2"'] = "@odata.nextLink",
+      ['"has_more":false,"next_cursor":"a"'] = false, ['"next":null'] = false, ['"next_payment":"soon"'] = false,
+    } do
+      respond = ('{"d":[{"id":1,"next":"/a","has_more":true}],%s}'):format(fields)
+      expect({ records = "d" }, "1", name and "^warn: .*only the first page.* field " .. name .. " ")
+    end
+  end)
+
+  it("stops if a later page announces more pages without a cursor", function()
+    respond = function(query) return query.c and '{"d":[{"id":2}],"has_more":true}' or '{"d":[{"id":1}],"c":"a"}' end
+    expect({ records = "d", next = "c", page = "c" }, "1", "^EINVAL: .*has_more")
+  end)
+
+  it("takes the cursor from the last record", function()
+    local pages = { [""] = '{"d":[{"id":4},{"id":"3&"}]}', ["3&"] = '{"d":[{"id":2}]}', ["2"] = '{"d":[]}' }
+    respond = function(query) return pages[query.after or ""] end
+    expect({ records = "d", cursor = "id", page = "after" }, "43&2")
+    pages = { [""] = '{"d":[{"id":4}],"has_more":true}', ["4"] = '{"d":[{"id":3}],"has_more":false}' }
+    expect({ records = "d", cursor = "id", page = "after" }, "43")
+    expect({ records = "d", cursor = "ID", page = "after" }, "", "^EINVAL: .*no value in the field ID")
+    expect({ records = "d", cursor = "id", page = "wrong" }, "44", "repeats an earlier page")
+    assert.matches("needs the name of a query parameter", select(2, source.open({ cursor = "id" }, {})))
+  end)
+
+  it("does not deliver an error as a record", function()
+    for _, by in ipairs { "id", false } do
+      local options <const> = { by = by or nil, token = "s3cret-value" }
+      position, respond = nil, '[{"id":1}]'
+      expect(options, "1")
+      for _, body in ipairs { '{"error":"bad s3cret-value"}', '{"errors":[{"message":"bad"},{"message":"x"}]}' } do
+        respond = body
+        expect(options, "", "^EDENIED: .*earlier polls returned a JSON array.*bad")
+        assert.not_matches("s3cret", (select(2, poll(options))))
+      end
+      respond = '{"id":2}'
+      expect(options, "2", not by and "^warn: ")
+    end
+    position, respond = nil, '{"error":"invalid token"}'
+    expect({ by = "id" }, "", "^EDENIED: .*invalid token")
+    expect({}, "?", "^warn: .*invalid token")
+  end)
+
+  it("does not take an error for the last page", function()
+    for _, failure in ipairs {
+      '"ok":false,"d":[]', '"success":false,"d":[]', '"status":"error","d":[]', '"errors":[{"a":1}],"d":[]',
+      '"error":"timeout","d":[{"id":1}]',
+    } do
+      local options <const>, second = { records = "d", next = "c", page = "c", by = "id" }, "{" .. failure .. "}"
+      position, respond = nil, function(query) return query.c and second or '{"d":[{"id":2}],"c":"a"}' end
+      expect(options, "2", "^EDENIED: .*reports an error")
+      second = '{"d":[{"id":1}]}'
+      expect(options, "1")
+    end
+  end)
+
+  it("accepts data that resembles an error", function()
+    for _, fields in ipairs {
+      '"error":null', '"error":[ ]', '"errors":3', '"error":{"code":0}', '"ok":true,"error":""',
+      '"success":false,"message":"No more records"',
+    } do
+      respond = ('{"d":[],%s}'):format(fields)
+      expect({ records = "d" }, "")
+    end
+    respond = '{"errors":[{"id":1}]}'
+    expect({ records = "errors" }, "1")
+    respond = '{"ok":false,"checks":[{"id":1}]}'
+    expect({ records = "checks" }, "1", "^warn: ")
+    respond = '{"id":1,"ok":false,"error":"disk full"}'
+    expect({}, "1")
+    expect({ by = "id" }, "1")
+    position, respond = { offset = 1, had_array = true }, '{"message":"No records found"}'
+    expect({ by = "id" }, "?", "^warn: [^\n]*\nwarn: [^\n]*\n$")
+  end)
+
+  it("warns about records without a `by` value", function()
+    respond = '[{"id":1,"t":1},{"id":2,"t":null}]'
+    expect({ by = "T" }, "12", "^warn: [^\n]*no value in the field T [^\n]*\n$")
+    expect({ by = "t" }, "12", "^warn: [^\n]*no value in the field t [^\n]*\n$")
+  end)
+
+  it("delivers the records that follow a placeholder date", function()
+    for _, never in ipairs { "9999-12-31T00:00:00Z", "9999-12-31", "9999-12-31T23:59:59.9999999", "12/31/9999" } do
+      local list <const> = ('[{"id":1,"t":"2020-01-01T00:00:00Z"},{"id":2,"t":"%s"}'):format(never)
+      position, respond = nil, list .. "]"
+      expect({ by = "t" }, "12", "^warn: .*9999")
+      respond = list .. ',{"id":3,"t":"2020-01-02T00:00:00Z"}]'
+      expect({ by = "t" }, "3", "^warn: .*9999")
+      expect({ by = "t" }, "", "^warn: .*9999")
+    end
+  end)
+
+  it("warns if the highest value is in the future", function()
+    for _, time in ipairs { "2206-01-01T00:00:00Z", "31/12/2206" } do
+      position, respond = nil, ('[{"id":1,"t":"%s"}]'):format(time)
+      expect({ by = "t" }, "1", "^warn: .*2206.*in the future")
+    end
+    position, respond = { offset = 1, value = "9999-12-31T00:00:00Z" }, '[{"id":1,"t":"9999-12-31T00:00:00Z"}]'
+    expect({ by = "t" }, "", "^warn: .*9999.*in the future")
+  end)
+
+  it("waits and retries after a 403 that reports a rate limit", function()
+    local reset <const> = tostring(os.time() + 900)
+    for _, headers in ipairs {
+      { ["Retry-After"] = "900" }, { ["X-RateLimit-Remaining"] = "0", ["X-RateLimit-Reset"] = reset },
+    } do
+      local began_ms <const> = loop.now_ms()
+      respond = { status = 403, headers = headers }
+      expect({}, "", "^EBUSY: ")
+      assert.is_true(due_ms > began_ms + 300 * 1000)
+    end
+    respond = { status = 403, headers = { ["X-RateLimit-Remaining"] = "9", ["X-RateLimit-Reset"] = reset } }
+    expect({}, "", "^EDENIED: ")
+  end)
+end)

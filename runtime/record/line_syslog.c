@@ -6,11 +6,13 @@
  *     2026-12-24T18:30:00.123456+01:00 host su[77]: text */
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/mem.h"
 #include "record/datetime.h"
 #include "record/json_string.h"
 #include "record/line.h"
+#include "record/syslog_frames.h"
 
 enum { PRIORITY, FACILITY, SEVERITY, TIME, HOST, APP, PID, MSGID, DATA, MESSAGE, FIELDS };
 static const char *const names[FIELDS] = {
@@ -70,8 +72,7 @@ static bool take_priority(struct rec_rest *rest, struct myco_slice *digits, unsi
 
 /* ── Time ── */
 
-/* "Oct  9 22:14:15", perhaps with a year behind the day, or a fraction. Nothing says its year, so it stays
- * as it is written. */
+/* "Oct  9 22:14:15", perhaps followed by a fraction, a year or a zone. It stays as it is written. */
 static bool take_old_time(struct rec_rest *rest, struct myco_slice *time)
 {
     static const char months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
@@ -79,6 +80,7 @@ static bool take_old_time(struct rec_rest *rest, struct myco_slice *time)
     if (rest->end - rest->at < 15) return false;
     bool is_month = false;
     for (int i = 0; i < 36; i += 3) is_month |= memcmp(text, months + i, 3) == 0;
+    if (!is_month) return false;
     static const char form[] = "    99 99:99:99"; /* 9: a digit */
     for (int i = 3; i < 15; i++) {
         bool is_digit = text[i] >= '0' && text[i] <= '9';
@@ -89,8 +91,13 @@ static bool take_old_time(struct rec_rest *rest, struct myco_slice *time)
     uint32_t end = rest->at + 15;
     while (end < rest->end && text[end - rest->at] != ' ') end++;
     *time = (struct myco_slice){text, end - rest->at};
+    if (rec_syslog_may_have_suffix(text + time->size, rest->end - end)) {
+        size_t size = rec_syslog_suffix_read(text + time->size, rest->end - end).size;
+        end += (uint32_t)size;
+        if (size) time->size += size - (text[time->size + size - 1] == ':');
+    }
     rest->at = end + (end < rest->end);
-    return is_month;
+    return true;
 }
 
 static bool take_time(struct rec_rest *rest, struct myco_slice *time)
@@ -283,9 +290,45 @@ static void read_new(struct line *line)
 
 /* ── RFC 3164 ── */
 
-static bool is_of_name(uint8_t byte)
+/* Bytes that cannot be part of a tag or a host name. Most of them indicate JSON or key=value text. */
+enum { ENDS_TAG = 1, ENDS_HOST = 2, ENDS_BOTH = 3 };
+static const uint8_t stops[256] = {[0] = ENDS_BOTH,
+    ['\t'] = ENDS_BOTH,
+    ['\n'] = ENDS_BOTH,
+    ['\r'] = ENDS_BOTH,
+    [0x1b] = ENDS_BOTH,
+    [' '] = ENDS_BOTH,
+    ['"'] = ENDS_BOTH,
+    ['\''] = ENDS_BOTH,
+    [','] = ENDS_BOTH,
+    ['<'] = ENDS_BOTH,
+    ['='] = ENDS_BOTH,
+    ['['] = ENDS_BOTH,
+    ['{'] = ENDS_BOTH,
+    ['|'] = ENDS_BOTH,
+    [':'] = ENDS_TAG,
+    ['/'] = ENDS_HOST};
+
+static inline void skip_name(struct rec_rest *rest, uint8_t stop)
 {
-    return byte > ' ' && byte != ':' && byte != '[' && byte != '<';
+    const uint8_t *data = rest->batch->data, *at = data + rest->at, *end = data + rest->end;
+    while (at < end && !(stops[*at] & stop)) at++;
+    rest->at = (uint32_t)(at - data);
+}
+
+static bool is_letter(uint8_t byte)
+{
+    return (unsigned)((byte | 0x20) - 'a') < 26;
+}
+
+static bool is_level(struct myco_slice word)
+{
+    static const char *const levels[] = {
+        "trace", "debug", "info", "notice", "warn", "warning", "error", "critical", "fatal"};
+    for (size_t i = 0; i < sizeof levels / sizeof *levels; i++)
+        if (strlen(levels[i]) == word.size && !strncasecmp(levels[i], word.data, word.size))
+            return true;
+    return false;
 }
 
 static bool is_number(struct myco_slice text)
@@ -296,33 +339,60 @@ static bool is_number(struct myco_slice text)
     return text.size > 0;
 }
 
-/* "app[pid]: " or "app: "; also "app[7] ", as rsyslog passes on what came without a colon. Any other word
- * is the message's first. */
-static bool take_tag(struct rec_rest *rest, struct myco_slice *app, struct myco_slice *pid)
+/* Takes "app[pid]: " or "app: ", and also "app[7] ", which rsyslog forwards without a colon. After a
+ * host name, "app:text" also counts. Any other word, such as "12:30" or a URL, starts the message. */
+static bool take_tag(
+    struct rec_rest *rest, bool has_host, struct myco_slice *app, struct myco_slice *pid)
 {
     struct rec_rest ahead = *rest;
-    while (is_of_name(rec_rest_byte(&ahead))) ahead.at++;
+    skip_name(&ahead, ENDS_TAG);
     *app = (struct myco_slice){rest->batch->data + rest->at, ahead.at - rest->at};
+    if (!app->size || is_number(*app)) return false;
     *pid = rec_rest_take(&ahead, '[') ? rec_rest_until(&ahead, ']') : (struct myco_slice){0};
-    bool ends = rec_rest_take(&ahead, ':') || (rec_rest_byte(&ahead) == ' ' && is_number(*pid));
-    if (!app->size || !ends) return false;
-    rec_rest_take(&ahead, ' ');
+    bool has_colon = rec_rest_take(&ahead, ':');
+    if (rec_rest_take(&ahead, ' ')) {
+        if (!has_colon && !is_number(*pid)) return false;
+    } else if (!has_colon || !(ahead.at == ahead.end || is_number(*pid) ||
+                                 (has_host && is_letter(rec_rest_byte(&ahead))))) {
+        return false;
+    }
+    if (!has_host && !pid->size && is_level(*app)) return false;
     *rest = ahead;
     return true;
 }
 
-/* A program that writes to the socket of its own machine leaves out the host. */
-static bool begins_with_tag(struct rec_rest rest)
+/* Takes the next word if it can be a host name. A program that writes to a local socket omits the
+ * host. A relay may join several names with slashes. */
+static bool take_host(struct line *line)
 {
-    struct myco_slice word = rec_rest_until(&rest, ' ');
-    return word.size && ((const char *)word.data)[word.size - 1] == ':';
+    struct rec_rest ahead = line->rest;
+    const uint8_t *text = ahead.batch->data + ahead.at;
+    size_t size;
+    do {
+        skip_name(&ahead, ENDS_HOST);
+        size = ahead.at - line->rest.at;
+        if (size && text[size - 1] == ':') return false;
+    } while (size && rec_rest_take(&ahead, '/'));
+    if (!rec_rest_take(&ahead, ' ') && ahead.at < ahead.end) return false;
+    line->rest = ahead;
+    if (size > 1 || (size && *text != '-')) set(line, HOST, (struct myco_slice){text, size});
+    return true;
+}
+
+/* Whether a year or a zone follows an ISO 8601 time. The rest of such a line is the message. */
+static bool has_suffix(struct rec_rest rest)
+{
+    const uint8_t *text = rest.batch->data + rest.at - 1;
+    size_t size = rest.end - rest.at + 1;
+    return rec_syslog_may_have_suffix(text, size) && rec_syslog_suffix_read(text, size).size;
 }
 
 static void read_old(struct line *line, bool has_time)
 {
     struct myco_slice app, pid;
-    if (has_time && !begins_with_tag(line->rest)) set_word(line, HOST);
-    if (!take_tag(&line->rest, &app, &pid)) return;
+    if (has_time && has_suffix(line->rest)) return;
+    bool has_host = has_time && take_host(line);
+    if (!take_tag(&line->rest, has_host, &app, &pid)) return;
     set(line, APP, app);
     if (pid.size) set(line, PID, pid);
 }
@@ -334,7 +404,7 @@ static bool has_host_and_tag(struct rec_rest rest)
     struct myco_slice host = rec_rest_until(&rest, ' '), app, pid;
     const uint8_t *at = host.data;
     for (size_t i = 0; i < host.size; i++)
-        if (at[i] >= 'a' && at[i] <= 'z') return take_tag(&rest, &app, &pid);
+        if (at[i] >= 'a' && at[i] <= 'z') return take_tag(&rest, true, &app, &pid);
     return false;
 }
 

@@ -85,22 +85,77 @@ static uint8_t digit(int number)
     return (uint8_t)('0' + number % 10);
 }
 
-/* Writes the timestamp in ISO 8601, with the year that puts it closest to the current date.
- * A time that does not exist in that year, such as February 29, is written unchanged. */
-static void write_time(
-    struct myco_buf *out, const uint8_t *time, int month, const struct rec_syslog_framing *framing)
+static int read_year(const uint8_t *word, size_t size)
 {
+    int year = 0;
+    if (size != 4) return 0;
+    for (size_t i = 0; i < size; i++) {
+        if (!is_digit(word[i])) return 0;
+        year = year * 10 + (word[i] - '0');
+    }
+    return year >= 1970 && year < 2100 ? year : 0;
+}
+
+/* Only well-known names count, because a host name can also be in capitals. */
+static bool is_zone(const uint8_t *word, size_t size)
+{
+    static const char zones[][5] = {"UTC", "GMT", "WET", "WEST", "BST", "CET", "CEST", "EET",
+        "EEST", "MSK", "IST", "SGT", "HKT", "JST", "KST", "AEST", "AEDT", "NZST", "NZDT", "EST",
+        "EDT", "CST", "CDT", "MST", "MDT", "PST", "PDT"};
+    char name[5] = {0};
+    if (size != 3 && size != 4) return false;
+    memcpy(name, word, size);
+    for (size_t i = 0; i < sizeof zones / sizeof *zones; i++)
+        if (memcmp(name, zones[i], sizeof name) == 0) return true;
+    return false;
+}
+
+struct rec_syslog_suffix rec_syslog_suffix_read(const uint8_t *text, size_t size)
+{
+    struct rec_syslog_suffix suffix = {0};
+    while (suffix.size < size && text[suffix.size - (suffix.size > 0)] != ':') {
+        size_t from = suffix.size + 1, end = from;
+        while (end < size && end - from < 4 && text[end] != ' ' && text[end] != ':') end++;
+        size_t next = end + (end < size && text[end] == ':');
+        if (next >= size || text[next] != ' ') break;
+        int year = suffix.year ? 0 : read_year(text + from, end - from);
+        if (year) {
+            suffix.year = year;
+        } else if (!suffix.has_zone && is_zone(text + from, end - from)) {
+            suffix.has_zone = true;
+            suffix.is_utc = !memcmp(text + from, "UTC", 3) || !memcmp(text + from, "GMT", 3);
+        } else {
+            break;
+        }
+        suffix.size = next;
+    }
+    return suffix;
+}
+
+/* Writes the timestamp in ISO 8601, and returns how many bytes that replaces. Without a year, it gets
+ * the one that puts it closest to the current date. Nothing is written for a time that does not exist
+ * in that year, such as February 29, or for a zone name other than UTC and GMT, which is ambiguous. */
+static size_t write_time(struct myco_buf *out, const uint8_t *time, size_t size, int month,
+    const struct rec_syslog_framing *framing)
+{
+    struct rec_syslog_suffix suffix = {0};
     int year = framing->year - (month - framing->month > 6) + (framing->month - month > 6);
+    if (rec_syslog_may_have_suffix(time + OLD_TIME_SIZE, size - OLD_TIME_SIZE)) {
+        suffix = rec_syslog_suffix_read(time + OLD_TIME_SIZE, size - OLD_TIME_SIZE);
+        if (suffix.has_zone && !suffix.is_utc) return 0;
+        if (suffix.year) year = suffix.year;
+    }
     const uint8_t iso[] = {digit(year / 1000), digit(year / 100), digit(year / 10), digit(year),
         '-', digit(month / 10), digit(month), '-', time[4] == ' ' ? '0' : time[4], time[5], 'T',
         time[7], time[8], ':', time[10], time[11], ':', time[13], time[14]};
     struct rec_moment moment;
-    if (!rec_moment_read(&moment, (struct myco_slice){iso, sizeof iso})) {
-        myco_buf_bytes(out, time, OLD_TIME_SIZE);
-        return;
-    }
+    if (!rec_moment_read(&moment, (struct myco_slice){iso, sizeof iso})) return 0;
     myco_buf_bytes(out, iso, sizeof iso);
-    myco_buf_bytes(out, framing->zone.data, framing->zone.size);
+    if (suffix.is_utc)
+        myco_buf_u8(out, 'Z');
+    else
+        myco_buf_bytes(out, framing->zone.data, framing->zone.size);
+    return OLD_TIME_SIZE + suffix.size;
 }
 
 /* Returns the size of the priority, such as "<34>", or 0 if the message has none. */
@@ -119,8 +174,8 @@ static void write_line(
     int month = priority ? old_time_month(text + priority, message.size - priority) : 0;
     if (month) {
         myco_buf_bytes(out, text, priority);
-        write_time(out, text + priority, month, framing);
-        written = priority + OLD_TIME_SIZE;
+        written =
+            priority + write_time(out, text + priority, message.size - priority, month, framing);
     }
     myco_buf_bytes(out, text + written, message.size - written);
     myco_buf_u8(out, '\n');

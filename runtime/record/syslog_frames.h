@@ -17,4 +17,19 @@ struct rec_syslog_framing {
 size_t rec_syslog_lines(
     struct myco_buf *out, struct myco_slice input, const struct rec_syslog_framing *framing);
 
+/* The year and the time zone that some senders write after an RFC 3164 time, in either order. */
+struct rec_syslog_suffix {
+    size_t size; /* Includes the leading space and a final colon. It is 0 if there is no suffix. */
+    int year;    /* 0 if there is no year. */
+    bool has_zone, is_utc;
+};
+
+struct rec_syslog_suffix rec_syslog_suffix_read(const uint8_t *text, size_t size);
+
+/* Rules out most host names cheaply. `text` starts at the space after the time. */
+static inline bool rec_syslog_may_have_suffix(const uint8_t *text, size_t size)
+{
+    return size > 4 && text[1] <= 'Z' && text[3] != '.' && text[4] != '.';
+}
+
 #endif

@@ -6,6 +6,7 @@ package.path = package.path:find("./modules/?.lua", 1, true) and package.path
 local frames = require "connectors.syslog.frames"
 local contract = require "spec.support.contract"
 local helper = require "spec.support.helper"
+local json = require "mycorrizal.json"
 local listening = require "spec.support.listening_workflow"
 local messages = require "connectors.syslog.messages"
 local record = require "mycorrizal.record"
@@ -81,6 +82,51 @@ describe("a message", function()
     local leap <const>, text <const> = { year = 2028, month = 3, zone = "Z" }, "<13>Feb 29 23:59:60 m"
     assert.equal("<13>2028-02-29T23:59:60Z m", messages.with_year(text, leap))
     assert.equal("<13>2028-02-29T23:59:60Z m\n", frames.new(100):lines(text .. "\n", leap))
+  end)
+
+  local function parse(text)
+    local reader <const>, now <const> = messages.reader(record.engine()), messages.now()
+    local line <const> = reader:each { text }
+    assert.equal(line, reader:lines(frames.new(200):lines(text .. "\n", now), ""))
+    return json.decode(line)
+  end
+
+  it("stays whole if it does not start with a tag", function()
+    for _, body in ipairs {
+      '{"level": "error", "n": 1}', '{"level":"info"}', "{'a': 1}", '["a: b"]', "http://x/y failed", "a=b: c",
+      "CEF:0|V|P|1|100|n|10|src=1", "12:30:45 job done", "123: *Dec 28 09:00:00.123: %SYS-5-CONFIG_I: x",
+      "C:\\temp is full", "ERROR:root:failed", "Error: disk full", "Bus 12 10:00:00 left",
+    } do
+      local found <const> = parse("<14>" .. body)
+      assert.same({ message = body }, { app = found.app, host = found.host, message = found.message })
+    end
+    for _, body in ipairs { '{"a":"b c"}', '{"a": 1}', "http://x/y failed", "CEF:0|V|P", "a=b c=d" } do
+      for header, host in pairs { ["Dec 28 09:00:00 h "] = "h", ["Dec 28 09:00:00 "] = false } do
+        local found <const> = parse("<14>" .. header .. body)
+        assert.same({ host, false, body }, { found.host or false, found.app or false, found.message })
+      end
+    end
+  end)
+
+  it("keeps its host and tag", function()
+    for _, host in ipairs { "10.0.0.1", "2001:db8::1", "NAS", "UTC1", "4711", "relay/web" } do
+      for tag, app in pairs { ["a/b[7]: "] = "a/b", ["su:"] = "su", ["su[7]:"] = "su", ["(sd-pam): "] = "(sd-pam)" } do
+        local found <const> = parse(("<14>Dec 28 09:00:00 %s %stext"):format(host, tag))
+        assert.same({ host, app, "text" }, { found.host, found.app, found.message })
+      end
+    end
+  end)
+
+  it("may have a year or a zone after its time", function()
+    for suffix, time in pairs {
+      [" 2019"] = "^2019%-12%-28T09:00:00[+-]", [" UTC"] = "%-12%-28T09:00:00Z$", [" UTC:"] = "T09:00:00Z$",
+      [" GMT 2019"] = "^2019%-12%-28T09:00:00Z$", [" 2019 UTC"] = "^2019%-12%-28T09:00:00Z$",
+      [" CST 2019"] = "^Dec 28 09:00:00 CST 2019$", [".123 UTC:"] = "^Dec 28 09:00:00.123 UTC$",
+    } do
+      local found <const> = parse("<14>Dec 28 09:00:00" .. suffix .. " h app: text")
+      assert.matches(time, found.time)
+      assert.same({ "h", "app", "text" }, { found.host, found.app, found.message })
+    end
   end)
 
   it("without a year is of the nearest one", function()

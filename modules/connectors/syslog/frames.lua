@@ -103,4 +103,12 @@ function Frames:last()
   return self.skip and "" or self.rest
 end
 
+--- Converts one message of printable characters as `lines()` does, and returns it without a line feed.
+---@param text string
+---@param now connectors.syslog.now
+---@return string
+function M.line(text, now)
+  return (core.syslog_lines(text .. "\n", #text, now.year, now.month, now.zone)):sub(1, -2)
+end
+
 return M

@@ -3,7 +3,11 @@
 -- Two things only who hears a message knows: the year and the zone of a time as RFC 3164 has it (its own), and in which
 -- letters it is written, when it is not UTF-8.
 
+local frames <const> = require "connectors.syslog.frames"
+
 local M <const> = {}
+
+local HEAD_SIZE <const> = 40 -- enough for the priority, the time, a year and a zone
 
 -- Windows-1252, where it is not as Latin-1.
 local LETTERS <const> = {}
@@ -12,11 +16,6 @@ for i, code in ipairs {
   0x90, 0x2018, 0x2019, 0x201C, 0x201D, 0x2022, 0x2013, 0x2014, 0x2DC, 0x2122, 0x161, 0x203A, 0x153, 0x9D, 0x17E, 0x178,
 } do
   LETTERS[0x7F + i] = code
-end
-local DAYS <const> = { 31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31 }
-local MONTHS <const> = {}
-for i, name in ipairs { "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec" } do
-  MONTHS[name] = i
 end
 
 -- Whether only the last letter of a text in UTF-8 is wrong, since it was cut there.
@@ -56,23 +55,14 @@ function M.now(seconds)
   return { year = math.tointeger(year), month = math.tointeger(month), zone = (zone:gsub("^(...)", "%1:")) }
 end
 
-local function exists(year, month, day, time)
-  local is_leap <const> = year % 4 == 0 and (year % 100 ~= 0 or year % 400 == 0)
-  local days <const> = month == 2 and is_leap and 29 or DAYS[month]
-  return day >= 1 and day <= days and time < "24" and time:sub(4, 5) < "60" and time:sub(7) <= "60"
-end
-
 --- A time without a year gets the one that is nearest. A time that does not exist in that year is left as it is.
 ---@param text string
 ---@param now connectors.syslog.now
 ---@return string
 function M.with_year(text, now)
-  local priority, name, day, time, at = text:match("^(<%d+>)(%a%a%a) ([ %d]%d) (%d%d:%d%d:%d%d)() ")
-  local month = MONTHS[name]
-  if not month then return text end
-  local year = now.year + (month - now.month > 6 and -1 or now.month - month > 6 and 1 or 0)
-  if not exists(year, month, tonumber(day), time) then return text end
-  return ("%s%d-%02d-%02dT%s%s%s"):format(priority, year, month, tonumber(day), time, now.zone, text:sub(at))
+  local head <const> = text:sub(1, HEAD_SIZE):match "^<%d+>%u%l%l [ -~]*"
+  if not head then return text end
+  return frames.line(head, now) .. text:sub(#head + 1)
 end
 
 ---@class connectors.syslog.reader

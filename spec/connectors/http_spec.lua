@@ -42,6 +42,22 @@ describe("the source http", function()
 
   local function send(body, headers, path) return post(server.address, path or "/", body, headers) end
 
+  it("logs each reason for rejecting requests once, then a count, and nothing from the requests", function()
+    assert(listen { token = "hush-right" })
+    for _ = 1, 5 do assert.equal(401, (send("{}", { Authorization = "Bearer hush-wrong" }, "/?key=hush"))) end
+    assert.equal(415, (send("hush", { Authorization = "Bearer hush-right", ["Content-Type"] = "image/hush" })))
+    assert.equal(200, (send("{}", { Authorization = "Bearer hush-right" })))
+    assert.equal(404, (send("{}", {}, "/hush")))
+    connector.close(server)
+    server = nil
+    assert.equal(5, #said)
+    assert.matches("^warn: rejected a request from 127.0.0.1.* with status 401: .*token is missing or wrong", said[2])
+    assert.matches("status 415: the content type", said[3])
+    assert.matches("rejected 1 request with status 404: the path", said[4])
+    assert.matches("rejected 4 more requests with status 401", said[5])
+    assert.not_matches("hush", table.concat(said))
+  end)
+
   describe("takes", function()
     local function brings(kind, body, wanted, more)
       local headers = { ["Content-Type"] = kind }

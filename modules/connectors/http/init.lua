@@ -9,10 +9,12 @@ local http <const> = require "mycorrizal.http"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local native <const> = require "mycorrizal.native_module"
+local rejections <const> = require "connectors.http.rejections"
 local signatures <const> = require "connectors.http.signature"
 
 local PIECE <const> = 4 << 20 -- kept at once
 local RETRY_AFTER <const> = "10"
+local WRONG_TOKEN <const> = "the request's authentication token is missing or wrong"
 
 local OPTIONS <const> = {
   listen = {
@@ -105,11 +107,10 @@ end
 local function refusal(self, request)
   local options = self.options
   if options.token and not signatures.has_token(self.library, options.token, request.headers[self.token_header]) then
-    return problem(401,
-      "the request's authentication token is missing or wrong", nil, { ["WWW-Authenticate"] = "Bearer" })
+    return problem(401, WRONG_TOKEN, nil, { ["WWW-Authenticate"] = "Bearer" }), WRONG_TOKEN
   end
   local wrong = self.signature and signatures.check(self.signature, request, loop.wall_ms() / 1000)
-  return wrong and problem(401, wrong) or nil
+  return wrong and problem(401, wrong) or nil, wrong
 end
 
 -- ── Records ──
@@ -149,8 +150,8 @@ end
 local function receive(self, request)
   local echo, is_handshake = challenged(self, request)
   if echo and is_handshake then return echo end
-  local rejection = refusal(self, request)
-  if rejection then return echo or rejection end -- Many senders do not sign their handshakes.
+  local rejection, reason = refusal(self, request)
+  if rejection then return echo or rejection, reason end -- Many senders do not sign their handshakes.
   local lines, count, status, reasons = self.reader:read(request)
   if not lines then return problem(status, count, reasons) end
   local done, message, code = keep(self, add_fields(self, lines, request))
@@ -215,15 +216,18 @@ local function listen(options, context)
   if not server then return nil, message, code end
   for _, method in ipairs(options.methods) do
     done, message, code = server:route(method, options.path, { body = options.body }, function(request)
-      return receive(self, request)
+      local response <const>, reason <const> = receive(self, request)
+      if response.status then self.rejections:add(response.status, request.client, reason) end
+      return response
     end)
     if not done then
       server:close()
       return nil, message, code
     end
   end
+  self.rejections = rejections.new(context.log, server)
   tell(self, server)
-  return server
+  return { address = server.address, server = server, rejections = self.rejections }
 end
 
 return {
@@ -231,5 +235,10 @@ return {
   doc = "Receives webhooks and other records over HTTP. Each request is acknowledged once its records are durable.",
   options = OPTIONS,
   listen = listen,
-  close = function(server) server:close() end,
+  close = function(handle)
+    if handle.is_closed then return end
+    handle.is_closed = true
+    handle.rejections:close()
+    handle.server:close()
+  end,
 }

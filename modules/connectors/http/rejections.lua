@@ -1,0 +1,93 @@
+-- Logs the requests that the http source rejects, so that an operator notices a wrong secret or format.
+--
+-- The log never quotes a request, because its path, headers and body can contain secrets. The set of reasons is
+-- therefore fixed, and each reason is logged at most once per interval.
+
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local REASONS <const> = {
+  [400] = "the request body cannot be parsed; the response to the sender has the details",
+  [413] = "the request body or one of its records is too large",
+  [415] = "the content type, charset or compression is not supported",
+  [503] = "the records cannot be stored, usually because the workflow's buffer is full",
+}
+
+-- The server sends these statuses without calling the source, so only its counters show them.
+local SERVER_REASONS <const> = {
+  [404] = "the path does not match the option `path`",
+  [405] = "the method is not in the option `methods`",
+  [413] = "the request is too large; see the option `body`",
+  [431] = "the request headers are too large",
+}
+
+---@class connectors.http.rejections
+---@field private log fun(level: string, message: string)
+---@field private pending table<string, { status: integer, count: integer, client: string }> by reason
+---@field private server myco.http.server
+---@field private answered table<integer, integer> the server's counters at the last flush
+---@field private timer myco.task
+local Rejections <const> = {}
+Rejections.__index = Rejections
+
+--- Logs the rejections that were only counted. A reason without any is logged immediately the next time.
+function Rejections:flush()
+  local answered <const> = self.server:counts().answered
+  for status, reason in pairs(SERVER_REASONS) do
+    local count <const> = (answered[status] or 0) - (self.answered[status] or 0)
+    if count > 0 then
+      self.log("warn", ("the server on %s rejected %d request%s with status %d: %s")
+        :format(self.server.address, count, count == 1 and "" or "s", status, reason))
+    end
+  end
+  self.answered = answered
+  for reason, entry in pairs(self.pending) do
+    if entry.count == 0 then
+      self.pending[reason] = nil
+    else
+      self.log("warn", ("rejected %d more request%s with status %d, most recently from %s: %s")
+        :format(entry.count, entry.count == 1 and "" or "s", entry.status, entry.client, reason))
+      entry.count = 0
+    end
+  end
+end
+
+--- Logs or counts a rejected request.
+---@param status integer
+---@param client string
+---@param reason string? A fixed text that contains nothing from the request. (default: a text for the status)
+function Rejections:add(status, client, reason)
+  reason = reason or REASONS[status] or REASONS[400]
+  local entry <const> = self.pending[reason]
+  if entry then
+    entry.count, entry.client = entry.count + 1, client
+    return
+  end
+  self.pending[reason] = { status = status, count = 0, client = client }
+  self.log("warn", ("rejected a request from %s with status %d: %s"):format(client, status, reason))
+end
+
+--- Logs the remaining counts. Call it before the server is closed.
+function Rejections:close()
+  self.timer:cancel()
+  self:flush()
+end
+
+---@param log fun(level: string, message: string)
+---@param server myco.http.server
+---@return connectors.http.rejections
+function M.new(log, server)
+  local self <const> = setmetatable({
+    log = log, pending = {}, server = server, answered = server:counts().answered,
+  }, Rejections)
+  self.timer = task.start(function()
+    while true do
+      task.sleep "1m"
+      self:flush()
+    end
+  end)
+  return self
+end
+
+return M

@@ -376,7 +376,7 @@ function batch:column(field, as_json) end
 --- records. Each group has its start time (`start_ms`), its key (`by`, as NUL-separated canonical JSON) and results.
 ---@param plan table `by` lists the fields to group by. Each table in `measures` names a function (`reduce`: count, sum,
 --- min, max, first or last) and its field (`of`). `time`, `now_ms`, `every_ms` and `closed_ms` define the time windows.
----@return table[] groups the groups
+---@return table groups the list of groups, whose field `kinds` has the kinds of value of each minimum and maximum
 ---@return integer high_ms the latest time of a summarized record
 ---@return integer? rest the first row that was not summarized
 function batch:summarize(plan) end

@@ -31,16 +31,20 @@ static bool read_number(
            (unsigned)(((const char *)text.data)[text.size - 1] - '0') <= 9;
 }
 
-/* Whether a value sorts as text or as a time: it needs no escapes, and no notation reads it as a number. */
-static bool sorts_as_text(const struct rec_batch *batch, struct rec_cell value)
+/* Returns the kind of a time or a text, or 0 if it needs escapes or some notation reads it as a number. */
+static uint8_t text_kind(const struct rec_batch *batch, struct rec_cell value)
 {
-    if (!is_text(value)) return false;
-    if (value.type != REC_STRING) return true;
+    if (!is_text(value)) return 0;
     struct myco_slice text = rec_cell_text(batch, value);
-    if (!(rec_text_flags(text) & REC_CLEAN)) return false;
+    const char *at = text.data;
+    if (value.type == REC_STRING && !(rec_text_flags(text) & REC_CLEAN)) return 0;
+    if (text.size > 2 && (unsigned)(at[0] - '0') <= 9 &&
+        ((text.size > 7 && at[4] == '-' && at[7] == '-') || at[2] == ':'))
+        return REC_ORDER_TIME;
+    if (value.type != REC_STRING) return REC_ORDER_TEXT;
     for (size_t i = 0; i < text.size; i++)
-        if (!strchr("0123456789abcdefABCDEFxXpP.+- ", ((const char *)text.data)[i])) return true;
-    return false;
+        if (!strchr("0123456789abcdefABCDEFxXpP.+- ", at[i])) return REC_ORDER_TEXT;
+    return 0;
 }
 
 /* Changes nothing if it returns false. */
@@ -87,9 +91,10 @@ static bool keep_extreme(
     struct rec_small number = {0};
     bool is_number = read_number(batch, value, &number);
     int order = 0;
-    if (!is_number && !sorts_as_text(batch, value)) return false;
+    uint8_t kind = is_number ? REC_ORDER_NUMBER : text_kind(batch, value);
+    if (!kind) return false;
     if (partial->count) {
-        if (is_number != partial->is_number) return false;
+        if (kind != partial->kind) return false;
         if (!is_number)
             order =
                 rec_compare_texts(rec_cell_text(batch, value), rec_cell_text(batch, partial->cell));
@@ -97,7 +102,7 @@ static bool keep_extreme(
             return false;
     }
     if (is_min ? order <= 0 : order >= 0)
-        *partial = (struct rec_partial){partial->count, is_number, number, {value}};
+        *partial = (struct rec_partial){partial->count, kind, number, {value}};
     return true;
 }
 

@@ -13,6 +13,9 @@
 
 enum rec_function { REC_COUNT, REC_SUM, REC_MIN, REC_MAX, REC_FIRST, REC_LAST };
 
+/* A minimum or maximum compares only values of one kind. The kinds are bits, as in aggregate/kinds.lua. */
+enum rec_order_kind { REC_ORDER_NUMBER = 1, REC_ORDER_TIME = 2, REC_ORDER_TEXT = 4 };
+
 struct rec_measure {
     enum rec_function function;
     struct rec_ref *of; /* NULL counts rows. */
@@ -20,7 +23,7 @@ struct rec_measure {
 
 struct rec_partial {
     uint32_t count;          /* Rows that had a value. */
-    bool is_number;          /* Whether a minimum or maximum is compared as a number. */
+    uint8_t kind;            /* The rec_order_kind of a minimum or maximum. */
     struct rec_small number; /* The sum, or the value of `cell`. */
     union {
         struct rec_cell cell; /* The selected value. */

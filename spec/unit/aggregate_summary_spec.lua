@@ -10,11 +10,11 @@ local windows = require "transforms.aggregate.windows"
 
 local FIELDS = {
   rows = "count()", values = "count(n)", total = "sum(n)", mean = "avg(n)", low = "min(n)", high = "max(n)",
-  early = "min(word)", late = "max(word)", head = "first(any)", tail = "last(any)",
+  newest = "max(at)", early = "min(word)", late = "max(word)", head = "first(any)", tail = "last(any)",
 }
 local USUAL = {
   n = { "1", "-7", "0.1", "12.50", '"3"', '"-.5"', "null", "99999999", "0" },
-  word = { '"plum"', '"zinc"', '"zin"', '"Öl"', '"2026-12-24T08:00:00Z"', "null" },
+  word = { '"plum"', '"zinc"', '"zin"', '"Öl"', "null" },
   any = { "1", '"a\\"b"', "true", '{"x":[1]}', "null" },
   key = { '"a"', '"b"', '"a b"', "1", '"1"', '""', "null", '"\\u0000"', "[1]", "[ 1.0 ]", "1.0", '"\\u0061"' },
 }
@@ -69,7 +69,7 @@ describe("aggregating a batch in C", function()
     for i = 1, 200 do lines[i] = line(i % 60, 0) end
     local groups, _, rest = parse(table.concat(lines)):summarize {
       by = {}, time = "at", measures = { { reduce = "count" }, { reduce = "sum", of = "n" },
-        { reduce = "max", of = "n" }, { reduce = "min", of = "word" } },
+        { reduce = "max", of = "n" }, { reduce = "min", of = "word" }, { reduce = "max", of = "at" } },
     }
     assert.is_nil(rest)
     assert.equal(200, groups[1][1])
@@ -135,6 +135,52 @@ describe("aggregate", function()
       check(options, pair, expected)
       check(options, { pair[2], pair[1] }, expected)
     end
+  end)
+
+  describe("with values that cannot be compared", function()
+    local OPTIONS = { fields = { a = "min(v)", z = "max(v)" }, every = 0, late = 0, groups = 10 }
+    local function batch(...) return parse(('{"v":%s}\n'):rep(select("#", ...)):format(...)) end
+
+    it("fails the odd record, wherever it is in a batch", function()
+      for _, case in ipairs {
+        { '"9"', '"10"', '"NA"' }, { '"9"', '"10"', '"1,200"' }, { "9", "10", '"-"' }, { "9", "10", "true" },
+        { '"2026-01-01"', '"2026-01-02T08:00:00Z"', '"NA"' }, { '"Emma"', '"Ulysses"', '"1984"' },
+      } do
+        for row = 1, 3 do
+          local groups, values = new(OPTIONS), { case[1], case[2] }
+          table.insert(values, row, case[3])
+          local failures = groups:add(batch(table.unpack(values)), 0)
+          assert.same({ 1, row }, { #failures, failures[1].row })
+          assert.matches("a: cannot compare the value " .. case[3], failures[1].reason, 1, true)
+          assert.same({ ('{"a":%s,"z":%s}'):format(case[1], case[2]) }, groups:close(true))
+        end
+      end
+    end)
+
+    it("fails an odd record in a later batch, also after a restart", function()
+      local groups = new(OPTIONS)
+      groups:add(batch "9", 0)
+      for _, each in ipairs { new(OPTIONS, groups:kept()), groups } do
+        assert.equal(1, #each:add(batch '"unknown"', 0))
+      end
+      assert.same({ '{"a":9,"z":9}' }, groups:close(true))
+    end)
+
+    it("replaces a placeholder from an earlier batch, with a warning", function()
+      local logged = {}
+      local groups = windows.new(OPTIONS, nil, function(_, message) logged[#logged + 1] = message end)
+      assert.same({}, groups:add(batch '"NA"', 0))
+      assert.same({}, groups:add(batch("9", "10"), 0))
+      assert.same({ '{"a":9,"z":10}' }, groups:close(true))
+      assert.matches('ignored the value "NA"', logged[1])
+    end)
+
+    it("does not let placeholders outnumber numbers, and compares them with text", function()
+      local groups = new(OPTIONS)
+      assert.equal(2, #groups:add(batch('"NA"', '"NA"', "9"), 0))
+      assert.same({ '{"a":9,"z":9}' }, groups:close(true))
+      check(OPTIONS, { '"NA"', '"DE"' }, { '{"a":"DE","z":"NA"}' })
+    end)
   end)
 
   it("sums floats of any size", function()

@@ -38,8 +38,8 @@ local destination <const> = { returns = true }
 function destination.open(options, context)
   local kept = context.place and context.place.state and value.decode(context.place.state) or {}
   local self = {
-    options = options, once = context.once, windows = windows.new(options, kept.windows), closed = kept.closed or {},
-    last = kept.last or 0, safe = kept.last or 0, settled = 0, came_ms = loop.now_ms(),
+    options = options, once = context.once, windows = windows.new(options, kept.windows, context.log),
+    closed = kept.closed or {}, last = kept.last or 0, safe = kept.last or 0, settled = 0, came_ms = loop.now_ms(),
     lag = context.lag,
   }
   gatherings[options] = self

@@ -3,6 +3,7 @@
 
 local fields <const> = require "transforms.aggregate.fields"
 local json <const> = require "mycorrizal.json"
+local kinds <const> = require "transforms.aggregate.kinds"
 local record <const> = require "mycorrizal.record"
 local text <const> = require "mycorrizal.text"
 
@@ -21,6 +22,9 @@ local VERSION <const> = 2        -- The version of the stored state.
 ---@field private fields transforms.aggregate.field[]
 ---@field private every_ms integer 0: one window for all
 ---@field private late_ms integer
+---@field private seen table<integer, integer> for each minimum and maximum, the kinds that groups have had, as bits
+---@field private warned table<string, boolean> the fields for which a warning was logged
+---@field private log fun(level: string, message: string)?
 ---@field groups table<string, transforms.aggregate.group>
 ---@field count integer
 ---@field high_ms integer of the records
@@ -60,17 +64,25 @@ end
 
 ---@param options table
 ---@param kept { groups: table, high_ms: integer, closed_ms: integer, version: integer? }?
+---@param log fun(level: string, message: string)?
 ---@return transforms.aggregate.windows
-function M.new(options, kept)
+function M.new(options, kept, log)
   local all_fields <const> = assert(fields.read(options.fields))
   if kept and not kept.version then kept = upgrade(kept, all_fields) end
   kept = kept or { groups = {}, high_ms = NEVER, closed_ms = NEVER }
   local count = 0
   for _ in pairs(kept.groups) do count = count + 1 end
+  local seen <const> = {}
+  for i, field in ipairs(all_fields) do
+    if field.reduce == "min" or field.reduce == "max" then
+      seen[i] = 0
+      for _, group in pairs(kept.groups) do seen[i] = seen[i] | (group.states[i] and kinds.of(group.states[i]) or 0) end
+    end
+  end
   return setmetatable({
     options = options, fields = all_fields, every_ms = math.floor(options.every * 1000),
     late_ms = math.floor(options.late * 1000), groups = kept.groups, count = count, high_ms = kept.high_ms,
-    closed_ms = kept.closed_ms,
+    closed_ms = kept.closed_ms, seen = seen, warned = {}, log = log,
   }, Windows)
 end
 
@@ -95,9 +107,36 @@ local function show_time(ms)
   return ("0"):rep(#"1970-01-01T00:00:00Z" - #shown) .. shown
 end
 
--- Adds a record to its group, whole or not at all.
-local function add(self, time, by, values)
-  local start = self.every_ms > 0 and time // self.every_ms * self.every_ms or 0
+-- Returns the kind of value that a group's minimum or maximum accepts. A group without a result so far takes the most
+-- frequent kind among its records in the batch, so that an odd first value does not make all others fail.
+local function choose_kind(self, members, i)
+  if members.kinds[i] == nil then
+    local group <const>, counts <const> = self.groups[members.key], {}
+    local kind <const> = kinds.suggested_by(group and group.states[i])
+    for _, values in ipairs(kind and {} or members) do
+      local each <const> = kinds.suggested_by(values[i])
+      if each then counts[each] = (counts[each] or 0) + 1 end
+    end
+    members.kinds[i] = kind or kinds.most_frequent(counts) or false
+  end
+  return members.kinds[i] or nil
+end
+
+-- Discards a placeholder, such as "NA", that was a group's result before the first real value arrived. The record of
+-- the placeholder was accepted in an earlier batch, so it can no longer fail.
+local function drop_placeholder(self, group, i, kind)
+  local state <const>, name <const> = group and group.states[i], self.fields[i].name
+  if not state or kinds.of(state) == kind then return end
+  group.states[i] = false
+  if self.warned[name] or not self.log then return end
+  self.warned[name] = true
+  self.log("warn", ("%s: ignored the value %s, because it cannot be compared with later values of its group: set such "
+    .. "values to null in an earlier step"):format(name, state))
+end
+
+-- Adds a record to its group, whole or not at all. `members` lists the values of the group's records in the batch.
+local function add(self, time, members, written, values)
+  local start <const> = members.start
   if self.every_ms > 0 and start + self.every_ms <= self.closed_ms then
     return ("the record arrived after the window starting at %s was closed: increase `late` to wait longer for delayed "
       .. "records")
@@ -107,10 +146,17 @@ local function add(self, time, by, values)
   for i, field in ipairs(self.fields) do
     local wrong
     if values[i] then partials[i], wrong = field.read(values[i]) end
+    if values[i] and self.seen[i] then wrong = kinds.mismatch(values[i], choose_kind(self, members, i)) end
     if wrong then return ("%s: %s"):format(field.name, wrong) end
   end
-  local written <const> = table.concat(by, "\0")
-  if not store(self, start, record.canonical(written), written, partials) then return nil, true end
+  for i, bits in pairs(self.seen) do
+    if values[i] then
+      local kind <const> = members.kinds[i] or kinds.TEXT
+      self.seen[i] = bits | kind
+      if self.seen[i] ~= kind then drop_placeholder(self, self.groups[members.key], i, kind) end
+    end
+  end
+  if not store(self, start, members.by, written, partials) then return nil, true end
   self.high_ms = math.max(self.high_ms, time)
 end
 
@@ -126,21 +172,50 @@ function Windows:add_rows(batch, now_ms, first)
   local times, rows = batch:column(options.time or "time"), {}
   for row in pairs(times) do rows[#rows + 1] = row >= first and row or nil end
   table.sort(rows)
+  local entries <const>, by_key <const> = {}, {}
   for _, row in ipairs(rows) do
     local time = now_ms ---@type integer|false|nil
     if options.time then time = times[row] and text.read_time(times[row]) end
-    local reason = ("field %s: %s is not a valid time"):format(options.time, times[row] or "null")
     if time then
       local by, values = {}, {}
       for i, column in ipairs(columns) do by[i] = column[row] or "null" end
       for i in ipairs(self.fields) do values[i] = not values_of[i] and "1" or values_of[i][row] end
-      local is_full
-      reason, is_full = add(self, time, by, values)
+      local written <const> = table.concat(by, "\0")
+      local start <const> = self.every_ms > 0 and time // self.every_ms * self.every_ms or 0
+      local canonical <const> = record.canonical(written)
+      local key <const> = start .. " " .. canonical
+      local members <const> = by_key[key] or { key = key, start = start, by = canonical, kinds = {} }
+      by_key[key], members[#members + 1] = members, values
+      entries[row] = { time, members, written, values }
+    end
+  end
+  for _, row in ipairs(rows) do
+    local reason, is_full
+    if entries[row] then
+      reason, is_full = add(self, table.unpack(entries[row]))
       if is_full then return nil end
+    else
+      reason = ("field %s: %s is not a valid time"):format(options.time, times[row] or "null")
     end
     if reason then failures[#failures + 1] = { row = row, reason = reason } end
   end
   return failures
+end
+
+-- Whether a minimum or maximum in a summary may have another kind than its group. The groups are examined only for a
+-- field that has had several kinds.
+local function may_mix_kinds(self, summary, is_partial)
+  for i, bits in pairs(summary.kinds) do
+    if is_partial and bits ~= 0 then return true end -- The remaining records may decide on another kind.
+    local seen <const> = self.seen[i] | bits
+    self.seen[i] = seen
+    for _, partials in ipairs(seen & (seen - 1) ~= 0 and summary or {}) do
+      local group <const> = self.groups[partials.start_ms .. " " .. partials.by]
+      local state <const> = group and group.states[i]
+      if state and partials[i] and kinds.of(state) ~= kinds.of(partials[i]) then return true end
+    end
+  end
+  return false
 end
 
 --- Adds the records of a batch, and returns those that failed. Returns nil if too many groups are open.
@@ -152,6 +227,7 @@ function Windows:add(batch, now_ms)
     by = self.options.by or {}, measures = self.fields, time = self.options.time, now_ms = now_ms,
     every_ms = self.every_ms, closed_ms = self.closed_ms,
   }
+  if may_mix_kinds(self, summary, rest ~= nil) then return self:add_rows(batch, now_ms, 1) end
   for _, partials in ipairs(summary) do
     if not store(self, partials.start_ms, partials.by, partials.written or partials.by, partials) then return nil end
   end

@@ -134,6 +134,20 @@ static void push_partial(lua_State *L, const struct rec_summary *summary,
     }
 }
 
+/* Sets `kinds`: for each minimum and maximum, the kinds of its values in all groups, as bits. */
+static void set_kinds(lua_State *L, struct rec_summary *summary)
+{
+    lua_newtable(L);
+    for (size_t i = 0; i < summary->measure_count; i++) {
+        enum rec_function function = summary->measures[i].function;
+        unsigned kinds = 0;
+        if (function != REC_MIN && function != REC_MAX) continue;
+        MYCO_MAP_EACH (struct rec_group, group, &summary->groups) kinds |= group->partials[i].kind;
+        set_integer(L, (lua_Integer)i + 1, kinds);
+    }
+    lua_setfield(L, -2, "kinds");
+}
+
 int myco__batch_summarize(lua_State *L)
 {
     struct rec_batch *batch = &myco__check_record_batch(L, BATCH)->batch;
@@ -158,6 +172,7 @@ int myco__batch_summarize(lua_State *L)
         }
         lua_rawseti(L, -2, ++count);
     }
+    set_kinds(L, summary);
     lua_pushinteger(L, summary->high_ms);
     if (end == batch->row_count) return 2;
     lua_pushinteger(L, (lua_Integer)end + 1);

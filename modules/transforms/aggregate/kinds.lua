@@ -1,0 +1,48 @@
+-- The kinds of value that min() and max() compare: numbers, times and text. Values of different kinds have no order,
+-- so each group uses one kind for each of these aggregates. The bits match rec_order_kind in record/summary.h.
+
+local M <const> = { NUMBER = 1, TIME = 2, TEXT = 4 }
+
+local NAMES <const> = { [M.NUMBER] = "numbers", [M.TIME] = "times", [M.TEXT] = "text" }
+local PLACEHOLDERS <const> = {}
+for _, word in ipairs { "", "-", "--", "?", ".", "na", "n/a", "#n/a", "nan", "null", "none", "nil", "\\\\n" } do
+  PLACEHOLDERS['"' .. word .. '"'] = true
+end
+
+--- Returns the kind of a JSON value.
+---@param value string
+---@return integer
+function M.of(value)
+  if tonumber(value:byte() == 34 and value:sub(2, -2) or value) then return M.NUMBER end
+  return (value:find '^"%d...%-..%-' or value:find '^"%d.:') and M.TIME or M.TEXT
+end
+
+--- Returns the kind that a JSON value suggests for its field. A placeholder such as "NA" suggests none.
+---@param value string|false|nil
+---@return integer?
+function M.suggested_by(value)
+  return value and not (#value <= 6 and PLACEHOLDERS[value:lower()]) and M.of(value) or nil
+end
+
+--- Returns the most frequent kind. Numbers win a tie, and then times.
+---@param counts table<integer, integer> The number of values of each kind.
+---@return integer?
+function M.most_frequent(counts)
+  local best
+  for _, kind in ipairs { M.NUMBER, M.TIME, M.TEXT } do
+    if (counts[kind] or 0) > (counts[best] or 0) then best = kind end
+  end
+  return best
+end
+
+--- Returns the reason why a value cannot be compared with values of a kind, or nil if it can.
+---@param value string
+---@param kind integer?
+---@return string?
+function M.mismatch(value, kind)
+  if not kind or M.of(value) == kind then return nil end
+  return ("cannot compare the value %s with the other values of its group, which are %s: convert the value or set it "
+    .. "to null in an earlier step"):format(value, NAMES[kind])
+end
+
+return M

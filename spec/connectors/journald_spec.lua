@@ -10,6 +10,7 @@ local journals <const> = require "spec.support.journal"
 local record <const> = require "mycorrizal.record"
 local side <const> = require "connectors.journald"
 local task <const> = require "mycorrizal.task"
+local unprivileged <const> = require "spec.support.unprivileged"
 local uv <const> = require "luv"
 
 local function ids(reader) return table.concat(reader:field "ID", " ") end
@@ -166,6 +167,70 @@ describe("the journald source", function()
     local base <const> = "spec/../" .. uv.cwd():gsub("/[^/]+", "../") .. journal.folder:sub(2)
     assert.equal("1 2", ids(new_reader { directory = "journal" }:open { once = true, base = base }:to_end()))
   end)
+
+  local function reboot_with_clock_behind() journal.boot, journal.clock_us = 2, -3600 * 1000000 end
+
+  it("reports once that a boot in a new file starts before its position", function()
+    journal:write_numbered(1, 2)
+    local reader <const> = new_reader():once()
+    journal:rotate()
+    reboot_with_clock_behind()
+    journal:write_numbered(3, 4)
+    assert.equal(1, #reader:once().failures)
+    assert.equal("3 4", ids(new_reader { match = { reader.failures[1].reason:match "_BOOT_ID=%x+" } }:once()))
+    journal.clock_us = 0
+    journal:write_numbered(5, 5)
+    assert.equal("1 2 5", ids(reader:once()))
+    assert.equal(1, #reader.failures)
+  end)
+
+  it("reports such a boot while it follows the journal", function()
+    journal:write_numbered(1, 2)
+    local reader <const> = new_reader():open()
+    reader.handle.check_every_ms = 50
+    reader:until_count(2)
+    journal:rotate()
+    reboot_with_clock_behind()
+    journal:write_numbered(3, 4)
+    assert.matches("new boot that starts before", reader:until_count(3).failures[1].reason)
+  end)
+
+  it("delivers a boot that continues the file with its clock behind, and a later boot in a new file", function()
+    journal:write_numbered(1, 2)
+    local reader <const> = new_reader():once()
+    reboot_with_clock_behind()
+    journal:write_numbered(3, 4)
+    reader:once()
+    journal:rotate()
+    journal.boot, journal.clock_us = 3, 0
+    journal:write_numbered(5, 5)
+    assert.equal("1 2 3 4 5", ids(reader:once()))
+    assert.same({}, reader.failures)
+  end)
+
+  for _, case in ipairs { "file", "subdirectory" } do
+    it(("waits for an unreadable %s, names it, and then delivers every entry"):format(case), function()
+      journal:write_numbered(1, 2)
+      local machine <const> = journal.directory .. "/" .. ("a"):rep(32)
+      assert(uv.fs_mkdir(machine, tonumber("755", 8)))
+      assert(uv.fs_rename(journal:rotate(), machine .. "/system.journal"))
+      journal:write_numbered(3, 4)
+      local hidden <const> = case == "file" and machine .. "/system.journal" or machine
+      assert(uv.fs_chmod(hidden, 0))
+      local workflow <const> = helper.write(journal.folder .. "/copy.lua",
+        'return { { "journald", directory = "journal" }, { "file", path = "out.jsonl" } }')
+      local run <const> = helper.spawn(unprivileged { helper.build .. "/bin/mycorrizal", "workflow", "run", workflow,
+        "--once" })
+      finally(function() run:kill "sigkill" end)
+      helper.wait_until("an error or the end", 30, function() return run.status or run.err:find "permission denied" end)
+      assert(uv.fs_chmod(hidden, tonumber("755", 8)))
+      assert.equal(0, run:wait_end())
+      assert.matches(hidden, run.err, 1, true)
+      local found <const> = {}
+      for line in io.lines(journal.folder .. "/out.jsonl") do found[#found + 1] = line:match '"ID":"(%d)"' end
+      assert.equal("1 2 3 4", table.concat(found, " "))
+    end)
+  end
 
   it("reports a missing directory", function()
     local reader <const> = new_reader { directory = "missing" }:open { once = true }

@@ -26,6 +26,7 @@ M.START_US = 1798099200000000 -- 2026-12-24T08:00:00Z
 ---@field directory string contains the journal files
 ---@field count integer entries so far
 ---@field boot integer the number of the current boot
+---@field clock_us integer is added to the time of new entries
 ---@field rotations integer
 local Journal <const> = {}
 Journal.__index = Journal
@@ -36,7 +37,7 @@ function M.new()
   local folder <const> = helper.new_folder()
   assert(uv.fs_mkdir(folder .. "/journal", 493))
   return setmetatable({
-    folder = folder, directory = folder .. "/journal", count = 0, boot = 1, rotations = 0,
+    folder = folder, directory = folder .. "/journal", count = 0, boot = 1, clock_us = 0, rotations = 0,
   }, Journal)
 end
 
@@ -46,7 +47,7 @@ function Journal:write(entries)
   local export <const> = {}
   for _, entry in ipairs(entries) do
     export[#export + 1] = ("__REALTIME_TIMESTAMP=%d\n__MONOTONIC_TIMESTAMP=%d\n_BOOT_ID=%032x\n"):format(
-      M.START_US + self.count * 1000, self.count + 1, self.boot)
+      M.START_US + self.clock_us + self.count * 1000, self.count + 1, self.boot)
     for name, values in pairs(entry) do
       for _, value in ipairs(type(values) == "table" and values or { values }) do
         export[#export + 1] = name .. "\n" .. string.pack("<s8", tostring(value)) .. "\n"

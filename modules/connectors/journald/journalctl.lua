@@ -1,7 +1,9 @@
 -- Runs journalctl, and returns the entries that it prints.
 
+local directories <const> = require "connectors.journald.directory"
 local entries <const> = require "connectors.journald.entries"
 local subprocess <const> = require "mycorrizal.connector.subprocess"
+local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
@@ -10,6 +12,7 @@ local WARNINGS_MAX <const> = 100 -- that are remembered, so that each is logged 
 
 ---@class connectors.journald.journalctl
 ---@field private base string[] the command without the arguments of a run
+---@field private directory string?
 ---@field private context table
 ---@field private size_max integer
 ---@field private warned table<string, true>
@@ -28,7 +31,27 @@ function M.new(directory, size_max, context)
   -- Without --all, journalctl prints null for each value above 4 KiB.
   local base <const> = { "journalctl", "--no-pager", "--output=json", "--all" }
   if directory then base[#base + 1] = "--directory=" .. directory end
-  return setmetatable({ base = base, context = context, size_max = size_max, warned = {}, warnings = 0 }, Journalctl)
+  return setmetatable({
+    base = base, directory = directory, context = context, size_max = size_max, warned = {}, warnings = 0,
+  }, Journalctl)
+end
+
+-- Ends the run and returns a message if journalctl may have omitted a file.
+local function stop_if_unreadable(self)
+  local problem <const> = self.directory and directories.find_problem(self.directory)
+  if problem then self:stop() end
+  return problem
+end
+
+-- Returns nothing at the end of a successful run.
+local function finish(self)
+  local program <const> = assert(self.program)
+  local ending <const> = program:epitaph()
+  local status <const> = program.process.status
+  self:stop()
+  if status == 127 then return nil, "cannot find journalctl: install systemd, or add it to PATH", "EINVAL" end
+  if status ~= 0 then return nil, ending, "EIO" end
+  return nil
 end
 
 -- journalctl reports missing permissions and corrupt files only on standard error.
@@ -45,6 +68,8 @@ end
 ---@return string? message
 ---@return string? code
 function Journalctl:start(arguments)
+  local problem <const> = stop_if_unreadable(self)
+  if problem then return nil, problem, "EIO" end
   local command <const> = table.move(self.base, 1, #self.base, 1, {})
   local program <const> = subprocess.new {
     command = table.move(arguments, 1, #arguments, #command + 1, command), folder = ".", memory = MEMORY,
@@ -61,12 +86,21 @@ end
 function Journalctl:is_running() return self.program ~= nil end
 
 --- Waits for output, and returns its entries, which may be none. Returns nil at the end of the run.
+---@param limit_ms integer? the longest time to wait for output
 ---@return connectors.journald.entry[]?
 ---@return string? message
 ---@return string? code
-function Journalctl:read()
+function Journalctl:read(limit_ms)
   local program <const> = assert(self.program)
-  local bytes <const> = program:read()
+  local bytes, _, outcome
+  if limit_ms then
+    bytes, _, outcome = task.deadline(limit_ms .. "ms", program.read, program)
+  else
+    bytes = program:read()
+  end
+  local problem <const> = stop_if_unreadable(self)
+  if problem then return nil, problem, "EIO" end
+  if outcome == "ETIMEDOUT" then return {} end
   if bytes and bytes ~= "" then
     local found <const> = self.decoder:feed(bytes)
     for _, entry in ipairs(found) do
@@ -77,12 +111,7 @@ function Journalctl:read()
     end
     return found
   end
-  local ending <const> = program:epitaph()
-  local status <const> = program.process.status
-  self:stop()
-  if status == 127 then return nil, "cannot find journalctl: install systemd, or add it to PATH", "EINVAL" end
-  if status ~= 0 then return nil, ending, "EIO" end
-  return nil
+  return finish(self)
 end
 
 --- Runs journalctl for a single entry, and returns its cursor, or false if there is no entry.
@@ -101,6 +130,41 @@ function Journalctl:find(...)
     if not found then return cursor or false end
     cursor = cursor or found[1] and found[1].cursor
   end
+end
+
+--- Returns the cursor of the first entry that matches a filter, or false if there is none.
+---@param match string
+---@return string|false|nil
+---@return string? message
+---@return string? code
+function Journalctl:first(match)
+  local _ <close> = setmetatable({}, { __close = function() self:stop() end })
+  local started <const>, problem, kind = self:start { "--output-fields=PRIORITY", match }
+  if not started then return nil, problem, kind end
+  while true do
+    local found <const>, message, code = self:read()
+    if message then return nil, message, code end
+    if not found then return false end
+    if found[1] then return found[1].cursor end
+  end
+end
+
+--- Returns the IDs of the boots in the journal.
+---@return string[]?
+---@return string? message
+---@return string? code
+function Journalctl:boots()
+  local _ <close> = setmetatable({}, { __close = function() self:stop() end })
+  local started <const>, problem, kind = self:start { "--field=_BOOT_ID" }
+  if not started then return nil, problem, kind end
+  local program <const>, output <const>, ids <const> = assert(self.program), {}, {}
+  repeat
+    output[#output + 1] = program:read() or ""
+  until output[#output] == ""
+  local _, message, code = finish(self)
+  if message then return nil, message, code end
+  for id in table.concat(output):gmatch(("%x"):rep(32)) do ids[#ids + 1] = id end
+  return ids
 end
 
 --- Ends the current run.

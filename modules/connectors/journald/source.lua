@@ -1,11 +1,14 @@
--- Reads the journal from a stored cursor. A position is { cursor, offset }, where `offset` counts the entries.
+-- Reads the journal from a stored cursor. A position is { cursor, offset, boots }, where `offset` counts the records
+-- and `boots` is the list of boots.lua.
 --
 -- The source first reads to the end of the journal, and only then starts `journalctl --follow`, which would skip
 -- earlier boots if it had no cursor. It does not use --after-cursor, which skips an unread entry if the cursor's own
 -- entry has been deleted or does not match the filters.
 
+local boots <const> = require "connectors.journald.boots"
 local cursors <const> = require "connectors.journald.cursor"
 local journalctl <const> = require "connectors.journald.journalctl"
+local loop <const> = require "mycorrizal.io.loop"
 local relative_path <const> = require "mycorrizal.connector.relative_path"
 local task <const> = require "mycorrizal.task"
 local unrepeatable <const> = require "mycorrizal.connector.unrepeatable_source"
@@ -14,13 +17,18 @@ local M <const> = {}
 
 local PART <const> = "journal"
 local POLL <const> = "500ms" -- between two runs while the journal has no entry to follow from
+local CHECK_MS <const> = 10000 -- between two checks of a `directory` for new boots and unreadable files
 local BATCH_MAX <const> = 256 << 20
 
 ---@class connectors.journald.source
 ---@field context table
 ---@field journalctl connectors.journald.journalctl
+---@field inspector connectors.journald.journalctl checks the boots while `journalctl` runs
+---@field boots string? the boots that have been checked
+---@field check_every_ms integer? nil for the machine's own journal, which gets no new boot while the source runs
+---@field check_at_ms number when the boots are checked next
 ---@field filters string[]
----@field position { cursor: string?, offset: integer } after the last batch
+---@field position { cursor: string?, offset: integer, boots: string? } after the last batch
 ---@field stops table[] positions at which a batch must end, the nearest first
 ---@field entries connectors.journald.entry[] the latest output of journalctl
 ---@field next_entry integer
@@ -73,8 +81,11 @@ function M.open(options, context)
         .. "deleted unread. To retain more entries, raise SystemMaxUse in journald.conf")
     end
   end
+  local furthest <const> = unrepeatable.furthest(context, PART) or position
   ---@type connectors.journald.source
   return {
+    inspector = journal_of(options, context), boots = furthest.boots, check_at_ms = 0,
+    check_every_ms = options.directory and CHECK_MS,
     context = context, journalctl = journal, filters = filters_of(options), position = position, entries = {},
     next_entry = 1, stops = unrepeatable.stops(context, PART), is_unsaved = not stored and context.start == "now",
     batch = context.engine:batch(BATCH_MAX), parser = assert(context.engine:parser "jsonl"),
@@ -115,7 +126,19 @@ local function take(self)
   end
   -- If the filters have changed, there can be more entries before a stop than there were.
   local offset <const> = math.min(self.position.offset + #taken, stop and stop.offset - 1 or math.maxinteger)
-  return deliver(self, taken, { offset = offset, cursor = taken[#taken].cursor })
+  return deliver(self, taken, { offset = offset, cursor = taken[#taken].cursor, boots = self.boots })
+end
+
+-- Returns a batch if there is a skipped boot to report or a start position to store. Returns nothing otherwise.
+local function check_boots(self)
+  local position <const> = self.position
+  local found <const>, message, code = boots.check(self.inspector, self.boots, position.cursor)
+  if not found then return nil, message, code end
+  self.boots, self.check_at_ms = found.checked, loop.now_ms() + (self.check_every_ms or math.huge)
+  local failures <const> = {}
+  for i, id in ipairs(found.skipped) do failures[i] = boots.failure(id) end
+  if not failures[1] and not self.is_unsaved then return nil end
+  return deliver(self, failures, { offset = position.offset + #failures, cursor = position.cursor, boots = self.boots })
 end
 
 local function start(self)
@@ -129,8 +152,12 @@ local function start(self)
 end
 
 function M.read(self)
-  if self.is_unsaved then return deliver(self, {}, self.position) end
   while true do
+    -- The batches before a stop are repeated, so they must not get additional records.
+    if self.is_unsaved or not self.stops[1] and loop.now_ms() >= self.check_at_ms then
+      local batch <const>, part, position = check_boots(self)
+      if part then return batch, part, position end
+    end
     skip_delivered(self)
     if self.entries[self.next_entry] then return take(self) end
     if not self.journalctl:is_running() then
@@ -140,8 +167,9 @@ function M.read(self)
       local started <const>, message, code = start(self)
       if not started then return nil, message, code end
     end
-    local entries <const>, message, code = self.journalctl:read()
+    local entries <const>, message, code = self.journalctl:read(self.check_every_ms)
     self.entries, self.next_entry = entries or {}, 1
+    if boots.has_new(self.boots or "", self.entries) then self.check_at_ms = 0 end
     if not entries then self.is_caught_up = not message end
     if message then return nil, message, code end
   end

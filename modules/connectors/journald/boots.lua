@@ -1,0 +1,66 @@
+-- Detects a boot whose entries journalctl skips.
+--
+-- journalctl orders the entries of different boots by their times, unless their files continue the same sequence.
+-- If a machine starts a new sequence while its clock is behind, the new entries are therefore before the cursor.
+-- A position lists the boots that have been checked, so that a new boot can be told from one that has been read.
+
+local cursors <const> = require "connectors.journald.cursor"
+
+local M <const> = {}
+
+local ID_END <const> = -12 -- The list contains only the last digits of each ID, to keep positions small.
+
+local function is_listed(checked, id) return checked:find(id:sub(ID_END), 1, true) ~= nil end
+
+--- Returns whether any of the entries belongs to a boot that has not been checked.
+---@param checked string
+---@param entries connectors.journald.entry[]
+---@return boolean
+function M.has_new(checked, entries)
+  local previous
+  for _, entry in ipairs(entries) do
+    local id <const> = entry.cursor:match ";b=(%x+)"
+    if id ~= previous and not is_listed(checked, id) then return true end
+    previous = id
+  end
+  return false
+end
+
+--- Checks the new boots of a journal. Returns the new list, and the IDs of the new boots that start before the cursor.
+---@param journal connectors.journald.journalctl
+---@param checked string? the previous list; without one, no boot counts as new
+---@param cursor string?
+---@return { checked: string, skipped: string[] }?
+---@return string? message
+---@return string? code
+function M.check(journal, checked, cursor)
+  local ids <const>, problem, kind = journal:boots()
+  if not ids then return nil, problem, kind end
+  local listed <const>, skipped <const> = {}, {}
+  for _, id in ipairs(ids) do
+    local is_checked = not (checked and cursor) or is_listed(checked, id)
+    if cursor and not is_checked then
+      local first <const>, message, code = journal:first("_BOOT_ID=" .. id)
+      if first == nil then return nil, message, code end
+      if first and cursors.compare(first, cursor) < 0 then skipped[#skipped + 1] = id end
+      is_checked = first ~= false
+    end
+    if is_checked then listed[#listed + 1] = id:sub(ID_END) end
+  end
+  table.sort(listed)
+  return { checked = table.concat(listed, " "), skipped = skipped }
+end
+
+--- Returns the failed record that reports a skipped boot.
+---@param id string
+---@return connectors.journald.entry
+function M.failure(id)
+  return {
+    json = ('{"_BOOT_ID":"%s"}'):format(id),
+    failure = ("the journal has a new boot that starts before the last entry that was read, probably because the clock "
+      .. "was behind. The boot's entries up to the time of that entry are skipped. To read them, run another workflow "
+      .. 'with match = { "_BOOT_ID=%s" }'):format(id),
+  }
+end
+
+return M

@@ -83,6 +83,19 @@ function M.cluster.workflow_stalled(report, facts)
   end
 end
 
+-- Such a workflow is not stalled, because its source continues with any other input. Nodes and daemons report the
+-- condition only in the status message, as in "file: waiting for a file that cannot be read (REASON)".
+function M.cluster.workflow_input_unreadable(report, facts)
+  each_workflow(facts, function(item, where)
+    if item.state ~= "running" or not (item.message or ""):find ": waiting for [%w ]+ that cannot be read" then
+      return
+    end
+    report("problem", ("the workflow %s cannot read some or all of its input: %s"):format(item.name, item.message),
+      "fix the cause, for example the permissions, and the workflow continues automatically; see pulse workflow log "
+        .. item.name, where)
+  end)
+end
+
 function M.cluster.workflow_permissions(report, facts)
   for _, publication in ipairs(facts.published or {}) do
     if publication.would_be_refused then

@@ -123,29 +123,47 @@ local function join(folder, name)
   return folder == "" and name or folder == "/" and folder .. name or folder .. "/" .. name
 end
 
-local function is_folder(disk, path)
-  local stat = disk.stat(path)
+local function report(search, operation, path, message, below, at)
+  if not search.on_error then return end
+  local rest <const> = table.concat(search.names, "/", at)
+  search.on_error(operation, path, message, rest == "" and below or join(below, rest))
+end
+
+-- `at` is the number of the first name of the pattern that follows the path.
+local function stat_of(search, path, at)
+  local stat <const>, message, code = search.disk.stat(path)
+  if message and code ~= "ENOTFOUND" then report(search, "stat", path, message, path, at) end
+  return stat
+end
+
+local function entries_of(search, folder, at)
+  local path <const> = folder == "" and "." or folder
+  return search.disk.entries(path, function(message) report(search, "list", path, message, folder, at) end)
+end
+
+local function is_folder(search, path, at)
+  local stat <const> = stat_of(search, path, at)
   return stat ~= nil and stat.type == "directory"
 end
 
-local function walk(disk, folder, names, at, found)
-  local name = names[at]
+local function walk(search, folder, at)
+  local name = search.names[at]
   if not name then
-    found[folder] = true
+    search.found[folder] = true
   elseif name == "**" then
-    walk(disk, folder, names, at + 1, found)
-    for entry, kind in disk.entries(folder == "" and "." or folder) do
+    walk(search, folder, at + 1)
+    for entry, kind in entries_of(search, folder, at) do
       -- A link to a folder is not followed here: it may lead back.
-      if kind == "directory" and entry:sub(1, 1) ~= "." then walk(disk, join(folder, entry), names, at, found) end
+      if kind == "directory" and entry:sub(1, 1) ~= "." then walk(search, join(folder, entry), at) end
     end
   elseif not M.is_pattern(name) then
     local path = join(folder, name)
-    if disk.stat(path) then walk(disk, path, names, at + 1, found) end
+    if stat_of(search, path, at + 1) then walk(search, path, at + 1) end
   else
     local fits = matcher(name)
-    for entry in disk.entries(folder == "" and "." or folder) do
+    for entry in entries_of(search, folder, at) do
       local path = fits(entry) and join(folder, entry)
-      if path and (at == #names or is_folder(disk, path)) then walk(disk, path, names, at + 1, found) end
+      if path and (at == #search.names or is_folder(search, path, at + 1)) then walk(search, path, at + 1) end
     end
   end
 end
@@ -153,14 +171,16 @@ end
 --- The paths that fit, sorted. A file that is called just so is meant, whatever its name has in it.
 ---@param disk { stat: function, entries: function } such as mycorrizal.io.file
 ---@param pattern string
+---@param on_error fun(operation: "stat"|"list", path: string, message: string, wanted: string)? Called for each path
+--- that cannot be examined. `wanted` is the pattern of the files that may be missing from the result for that reason.
 ---@return string[]
-function M.find(disk, pattern)
+function M.find(disk, pattern, on_error)
   if disk.stat(pattern) then return { pattern } end
   local found = {}
   for _, plain in ipairs(M.expand(pattern)) do
     local names = {}
     for name in plain:gmatch("[^/]+") do names[#names + 1] = name end
-    walk(disk, plain:sub(1, 1) == "/" and "/" or "", names, 1, found)
+    walk({ disk = disk, names = names, found = found, on_error = on_error }, plain:sub(1, 1) == "/" and "/" or "", 1)
   end
   local paths = {}
   for path in pairs(found) do paths[#paths + 1] = path end

@@ -242,9 +242,14 @@ end
 
 --- The names in a folder and what they are, in no order; none where it can't be read.
 ---@param folder string
+---@param on_error fun(message: string)? Called if the directory exists but cannot be listed.
 ---@return fun(): string?, string?
-function M.entries(folder)
-  local entries = uv.fs_scandir(folder)
+function M.entries(folder, on_error)
+  local entries, cause = uv.fs_scandir(folder)
+  if not entries and on_error then
+    local _, message, code = failure("cannot list the directory " .. folder, cause)
+    if code ~= "ENOTFOUND" then on_error(message) end
+  end
   return function()
     if entries then return uv.fs_scandir_next(entries) end
   end

@@ -82,7 +82,7 @@ end
 function Packed.is_whole() return true end
 
 function Packed:lag()
-  return self.is_read and 0 or self.size
+  return (self.is_read or self.size == self.blank_size) and 0 or self.size
 end
 
 function Packed:skip()

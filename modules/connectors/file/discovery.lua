@@ -182,7 +182,9 @@ local function look_at_matches(self, survey)
     if not tail or not update(self, tail, listed) then strangers[#strangers + 1] = tails.new(listed, self.settings) end
   end
   for key, tail in pairs(self.known.tails) do
-    if not survey.seen[key] then
+    if not survey.seen[key] and self.listing.unreadable:hides(tail.path) then
+      if select(2, tail:look_open()) then self.known:touch(tail) end
+    elseif not survey.seen[key] then
       local is_open <const>, is_changed = tail:look_open()
       if is_changed or is_open and not tail.is_away then self.known:touch(tail) end
       local is_idle <const> = tail.is_away and not tail.is_queued and not tail.after and not tail.has_rest
@@ -220,6 +222,7 @@ local function generation_paths(self, survey, family, is_changed)
   family.folders[home] = true
   for _, folder in ipairs(self.rotated_to) do
     local real <const> = names.folder(listings.real_path(folder .. "/.", survey.folders))
+    family.has_gap = not self.listing:check(real) or family.has_gap
     folders[real], family.folders[real] = true, family.folders[real] or not survey.named[family.name][2] or nil
   end
   for _, list in ipairs { family.tails, family.lanes } do
@@ -255,20 +258,28 @@ local function has_open_lane(self, family)
   return false
 end
 
+-- Nothing can be concluded about a log while its directory cannot be read.
+local function is_hidden(self, family)
+  local member <const> = family.tails[1] or family.lanes[1] and family.lanes[1].position
+  return member and not family.path and not family.strangers[1] and self.listing.unreadable:hides(member.path)
+end
+
 -- Returns false if the log must be looked at again.
 local function look_at_family(self, survey, family)
   local current <const> = survey.listed[family.origin]
   family.path = current and current.path
-  local is_changed, is_beginning = has_open_lane(self, family), self.is_starting
+  if is_hidden(self, family) then return true end
+  local is_changed, is_beginning, had_gap = has_open_lane(self, family), self.is_starting, false
   for _, tail in ipairs(family.tails) do
     if (self.is_starting or tail.offset == 0 and tail.is_queued) and tail.changed ~= tail.read_changed then
       is_changed, is_beginning = true, true
     end
+    had_gap = had_gap or tail.gap ~= nil
   end
-  is_changed = is_changed or family.strangers[1] ~= nil and (family.tails[1] ~= nil or not self.is_first)
+  is_changed = is_changed or had_gap or family.strangers[1] ~= nil and (family.tails[1] ~= nil or not self.is_first)
   if is_followed(survey, family) then look_for_generations(self, survey, family, is_changed) end
 
-  local strangers <const>, has_news = family.strangers, has_open_lane(self, family)
+  local strangers <const>, has_news = family.strangers, has_open_lane(self, family) or had_gap
   local is_searching <const> = has_news
   family.strangers = {}
   for _, tail in ipairs(strangers) do

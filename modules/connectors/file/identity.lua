@@ -27,6 +27,8 @@ local TIME_ERROR <const> = 0.0002 -- seconds; a destination that stores position
 ---@field born number? when the file was created
 ---@field since number? its modification time when the source first saw it
 ---@field floor number? generations that were modified after this time may be unread (default: `changed`)
+---@field gap number? a generation was unreadable, so those that were modified after this time may be unread
+---@field is_blank boolean? the file had no records yet, as with only a CSV header
 ---@field horizon number? see connectors.file.lanes
 ---@field digest string? absent in the positions of earlier versions, and after `--from now`
 ---@field content string? with mode = "whole": a hash of the entire file

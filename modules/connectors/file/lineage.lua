@@ -11,6 +11,7 @@ local file <const> = require "mycorrizal.io.file"
 local copies <const> = require "connectors.file.copies"
 local core <const> = require "mycorrizal.core"
 local formats <const> = require "connectors.file.input_format"
+local gaps <const> = require "connectors.file.gaps"
 local identity <const> = require "connectors.file.identity"
 local names <const> = require "connectors.file.rotated_names"
 local task <const> = require "mycorrizal.task"
@@ -30,6 +31,7 @@ local COPY_SECONDS <const> = 60 -- the longest time that is expected between a c
 ---@field lanes connectors.file.lane[] the positions without a file
 ---@field strangers connectors.file.tail[] the files without a position
 ---@field folders table<string, true> directories in which each generation belongs to this log
+---@field has_gap boolean? a generation, or a directory with generations, cannot be read
 ---@field refilled table<connectors.file.tail, true> recent copies whose lines the current file has received again
 
 ---@class connectors.file.verdict why a file is not read; valid for as long as the file does not change
@@ -161,23 +163,25 @@ end
 -- Returns the lane or file with the latest position, and the time after which generations have not been seen.
 local function find_latest(known, family)
   local latest, turn, floor, born = nil, 0, math.huge, nil
-  local unread, changed = math.huge, 0
+  local unread, changed, gap = math.huge, 0, nil
   for _, tail in ipairs(family.tails) do
     if tail.turn > turn then
       latest, turn, floor, born, changed = tail, tail.turn, tail.floor or tail.changed, tail.born, tail.changed
+      gap = tail.gap
     end
   end
   for _, lane in ipairs(family.lanes) do
     local position <const> = lane.position
     if position.turn > turn then
       latest, turn, floor, born = lane, position.turn, position.floor or position.changed, position.born
-      changed = position.changed
+      changed, gap = position.changed, position.gap
     end
     -- No content identifies a file of which nothing was read, so its successor counts as new.
     if position.offset == 0 and position.size > 0 and not lane.is_known and known.lanes:is_free(lane) then
       unread = math.min(unread, position.changed - 0.001)
     end
   end
+  if gap then return latest, math.min(floor, unread, gap), nil end
   -- A compressed file is created after its last line was written, possibly even after the next generation.
   local is_original <const> = born ~= nil and not identity.is_earlier(changed, born)
   return latest, math.min(floor, unread), unread == math.huge and is_original and born or nil
@@ -224,8 +228,8 @@ local function is_stable(family)
   for _, list in ipairs { family.strangers, family.tails } do
     for _, tail in ipairs(list) do
       if not tail.is_left and not tail:is_deleted() then
-        local stat <const> = file.stat(tail.file)
-        local is_there <const> = stat ~= nil and stat.ino == tail.inode and stat.size >= tail.size
+        local stat <const>, _, code = file.stat(tail.file)
+        local is_there <const> = code == "EDENIED" or stat ~= nil and stat.ino == tail.inode and stat.size >= tail.size
         if not is_there and not (tail.is_away and tail.turn and tail.descriptor) then return false end
         if tail.file == family.origin and tail.offset > 0 and tail:open() and not tail:is_whole() then
           tail.is_stale = true
@@ -279,9 +283,11 @@ end
 local function report_lost(finder, family, has_new_generation)
   for _, lane in ipairs(family.lanes) do
     local position <const> = lane.position
-    if finder.known.lanes:is_free(lane) and not lane.is_known then
+    local is_hidden <const> = finder.listing.unreadable:hides(position.path)
+    if finder.known.lanes:is_free(lane) and not lane.is_known and not is_hidden then
       finder.known.lanes:retire(lane)
-      if position.size > position.offset and not (position.offset == 0 and has_new_generation) then
+      local has_unread <const> = position.size > position.offset and not position.is_blank
+      if has_unread and not (position.offset == 0 and has_new_generation) then
         finder.log("warn", ("%s no longer exists, and at least %d bytes of it were never read"):format(
           position.path, position.size - position.offset))
       elseif finder.is_starting and lane.file == family.origin and family.path and position.offset > 0 then
@@ -307,6 +313,15 @@ local function report_doubt(finder, family, tail, history)
   end
 end
 
+-- Returns whether a file may be the one whose position lies before its end.
+local function may_hold_backlog(known, family, tail)
+  for _, lane in ipairs(family.lanes) do
+    if known.lanes:is_free(lane) and not lane.is_known and lane.position.size > lane.position.offset
+      and may_continue(family, tail, lane) then return true end
+  end
+  return false
+end
+
 -- Applies rules 4 and 5.
 local function add_new(finder, family, rest, current, history)
   local truncated <const>, has_new_generation = {}, false
@@ -320,9 +335,11 @@ local function add_new(finder, family, rest, current, history)
     local is_new <const> = not is_read and is_generation(family, tail, history) and is_unseen(family, tail, history)
     if tail.is_away and not is_new then
       if not is_read then report_doubt(finder, family, tail, history) end
-      finder:ignore(tail)
+      if not (may_hold_backlog(finder.known, family, tail) and gaps.defer(finder, family, tail)) then
+        finder:ignore(tail)
+      end
       tail:close()
-    else
+    elseif is_read or tail == current or history.floor == math.huge or not gaps.defer(finder, family, tail) then
       if tail.is_away then
         finder.log("info", ("%s was rotated before the workflow read it; reading the rotated file now"):format(
           tail.file))
@@ -331,7 +348,8 @@ local function add_new(finder, family, rest, current, history)
       family.tails[#family.tails + 1], has_new_generation = tail, has_new_generation or tail ~= current
     end
   end
-  report_lost(finder, family, has_new_generation)
+  gaps.record(finder.known, family, history.floor)
+  if not family.has_gap then report_lost(finder, family, has_new_generation) end
 end
 
 --- Identifies the unknown files of a log, after M.recall() has been tried for each of them.

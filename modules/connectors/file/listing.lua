@@ -5,6 +5,7 @@ local glob <const> = require "mycorrizal.glob"
 local loop <const> = require "mycorrizal.io.loop"
 local names <const> = require "connectors.file.rotated_names"
 local task <const> = require "mycorrizal.task"
+local unreadable_paths <const> = require "mycorrizal.connector.unreadable_paths"
 
 local M <const> = {}
 
@@ -21,6 +22,7 @@ local CACHE_AGE <const> = 3 -- seconds; a directory that changed more recently c
 ---@field touched number? its ctime, if the entries stay valid for as long as that does not change
 ---@field rotated table<string, string[]> paths, by the names that they may have had before a rotation
 ---@field children string[] subdirectories
+---@field problem string? why it cannot be listed
 ---@field below table<string, string[]>? like `rotated`, for all subdirectories
 
 ---@class connectors.file.listing
@@ -31,6 +33,7 @@ local CACHE_AGE <const> = 3 -- seconds; a directory that changed more recently c
 ---@field private confinement myco.confinement
 ---@field private directories table<string, connectors.file.directory> those used since the last call of matches()
 ---@field private earlier table<string, connectors.file.directory> those used before that call
+---@field unreadable myco.unreadable_paths since the last call of matches()
 ---@field is_unstable boolean a file disappeared while its directory was being listed
 local Listing <const> = {}
 Listing.__index = Listing
@@ -50,7 +53,7 @@ function M.new(patterns, excludes, watch, confinement, is_output)
   end
   return setmetatable({
     patterns = patterns, excludes = matchers, watch = watch, confinement = confinement, directories = {}, earlier = {},
-    is_unstable = false, is_output = is_output,
+    is_unstable = false, is_output = is_output, unreadable = unreadable_paths.new(),
   }, Listing)
 end
 
@@ -65,7 +68,7 @@ end
 ---@param path string
 ---@return connectors.file.listed?
 function Listing:at(path)
-  local stat <const>, _, code = file.stat(path)
+  local stat <const>, _, code = self.unreadable:stat(path)
   if code == "ENOTFOUND" and not file.is_link(path) then self.is_unstable = true end
   if not stat or stat.type ~= "file" or self.is_output(path) or not self.confinement:admits(path) then return nil end
   return { path = path, file = path, stat = stat, key = names.key(stat.dev, stat.ino) }
@@ -87,6 +90,7 @@ end
 ---@return connectors.file.listed[]
 function Listing:matches()
   self.directories, self.earlier, self.is_unstable = {}, self.directories, false
+  self.unreadable = unreadable_paths.new(function(path) return is_excluded(self, path) end)
   local found <const>, seen <const>, folders <const>, watched <const> = {}, {}, {}, {}
   local function watch(folder)
     watched[folder] = true
@@ -94,7 +98,7 @@ function Listing:matches()
   end
   for _, pattern in ipairs(self.patterns) do
     watch(glob.root(pattern))
-    for i, path in ipairs(glob.find(file, pattern)) do
+    for i, path in ipairs(self.unreadable:find(pattern)) do
       local each <const> = not is_excluded(self, path) and self:at(path)
       if each then each.file = M.real_path(path, folders) end
       if each and not seen[each.key] and not self.is_output(each.file) then
@@ -116,14 +120,15 @@ end
 
 local function read_directory(self, folder)
   if self.directories[folder] then return self.directories[folder] end
-  local stat <const>, earlier <const> = file.stat(folder .. "/"), self.earlier[folder]
-  local directory <const> = { rotated = {}, children = {} }
+  local earlier <const>, stat <const>, problem, code = self.earlier[folder], file.stat(folder .. "/")
+  local directory <const> = { rotated = {}, children = {}, problem = code ~= "ENOTFOUND" and problem or nil }
   if stat and earlier and earlier.touched == stat.touched then
     directory.touched, directory.rotated, directory.children = earlier.touched, earlier.rotated, earlier.children
   elseif stat then
     directory.touched = loop.wall_ms() / 1000 - stat.touched > CACHE_AGE and stat.touched or nil
     local count = 0
-    for name, kind in file.entries(folder .. "/") do
+    local function on_error(message) directory.problem, directory.touched = message, nil end
+    for name, kind in file.entries(folder .. "/", on_error) do
       local path <const> = folder .. "/" .. name
       if kind == "directory" then
         table.insert(directory.children, path)
@@ -143,6 +148,15 @@ end
 ---@param name string
 ---@return string[]
 function Listing:rotated(folder, name) return read_directory(self, folder).rotated[name] or {} end
+
+--- Returns whether a directory can be listed or does not exist. Otherwise, it is recorded as unreadable.
+---@param folder string
+---@return boolean
+function Listing:check(folder)
+  local problem <const> = read_directory(self, folder).problem
+  if problem then self.unreadable.reasons[folder] = problem end
+  return not problem
+end
 
 --- Like rotated(), for the subdirectories of a directory.
 ---@param folder string

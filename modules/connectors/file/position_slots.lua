@@ -6,6 +6,7 @@
 --
 -- Vanished files are remembered for a while: they come again compressed, or as a copy.
 
+local listing_failures <const> = require "connectors.file.listing_failures"
 local loop <const> = require "mycorrizal.io.loop"
 local names <const> = require "connectors.file.rotated_names"
 
@@ -67,6 +68,7 @@ function M.new(positions, stops)
   local parts = {}
   for part in pairs(positions) do parts[part] = true end
   for part in pairs(stops) do parts[part] = true end
+  parts[listing_failures.PART] = nil
   for part in pairs(parts) do
     local lane <const> = { part = part, position = positions[part], has_stops = stops[part] ~= nil }
     for _, stop in ipairs(stops[part] or {}) do

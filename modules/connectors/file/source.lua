@@ -6,6 +6,7 @@ local finder <const> = require "connectors.file.discovery"
 local known <const> = require "connectors.file.tracked_files"
 local formats <const> = require "connectors.file.input_format"
 local listing <const> = require "connectors.file.listing"
+local listing_failures <const> = require "connectors.file.listing_failures"
 local loop <const> = require "mycorrizal.io.loop"
 local own_outputs <const> = require "connectors.file.own_outputs"
 local packed <const> = require "connectors.file.compressed_tail"
@@ -40,6 +41,8 @@ local LOG_SECONDS <const> = 60    -- A file that has grown for longer is a log, 
 ---@field private finder connectors.file.finder|connectors.file.whole_finder
 ---@field private rests table<connectors.file.tail, true> the files whose last line has no newline
 ---@field private failures table<connectors.file.tail, { reason: string, retry_ms: number }>
+---@field private listing connectors.file.listing
+---@field private unlisted connectors.file.listing_failures
 ---@field private unpacking connectors.file.tail? the compressed file that has been interrupted
 ---@field private reading connectors.file.tail? the file whose turn it is
 ---@field private waiting table<connectors.file.tail, true> the files whose first read waits for the next look
@@ -58,6 +61,7 @@ local function look(self)
   local began = loop.now_ms()
   self.has_stale, self.waiting = false, {}
   self.finder:look()
+  self.unlisted:update(self.listing.unreadable.reasons)
   local now_ms = loop.now_ms()
   self.is_listed, self.look_ms = self.finder.is_pending, now_ms + math.min(LOOK_MS, LOOK_SHARE * (now_ms - began))
   if self.is_listed then self.look_ms = math.max(self.look_ms, now_ms + PENDING_MS) end
@@ -103,6 +107,7 @@ function M.open(options, context)
   local self = {
     context = context, said = said, batch = context.engine:batch(), watch = watching, look_ms = 0, turn_ms = 0,
     patterns = table.concat(options.path, " or "), known = files, rests = {}, failures = {},
+    listing = lister, unlisted = listing_failures.new(context),
     finder = settings.is_whole and whole_files.new(files, lister, settings, context, options.min_age)
       or finder.new(files, lister, settings, context, rotated_to),
   }
@@ -118,6 +123,8 @@ function M.waits_for(self)
     end
   end
   if reason then return ("%s that cannot be read (%s)"):format(count == 1 and "a file" or count .. " files", reason) end
+  for _, each in pairs(self.unlisted.reasons) do reason = reason and reason < each and reason or each end
+  if reason then return ("a path that cannot be read (%s)"):format(reason) end
   if self.known.count > 0 or self.finder.is_pending then return nil end
   return "a file that matches " .. self.patterns
 end
@@ -205,8 +212,11 @@ local function read_one(self, tail)
     if tail.is_packed then got, about = tail:refuse(last) end
     if got then return got, about end
     tail.has_rest = tail.size > 0 and not last
+    local is_blank <const> = tail.size > 0 and (last or not tail.is_packed and tail:bytes(1, tail.size - 1) == "\n")
+    tail.blank_size = is_blank and tail.size or nil
     return "end"
   end
+  tail.blank_size = nil
   self.batch:encoding(tail.found.encoding)
   self.batch:name(tail.path)
   local got, what, which = tail:read(self.batch, parser, self.context.batch_size, last, stop_of(self, tail))
@@ -297,6 +307,8 @@ end
 
 function M.at_hand(self)
   notice(self, self.watch:take())
+  local failure <const>, position = self.unlisted:take()
+  if failure then return failed(self, failure), listing_failures.PART, position end
   local deleted <const> = self.known:take_deleted()
   if deleted then
     self.batch:seek(deleted.position.offset, deleted.position.lines)
@@ -347,7 +359,8 @@ end
 
 --- The file that has this part now, as people call it.
 function M.place(self, part)
-  local path, base = self.known:path_of(part) or part, self.context.base .. "/"
+  local unlisted <const> = part == listing_failures.PART and self.unlisted.path
+  local path, base = unlisted or self.known:path_of(part) or part, self.context.base .. "/"
   return path:sub(1, #base) == base and path:sub(#base + 1) or path
 end
 

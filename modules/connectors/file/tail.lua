@@ -55,6 +55,8 @@ local HOLE <const> = ("\0"):rep(16) -- letters of UTF-16 have one zero
 ---@field found myco.record.found? what it is
 ---@field former myco.record.found? what it was before it was copied and truncated
 ---@field skipped_size integer? its size at `--from now`, while the line that was unfinished then is unread
+---@field blank_size integer? its size when it was found to have no records yet, as with only a CSV header
+---@field gap number? see connectors.file.position
 ---@field parser myco.record.parser? for that
 ---@field kind myco.io.packed.kind?
 ---@field is_packed boolean? it is compressed
@@ -212,7 +214,7 @@ function Tail:resume(position, digest)
   self.offset, self.lines, self.found = position.offset, position.lines, position.found
   self.head, self.last, self.digest = position.head, position.tail, digest
   self.since, self.read_changed = position.since or position.changed, position.changed
-  self.former, self.skipped_size = position.former, position.skipped_size
+  self.former, self.skipped_size, self.gap = position.former, position.skipped_size, position.gap
 end
 
 --- Whether what was given away still stands there. The file must be open.
@@ -261,7 +263,7 @@ end
 function Tail:lag()
   local stat = self.descriptor and file.stat_open(self.descriptor)
   local size <const> = stat and stat.size or self.size
-  return size == self.skipped_size and 0 or math.max(0, size - self.offset)
+  return (size == self.skipped_size or size == self.blank_size) and 0 or math.max(0, size - self.offset)
 end
 
 --- Finds the records in a batch. A last line without an end was whole if a batch ended behind it before.
@@ -388,8 +390,9 @@ function Tail:position()
     origin = self.origin ~= self.path and self.origin or nil, device = self.device, inode = self.inode,
     born = self.born, head = self.head, tail = self.last, digest = self.digest, offset = self.offset,
     lines = self.lines, size = self.read_size, changed = self.read_changed, since = self.since, turn = self.turn,
-    former = not self.found and self.former or nil, skipped_size = self.skipped_size,
+    former = not self.found and self.former or nil, skipped_size = self.skipped_size, gap = self.gap,
     found = self.found, content = self.content, touched = self.content and self.touched,
+    is_blank = self.blank_size == self.size or nil,
     floor = not self.settings.is_whole and self.floor ~= self.read_changed and self.floor or nil,
   }
 end

@@ -112,7 +112,9 @@ local function find_strangers(self)
     end
   end
   for key, tail in pairs(known.tails) do
-    if not seen[key] and not (tail.descriptor and tail.is_queued) then known:leave(tail) end
+    if not seen[key] and not (tail.descriptor and tail.is_queued) and not self.listing.unreadable:hides(tail.path) then
+      known:leave(tail)
+    end
   end
   table.sort(strangers, discovery.is_older)
   return strangers
@@ -125,7 +127,7 @@ local function mark_deleted(self, paths, young)
   for _, lane in pairs(self.known.lanes.free) do
     local position <const> = lane.position
     if not position.is_deleted and not paths[position.path] and not young[names.key(position.device, position.inode)]
-      and not file.stat(position.path) then
+      and not file.stat(position.path) and not self.listing.unreadable:hides(position.path) then
       missing[lane] = self.missing and (self.missing[lane] or now_ms) or -math.huge
       -- A directory that is missing may only be unmounted.
       if now_ms - missing[lane] >= self.min_age * 1000 and file.stat(names.folder(position.path) .. "/") then
@@ -153,9 +155,10 @@ function Finder:look()
   mark_deleted(self, paths, young)
   for _, lane in pairs(lanes.free) do
     local position <const> = lane.position
-    if not lane.is_known and not (paths[position.path] and latest[position.path] == lane) then
+    local may_exist <const> = paths[position.path] or self.listing.unreadable:hides(position.path)
+    if not lane.is_known and not (may_exist and latest[position.path] == lane) then
       lanes:retire(lane)
-      if position.size > position.offset then
+      if position.size > position.offset and not position.is_blank then
         self.log("warn", ("%s was changed or deleted before it was read to its end"):format(position.path))
       end
     end

@@ -1,0 +1,65 @@
+-- Collects the paths that a source could not examine during one listing. The source must report them, and must not
+-- conclude that the files below them were deleted.
+
+local file <const> = require "mycorrizal.io.file"
+local glob <const> = require "mycorrizal.glob"
+
+local M <const> = {}
+
+---@class myco.unreadable_paths
+---@field reasons table<string, string> by the path of a directory, link or file
+---@field private is_excluded (fun(path: string): boolean)?
+local Paths <const> = {}
+Paths.__index = Paths
+
+---@param is_excluded (fun(path: string): boolean)? It receives the path or the pattern that could not be examined.
+---@return myco.unreadable_paths
+function M.new(is_excluded) return setmetatable({ reasons = {}, is_excluded = is_excluded }, Paths) end
+
+local function add(self, path, message, wanted)
+  if self.reasons[path] or self.is_excluded and self.is_excluded(wanted) then return end
+  self.reasons[path] = message .. ". Give the workflow's user access to it, or change `path` so that it is not needed"
+end
+
+-- Unless the path is a link, the cause lies in its directory, which is reported once for all of its files.
+local function add_stat_error(self, path, message, wanted)
+  if message:find ": ELOOP:" or message:find ": ENAMETOOLONG:" then return end -- No file can exist at such a path.
+  if file.is_link(path) then return add(self, path, message, wanted) end
+  local folder <const> = path:match "^(.+)/" or path:sub(1, 1) == "/" and "/" or "."
+  local cause <const> = message:sub(#("cannot stat " .. path) + 1)
+  add(self, folder, "cannot access the files in " .. folder .. cause, wanted)
+end
+
+--- Like glob.find(), and records the directories that could not be searched.
+---@param pattern string
+---@return string[]
+function Paths:find(pattern)
+  return glob.find(file, pattern, function(operation, path, message, wanted)
+    if operation == "stat" then add_stat_error(self, path, message, wanted) else add(self, path, message, wanted) end
+  end)
+end
+
+--- Like file.stat(), and records an error other than a missing file.
+---@param path string
+---@return myco.io.stat?
+---@return string? message
+---@return string? code
+function Paths:stat(path)
+  local stat <const>, message, code = file.stat(path)
+  if message and code ~= "ENOTFOUND" then add_stat_error(self, path, message, path) end
+  return stat, message, code
+end
+
+--- Returns whether a file may still exist at a path, although the listing did not find it.
+---@param path string
+---@return boolean
+function Paths:hides(path)
+  local rest = next(self.reasons) and path
+  while rest do
+    if self.reasons[rest] then return true end
+    rest = rest:match "^(.+)/"
+  end
+  return self.reasons[path:sub(1, 1) == "/" and "/" or "."] ~= nil
+end
+
+return M

@@ -1,0 +1,33 @@
+-- Handles a generation of a log that cannot be read. Only its content can show which of its lines were delivered under
+-- an earlier name, so it receives no position until it is readable. The other files of the log continue meanwhile.
+
+local M <const> = {}
+
+--- Returns whether a new generation cannot be opened, and reports it then.
+---@param finder connectors.file.finder
+---@param family connectors.file.family
+---@param tail connectors.file.tail
+---@return boolean
+function M.defer(finder, family, tail)
+  local is_open <const>, message, code = tail:open()
+  if is_open or code == "ENOTFOUND" or code == "EBUSY" then return false end
+  finder.listing.unreadable.reasons[tail.file], family.has_gap = message, true
+  tail:close()
+  return true
+end
+
+--- Stores in the positions of a log from which time on its generations may be unread, or removes that time.
+---@param known connectors.file.known
+---@param family connectors.file.family
+---@param floor number
+function M.record(known, family, floor)
+  local gap <const> = family.has_gap and floor < math.huge and floor or nil
+  for _, tail in ipairs(family.tails) do
+    if tail.gap ~= gap then
+      tail.gap, tail.is_unsaved = gap, true
+      known:touch(tail)
+    end
+  end
+end
+
+return M

@@ -1,0 +1,49 @@
+-- Reports the directories, and the unidentified files, that a source cannot read. They have no position of their own,
+-- so their failed records belong to a separate part, whose offset counts them.
+
+local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
+
+local M <const> = {}
+
+M.PART = "unreadable"
+
+---@class connectors.file.listing_failures
+---@field reasons table<string, string> by path, as of the last look
+---@field path string? of the failure that was taken last
+---@field private due { file: string, reason: string }[] the next one last
+---@field private offset integer
+local Failures <const> = {}
+Failures.__index = Failures
+
+---@param context table of the connector
+---@return connectors.file.listing_failures
+function M.new(context)
+  local last <const> = ahead.furthest(context, M.PART) or context.positions[M.PART]
+  return setmetatable({ reasons = {}, due = {}, offset = last and last.offset or 0 }, Failures)
+end
+
+--- Takes the result of a look. A path is reported again only if it was readable in between.
+---@param reasons table<string, string> by path
+function Failures:update(reasons)
+  local due <const> = {}
+  for _, failure in ipairs(self.due) do
+    if reasons[failure.file] then due[#due + 1] = failure end
+  end
+  for path, reason in pairs(reasons) do
+    if not self.reasons[path] then due[#due + 1] = { file = path, reason = reason } end
+  end
+  table.sort(due, function(a, b) return a.file > b.file end)
+  self.reasons, self.due = reasons, due
+end
+
+--- Returns the next failure to report, and its position.
+---@return { file: string, reason: string }?
+---@return table? position
+function Failures:take()
+  local failure <const> = table.remove(self.due)
+  if not failure then return nil end
+  self.offset, self.path = self.offset + 1, failure.file
+  return failure, { path = failure.file, offset = self.offset, lines = 0, turn = 0 }
+end
+
+return M

@@ -1,0 +1,72 @@
+-- Catches: sources that misjudge a file by its size and modification time.
+
+local log_files <const> = require "spec.support.logs"
+local readers <const> = require "spec.support.source_driver"
+local task <const> = require "mycorrizal.task"
+
+describe("a source of files", function()
+  local logs
+
+  before_each(function() logs = log_files.new() end)
+  after_each(function() logs:close() end)
+
+  local function documents(options)
+    options.path, options.size_max = { "." }, options.size_max or 1024
+    return readers.new(require "connectors.documents.source", options, logs.folder)
+  end
+
+  local function put(name, text) logs:run(("printf %s >%s && touch -d 2020-01-01 %s"):format(text, name, name)) end
+
+  it("reads a document whose modification time lies in the future", function()
+    logs:append("a", "one")
+    logs:age("a", -3600)
+    local reader <const> = documents {}
+    finally(function() reader:close() end)
+    assert.truthy(task.deadline("30s", reader.once, reader))
+    assert.same({ "one" }, reader:once():field "content")
+  end)
+
+  it("reads a document again if only its content has changed", function()
+    put("a", "one")
+    local reader <const> = documents({}):once()
+    put("a", "two")
+    reader:once()
+    put(".new", "six")
+    logs:rename(".new", "a")
+    reader:once()
+    logs:run "chmod 600 a && cp -p a .new && mv .new a"
+    assert.same({ "one", "two", "six" }, reader:once():field "content")
+  end)
+
+  it("continues at the position of a document that an earlier version stored", function()
+    put("a", "one")
+    local reader <const> = documents({}):once()
+    for path, position in pairs(reader.positions) do
+      reader.positions[path] = { offset = position.offset, size = position.size, changed = position.changed }
+    end
+    assert.same({ "one" }, reader:once():field "content")
+    put("a", "two")
+    assert.same({ "one", "two" }, reader:once():field "content")
+  end)
+
+  it("reports a large document once, and reads it when size_max is raised", function()
+    put("a", "one")
+    local reader <const> = documents({ size_max = 2 }):once():once()
+    assert.equal(1, #reader.failures)
+    reader.options.size_max = 3
+    assert.same({ "one" }, reader:once():once():field "content")
+  end)
+
+  for _, mode in ipairs { "follow", "whole" } do
+    it("has no lag and reports no loss for a CSV file with only a header, in mode " .. mode, function()
+      logs:append("a.csv", "id,v\n")
+      logs:age "a.csv"
+      local reader <const> = logs:reader("*.csv", { mode = mode, min_age = 0 }):open({ once = true }):to_end()
+      finally(function() reader:close() end)
+      assert.equal(0, reader.side.lag(reader.handle))
+      reader:close()
+      logs:run "rm a.csv"
+      assert.is_nil(table.concat(reader:once().said):match "warn.*")
+    end)
+  end
+end)

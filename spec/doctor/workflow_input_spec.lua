@@ -14,7 +14,9 @@ describe("pulse doctor", function()
     local input <const> = write("in.log", "one\n")
     assert(uv.fs_chmod(input, 0))
     local config <const> = write("node.lua", ("return { workflows = { %q, %q } }"):format(
-      write("denied.lua", 'return { { "file", path = "in.log" }, { "file", path = "denied.jsonl" } }'),
+      write("denied.lua", [[return {
+        { "file", name = "absent", path = "later.log" }, { "file", name = "denied", path = "in.log", after = {} },
+        { "file", path = "denied.jsonl", after = { "absent", "denied" } } }]]),
       write("early.lua", 'return { { "file", path = "later.log" }, { "file", path = "early.jsonl" } }')))
     local command <const> = table.concat(unprivileged { helper.build .. "/bin/mycorrizal" }, " ")
     local program <const> = write("node.sh", ('#!/bin/sh\nexec %s "$@"\n'):format(command))

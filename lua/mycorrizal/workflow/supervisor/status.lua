@@ -20,11 +20,13 @@ local function is_busy(duty, steps)
 end
 
 local function missing_input(run)
+  local found <const> = {}
   for _, source in ipairs(run.sources) do
     local waits_for <const> = source.step.side.waits_for
     local what <const> = waits_for and waits_for(source.handle)
-    if what then return ("%s: waiting for %s"):format(source.step.name, what) end
+    if what then found[#found + 1] = ("%s: waiting for %s"):format(source.step.name, what) end
   end
+  return found[1] and table.concat(found, "; ")
 end
 
 -- Returns the destinations that a daemon forwards to its cluster, or nil if there are none.

@@ -9,7 +9,8 @@ static int check(const struct myco_s3_url *url, struct myco_err *err)
 {
     if (url->single_writer) return 0;
     return myco_err(err, MYCO_EINVAL,
-        "signature=v2 has no conditional writes, so it cannot prevent two clusters from writing to the same store: run a single node, and confirm this with single_writer=yes");
+        "signature=v2 requires single_writer=yes and a single node, because it has no conditional "
+        "writes");
 }
 
 static int open_line(void *loop, const struct myco_s3_url *url, void **line, struct myco_err *err)

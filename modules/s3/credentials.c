@@ -277,7 +277,8 @@ int myco_s3_credentials_find(
     } else if (source.kind == MYCO_S3_PROCESS) {
         rc = myco_s3_process(source.process, out, err);
     } else {
-        rc = myco_err(err, MYCO_ENOTSUP, "IAM role credentials require signature=v4 in the object store's URL");
+        rc = myco_err(err, MYCO_ENOTSUP,
+            "IAM role credentials require signature=v4 in the object store's URL");
     }
     myco_s3_source_free(&source);
     return rc;

@@ -168,7 +168,8 @@ static void on_deleted_many(
         struct myco_slice body = myco_buf_as_slice(http->body);
         if (!myco_s3_is_document(body, "DeleteResult") ||
             myco_s3_read_element(body, "Code", code, sizeof(code)))
-            status = MYCO_EIO, message = "the S3 request DeleteObjects did not delete all of the listed objects";
+            status = MYCO_EIO,
+            message = "the S3 request DeleteObjects did not delete all of the listed objects";
     }
     on_done(status, message, http, data);
 }

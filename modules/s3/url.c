@@ -24,9 +24,11 @@ static const struct myco_option s3_options[] = {
     {"attempts", MYCO_OPTION_U64, S3(attempts), .initial = "6", .min = 1, .max = 100,
         .doc = "Maximum attempts per request when the store is busy or unreachable."},
     {"signature", MYCO_OPTION_CHOICE, S3(signature), .choices = "v4,v2", .initial = "v4",
-        .doc = "Version of the AWS request signature. Use v2 only for older stores; it requires the libs3 library."},
+        .doc = "Version of the AWS request signature. Use v2 only for older stores; it requires "
+               "the libs3 library."},
     {"single_writer", MYCO_OPTION_BOOL, S3(single_writer), .initial = "false",
-        .doc = "Your confirmation that only one node writes to the object store. Required for signature=v2."},
+        .doc = "Your confirmation that only one node writes to the object store. Required for "
+               "signature=v2."},
     {0}};
 
 static int set_option(struct myco_s3_url *url, char *pair, struct myco_err *err)

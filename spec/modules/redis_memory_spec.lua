@@ -136,7 +136,8 @@ describe("a node with a memory limit", function()
       end
       return false
     end
-    assert.is_true(rejects(client.ask, client, "hset", "hash", "c", VALUE))
+    -- Each attempt adds a field, because overwriting the field of an accepted attempt would not grow the hash.
+    assert.is_true(rejects(function() return client:ask("hset", "hash", "field:" .. round, VALUE) end))
     assert.is_true(rejects(client.ask, client, "xadd", "events", "*", "n", 3))
     assert.is_true(rejects(cluster.pulse, cluster, "a", "stream", "publish", "orders", "orders.2", "second"))
     assert.is_true(rejects(cluster.pulse, cluster, "a", "-e", 'assert(jobs:push("mails", "second"))'))

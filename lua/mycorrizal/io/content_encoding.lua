@@ -38,20 +38,22 @@ end
 ---@return string?
 ---@return string? message
 ---@return string? code
+---@return string? prefix After a failure, the content that was decompressed, up to `size_max` bytes.
 function M.decompress(kind, data, size_max)
   local stream <const>, message, code = open(kind, data)
   if not stream then return nil, message, code end
   local _ <close> = setmetatable({}, { __close = function() core.unpack_close(stream) end })
   local pieces <const>, size, from = {}, 0, 1
+  local function fail(why, why_code) return nil, why, why_code, table.concat(pieces):sub(1, size_max) end
   while true do
     local piece <const>, next_or_message <const>, is_whole <const> = core.unpack_next(stream, data, from, PIECE)
-    if not piece then return nil, "cannot decompress the response: " .. next_or_message, "EPROTO" end
+    if not piece then return fail("cannot decompress the response: " .. next_or_message, "EPROTO") end
     if piece == "" and next_or_message == from then
       if is_whole and from > #data and data ~= "" then return table.concat(pieces) end
-      return nil, "cannot decompress the response: the compressed data is truncated", "EPROTO"
+      return fail("cannot decompress the response: the compressed data is truncated", "EPROTO")
     end
     pieces[#pieces + 1], size, from = piece, size + #piece, next_or_message
-    if size > size_max then return nil, ("the response is larger than %d bytes"):format(size_max), "ETOOBIG" end
+    if size > size_max then return fail(("the response is larger than %d bytes"):format(size_max), "ETOOBIG") end
     if #pieces % PIECES_PER_YIELD == 0 then task.yield() end
   end
 end
@@ -63,6 +65,7 @@ end
 ---@return string?
 ---@return string? message
 ---@return string? code
+---@return string? prefix
 function M.decode(header, body, size_max)
   local kinds <const> = {}
   for name in header:lower():gmatch "[^%s,]+" do
@@ -75,8 +78,8 @@ function M.decode(header, body, size_max)
     end
   end
   for i = #kinds, 1, -1 do
-    local decoded <const>, message, code = M.decompress(kinds[i], body, size_max)
-    if not decoded then return nil, message, code end
+    local decoded <const>, message, code, prefix = M.decompress(kinds[i], body, size_max)
+    if not decoded then return nil, message, code, i == 1 and prefix or nil end
     body = decoded
   end
   return body

@@ -12,6 +12,7 @@ local M <const> = {}
 
 local TIMEOUT <const> = 30
 local RESPONSE_MAX <const> = 1 << 20
+local PARTIAL_READ_MIN <const> = 4096 -- Bytes. The first few bytes of a compressed body cannot be decompressed alone.
 local IDLE_SESSIONS_MAX <const> = 8
 local REDIRECTS_MAX <const> = 10
 local EXCERPT_MAX <const> = 200
@@ -172,6 +173,8 @@ local function exchange(self, request, is_anonymous)
   local settings <const> = settings_of(self, request, address, is_anonymous)
   settings.headers, message = header_lines(request.headers, address)
   if not settings.headers then return nil, message, "EINVAL" end
+  local size_max <const> = settings.response_max
+  if request.partial then settings.response_max = math.max(size_max, PARTIAL_READ_MIN) end
   local result <const> = transfer(self, settings)
   if result.code and not (request.partial and result.status) then
     message, code = failure_of(result, settings)
@@ -182,11 +185,11 @@ local function exchange(self, request, is_anonymous)
     local name <const>, value <const> = result[i]:lower(), result[i + 1]:gsub("[\r\n]", "")
     fields[name] = fields[name] and ("%s, %s"):format(fields[name], value) or value
   end
-  local body
-  body, message, code = decode_body(result, fields["content-encoding"], settings)
+  local body, prefix
+  body, message, code, prefix = decode_body(result, fields["content-encoding"], settings)
   if not body and not request.partial then return nil, redact.text(("%s: %s"):format(request.url, message)), code end
-  return { status = result.status, fields = fields, body = body or "", url = request.url,
-    is_partial = result.code ~= nil or not body }
+  return { status = result.status, fields = fields, body = (body or prefix or ""):sub(1, size_max), url = request.url,
+    is_partial = result.code ~= nil or not body or #body > size_max }
 end
 
 --- Returns a copy of the headers in which `name` has this value, unless the headers already have that name.

@@ -4,6 +4,8 @@ local uv <const> = require "luv"
 
 local M <const> = {}
 
+local WATCH_MS <const> = 500
+
 --- The sockets of nodes below a folder: FOLDER/*.myco/pulse.sock.
 ---@param folder string
 ---@return string[] paths
@@ -91,16 +93,34 @@ function M.folders_with(folder, file)
   return found
 end
 
+-- Returns a string that changes when the file changes, or nil if the file is missing.
+local function version_of(stat)
+  if not stat then return nil end
+  local modified <const>, changed <const> = stat.mtime, stat.ctime
+  return table.concat({ stat.dev, stat.ino, stat.size, modified.sec, modified.nsec, changed.sec, changed.nsec }, " ")
+end
+
 --- Calls `fn` when the file is another one than before: looked at twice a second, so that it works on all file systems
 --- and with editors that put a new file in its place. The function that is returned ends it.
 ---@param path string
 ---@param fn fun()
 ---@return fun() stop
 function M.watch(path, fn)
-  local poll = assert(uv.new_fs_poll())
-  assert(poll:start(path, 500, function(missing) return not missing and fn() end))
+  -- libuv's fs_poll takes its first reading on the thread pool, and so misses a change that is made before that.
+  local timer <const>, known, is_stopped = assert(uv.new_timer()), version_of(uv.fs_stat(path)), false
+  local function check()
+    assert(uv.fs_stat(path, function(_, stat)
+      if is_stopped or timer:is_closing() then return end
+      assert(timer:start(WATCH_MS, 0, check))
+      local before <const> = known
+      known = version_of(stat)
+      if known and known ~= before then fn() end
+    end))
+  end
+  assert(timer:start(WATCH_MS, 0, check))
   return function()
-    if not poll:is_closing() then poll:close() end
+    is_stopped = true
+    if not timer:is_closing() then timer:close() end
   end
 end
 

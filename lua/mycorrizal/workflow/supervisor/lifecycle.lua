@@ -380,8 +380,8 @@ function M.new(node, origin, connections, is_paused, on_change, stalled_after_ms
     ended_counts = { records = 0, failed = 0, written = 0 }, since_ms = math.floor(loop.wall_ms()),
     stalled_after_ms = stalled_after_ms, ended_failed = 0,
   }, Duty)
+  self.unwatch = origin.watch(function() look_at_origin(self) end) -- Watch first, so that no change is missed.
   look_at_origin(self)
-  self.unwatch = origin.watch(function() look_at_origin(self) end)
   self.task = task.start(live, self)
   return self
 end

@@ -1,5 +1,5 @@
--- Decompresses the body of an HTTP response. libcurl could do this, but it accepts a compressed stream that ends early,
--- and rejects gzip data that has several members.
+-- Decompresses the body of an HTTP request or response. libcurl could do this for responses, but it accepts a
+-- compressed stream that ends early, and rejects gzip data that has several members.
 
 local core <const> = require "mycorrizal.core"
 local native <const> = require "mycorrizal.native_module"
@@ -12,7 +12,9 @@ local PIECE <const> = 1 << 16
 local PIECES_PER_YIELD <const> = 16
 local LAYERS_MAX <const> = 4
 local NAME_MAX <const> = 40
-local KINDS <const> = { gzip = "gzip", ["x-gzip"] = "gzip", zstd = "zstd", deflate = "zlib" }
+
+--- The kind of compression for each supported Content-Encoding.
+M.KINDS = { gzip = "gzip", ["x-gzip"] = "gzip", zstd = "zstd", deflate = "zlib" }
 
 --- The value of the Accept-Encoding header.
 M.ACCEPTED = "gzip, deflate, zstd"
@@ -35,11 +37,13 @@ end
 ---@param kind string "gzip", "zstd", "zlib", "xz" or "bzip2"
 ---@param data string
 ---@param size_max integer
+---@param subject string? What messages call the data. (default: "the response")
 ---@return string?
 ---@return string? message
 ---@return string? code
 ---@return string? prefix After a failure, the content that was decompressed, up to `size_max` bytes.
-function M.decompress(kind, data, size_max)
+function M.decompress(kind, data, size_max, subject)
+  subject = subject or "the response"
   local stream <const>, message, code = open(kind, data)
   if not stream then return nil, message, code end
   local _ <close> = setmetatable({}, { __close = function() core.unpack_close(stream) end })
@@ -47,13 +51,13 @@ function M.decompress(kind, data, size_max)
   local function fail(why, why_code) return nil, why, why_code, table.concat(pieces):sub(1, size_max) end
   while true do
     local piece <const>, next_or_message <const>, is_whole <const> = core.unpack_next(stream, data, from, PIECE)
-    if not piece then return fail("cannot decompress the response: " .. next_or_message, "EPROTO") end
+    if not piece then return fail(("cannot decompress %s: %s"):format(subject, next_or_message), "EPROTO") end
     if piece == "" and next_or_message == from then
       if is_whole and from > #data and data ~= "" then return table.concat(pieces) end
-      return fail("cannot decompress the response: the compressed data is truncated", "EPROTO")
+      return fail(("cannot decompress %s: the compressed data is truncated"):format(subject), "EPROTO")
     end
     pieces[#pieces + 1], size, from = piece, size + #piece, next_or_message
-    if size > size_max then return fail(("the response is larger than %d bytes"):format(size_max), "ETOOBIG") end
+    if size > size_max then return fail(("%s is larger than %d bytes"):format(subject, size_max), "ETOOBIG") end
     if #pieces % PIECES_PER_YIELD == 0 then task.yield() end
   end
 end
@@ -70,11 +74,11 @@ function M.decode(header, body, size_max)
   local kinds <const> = {}
   for name in header:lower():gmatch "[^%s,]+" do
     if name ~= "identity" and name ~= "none" then
-      if not KINDS[name] or #kinds == LAYERS_MAX then
+      if not M.KINDS[name] or #kinds == LAYERS_MAX then
         return nil, ("the Content-Encoding %s of the response is not supported: the server must use one of %s")
           :format(text.printable(header:sub(1, NAME_MAX)), M.ACCEPTED), "EPROTO"
       end
-      kinds[#kinds + 1] = KINDS[name]
+      kinds[#kinds + 1] = M.KINDS[name]
     end
   end
   for i = #kinds, 1, -1 do

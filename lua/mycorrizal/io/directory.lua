@@ -107,10 +107,10 @@ end
 ---@return fun() stop
 function M.watch(path, fn)
   -- libuv's fs_poll takes its first reading on the thread pool, and so misses a change that is made before that.
-  local timer <const>, known, is_stopped = assert(uv.new_timer()), version_of(uv.fs_stat(path)), false
+  local timer <const>, known = assert(uv.new_timer()), version_of(uv.fs_stat(path))
   local function check()
     assert(uv.fs_stat(path, function(_, stat)
-      if is_stopped or timer:is_closing() then return end
+      if timer:is_closing() then return end
       assert(timer:start(WATCH_MS, 0, check))
       local before <const> = known
       known = version_of(stat)
@@ -119,7 +119,6 @@ function M.watch(path, fn)
   end
   assert(timer:start(WATCH_MS, 0, check))
   return function()
-    is_stopped = true
     if not timer:is_closing() then timer:close() end
   end
 end

@@ -1,7 +1,7 @@
 -- What a request brings, as JSON lines: JSON, tables, forms and lines, by what its headers say and its bytes show.
 
+local content_encoding <const> = require "mycorrizal.io.content_encoding"
 local content_type <const> = require "mycorrizal.connector.content_type"
-local core <const> = require "mycorrizal.core"
 local forms <const> = require "connectors.http.forms"
 local record <const> = require "mycorrizal.record"
 
@@ -11,7 +11,6 @@ local FAILURES_MAX <const> = 10 -- that an answer names
 local FORM <const> = "application/x-www-form-urlencoded"
 local MULTIPART <const> = "multipart/form-data"
 local UNTYPED <const> = { [""] = true, ["text/plain"] = true, [FORM] = true } -- Senders use these for any format.
-local PACKED <const> = { gzip = "gzip", ["x-gzip"] = "gzip", zstd = "zstd", deflate = "zlib" }
 
 ---@class connectors.http.reader
 ---@field private said table what the user said of the format
@@ -34,30 +33,14 @@ end
 
 -- ── Bytes ──
 
--- RFC 9110 requires a zlib header for "deflate", but some senders leave it out.
-local function compression_of(encoding, body)
-  if encoding ~= "deflate" or #body < 2 then return PACKED[encoding] end
-  local header <const> = string.unpack(">I2", body)
-  return header & 0x8F00 == 0x0800 and header % 31 == 0 and "zlib" or "deflate"
-end
-
 local function unpack_body(self, request)
   local encoding = (request.headers["content-encoding"] or "identity"):lower()
   if encoding == "identity" then return request.body end
-  if not PACKED[encoding] then return nil, "unsupported Content-Encoding: use gzip, deflate or zstd", 415 end
-  local unpack, parts, size, from = assert(core.unpack_open(compression_of(encoding, request.body))), {}, 0, 1
-  local is_whole
-  repeat
-    local bytes, at, ends = core.unpack_next(unpack, request.body, from, 1 << 16)
-    if not bytes then return nil, "cannot decompress the request body: " .. at, 400 end
-    local is_stuck = bytes == "" and at == from
-    parts[#parts + 1], size, from, is_whole = bytes, size + #bytes, at, ends
-    if size > self.size_max then
-      return nil, ("the decompressed request body exceeds the limit of %d bytes"):format(self.size_max), 413
-    end
-  until is_stuck
-  if not is_whole then return nil, "the compressed request body is truncated", 400 end
-  return table.concat(parts)
+  local kind <const> = content_encoding.KINDS[encoding]
+  if not kind then return nil, "unsupported Content-Encoding: use gzip, deflate or zstd", 415 end
+  local body <const>, message, code = content_encoding.decompress(kind, request.body, self.size_max, "the request body")
+  if body then return body end
+  return nil, message, code == "ETOOBIG" and 413 or 400
 end
 
 -- ── Formats ──

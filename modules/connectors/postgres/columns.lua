@@ -8,19 +8,16 @@ local M <const> = {}
 
 -- Of a table its quoted name and its primary key; a view has none.
 local function find_table(session, name)
-  local resolved, message, code = table_names.resolve(session, name)
-  if not resolved then return nil, message, code end
-  local rows <const>, failed = session:ask(("select to_regclass(%s)::oid"):format(session:text(resolved.sql)))
-  if not rows then return nil, trouble.explain(failed) end
-  local found
-  found, message, code = tables.find(session, math.tointeger(tonumber(rows[1][1])) or name)
+  local found, message, code = tables.find(session, name)
   if found then
     local keys = {}
     for i, column in ipairs(found.keys) do keys[i] = column.name end
     return found.sql, keys
   end
   if code ~= "EINVAL" then return nil, message, code end
-  return resolved.sql, {}
+  local view <const>, why, which = table_names.resolve(session, name)
+  if not view then return nil, why, which end
+  return view.sql, {}
 end
 
 --- What stands behind `from`, and the columns of the table's primary key.

@@ -154,7 +154,7 @@ int sq_fill(lua_State *L, const struct sq_answer *answer)
     struct rec_batch *batch = connector_batch(L, 2);
     lua_Integer apart = luaL_checkinteger(L, 3);
     luaL_argcheck(L, apart >= 0 && apart <= answer->column_count, 3,
-        "the number of columns in the MySQL result is out of range");
+        "the number of columns in the SQLite result is out of range");
     lua_settop(L, 4);
     uint32_t count = answer->column_count - (uint32_t)apart;
     struct page_field *fields = lua_newuserdatauv(L, (count + 1) * sizeof *fields, 0);
@@ -168,7 +168,7 @@ int sq_fill(lua_State *L, const struct sq_answer *answer)
     page_learn(fields, count, batch->keys);
     luaL_checkstack(L, LUA_MINSTACK, "too many columns");
     luaL_argcheck(L, of_gone >= 0 && of_gone <= count, 4,
-        "the number of columns in the MySQL result is out of range");
+        "the number of columns in the SQLite result is out of range");
     lua_pushinteger(L, answer->row_count);
     lua_createtable(L, (int)apart, 0);
     for (uint32_t row = 0; row < answer->row_count; row++) {

@@ -52,6 +52,7 @@ local M <const> = {}
 ---positions behind which all lies that came since a time: of a source that can tell, and did not run then
 ---@field forgets string? why it can't begin where it was once: what came is not there any more
 ---@field waits_for (fun(handle: any): string?)? the input that does not exist yet, as in "a file that matches *.csv"
+---@field schemas (fun(handle: any): table<string, table>?)? See connector/table_schema.lua.
 ---@field lag fun(handle: any): number?
 ---@field leaves (fun(handle: any): string?)? what stays elsewhere when the workflow is gone, and how it is removed
 ---@field buffer fun(handle: any): { used: integer, limit: integer, lost: integer } of engine/source_buffer.lua:

@@ -148,6 +148,7 @@ function Run:pass(source, batch, part, to)
   local at = { part = part, from = source.at[part] or {}, to = to, identity = name, source = name }
   at.place = side.place and side.place(source.handle, part) or part -- as people call it: a path
   at.came_once = side.listens and true or nil -- its sender does not bring it again
+  at.schemas = side.schemas and side.schemas(source.handle)
   local way = self.options.tap and self.options.tap:look(at, name, batch)
   local done, message, code = flow.pass(source.way, batch, at, function(failures)
     return self:keep(source, at, failures)

@@ -206,9 +206,6 @@ describe("changes of PostgreSQL", function()
     local _, message = open { tables = { "plain" } }
     assert.matches("there is no primary key in public.plain", message, 1, true)
     assert.matches("alter table public.plain replica identity full;", message, 1, true)
-    server:ask "alter table plain replica identity full"
-    _, message = open { tables = { "plain" } }
-    assert.matches("public.plain has no primary key, which the initial copy requires", message, 1, true)
     _, message = open { tables = { "v" } }
     assert.matches("public.v is not a table", message, 1, true)
     _, message = open { tables = { "tt" } }

@@ -27,6 +27,7 @@ local M <const> = {}
 ---@field oid integer
 ---@field sql string The quoted name under which the workflow first read the table.
 ---@field listed string? The table's name in the `tables` option.
+---@field is_matched boolean? The table is only read because a pattern matches its name.
 ---@field name string The current name.
 ---@field successor string? The OID of another table that now has the name `sql`.
 ---@field lsn integer The definition contains no DDL that was committed after this WAL location.
@@ -46,6 +47,7 @@ local M <const> = {}
 ---@field reason string
 ---@field must_empty boolean? The destinations may have rows that a copy would not overwrite.
 ---@field is_rename boolean?
+---@field is_truncate boolean? A whole keyless table may have been truncated, which the stream does not deliver.
 
 -- This query takes no locks on the tables. ATTACH PARTITION updates the catalog rows of all user columns, so a table
 -- was created as a partition if one of these rows is as old as the row of a system column.
@@ -77,6 +79,8 @@ select json_strip_nulls(json_build_object('oid', c.oid::int8, 'sql', w.sql, 'nam
     from tree t join pg_class p on p.oid = t.oid where t.root = c.oid and t.oid <> c.oid) end)),
   pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')
 from wanted w join pg_class c on c.oid = w.oid join pg_namespace n on n.oid = c.relnamespace]]
+
+local TRUNCATED <const> = "was truncated or rewritten"
 
 local IS_PUBLISHED <const> = [[and not exists (select from pg_publication p join pg_publication_rel r
   on r.prpubid = p.oid where p.pubname = %s and r.prrelid = c.oid and a.attnum <> all (r.prattrs::int2[]))]]
@@ -157,10 +161,20 @@ local function describe_partition(before, now, oid)
   for _, transaction in ipairs(before.truncates or {}) do
     if transaction == partition.version then return nil end -- The stream has delivered this truncate.
   end
-  return "was truncated or rewritten"
+  return TRUNCATED
+end
+
+local function has_only_new_storage(before, now)
+  for oid, partition in pairs(now.partitions or {}) do
+    if not is_new(before, oid) and partition.file ~= "0" and not has_new_storage(before, oid, partition) then
+      return false
+    end
+  end
+  return true
 end
 
 local function compare_partitions(name, before, now, since, differences)
+  local is_whole = now.key == "" and has_only_new_storage(before, now)
   local function add(partition, what, must_empty)
     local reason = ("the partition %s of %s %s"):format(partition.name, name, what)
     table.insert(differences, { option = "partitions", reason = reason, must_empty = must_empty })
@@ -174,7 +188,10 @@ local function compare_partitions(name, before, now, since, differences)
   for _, oid in ipairs(sorted_keys(now.partitions)) do
     local what = describe_partition(before, now, oid)
     local is_addition = now.partitions[oid].has_rows and not before.partitions[oid]
-    if what then add(now.partitions[oid], what, not is_addition) end
+    if what then
+      add(now.partitions[oid], what, not is_addition)
+      differences[#differences].is_truncate = is_whole and what == TRUNCATED
+    end
   end
 end
 
@@ -277,7 +294,7 @@ function M.merge(before, now, since, known, is_ignored)
     merged.omitted = merged.omitted or {}
     merged.omitted[name] = is_ignored(name) or nil
   end
-  merged.listed, merged.truncates = before.listed, before.truncates
+  merged.listed, merged.is_matched, merged.truncates = before.listed, before.is_matched, before.truncates
   return merged
 end
 

@@ -2,17 +2,21 @@
 -- and truncate, in the order in which they were committed. What the server does is in its documentation, under "Logical
 -- Replication", "Logical Decoding" and "Streaming Replication Protocol".
 
-local backoff <const> = require "mycorrizal.backoff"
 local copies <const> = require "connectors.postgres-changes.initial_copy"
+local copy_steps <const> = require "connectors.postgres-changes.copy_steps"
+local identities <const> = require "connectors.postgres-changes.replica_identity"
 local loop <const> = require "mycorrizal.io.loop"
 local moved_rows <const> = require "connectors.postgres-changes.moved_rows"
 local native <const> = require "mycorrizal.native_module"
+local patterns <const> = require "mycorrizal.connector.table_patterns"
+local publications <const> = require "connectors.postgres-changes.publication"
 local schema_changes <const> = require "connectors.postgres-changes.schema_changes"
 local servers <const> = require "connectors.postgres.connection_options"
 local sessions <const> = require "connectors.postgres.session"
 local setup <const> = require "connectors.postgres-changes.setup"
 local slots <const> = require "connectors.postgres-changes.replication_slot"
 local streams <const> = require "connectors.postgres-changes.stream"
+local tables <const> = require "connectors.postgres-changes.tables"
 local trouble <const> = require "connectors.postgres.errors"
 local watching <const> = require "connectors.postgres-changes.wal_retention"
 
@@ -20,12 +24,12 @@ local PART <const> = setup.PART
 local BATCH_MAX <const> = 1 << 30
 local QUIET_MS <const> = 10000 -- so often a position moves on though nothing comes
 local LOOKED_AT <const> = 100  -- rows of each table that `try` shows at most
-local WAIT_MS <const> = 1000   -- for what comes
-local AGAIN_MS <const> = 10    -- until a piece is tried again at first; doubles
-local SAID_MS <const> = 10000  -- so long it may be tried before that is said
 
 local OPTIONS <const> = {
-  tables = { type = "list", doc = 'tables to capture changes from, such as { "orders", "shop.items" }' },
+  tables = {
+    type = "list", doc = 'names or patterns of the tables to capture, such as { "orders", "shop.items" } or "public.*"',
+  },
+  exclude = patterns.EXCLUDE_OPTION,
   copy = { type = "boolean", default = true, doc = "copy the existing rows before reading changes" },
   slot = { type = "string", doc = "name of the replication slot (default: derived from the workflow's name)" },
   publication = {
@@ -34,7 +38,7 @@ local OPTIONS <const> = {
       .. "the slot's name)",
   },
 }
-for _, more in ipairs { schema_changes.OPTIONS, servers.OPTIONS, watching.OPTIONS } do
+for _, more in ipairs { identities.OPTIONS, schema_changes.OPTIONS, servers.OPTIONS, watching.OPTIONS } do
   for name, option in pairs(more) do OPTIONS[name] = option end
 end
 
@@ -51,6 +55,8 @@ end
 ---@field stops table[]
 ---@field copies connectors.changes.copy[]
 ---@field piece connectors.changes.copy? of which the rows are on their way
+---@field cursor connectors.changes.cursor? The copy of a keyless table that is in progress.
+---@field streamed table<integer, connectors.changes.table> The tables that the stream has described, by OID.
 ---@field is_due boolean? and have their turn
 ---@field missing { since_ms: number, next_ms: number, delays: myco.backoff, said: boolean? }?
 --- a piece can't be had yet
@@ -153,7 +159,7 @@ local function start_stream(handle)
   handle.changes:watch(handle.copies[1] ~= nil)
   table.sort(handle.stops, is_before)
   set_stop(handle)
-  handle.piece, handle.is_due, handle.check, handle.next_check_ms = nil, nil, nil, 0
+  handle.piece, handle.is_due, handle.check, handle.next_check_ms, handle.streamed = nil, nil, nil, 0, {}
   return true
 end
 
@@ -171,75 +177,6 @@ local function give(handle)
   handle.moved_ms = loop.now_ms()
   set_stop(handle)
   return handle.batch, PART, handle.at
-end
-
-local function give_piece(handle)
-  local copy = handle.piece
-  handle.batch:turn()
-  handle.changes:rows(handle.batch)
-  handle.piece, handle.is_due = nil, nil
-  copies.move_on(copy, handle.system.timeline, (handle.changes:at()))
-  handle.given[copy.part] = copy.position
-  if copy.position.done then
-    local inspection = handle.inspections[copy.table.oid]
-    handle.changes:copying(copy.table.oid, inspection and inspection.differs)
-    table.remove(handle.copies, 1)
-    handle.changes:watch(handle.copies[1] ~= nil)
-  end
-  return handle.batch, copy.part, copy.position
-end
-
--- All truncates come before any rows, because several tables can share a destination table. They are in reverse order,
--- because a table is listed after the tables that its foreign keys refer to.
-local function give_truncate(handle)
-  for i = #handle.copies, 1, -1 do
-    local copy = handle.copies[i]
-    if copy.must_empty then
-      handle.context.log("info", ("emptying %s in the destinations before it is copied again"):format(copy.table.name))
-      handle.batch:turn()
-      handle.changes:truncate(handle.batch, copy.table)
-      copy.must_empty, copy.position = false, { offset = 0, change = 1 }
-      handle.given[copy.part] = copy.position
-      return handle.batch, copy.part, copy.position
-    end
-  end
-end
-
--- The next piece of the first table that is not copied yet; once more if its columns are others now.
-local function begin_piece(handle)
-  local copy, size = handle.copies[1], handle.context.batch_size
-  local done, message, code
-  if not copy.is_outdated then done, message, code = copies.begin(handle.control, handle.changes, copy, size) end
-  if copy.is_outdated or code == "ENOTFOUND" then
-    done, message, code = setup.update_copy(handle, copy)
-    if done then done, message, code = copies.begin(handle.control, handle.changes, copy, size) end
-  end
-  if done then handle.piece, handle.missing = copy, nil end
-  return done, message, code
-end
-
--- It would miss a commit that others do not see yet. With a synchronous standby that may last.
-local function put_off(handle)
-  local now_ms <const> = loop.now_ms()
-  local missing = handle.missing or { since_ms = now_ms, delays = backoff.new(AGAIN_MS, WAIT_MS) }
-  missing.next_ms = now_ms + missing.delays:next()
-  handle.missing = missing
-  if missing.said or now_ms - missing.since_ms < SAID_MS then return end
-  missing.said = true
-  handle.context.log("info", ("the initial copy of %s is waiting for older transactions to end; they may be "
-    .. "long-running, or waiting for a standby server"):format(handle.copies[1].table.name))
-end
-
--- Has a piece under way where one is to be copied, and says how long to wait for what comes, in ms.
-local function look_for_piece(handle)
-  if not handle.copies[1] or handle.piece or handle.stops[1] or handle.check then return WAIT_MS end
-  local left_ms = handle.missing and handle.missing.next_ms - loop.now_ms() or 0
-  if left_ms > 0 then return left_ms end
-  local done, message, code = begin_piece(handle)
-  if done == nil then return nil, message, code end
-  if done or handle.check then return WAIT_MS end
-  put_off(handle)
-  return handle.missing.next_ms - loop.now_ms()
 end
 
 -- Nothing more is there. Gives true when what was read is to be a batch; nil, nil at the end.
@@ -290,7 +227,7 @@ local function read_changes(handle)
     elseif what == "mark" then
       handle.is_due = true
       if handle.batch:count() > 0 then return give(handle) end
-      return give_piece(handle)
+      return copy_steps.give_piece(handle)
     elseif what == "table" then
       local done, message, code = schema_changes.learn(handle, described)
       if not done then
@@ -303,7 +240,8 @@ local function read_changes(handle)
       local is_batch = done and rest(handle)
       if is_batch then return give(handle) end
       if done and is_batch == nil then return nil end
-      if done then done, message, code = look_for_piece(handle) end
+      if done then done, message, code = copy_steps.look_for_piece(handle, handle.batch:count() == 0) end
+      if handle.cursor then return copy_steps.give_piece(handle) end
       if done then done, message, code = handle.stream.session:more(math.max(1, done // 1)) end
       if not done and code ~= "ETIMEDOUT" then
         handle.stream:close() -- The batch can contain a part of a transaction, which the next stream repeats.
@@ -329,20 +267,59 @@ local function look(handle)
   return handle.batch, PART, {}
 end
 
+-- Describes the tables for `mycorrizal workflow verify`, which runs in another process.
+local function inspect(options, context)
+  local parameters, message, code = servers.read(options, context)
+  if not parameters then return nil, message, code end
+  local handle, found = { options = options, parameters = parameters }, nil
+  found, message, code = connect(handle)
+  if found then found, message, code = publications.tables(handle.control, options) end
+  if not found then
+    close(handle)
+    return nil, message, code
+  end
+  local function names(columns)
+    local list = {}
+    for i, column in ipairs(columns) do list[i] = column.name end
+    return list
+  end
+  local described = {}
+  for i, each in ipairs(found) do
+    described[i] = {
+      name = each.name, from = tables.own_rows(each), filter = each.filter, columns = names(each.columns),
+      keys = names(each.keys),
+    }
+  end
+  return {
+    engine = "postgres", session = handle.control, tables = described,
+    mark = function(session)
+      local rows, failed = session:ask "select pg_wal_lsn_diff(pg_current_wal_lsn(), '0/0')"
+      if not rows then return nil, trouble.explain(failed) end
+      return math.tointeger(tonumber(rows[1][1]))
+    end,
+    has_passed = function(positions, mark) return positions[PART] ~= nil and positions[PART].offset >= mark end,
+    is_copying = function(positions, name)
+      local position = copies.latest_position(positions, name)
+      return not position and options.copy or position ~= nil and not position.done
+    end,
+  }
+end
+
 local function read(handle)
   local done, message, code = connect(handle)
   if not done then return nil, message, code end
   if handle.context.dry then return look(handle) end
-  if handle.is_due and not handle.stream.session.closed then return give_piece(handle) end
+  if handle.cursor or handle.is_due and not handle.stream.session.closed then return copy_steps.give_piece(handle) end
   if handle.check and handle.at.offset >= handle.check.lsn then done, message, code = setup.apply_check(handle) end
   if done then done, message, code = schema_changes.start_tracking(handle) end
   if done then done, message, code = start_stream(handle) end
   if not done then return nil, message, code end
-  local batch, part, to = give_truncate(handle)
+  local batch, part, to = copy_steps.give_truncate(handle)
   if batch then return batch, part, to end
   done, message, code = schema_changes.poll(handle)
-  if done then done, message, code = look_for_piece(handle) end
+  if done then done, message, code = copy_steps.look_for_piece(handle, true) end
   if not done then return nil, message, code end
+  if handle.cursor then return copy_steps.give_piece(handle) end
   return read_changes(handle)
 end
 
@@ -359,6 +336,16 @@ return {
   open = open,
   read = read,
   close = close,
+  inspect = inspect,
+  resyncs = true,
+
+  copies = function(handle)
+    local list = {}
+    for i, copy in ipairs(handle.copies or {}) do
+      list[i] = { table = copy.table.name, rows = copy.position.offset, estimate = copy.table.estimate }
+    end
+    return list
+  end,
 
   settled = function(handle, part, to)
     handle.stored[part] = to

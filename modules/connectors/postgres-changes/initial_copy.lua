@@ -26,11 +26,28 @@ local LOOKED_AT <const> = 1 << 20 -- bytes of a table that `try` shows
 ---@field is_outdated boolean? The table's definition must be read again before the next chunk.
 ---@field stops table[] a piece ends exactly there
 ---@field next table? the position after the piece that is under way
----@field private rows integer how many make a piece
+---@field rows integer how many make a piece
 
 local function part_of(place, name)
   local round = place.copy[name]
   return round and ("%s%s%s"):format(PREFIX, name, round > 1 and " " .. round or "")
+end
+
+--- Returns the name of the part that contains a table's latest copy, or nil if the table is not copied.
+---@type fun(place: connectors.changes.place, name: string): string?
+M.part_of = part_of
+
+--- Returns the position of a table's latest copy among the positions of one destination.
+---@param positions table<string, table>
+---@param name string
+---@return table?
+function M.latest_position(positions, name)
+  local prefix, latest, highest = PREFIX .. name, nil, 0
+  for part, position in pairs(positions) do
+    local round = part == prefix and 1 or part:sub(1, #prefix) == prefix and tonumber(part:match("^ (%d+)$", #prefix + 1))
+    if round and round > highest then latest, highest = position, round end
+  end
+  return latest
 end
 
 --- Schedules a new copy of a table. The caller then increments `place.round`.
@@ -101,11 +118,29 @@ local function order_key(copy, values)
   return pages.order_key(copy.table.columns, names, values)
 end
 
--- A table that is rewritten after a snapshot was taken looks empty in that snapshot, so the lock must come first.
+--- Returns the SQL that begins a transaction for reading a table, and selects the transaction's snapshot. A table that
+--- is rewritten after a snapshot was taken looks empty in that snapshot, so the lock must come first.
+---@param found connectors.changes.table
+---@return string
+function M.snapshot_sql(found)
+  return ("begin isolation level repeatable read read only; %sselect pg_current_snapshot()::text; "):format(
+    found.can_lock and ("lock table %s in access share mode; "):format(tables.own_rows(found)) or "")
+end
+
+--- Returns the query for the published rows of a table, in no particular order.
+---@param session connectors.postgres.session
+---@param found connectors.changes.table
+---@return string
+function M.unordered_sql(session, found)
+  local names = {}
+  for i, column in ipairs(found.columns) do names[i] = session:name(column.name) end
+  return ("select %s from %s where (%s)"):format(
+    table.concat(names, ", "), tables.own_rows(found), found.filter or "true")
+end
+
 local function select(session, changes, copy, mark, size)
-  session:send(("begin isolation level repeatable read read only; %sselect pg_current_snapshot()::text; %s"):format(
-    copy.table.can_lock and ("lock table %s in access share mode; "):format(tables.own_rows(copy.table)) or "",
-    select_sql(session, copy, size)))
+  session:send(M.snapshot_sql(copy.table) .. (copy.table.keyless
+    and ("%s limit %d"):format(M.unordered_sql(session, copy.table), copy.rows) or select_sql(session, copy, size)))
   local kind, value = session:answer()
   local snapshot
   while kind == "done" do kind, value = session:answer() end

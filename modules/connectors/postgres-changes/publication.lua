@@ -2,7 +2,10 @@
 -- publication that the user created. Tables are identified by their OIDs, so a renamed table keeps its first name.
 
 local errors <const> = require "connectors.postgres.errors"
+local identities <const> = require "connectors.postgres-changes.replica_identity"
 local json <const> = require "mycorrizal.json"
+local matched <const> = require "connectors.postgres-changes.matched_tables"
+local patterns <const> = require "mycorrizal.connector.table_patterns"
 local tables <const> = require "connectors.postgres-changes.tables"
 
 local M <const> = {}
@@ -12,6 +15,10 @@ local PUBLISHED <const> = [[select c.oid from pg_publication p
   left join pg_namespace n on n.nspname = t.schemaname
   left join pg_class c on c.relnamespace = n.oid and c.relname = t.tablename
   where p.pubname = %s order by t.schemaname || '.' || t.tablename]]
+
+local MEMBERS <const> = [[select c.oid, format('%%I.%%I', n.nspname, c.relname) from pg_publication p
+  join pg_publication_rel r on r.prpubid = p.oid join pg_class c on c.oid = r.prrelid
+  join pg_namespace n on n.oid = c.relnamespace where p.pubname = %s]]
 
 -- The view is expensive, so it is only read for a table that has a column list or a row filter.
 local LIMITS <const> = [[select array_to_json(t.attnames), t.rowfilter from pg_class c
@@ -76,6 +83,7 @@ function M.find_table(session, options, place, name)
   if type(name) ~= "string" then found.name = M.name_of(place, found.oid) or found.name end
   tables.drop_included_keys(found)
   if not options.publication then return found end
+  found.leaves = nil
   return narrow(session, options.publication, found)
 end
 
@@ -100,10 +108,12 @@ local function listed_tables(session, options, place)
     if not seen[each.oid] then found[#found + 1], seen[each.oid] = each, true end
   end
   for _, name in ipairs(options.tables) do
-    local each, message, code = find_listed(session, options, place, name)
-    if not each then return nil, message, code end
-    each.listed = name
-    add(each)
+    if not patterns.is_pattern(name) then
+      local each, message, code = find_listed(session, options, place, name)
+      if not each then return nil, message, code end
+      each.listed = name
+      add(each)
+    end
   end
   for _, parent in ipairs(found) do -- The loop also visits the tables that it adds.
     local children, message, code = ask_oids(session, CHILDREN:format(parent.oid))
@@ -114,7 +124,7 @@ local function listed_tables(session, options, place)
       add(child)
     end
   end
-  return found
+  return matched.add(session, options, found)
 end
 
 local function published_tables(session, options, place)
@@ -139,6 +149,8 @@ end
 ---@return string? message
 ---@return string? code
 function M.tables(session, options, place)
+  local is_valid, message, code = patterns.check(options)
+  if not is_valid then return nil, message, code end
   if options.publication and options.tables then
     return nil, "publication and tables cannot both be set: the publication determines which tables are read", "EINVAL"
   end
@@ -147,33 +159,103 @@ function M.tables(session, options, place)
   return nil, 'tables is missing: list the tables to read, such as tables = { "orders" }', "EINVAL"
 end
 
-local function find_missing(wanted, oids)
-  local is_published = {}
-  for _, oid in ipairs(oids) do is_published[oid] = true end
-  for _, each in ipairs(wanted) do
-    if not is_published[each.oid] then return each.name end
+local function set_of(oids)
+  local set = {}
+  for _, oid in ipairs(oids) do set[oid] = true end
+  return set
+end
+
+-- A table is published through its partitions while it has no key. The source publishes new partitions later.
+local function is_covered(found, schema, is_published)
+  if is_published[found.oid] then return true end
+  if not found.is_partitioned then return false end
+  local partitions = schema and schema.partitions or {}
+  for _, leaf in ipairs(found.leaves or {}) do
+    if partitions[tostring(leaf.oid)] and not is_published[leaf.oid] then return false end
   end
+  if found.leaves then return true end
+  for oid in pairs(partitions) do
+    if is_published[tonumber(oid)] then return true end
+  end
+  return false
 end
 
 --- Returns the name of a wanted table that the publication does not contain, or false if it contains all of them.
 ---@param session connectors.postgres.session
----@param name string
+---@param place connectors.changes.place
 ---@param wanted connectors.changes.table[]
 ---@return string|false|nil missing
 ---@return string? message
 ---@return string? code
-function M.lacks(session, name, wanted)
-  local oids, message, code = list(session, name)
+function M.lacks(session, place, wanted)
+  local oids, message, code = list(session, place.publication)
   if oids == nil then return nil, message, code end
-  return find_missing(wanted, oids or {}) or false
+  local is_published = set_of(oids or {})
+  for _, each in ipairs(wanted) do
+    if not is_covered(each, place.schemas[each.name], is_published) then return each.name end
+  end
+  return false
 end
 
-local function run_or_say(session, sql)
-  local done, failed = session:ask(sql)
-  if done or failed.state == "42710" then return true end -- another one made it just now
-  local message, code = errors.explain(failed)
-  if failed.state == "42501" then message = ("%s; ask a privileged user to run: %s"):format(message, sql) end
-  return nil, message, code
+-- A new partition does not inherit replica identity full, and the application could not update it if its table were
+-- published. The publication therefore contains the partitions of a keyless table instead of the table.
+local function members_of(found)
+  local members = {}
+  for _, each in ipairs(found) do
+    for _, member in ipairs(each.leaves or { each }) do members[#members + 1] = member end
+  end
+  return members
+end
+
+local function has_exactly(oids, members)
+  local is_published = set_of(oids)
+  for _, member in ipairs(members) do
+    if not is_published[member.oid] then return false end
+  end
+  return #oids == #members
+end
+
+-- Returns the statements that give the publication these members. They lock only the tables that they name.
+local function change_sql(session, name, members, exists)
+  local rows, failed = session:ask(MEMBERS:format(session:text(name)))
+  if not rows then return nil, errors.explain(failed) end
+  local old, added, dropped, sql = {}, {}, {}, {}
+  for _, row in ipairs(rows) do old[tonumber(row[1])] = row[2] end
+  for _, member in ipairs(members) do
+    if not old[member.oid] then added[#added + 1] = "only " .. member.sql end -- Its children are checked separately.
+    old[member.oid] = nil
+  end
+  for _, quoted in pairs(old) do dropped[#dropped + 1] = "only " .. quoted end
+  local quoted, new = session:name(name), table.concat(added, ", ")
+  if not exists then
+    return ("create publication %s %swith (publish_via_partition_root = true)"):format(
+      quoted, added[1] and ("for table %s "):format(new) or "")
+  end
+  if dropped[1] then sql[1] = ("alter publication %s drop table %s"):format(quoted, table.concat(dropped, ", ")) end
+  if added[1] then sql[#sql + 1] = ("alter publication %s add table %s"):format(quoted, new) end
+  return table.concat(sql, "; ")
+end
+
+-- The statements name the tables, and a table can be altered or replaced before they lock it. So the result is checked
+-- again before it is committed.
+local function try_change(session, name, sql, found)
+  local done, failed = session:ask("begin; " .. sql)
+  if not done then
+    local message, code = errors.explain(failed)
+    if failed.state == "42501" then message = ("%s; ask a privileged user to run: %s"):format(message, sql) end
+    local is_race = failed.state == "42710" or failed.state == "42P01" or failed.state == "42704"
+    return nil, message, is_race and "ECONFLICT" or code
+  end
+  local oids, message, code = list(session, name)
+  if oids == nil then return nil, message, code end
+  done, message, code = identities.check(session, found)
+  if not done and code ~= "EINVAL" then return nil, message, code end
+  if not done or not has_exactly(oids or {}, members_of(found)) then
+    return nil, ("the tables changed while the publication %s was being updated"):format(name), "ECONFLICT"
+  end
+  done, failed = session:ask("commit")
+  if not done then return nil, errors.explain(failed) end
+  return true
 end
 
 --- Makes the publication, or changes its tables.
@@ -188,13 +270,14 @@ function M.make(session, options, name, found)
   if options.publication then return true end
   local oids, message, code = list(session, name)
   if oids == nil then return nil, message, code end
-  if oids and #oids == #found and not find_missing(found, oids) then return true end
-  local quoted = {}
-  for i, each in ipairs(found) do quoted[i] = "only " .. each.sql end -- An unchecked child must not be published.
-  local all = table.concat(quoted, ", ")
-  if oids then return run_or_say(session, ("alter publication %s set table %s"):format(session:name(name), all)) end
-  return run_or_say(session, ("create publication %s for table %s with (publish_via_partition_root = true)"):format(
-    session:name(name), all))
+  local members = members_of(found)
+  if oids and has_exactly(oids, members) then return true end
+  local sql, done
+  sql, message, code = change_sql(session, name, members, oids)
+  if not sql then return nil, message, code end
+  done, message, code = try_change(session, name, sql, found)
+  if not done then session:ask("rollback") end
+  return done, message, code
 end
 
 return M

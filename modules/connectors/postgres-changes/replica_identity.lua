@@ -6,6 +6,17 @@ local json <const> = require "mycorrizal.json"
 
 local M <const> = {}
 
+M.OPTIONS = {
+  keyless = {
+    type = "string", default = "stop", choices = { "stop", "alter" },
+    doc = "what to do with a table that has neither a primary key nor another replica identity. 'alter' runs ALTER "
+      .. "TABLE … REPLICA IDENTITY FULL on the table",
+  },
+}
+
+--- The application's queries wait behind a lock request, so the source gives up early and retries later.
+M.SHORT_LOCK = "set local lock_timeout = '200ms'; "
+
 -- Returns each table, and then all its partitions. The index is the one that identifies the rows.
 local MEMBERS <const> = [[
 with recursive tree(root, oid) as (
@@ -46,8 +57,8 @@ local function find_generated_problem(member, version)
         .. "primary key, or " .. OTHER_INDEX):format(member.name, name, member.sql)
     end
   end
-  if member.identity ~= "f" or not member.generated[1] or version < 180000 then return nil end
-  return ("%s has replica identity full and the generated column %s: PostgreSQL rejects updates and deletes on such a "
+  if member.identity ~= "f" and not member.needs_full or not member.generated[1] or version < 180000 then return nil end
+  return ("%s uses replica identity full and has the generated column %s: PostgreSQL rejects updates and deletes on such a "
     .. "table once it is published. Give the table a primary key, and run: alter table %s replica identity default")
     :format(member.name, member.generated[1], member.sql)
 end
@@ -100,46 +111,75 @@ local function refuse_keyless(members)
     names[i], statements[i] = member.name, ("alter table %s replica identity full;"):format(member.sql)
   end
   return nil, ("there is no primary key in %s that serves as the replica identity: PostgreSQL rejects updates and "
-    .. "deletes on a published table without one. Add a primary key, or run: %s"):format(
+    .. 'deletes on a published table without one. Add a primary key, or set keyless = "alter" to let the workflow '
+    .. "run: %s"):format(
     table.concat(names, ", "), table.concat(statements, " ")), "EINVAL"
 end
 
 -- Returns a risk of a table with replica identity full that does not affect the application today.
-local function find_risk(root)
+local function find_risk(root, found)
   if root.identity ~= "f" then return nil end
   if root.is_deferrable then
     return deferrable_key(root) .. ". Until then, a transaction that gives two rows the same key can lose one of them "
       .. "in the destinations"
   end
-  if root.kind ~= "p" or root.key[1] then return nil end
+  if root.kind ~= "p" or root.key[1] or found.leaves then return nil end
   return ("%s has no primary key, and new partitions do not inherit replica identity full. Set it on each new "
     .. "partition, or PostgreSQL rejects updates and deletes there"):format(root.name)
+end
+
+-- The partitions of a keyless table need whole rows even if they have keys, because the records have no key.
+local function needs_full(member, root)
+  return member.identity == "n" or member.identity ~= "f" and not (member.key[1] and root.key[1])
 end
 
 --- Fails if publishing the tables would break the application, or if their changes would not identify their rows.
 ---@param session connectors.postgres.session
 ---@param found connectors.changes.table[]
+---@param may_alter boolean? Accept the tables that only lack replica identity full.
 ---@return string[]? warnings
----@return string? message
+---@return any keyless The tables for set_full(), or an error message.
 ---@return string? code
-function M.check(session, found)
+function M.check(session, found, may_alter)
   local listed, message, code = read_members(session, found)
   if not listed then return nil, message, code end
   local keyless, warnings = {}, {}
   for _, each in ipairs(found) do
     local members = listed[each.oid]
     for _, member in ipairs(members) do
-      local is_intermediate = member.kind == "p" and member ~= members[1] and not listed[member.oid]
+      local is_intermediate = member.kind == "p" and (member ~= members[1] and not listed[member.oid]
+        or member == members[1] and each.leaves)
       if not is_intermediate then
+        member.needs_full = needs_full(member, members[1])
         local problem = find_problem(member, members[1], session:version(), listed)
         if problem then return nil, problem, "EINVAL" end
-        if member.identity == "n" or member.identity ~= "f" and not member.key[1] then table.insert(keyless, member) end
+        if member.needs_full then table.insert(keyless, member) end
       end
     end
-    warnings[#warnings + 1] = members[1] and find_risk(members[1])
+    warnings[#warnings + 1] = members[1] and find_risk(members[1], each)
   end
-  if keyless[1] then return refuse_keyless(keyless) end
-  return warnings
+  if keyless[1] and not may_alter then return refuse_keyless(keyless) end
+  return warnings, keyless
+end
+
+--- Sets replica identity full on the tables that check() has returned, each in its own transaction.
+---@param session connectors.postgres.session
+---@param keyless { name: string, sql: string }[]
+---@param log fun(level: string, text: string)
+---@return true?
+---@return string? message
+---@return string? code
+function M.set_full(session, keyless, log)
+  for _, member in ipairs(keyless) do
+    local done, failed = session:ask(("%salter table only %s replica identity full"):format(M.SHORT_LOCK, member.sql))
+    if not done then
+      local message, code = errors.explain(failed)
+      return nil, ("cannot set replica identity full on %s: %s"):format(member.name, message),
+        code == "ENOTFOUND" and "ECONFLICT" or code
+    end
+    log("info", ("set replica identity full on %s"):format(member.name))
+  end
+  return true
 end
 
 return M

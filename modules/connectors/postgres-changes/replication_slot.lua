@@ -9,6 +9,7 @@ local copies <const> = require "connectors.postgres-changes.initial_copy"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
+local matched <const> = require "connectors.postgres-changes.matched_tables"
 local publications <const> = require "connectors.postgres-changes.publication"
 local tables <const> = require "connectors.postgres-changes.tables"
 local task <const> = require "mycorrizal.task"
@@ -31,6 +32,7 @@ local BUSY_TRIES <const> = 25 -- a session of ours that was just closed may not 
 ---@field copy table<string, integer> tables whose rows are copied first, and in which round
 ---@field schemas table<string, connectors.changes.schema> The last accepted definition of each table.
 ---@field emptied table<string, integer> Tables whose copy begins with a truncate, and the round of that copy.
+---@field begun table<string, integer> The last round in which the copy of a keyless table may have delivered rows.
 ---@field earlier table<string, boolean> Tables that the workflow read before, so destinations may have old rows.
 ---@field round integer the next one: each time that there are new tables
 ---@field dropped string? why we dropped the slot
@@ -190,7 +192,7 @@ local function new_place(context, options, before)
   local name = options.slot or ("%s%s_%s"):format(PREFIX, word, core.hash(context.home or ""):sub(1, 8):lower())
   local place = {
     slot = name, publication = options.publication or name, tables = {}, known = {}, copy = {}, round = 1,
-    schemas = {}, emptied = {}, earlier = {},
+    schemas = {}, emptied = {}, earlier = {}, begun = {},
   }
   if not before then return place end
   place.earlier = before.earlier
@@ -208,7 +210,7 @@ end
 function M.recall(context)
   if not context.place then return nil end
   local place = json.decode(json.encode(context.place))
-  place.schemas, place.emptied = place.schemas or {}, place.emptied or {}
+  place.schemas, place.emptied, place.begun = place.schemas or {}, place.emptied or {}, place.begun or {}
   if place.earlier then return place end
   place.earlier = {}
   for name in pairs(place.begin and place.copy or {}) do place.earlier[name] = true end
@@ -216,26 +218,21 @@ function M.recall(context)
 end
 
 --- Makes `found` the tables of the workflow. A new table is copied first, unless the options turn that off. A table
---- that was removed for a while is new again, because its changes were not read.
+--- that was removed for a while is new again, because its changes were not read. A table that a pattern
+--- matches later is always copied, because its first changes were not published.
 ---@param place connectors.changes.place
 ---@param found connectors.changes.table[]
 ---@param copy boolean
----@return boolean? has_news Whether `place` has changed.
----@return string? message
----@return string? code
+---@return boolean has_news Whether `place` has changed.
 function M.set_tables(place, found, copy)
   local removed, names, has_news = {}, {}, false
   for _, name in ipairs(place.tables) do removed[name] = true end
   for i, each in ipairs(found) do
     local name = each.name
     if not removed[name] then
-      if copy and #each.keys == 0 then
-        return nil, name .. " has no primary key, which the initial copy requires: add one, or set copy = false",
-          "EINVAL"
-      end
       has_news = true
       place.known[name], place.copy[name] = tables.columns(each), nil
-      if copy then copies.schedule(place, name, place.earlier[name]) end
+      if copy or each.is_matched and place.begin then copies.schedule(place, name, place.earlier[name]) end
     end
     names[i], removed[name] = name, nil
   end
@@ -264,7 +261,7 @@ function M.check_tables(session, place, found)
   for _, name in ipairs(place.tables) do is_read[name] = true end
   for _, each in ipairs(found) do wanted[#wanted + 1] = is_read[each.name] and each or nil end
   if place.publication == place.slot then
-    local missing, why, which = publications.lacks(session, place.publication, wanted)
+    local missing, why, which = publications.lacks(session, place, wanted)
     if missing == nil then return nil, why, which end
     if missing then
       return M.stop_at(("the publication %s no longer contains %s, possibly because the table was recreated: its "
@@ -293,6 +290,22 @@ function M.check(session, place, position, system, found)
   return M.check_tables(session, place, found)
 end
 
+-- Schedules the copies that `mycorrizal workflow resync` has requested, and returns whether there are any.
+local function resync(place, context)
+  local is_read, has_news = {}, false
+  for _, name in ipairs(place.tables) do is_read[name] = true end
+  for _, name in ipairs(context.resync or {}) do
+    if is_read[name] then
+      copies.schedule(place, name, true)
+      has_news = true
+    else
+      context.log("warn", ("cannot copy %s again: the workflow does not read this table"):format(name))
+    end
+  end
+  if has_news then place.round = place.round + 1 end
+  return has_news
+end
+
 --- Makes all that is needed there, or finds that it can go on.
 ---@param session connectors.postgres.session
 ---@param options table
@@ -307,12 +320,12 @@ function M.prepare(session, options, context, position, system, found)
   local place = M.recall(context) -- it counts once it is remembered
   if not place or context.start then place = new_place(context, options, place) end
   position = position or place.begin
+  local removals = matched.forget_missing(place, found)
   local done, message, code = true, nil, nil
   if position then done, message, code = M.check(session, place, position, system, found) end
   if not done then return nil, message, code end
-  local has_news
-  has_news, message, code = M.set_tables(place, found, options.copy and context.start ~= "now")
-  if has_news == nil then return nil, message, code end
+  local has_news = M.set_tables(place, found, options.copy and context.start ~= "now")
+  has_news = resync(place, context) or has_news or removals[1] ~= nil
   done, message, code = publications.make(session, options, place.publication, found)
   if not done then return nil, message, code end
   if position then
@@ -323,6 +336,7 @@ function M.prepare(session, options, context, position, system, found)
     done, message, code = make(session, context, place, system)
   end
   if not done then return nil, message, code end
+  for _, line in ipairs(removals) do context.log(line[1], line[2]) end
   show_debts(session, context, place.slot)
   return place, position or place.begin
 end

@@ -8,7 +8,9 @@ local catalog <const> = require "connectors.postgres-changes.catalog"
 local copies <const> = require "connectors.postgres-changes.initial_copy"
 local errors <const> = require "connectors.postgres.errors"
 local json <const> = require "mycorrizal.json"
+local keyless <const> = require "connectors.postgres-changes.keyless_changes"
 local loop <const> = require "mycorrizal.io.loop"
+local matched <const> = require "connectors.postgres-changes.matched_tables"
 local publications <const> = require "connectors.postgres-changes.publication"
 local same <const> = require "mycorrizal.deep_equal"
 local slots <const> = require "connectors.postgres-changes.replication_slot"
@@ -91,17 +93,19 @@ function M.start_tracking(handle)
     local schema = place.schemas[each.name]
     if not schema then
       new[#new + 1] = each
-    elseif schema.listed ~= each.listed then
-      schema.listed, handle.is_unsaved = each.listed, true
+    elseif schema.listed ~= each.listed or schema.is_matched ~= each.is_matched then
+      schema.listed, schema.is_matched, handle.is_unsaved = each.listed, each.is_matched, true
     end
   end
   local schemas, message, code = catalog.read(handle.control, place.publication, new)
   if not schemas then return nil, message, code end
   for _, each in ipairs(new) do
     local known = place.known[each.name]
-    if not schemas[each.oid] then return nil, ("the table %s was dropped"):format(each.name), "ENOTFOUND" end
-    local schema = catalog.merge(nil, schemas[each.oid], 0, known, function(column) return not known[column] end)
-    schema.listed = each.listed
+    local now = schemas[each.oid] or each.is_matched and matched.dropped_schema(each)
+    if not now then return nil, ("the table %s was dropped"):format(each.name), "ENOTFOUND" end
+    local schema = catalog.merge(nil, now, 0, known, function(column) return not known[column] end)
+    schema.listed, schema.is_matched = each.listed, each.is_matched
+    keyless.omit_unpublished(schema, each)
     place.schemas[each.name], handle.is_unsaved = schema, true
   end
   return M.save(handle)
@@ -213,7 +217,7 @@ end
 -- Matches a table that the stream describes with the tables of the workflow. Sets its `name`, or sets `ignore`.
 local function identify(handle, described)
   local place = handle.place
-  local name = publications.name_of(place, described.oid)
+  local name = publications.name_of(place, described.oid) or keyless.adopt_partition(handle, described)
   local schema = place.schemas[name or described.name]
   if name then
     described.name = name
@@ -251,14 +255,14 @@ function M.learn(handle, described)
   end
   if not done then return nil, message, code end
   for _, copy in ipairs(handle.copies) do
-    if copy.table.oid == found.oid then
+    if copy.table.oid == (found.root or found.oid) then
       found.copying = true
       -- A chunk replaces the changes that it has seen, so it must have the same columns.
       copy.is_outdated = copy.is_outdated or not same(tables.columns(found), tables.columns(copy.table))
       if copy.is_outdated and handle.piece == copy then copies.drop_piece(handle) end
     end
   end
-  handle.changes:know(handle.batch, found)
+  keyless.know(handle, found)
   return true
 end
 
@@ -279,11 +283,14 @@ end
 ---@return string? code
 function M.poll(handle)
   if handle.check or loop.now_ms() < handle.next_check_ms then return true end
-  local place, wanted, is_changed = handle.place, {}, false
+  local place, wanted = handle.place, {}
   for i, name in ipairs(place.tables) do wanted[i] = place.schemas[name] end
   local since, message, code = ask_lsn(handle.control, "pg_current_wal_insert_lsn()")
   if not since then return nil, message, code end
-  local previous = handle.next_check_ms > 0 and handle.fingerprint or nil -- An early check compares everything.
+  local is_changed, reason, kind = matched.has_changed(handle.control, handle.options, place)
+  if is_changed == nil then return nil, reason, kind end
+  -- An early check compares everything.
+  local previous = not is_changed and handle.next_check_ms > 0 and handle.fingerprint or nil
   local schemas, fingerprint, failure = catalog.read(handle.control, place.publication, wanted, previous)
   if schemas == nil then return nil, fingerprint, failure end
   handle.next_check_ms = schemas and 0 or loop.now_ms() + M.interval_ms
@@ -315,17 +322,19 @@ local function judge(options, difference, can_copy)
     if not is_accepted then return refuse_column(difference.reason) end
     return can_copy
   end
+  if difference.is_truncate then return true end
   if options.partitions == "ignore" then return false end
   if options.partitions == "copy" and can_copy then return true end
   return nil, ('%s, and PostgreSQL sends no changes for that: set partitions = "copy" to copy the table again%s, or '
     .. '"ignore" to leave the destinations as they are. No changes were skipped'):format(
-    difference.reason, can_copy and "" or " (this requires a primary key and copy = true)"), "EINVAL"
+    difference.reason, can_copy and "" or " (this requires copy = true)"), "EINVAL"
 end
 
 -- Updates `place` for one table, and adds messages to `log`.
 local function accept(handle, place, name, log)
   local before, check = place.schemas[name], handle.check
   local now = check.schemas[before.oid]
+  if before.is_matched and (not now or now.name ~= name) then return true end -- See matched_tables.lua.
   if not now and before.listed then return slots.stop_at(("the table %s was dropped"):format(name)) end
   if not now then
     table.insert(log, { "warn", ("the table %s was dropped; its rows remain in the destinations"):format(name) })
@@ -337,9 +346,9 @@ local function accept(handle, place, name, log)
     table.insert(log, { "info", ("%s was renamed to %s; its records keep the name %s"):format(
       before.name, now.name, name) })
   end
-  local is_ignored, must_copy, must_empty = ignored_columns(handle, name), false, false
+  local is_ignored, must_copy, must_empty = ignored_columns(handle, name), false, now.key == ""
   for _, difference in ipairs(catalog.compare(name, before, now, check.since, is_ignored)) do
-    local needs_copy, message, code = judge(handle.options, difference, handle.options.copy and now.key ~= "")
+    local needs_copy, message, code = judge(handle.options, difference, handle.options.copy)
     if needs_copy == nil then return nil, message, code end
     must_copy, must_empty = must_copy or needs_copy, must_empty or needs_copy and difference.must_empty == true
     table.insert(log, needs_copy and { "info", difference.reason .. "; the table is copied again" }

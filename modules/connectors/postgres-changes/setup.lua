@@ -2,6 +2,8 @@
 
 local copies <const> = require "connectors.postgres-changes.initial_copy"
 local identities <const> = require "connectors.postgres-changes.replica_identity"
+local keyless <const> = require "connectors.postgres-changes.keyless_changes"
+local matched <const> = require "connectors.postgres-changes.matched_tables"
 local publications <const> = require "connectors.postgres-changes.publication"
 local same <const> = require "mycorrizal.deep_equal"
 local schema_changes <const> = require "connectors.postgres-changes.schema_changes"
@@ -27,9 +29,16 @@ function M.find_tables(handle, place, keep_set)
   for _, each in ipairs(all) do
     if not keep_set or publications.name_of(place, each.oid) then found[#found + 1] = each end
   end
-  local warnings
-  warnings, message, code = identities.check(handle.control, found)
-  if not warnings then return nil, message, code end
+  if not place then
+    local is_matching, why, which = matched.check_patterns(handle.control, handle.options, found, handle.context.log)
+    if not is_matching then return nil, why, which end
+  end
+  local warnings, lacking, failure = identities.check(handle.control, found, handle.options.keyless == "alter")
+  if not warnings then return nil, lacking .. matched.exclusion_hint(handle.options, failure), failure end
+  if not handle.context.dry then
+    local done, why, which = identities.set_full(handle.control, lacking, handle.context.log)
+    if not done then return nil, why, which end
+  end
   for _, warning in ipairs(handle.place and {} or warnings) do handle.context.log("warn", warning) end
   return found
 end
@@ -73,7 +82,7 @@ function M.prepare(handle)
     handle.control, handle.options, context, context.positions[M.PART], system, found)
   if not place then return nil, tostring(at), failure end
   handle.place, handle.at = place, at
-  handle.safe, handle.next_check_ms, handle.inspections = handle.at.offset, 0, {}
+  handle.safe, handle.next_check_ms, handle.inspections, handle.streamed = handle.at.offset, 0, {}, {}
   for part, position in pairs(context.positions) do handle.given[part], handle.stored[part] = position, position end
   local stops = context.stops[M.PART] or {}
   handle.stops = table.move(stops, 1, #stops, 1, {})
@@ -95,28 +104,38 @@ end
 function M.update_copy(handle, copy)
   local found, message, code = publications.find_table(handle.control, handle.options, handle.place, copy.table.oid)
   if not found and code ~= "ENOTFOUND" then return nil, message, code end
-  if not found or not same(found.columns, copy.table.columns) then
+  if not found or found.sql ~= copy.table.sql or not same(found.columns, copy.table.columns) then
     handle.next_check_ms = 0
     local done, why, which = schema_changes.poll(handle)
     if not done then return nil, why, which end
     if handle.check then return false end
   end
   if not found then return nil, message, code end
-  if not found.keys[1] then return nil, found.name .. " has no primary key, which the copy requires", "EINVAL" end
   local done, why, which = schema_changes.note_columns(handle, found)
-  if done then copy.table, copy.is_outdated = found, false end
-  return done, why, which
+  if not done then return nil, why, which end
+  copy.table, copy.is_outdated = found, false
+  keyless.refresh(handle, found.oid)
+  return true
+end
+
+local function kept_tables(place, found)
+  local kept = {}
+  for _, each in ipairs(found) do kept[#kept + 1] = place.schemas[each.name] and each or nil end
+  return kept
 end
 
 -- Also finds tables that now inherit from a listed table, and checks the replica identity of new partitions.
-local function update_tables(handle, place)
+local function update_tables(handle, place, log)
   local found, message, code = M.find_tables(handle, place, handle.options.publication ~= nil)
   if not found then return nil, message, code end
+  local removals = matched.forget_missing(place, found)
+  table.move(removals, 1, #removals, #log + 1, log)
   local done
-  done, message, code = slots.check_tables(handle.control, place, found)
-  if done then done, message, code = slots.set_tables(place, found, handle.options.copy) end
-  if done == nil then return nil, message, code end
+  done, message, code = slots.check_tables(handle.control, handle.place, kept_tables(place, found))
+  if not done then return nil, message, code end
+  slots.set_tables(place, found, handle.options.copy)
   done, message, code = publications.make(handle.control, handle.options, place.publication, found)
+  if done then done, message, code = keyless.accept_partitions(handle, place, found, log) end
   if done then done, message, code = handle.context.remember(place) end
   return done and found, message, code
 end
@@ -130,12 +149,13 @@ function M.apply_check(handle)
   local place, log, code = schema_changes.apply(handle)
   if not place then return nil, log, code end
   local found, message
-  found, message, code = update_tables(handle, place)
+  found, message, code = update_tables(handle, place, log)
   if not found then return nil, message, code end
   for _, line in ipairs(log) do handle.context.log(line[1], line[2]) end
   local must_restart = #place.tables ~= #handle.place.tables
   for _, name in ipairs(place.tables) do
     must_restart = must_restart or not place.schemas[name] or place.copy[name] ~= handle.place.copy[name]
+      or keyless.has_other_partitions(handle.place.schemas[name], place.schemas[name])
   end
   schema_changes.resolve(handle, handle.check.since)
   handle.place, handle.tables, handle.check = place, found, nil

@@ -24,6 +24,13 @@ local M <const> = {}
 ---@field is_partitioned boolean?
 ---@field can_lock boolean? False if the user may only select some columns, which does not allow LOCK TABLE.
 ---@field listed string? The table's name in the `tables` option.
+---@field is_matched boolean? The table is only read because a pattern in `tables` matches its name.
+---@field keyless boolean? The table has no key, so all values of a row identify it.
+---@field estimate integer? The number of rows according to the planner's statistics.
+---@field leaves { oid: integer, sql: string }[]? The partitions, if they are published instead of the table.
+---@field root integer? Of such a partition in the stream: the OID of the partitioned table.
+---@field awaits_copy boolean? The decoder skips the changes of this keyless table until it is copied.
+---@field copied table? The final position of a keyless table's copy.
 ---@field ignore boolean? The decoder skips the table's changes.
 ---@field after integer? Of a table in the stream: the OID of the table that the previous message described, or 0.
 ---@field commit integer? Of a table in the stream: the WAL location of the transaction's commit.
@@ -37,8 +44,14 @@ local FORMS <const> = {
 }
 
 local TABLE <const> = [[select c.oid, n.nspname || '.' || c.relname, format('%%I.%%I', n.nspname, c.relname),
-    c.relkind, has_table_privilege(c.oid, 'select')
+    c.relkind, has_table_privilege(c.oid, 'select'), nullif(c.reltuples, -1)::int8
   from pg_class c join pg_namespace n on n.oid = c.relnamespace where c.oid = %s]]
+
+local LEAVES <const> = [[with recursive tree(oid) as (
+  select %d::oid union all select i.inhrelid from tree join pg_inherits i on i.inhparent = tree.oid)
+select c.oid, format('%%I.%%I', n.nspname, c.relname), nullif(c.reltuples, -1)::int8
+from tree join pg_class c on c.oid = tree.oid and c.relkind <> 'p' join pg_namespace n on n.oid = c.relnamespace
+order by c.oid]]
 
 -- The key is what the server tells of a row that changed: a primary key, or the index that was chosen.
 local COLUMNS <const> = [[
@@ -72,7 +85,19 @@ local function set_keys(table_)
     if column.key then table_.keys[#table_.keys + 1] = column end
   end
   table.sort(table_.keys, function(a, b) return a.key < b.key end)
+  table_.keyless = not table_.keys[1]
   return table_
+end
+
+local function add_leaves(session, found)
+  local rows, failed = session:ask(LEAVES:format(found.oid))
+  if not rows then return nil, trouble.explain(failed) end
+  found.estimate, found.leaves = nil, found.keyless and {} or nil
+  for i, row in ipairs(rows) do
+    if found.leaves then found.leaves[i] = { oid = math.tointeger(tonumber(row[1])), sql = row[2] } end
+    if row[3] then found.estimate = (found.estimate or 0) + math.tointeger(tonumber(row[3])) end
+  end
+  return found
 end
 
 local function suggest(session, name)
@@ -107,7 +132,7 @@ function M.find(session, name)
   end
   local found = {
     oid = math.tointeger(tonumber(row[1])), name = row[2], sql = row[3], is_partitioned = row[4] == "p", columns = {},
-    can_lock = row[5] == "t",
+    can_lock = row[5] == "t", estimate = row[6] and math.tointeger(tonumber(row[6])) or nil,
   }
   rows, failed = session:ask(COLUMNS:format(found.oid))
   if not rows then return nil, trouble.explain(failed) end
@@ -116,7 +141,9 @@ function M.find(session, name)
       column[3], column[4])
     found.columns[i].is_included = column[6] == "t" or nil
   end
-  return set_keys(found)
+  set_keys(found)
+  if found.is_partitioned then return add_leaves(session, found) end
+  return found
 end
 
 --- Removes the columns of an INCLUDE clause from a table's key. The stream does not treat them as key columns.
@@ -187,6 +214,7 @@ local function find_keys(session, described)
   local keys = {}
   for _, column in ipairs(now and M.drop_included_keys(now).keys or {}) do keys[column.name] = true end
   for _, column in ipairs(described.columns) do column.key = keys[column.name] or next(keys) == nil end
+  described.keyless = next(keys) == nil
   return true
 end
 

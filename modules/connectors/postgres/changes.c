@@ -200,9 +200,9 @@ static int know(lua_State *L)
 static int set_copying(lua_State *L)
 {
     struct changes *changes = check(L);
-    struct change_table *table =
-        change_find_table(changes, (uint32_t)luaL_checkinteger(L, 2), NULL);
-    if (table) table->is_copying = lua_toboolean(L, 3);
+    uint32_t oid = (uint32_t)luaL_checkinteger(L, 2);
+    for (uint32_t i = 0; i < changes->table_count; i++)
+        if (changes->tables[i]->root == oid) changes->tables[i]->is_copying = lua_toboolean(L, 3);
     return 0;
 }
 

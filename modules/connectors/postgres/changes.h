@@ -21,6 +21,16 @@ struct change_column {
     bool is_key, is_left_out;
 };
 
+/* The transactions whose changes a query has seen. */
+struct snapshot {
+    uint32_t oldest, next; /* All before `oldest` had ended, and none from `next` on. */
+    uint32_t *running;     /* Those in between that had not ended, in order. The owner frees it. */
+    uint32_t running_count;
+};
+/* Parses the text of pg_current_snapshot(). */
+struct snapshot snapshot_read(const char *text);
+bool snapshot_sees(const struct snapshot *snapshot, uint32_t transaction);
+
 struct change_table {
     uint32_t oid, count; /* columns */
     uint32_t shape;      /* of a row with its head and all columns */
@@ -28,6 +38,11 @@ struct change_table {
     uint16_t head;       /* CHANGE_FIELDS; 0: its rows are no changes, and have only columns */
     bool is_copying;     /* rows may be missing at the destinations */
     bool is_left_out;    /* nobody wants its changes any more */
+    uint32_t root;       /* `oid`, or the partitioned table whose name the records have. */
+    bool is_keyless;
+    bool awaits_copy;       /* A later copy contains all changes, so they are skipped. */
+    struct snapshot copied; /* The changes that the copy of a keyless table already contains. */
+    uint64_t copied_lsn;    /* All of them were committed before this WAL location. */
     struct myco_slice name;
     struct change_column columns[];
 };
@@ -35,6 +50,7 @@ struct change_table {
 enum { CHANGE_FIELDS = 3, CHANGE_NOWHERE = UINT32_MAX }; /* _op, _table, _time come first */
 
 /* From {oid =, name =, plain =, copying =, ignore =, columns = {{name =, form =, key =, ignore =}, …}} at `index`.
+ * Optional fields: root, keyless, awaits_copy and copied = {snapshot =, lsn =}.
  * Raises before it has allocated anything. */
 struct change_table *change_table_new(
     lua_State *L, int index, struct rec_keys *keys, const uint16_t fields[CHANGE_FIELDS]);
@@ -50,14 +66,10 @@ struct piece {
     uint32_t *places; /* by hash of their keys: row + 1 */
     uint64_t *hashes; /* by row; 0: it was given */
     uint32_t mask;
-    uint32_t oldest, next; /* transactions: before `oldest` all had ended, from `next` on none */
-    uint32_t *running;     /* in order; of those between them */
-    uint32_t running_count;
+    struct snapshot snapshot;
     bool is_for_all; /* no destination has these rows already */
 };
 void piece_free(struct piece *piece);
-/* Whether the snapshot has what this transaction did. */
-bool piece_sees(const struct piece *piece, uint32_t transaction);
 /* The row with the key of these cells, if it was not given yet; else -1. */
 int piece_find(const struct piece *piece, const struct change_table *table,
     const struct rec_batch *batch, const struct rec_cell *cells);

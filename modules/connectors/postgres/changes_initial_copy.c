@@ -25,7 +25,7 @@ void piece_free(struct piece *piece)
     change_table_free(piece->table);
     myco_free(piece->places);
     myco_free(piece->hashes);
-    myco_free(piece->running);
+    myco_free(piece->snapshot.running);
     *piece = (struct piece){0};
 }
 
@@ -38,29 +38,30 @@ static int compare_numbers(const void *a, const void *b)
 }
 
 /* 7301:7310:7301,7304 */
-static void read_snapshot(struct piece *piece, const char *text)
+struct snapshot snapshot_read(const char *text)
 {
     char *at;
-    piece->oldest = (uint32_t)strtoull(text, &at, 10);
-    piece->next = (uint32_t)strtoull(at + (*at == ':'), &at, 10);
+    struct snapshot snapshot = {.oldest = (uint32_t)strtoull(text, &at, 10)};
+    snapshot.next = (uint32_t)strtoull(at + (*at == ':'), &at, 10);
     if (*at == ':') at++;
     size_t most = 0;
     for (const char *c = at; *c; c++) most += *c == ',';
-    piece->running = myco_alloc((most + 1) * sizeof *piece->running);
+    snapshot.running = myco_alloc((most + 1) * sizeof *snapshot.running);
     while (*at) {
-        piece->running[piece->running_count++] = (uint32_t)strtoull(at, &at, 10);
+        snapshot.running[snapshot.running_count++] = (uint32_t)strtoull(at, &at, 10);
         if (*at) at++;
     }
-    qsort(piece->running, piece->running_count, sizeof *piece->running, compare_numbers);
+    qsort(snapshot.running, snapshot.running_count, sizeof *snapshot.running, compare_numbers);
+    return snapshot;
 }
 
 /* Numbers of transactions go around: which one is older shows in their difference. */
-bool piece_sees(const struct piece *piece, uint32_t transaction)
+bool snapshot_sees(const struct snapshot *snapshot, uint32_t transaction)
 {
-    if ((int32_t)(transaction - piece->oldest) < 0) return true;
-    if ((int32_t)(transaction - piece->next) >= 0) return false;
-    return !bsearch(&transaction, piece->running, piece->running_count, sizeof *piece->running,
-        compare_numbers);
+    if ((int32_t)(transaction - snapshot->oldest) < 0) return true;
+    if ((int32_t)(transaction - snapshot->next) >= 0) return false;
+    return !bsearch(&transaction, snapshot->running, snapshot->running_count,
+        sizeof *snapshot->running, compare_numbers);
 }
 
 void seen_add(struct seen *seen, uint32_t transaction)
@@ -77,10 +78,10 @@ void seen_add(struct seen *seen, uint32_t transaction)
 static bool sees_all(const struct piece *piece, struct seen *seen)
 {
     uint32_t count = seen->count < SEEN_MAX ? seen->count : SEEN_MAX;
-    if (seen->past && (int32_t)(piece->oldest - seen->past) < 0) return false;
+    if (seen->past && (int32_t)(piece->snapshot.oldest - seen->past) < 0) return false;
     seen->past = 0;
     for (uint32_t i = 0; i < count; i++)
-        if (!piece_sees(piece, seen->latest[i])) return false;
+        if (!snapshot_sees(&piece->snapshot, seen->latest[i])) return false;
     seen->count = 0;
     return true;
 }
@@ -103,6 +104,7 @@ static void index_rows(struct piece *piece, uint32_t count)
             hash = myco_hash_mix(hash, myco_hash(text, (size_t)length));
         }
         piece->hashes[row] = hash | 1;
+        if (piece->table->is_keyless) continue; /* No change looks these rows up. */
         uint32_t place = (uint32_t)hash & piece->mask;
         while (piece->places[place]) place = (place + 1) & piece->mask;
         piece->places[place] = row + 1;
@@ -156,7 +158,7 @@ static void push_last_key(lua_State *L, const struct piece *piece, int last)
 int piece_begin(lua_State *L, struct piece *piece, struct seen *seen)
 {
     const char *snapshot = lua_tostring(L, -1);
-    read_snapshot(piece, snapshot ? snapshot : "");
+    piece->snapshot = snapshot_read(snapshot ? snapshot : "");
     if (!sees_all(piece, seen)) {
         piece_free(piece);
         lua_pushboolean(L, 0);

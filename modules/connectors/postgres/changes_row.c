@@ -135,7 +135,7 @@ static void show_old(struct changes *changes, struct rec_batch *batch,
     struct myco_buf json = {0};
     for (uint32_t i = 0; i < table->count; i++) {
         const struct change_column *column = &table->columns[i];
-        if (!column->is_key || old[i].type != REC_STRING) continue;
+        if (!column->is_key || column->is_left_out || old[i].type != REC_STRING) continue;
         old[i].flags = REC_MADE;
         pg_read_value(batch, &old[i], (enum pg_form)column->form, &changes->scratch);
         myco_buf_bytes(&json, json.size ? ",\"" : "{\"", 2);
@@ -218,7 +218,7 @@ static bool is_in_piece(struct changes *changes, struct rec_batch *batch,
     if (!piece->rows || piece->table->oid != table->oid) return false;
     int row = piece_find(piece, table, batch, cells);
     if (row < 0) return false;
-    if (piece_sees(piece, changes->transaction)) return piece->is_for_all;
+    if (snapshot_sees(&piece->snapshot, changes->transaction)) return piece->is_for_all;
     struct rec_cell *own = myco_alloc((piece->table->count + 1) * sizeof *own);
     piece_read(piece, (uint32_t)row, batch, own);
     add_row(changes, batch, piece->table, OP_COPY, own);
@@ -251,8 +251,9 @@ static void add_update(
         myco_buf_free(&changes->scratch);
         myco_buf_move(&changes->scratch, &unchanged);
         add_field(changes, batch, row, FIELD_UNCHANGED, REC_LIST);
-        if (table->is_copying) add_field(changes, batch, row, FIELD_COPYING, REC_TRUE);
     }
+    if (row && table->is_copying && (lacks || table->is_keyless))
+        add_field(changes, batch, row, FIELD_COPYING, REC_TRUE);
     myco_buf_free(&unchanged);
 }
 
@@ -328,7 +329,17 @@ static void read_delete(
     is_in_piece(changes, batch, table, old);
     for (uint32_t i = 0; i < table->count && !has_all; i++)
         if (!table->columns[i].is_key) old[i].type = REC_GONE;
-    add_row(changes, batch, table, OP_DELETE, old);
+    struct rec_row *row = add_row(changes, batch, table, OP_DELETE, old);
+    if (row && table->is_copying && table->is_keyless)
+        add_field(changes, batch, row, FIELD_COPYING, REC_TRUE);
+}
+
+/* Returns whether the copy of a keyless table contains the current transaction's changes. */
+static bool is_in_copy(const struct changes *changes, const struct change_table *table)
+{
+    if (table->awaits_copy) return true;
+    return changes->commit < table->copied_lsn &&
+           snapshot_sees(&table->copied, changes->transaction);
 }
 
 /* Insert, update, delete. */
@@ -339,7 +350,7 @@ static bool read_change(
     if (!changes->table || changes->table->oid != oid)
         changes->table = change_find_table(changes, oid, NULL);
     struct change_table *table = changes->table;
-    if (!table || table->is_left_out) return table != NULL;
+    if (!table || table->is_left_out || is_in_copy(changes, table)) return table != NULL;
     const uint8_t *from = message.at;
     uint32_t base = rec_batch_text(batch, from, (uint32_t)(message.end - from));
     if (batch->failed) return true;
@@ -386,13 +397,14 @@ static bool read_truncate(struct changes *changes, struct rec_batch *batch, stru
         uint32_t oid = (uint32_t)message_number(&message, 4);
         struct change_table *table = change_find_table(changes, oid, NULL);
         if (!table) return false;
-        if (table->is_left_out) continue;
+        /* A truncate record for a partition would remove the rows of the other partitions too. */
+        if (table->is_left_out || table->root != oid) continue;
         struct piece *piece = &changes->piece;
-        bool is_gone =
-            piece->rows && piece->table->oid == oid && !piece_sees(piece, changes->transaction);
+        bool is_gone = piece->rows && piece->table->oid == oid &&
+                       !snapshot_sees(&piece->snapshot, changes->transaction);
         if (is_gone)
             memset(piece->hashes, 0, (size_t)PQntuples(piece->rows) * sizeof *piece->hashes);
-        add_truncate(changes, batch, table);
+        if (!is_in_copy(changes, table)) add_truncate(changes, batch, table);
         const uint32_t pair[] = {oid, changes->transaction};
         myco_buf_bytes(&changes->truncates, pair, sizeof pair);
         if (changes->truncates.failed) batch->failed = true;

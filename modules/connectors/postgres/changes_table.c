@@ -100,6 +100,22 @@ static void read_column(
     column->id = rec_declare(keys, column->name);
 }
 
+static void read_keyless(lua_State *L, int index, struct change_table *table)
+{
+    int top = lua_gettop(L);
+    lua_getfield(L, index, "root");
+    table->root = lua_isnil(L, -1) ? table->oid : (uint32_t)lua_tointeger(L, -1);
+    table->is_keyless = is_set(L, index, "keyless");
+    table->awaits_copy = is_set(L, index, "awaits_copy");
+    if (lua_getfield(L, index, "copied") == LUA_TTABLE) {
+        lua_getfield(L, -1, "lsn");
+        table->copied_lsn = (uint64_t)lua_tointeger(L, -1);
+        lua_getfield(L, -2, "snapshot");
+        table->copied = snapshot_read(lua_isstring(L, -1) ? lua_tostring(L, -1) : "");
+    }
+    lua_settop(L, top);
+}
+
 struct change_table *change_table_new(
     lua_State *L, int index, struct rec_keys *keys, const uint16_t fields[CHANGE_FIELDS])
 {
@@ -120,6 +136,7 @@ struct change_table *change_table_new(
         .is_left_out = is_set(L, index, "ignore"),
         .name = copy_field(L, index, "name")};
     lua_pop(L, 1);
+    read_keyless(L, index, table);
     table->shape = REC_EMPTY;
     for (int i = 0; i < table->head; i++)
         table->shape = rec_shape_with(keys, table->shape, fields[i]);
@@ -139,5 +156,6 @@ void change_table_free(struct change_table *table)
     if (!table) return;
     for (uint32_t i = 0; i < table->count; i++) myco_free((void *)table->columns[i].name.data);
     myco_free((void *)table->name.data);
+    myco_free(table->copied.running);
     myco_free(table);
 }

@@ -1,0 +1,127 @@
+-- Copies a table that has no key. Applying a change twice would duplicate a row of such a table, and no key marks a
+-- place to resume. The copy therefore reads all rows in one snapshot, through a cursor, while the stream is paused.
+--
+--     before the copy   The decoder skips the table's changes. The snapshot must contain all of them.
+--     after the copy    The final position contains the snapshot, and the decoder skips the changes that it has seen.
+--     after a failure   A new round begins with a truncate record.
+
+local copies <const> = require "connectors.postgres-changes.initial_copy"
+local core <const> = require "mycorrizal.core"
+local errors <const> = require "connectors.postgres.errors"
+local schema_changes <const> = require "connectors.postgres-changes.schema_changes"
+local tables <const> = require "connectors.postgres-changes.tables"
+
+local M <const> = {}
+
+local ROWS_FIRST <const>, ROWS_MAX <const> = 16, 10000
+
+---@class connectors.changes.cursor
+---@field session connectors.postgres.session
+---@field snapshot string
+---@field count integer? The number of rows that the decoder holds.
+
+local function abort(handle, message, code)
+  local session = handle.cursor.session
+  handle.cursor = nil
+  handle.changes:drop_rows()
+  session:ask("rollback")
+  return nil, message, code
+end
+
+-- Passes the next rows to the decoder. Returns false if the snapshot lacks a transaction that the stream has passed.
+local function fetch(handle, copy)
+  local session = handle.cursor.session
+  session:send(("fetch %d from mycorrizal_copy"):format(copy.rows))
+  local kind, failed = session:answer(true)
+  if kind ~= "rows" then
+    session:rest()
+    return abort(handle, tables.explain_read(failed or { message = "the database connection was closed" }))
+  end
+  local count = handle.changes:hold(session.pq, copy.table, handle.cursor.snapshot, "", true)
+  session:rest()
+  handle.cursor.count = count or nil
+  return count
+end
+
+-- The decoder ignores the changes of a partition that the source has not accepted yet, so the copy omits its rows.
+local function cursor_sql(handle, found)
+  local sql = "declare mycorrizal_copy no scroll cursor for " .. copies.unordered_sql(handle.control, found)
+  if not found.leaves then return sql end
+  local oids = {}
+  for oid in pairs(handle.place.schemas[found.name].partitions) do oids[#oids + 1] = oid end
+  return ("%s and tableoid = any (%s::oid[])"):format(sql, handle.control:text("{" .. table.concat(oids, ",") .. "}"))
+end
+
+-- Remembers that the destinations may have rows of this round, before any are delivered.
+local function claim_round(handle, copy)
+  local place, name = handle.place, copy.table.name
+  if place.begun[name] == place.copy[name] or copy.position.offset > 0 or copy.stops[1] then
+    handle.context.log("info", ("%s has no key, so its interrupted copy starts again, after emptying the table in the "
+      .. "destinations"):format(name))
+    copies.schedule(place, name, true)
+    place.round = place.round + 1
+    copy.part, copy.position, copy.stops, copy.must_empty = copies.part_of(place, name), { offset = 0 }, {}, true
+  end
+  place.begun[name], handle.is_unsaved = place.copy[name], true
+  return schema_changes.save(handle)
+end
+
+--- Takes the snapshot and sets `handle.cursor`. Returns false if the caller must retry later.
+---@param handle connectors.changes.handle
+---@param copy connectors.changes.copy
+---@return boolean?
+---@return string? message
+---@return string? code
+function M.begin(handle, copy)
+  local session = handle.control
+  local rows, failed = session:ask(copies.snapshot_sql(copy.table) .. cursor_sql(handle, copy.table))
+  if not rows then
+    session:ask("rollback")
+    return nil, tables.explain_read(failed)
+  end
+  handle.cursor, copy.rows = { session = session, snapshot = rows[1][1] }, ROWS_FIRST
+  local done, message, code = fetch(handle, copy)
+  if done == nil then return nil, message, code end
+  if not done then
+    abort(handle)
+    return false
+  end
+  done, message, code = claim_round(handle, copy)
+  if not done then return abort(handle, message, code) end
+  return true
+end
+
+-- Every transaction that the snapshot contains was committed before the returned position's WAL location.
+local function finish(handle, offset)
+  local cursor = handle.cursor
+  local done, failed = cursor.session:ask("commit")
+  if not done then return abort(handle, errors.explain(failed)) end
+  local lsn, message, code = schema_changes.mark(cursor.session)
+  if not lsn then return abort(handle, message, code) end
+  handle.cursor = nil
+  return { offset = offset, done = true, snapshot = cursor.snapshot, lsn = lsn, timeline = handle.system.timeline }
+end
+
+--- Adds the next rows to the empty batch, and updates `copy.position`.
+---@param handle connectors.changes.handle
+---@param copy connectors.changes.copy
+---@return true?
+---@return string? message
+---@return string? code
+function M.advance(handle, copy)
+  local count, message, code = handle.cursor.count, nil, nil
+  if not count then count, message, code = fetch(handle, copy) end
+  if not count then return nil, message, code end
+  handle.cursor.count = nil
+  core.fault "changes.piece"
+  local position = { offset = copy.position.offset + count }
+  if count < copy.rows then position, message, code = finish(handle, position.offset) end
+  if not position then return nil, message, code end
+  if copy.must_empty then handle.changes:truncate(handle.batch, copy.table) end
+  handle.changes:rows(handle.batch)
+  local fitting = count * handle.context.batch_size // math.max(1, handle.batch:used())
+  copy.position, copy.must_empty, copy.rows = position, false, math.max(1, math.min(ROWS_MAX, 4 * count, fitting))
+  return true
+end
+
+return M

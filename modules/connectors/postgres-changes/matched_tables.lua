@@ -1,0 +1,161 @@
+-- Finds the tables that the patterns in `tables` match. Such a table is followed by its name: a renamed table is a new
+-- table, and a table that takes the name of another one replaces that table's rows in the destinations.
+
+local errors <const> = require "connectors.postgres.errors"
+local json <const> = require "mycorrizal.json"
+local patterns <const> = require "mycorrizal.connector.table_patterns"
+local tables <const> = require "connectors.postgres-changes.tables"
+
+local M <const> = {}
+
+-- The last column lists the tables that the foreign keys refer to.
+local CANDIDATES <const> = [[select c.oid, n.nspname, c.relname, pg_table_is_visible(c.oid),
+  to_json(array(select confrelid::int8 from pg_constraint where conrelid = c.oid and contype = 'f' order by 1))
+from pg_class c join pg_namespace n on n.oid = c.relnamespace
+where c.relkind in ('r', 'p') and not c.relispartition and c.relpersistence <> 't'
+  and n.nspname not in ('pg_catalog', 'information_schema') and c.relname <> 'mycorrizal_positions'
+  and not exists (select from pg_depend where classid = 'pg_class'::regclass and objid = c.oid and deptype = 'e')
+order by n.nspname, c.relname]]
+
+-- Each table follows the tables that it refers to, so that a destination with foreign keys accepts the copies.
+local function sort_by_references(matches, by_oid)
+  local sorted, is_visited = {}, {}
+  local function visit(match)
+    if not match or is_visited[match] then return end
+    is_visited[match] = true
+    for _, oid in ipairs(json.decode(match.references)) do visit(by_oid[oid]) end
+    sorted[#sorted + 1] = match
+  end
+  for _, match in ipairs(matches) do visit(match) end
+  return sorted
+end
+
+local function find_matches(session, options)
+  if not patterns.has_pattern(options) then return {} end
+  local rows, failed = session:ask(CANDIDATES)
+  if not rows then return nil, errors.explain(failed) end
+  local matches, by_oid = {}, {}
+  for _, row in ipairs(rows) do
+    local match = {
+      oid = math.tointeger(tonumber(row[1])), schema = row[2], table = row[3], is_default = row[4] == "t",
+      name = row[2] .. "." .. row[3], references = row[5],
+    }
+    if patterns.selects(options, match) then matches[#matches + 1], by_oid[match.oid] = match, match end
+  end
+  return sort_by_references(matches, by_oid)
+end
+
+--- Appends the matching tables that the list does not contain yet, and returns the list.
+---@param session connectors.postgres.session
+---@param options table
+---@param found connectors.changes.table[]
+---@return connectors.changes.table[]?
+---@return string? message
+---@return string? code
+function M.add(session, options, found)
+  local matches, message, code = find_matches(session, options)
+  if not matches then return nil, message, code end
+  local is_listed, by_name = {}, {}
+  for _, each in ipairs(found) do is_listed[each.oid], by_name[each.name] = true, each end
+  for _, match in ipairs(matches) do
+    if not is_listed[match.oid] then
+      local each, why, which = tables.find(session, match.oid)
+      if not each and which ~= "ENOTFOUND" then return nil, why, which end
+      if each and each.name == match.name then -- Otherwise, it was dropped or renamed just now.
+        if by_name[each.name] then
+          return nil, ("the records of %s and %s would both have the name %s: rename or exclude one of them"):format(
+            by_name[each.name].sql, each.sql, each.name), "EINVAL"
+        end
+        each.is_matched = true
+        found[#found + 1], by_name[each.name] = tables.drop_included_keys(each), each
+      end
+    end
+  end
+  return found
+end
+
+--- Reports the patterns that match nothing, which may be misspelled. Fails if there is no table at all.
+---@param session connectors.postgres.session
+---@param options table
+---@param found connectors.changes.table[]
+---@param log fun(level: string, text: string)
+---@return true?
+---@return string? message
+---@return string? code
+function M.check_patterns(session, options, found, log)
+  local matches, message, code = find_matches(session, options)
+  if not matches then return nil, message, code end
+  for _, entry in ipairs(options.tables or {}) do
+    local is_unused = patterns.is_pattern(entry)
+    for _, match in ipairs(matches) do is_unused = is_unused and not patterns.matches(entry, match) end
+    local text = ("no table matches '%s'%s"):format(entry, options.exclude and " and is not excluded" or "")
+    if is_unused and not found[1] then return nil, text .. ": check the pattern and the database", "ENOTFOUND" end
+    if is_unused then log("warn", text) end
+  end
+  return true
+end
+
+--- Returns the text to append to an error about a table that cannot be published.
+---@param options table
+---@param code string?
+---@return string
+function M.exclusion_hint(options, code)
+  return code == "EINVAL" and patterns.has_pattern(options) and " (to skip a table, add it to `exclude`)" or ""
+end
+
+--- Returns whether the patterns now match other tables than those that the workflow reads.
+---@param session connectors.postgres.session
+---@param options table
+---@param place connectors.changes.place
+---@return boolean?
+---@return string? message
+---@return string? code
+function M.has_changed(session, options, place)
+  local matches, message, code = find_matches(session, options)
+  if not matches then return nil, message, code end
+  local is_read, names = {}, {}
+  for _, schema in pairs(place.schemas) do is_read[schema.oid] = true end
+  for _, match in ipairs(matches) do
+    if not is_read[match.oid] then return true end
+    names[match.oid] = match.name
+  end
+  for name, schema in pairs(place.schemas) do
+    if schema.is_matched and names[schema.oid] ~= name then return true end
+  end
+  return false
+end
+
+--- Removes the matched tables from `place` whose names no longer exist, or now belong to other tables.
+---@param place connectors.changes.place
+---@param found connectors.changes.table[]
+---@return table[] log A list of { level, text }.
+function M.forget_missing(place, found)
+  local by_name, kept, log = {}, {}, {}
+  for _, each in ipairs(found) do by_name[each.name] = each end
+  for _, name in ipairs(place.tables) do
+    local schema, now = place.schemas[name], by_name[name]
+    local line = schema and schema.is_matched and not now
+      and { "warn", name .. " was dropped, renamed or excluded; its rows remain in the destinations" }
+      or schema and now and now.is_matched and now.oid ~= schema.oid
+      and { "info", name .. " was replaced by another table, whose rows replace those in the destinations" }
+    if line then
+      log[#log + 1], place.earlier[name], place.schemas[name] = line, true, nil
+    else
+      kept[#kept + 1] = name
+    end
+  end
+  place.tables = kept
+  return log
+end
+
+--- Returns a definition for a table that was dropped before its definition was read. The next check removes the table.
+---@param found connectors.changes.table
+---@return connectors.changes.schema
+function M.dropped_schema(found)
+  return {
+    oid = found.oid, sql = found.sql, name = found.name, lsn = math.maxinteger, file = "", key = "", width = 0,
+    last_dropped = 0, columns = {}, children = "",
+  }
+end
+
+return M

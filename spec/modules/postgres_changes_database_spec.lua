@@ -1,0 +1,239 @@
+-- postgres-changes reads a whole database: patterns, tables that come and go, and tables without a key.
+
+package.path = package.path:find("./modules/?.lua", 1, true) and package.path
+  or "./modules/?.lua;./modules/?/init.lua;" .. package.path
+
+local json <const> = require "mycorrizal.json"
+local postgres <const> = require "spec.support.postgres"
+local schema_changes <const> = require "connectors.postgres-changes.schema_changes"
+local sessions <const> = require "connectors.postgres.session"
+local sources <const> = require "spec.support.postgres_changes"
+local task <const> = require "mycorrizal.task"
+
+describe("postgres-changes with a whole database", function()
+  local ALL <const> = { tables = { "public.*" }, keyless = "alter" }
+  local INTERVAL_MS <const> = schema_changes.interval_ms
+  local server, source, replica
+
+  if postgres.why_not() then return pending(postgres.why_not()) end
+  setup(function() server = postgres.start() end)
+  teardown(function() server:stop() end)
+  before_each(function() source, replica = sources.new(server), {} end)
+  after_each(function()
+    schema_changes.interval_ms = INTERVAL_MS
+    source:close()
+  end)
+
+  -- `replica` counts the rows of each table by their `id`. A change that is applied twice or never shows in the counts.
+  local function apply(text)
+    for line in text:gmatch "[^\n]+" do
+      local change = json.decode((line:gsub(",}$", "}")))
+      local counts = change._op ~= "truncate" and replica[change._table] or {}
+      local old = change._op == "delete" and change or change._old
+      replica[change._table] = counts
+      if old then counts[old.id] = (counts[old.id] or 0) - 1 end
+      if change.id and change._op ~= "delete" then counts[change.id] = (counts[change.id] or 0) + 1 end
+    end
+  end
+
+  local function run(options)
+    local lines = assert(source:run(options or ALL))
+    apply(table.concat(lines, "\n"))
+    return lines
+  end
+
+  local function take(handle)
+    local batch = assert(source:take(handle))
+    apply(batch:json())
+    return batch:count()
+  end
+
+  local function finish(handle)
+    apply(table.concat(assert(source:read(handle)), "\n"))
+    source:leave()
+  end
+
+  local function assert_equal(name)
+    local expected, actual = {}, {}
+    for id, count in server:ask(("select id, count(*) from %s group by 1"):format(name)):gmatch "(%d+)|(%d+)" do
+      expected[tonumber(id)] = tonumber(count)
+    end
+    for id, count in pairs(replica["public." .. name] or {}) do actual[id] = count ~= 0 and count or nil end
+    assert.same(expected, actual)
+  end
+
+  local function assert_stops(text, options)
+    local lines, message = source:run(options)
+    assert.is_nil(lines)
+    assert.matches(text, message, 1, true)
+  end
+
+  local function assert_logged(text) assert.matches(text, table.concat(source.log, "\n"), 1, true) end
+
+  describe("and a pattern", function()
+    it("reads the matching tables that are not excluded, with referenced tables first", function()
+      server:ask [[create table a (id int primary key references t); create table log_1 (id int); create view v as table t;
+        insert into t values (1); insert into a values (1); insert into log_1 values (1)]]
+      assert.same({
+        '{"_op":"copy","_table":"public.t","id":1,"name":null}', '{"_op":"copy","_table":"public.a","id":1}',
+      }, run { tables = { "public.*" }, exclude = { "log_*" } })
+    end)
+
+    it("rejects a pattern that matches nothing", function()
+      assert_stops("no table matches 'pubilc.*'", { tables = { "pubilc.*" } })
+    end)
+
+    it("copies a table that was created during a stop, even with copy = false", function()
+      local options <const> = { tables = { "public.*" }, copy = false }
+      run(options)
+      server:ask "create table u (id int primary key); insert into u values (1)"
+      run(options)
+      server:ask "insert into u values (2)"
+      run(options)
+      assert_equal "u"
+    end)
+
+    it("finds a table that is created while it runs", function()
+      schema_changes.interval_ms, source.context.once = 10, false
+      local handle = assert(source:open(ALL))
+      take(handle)
+      server:ask "create table u (id int); insert into u values (1), (1)"
+      task.deadline(60, function() repeat take(handle) until replica["public.u"] end)
+      assert_equal "u"
+    end)
+
+    it("does not publish a new table that has no replica identity", function()
+      run { tables = { "public.*" } }
+      server:ask "create table u (id int); insert into u values (1); update u set id = 2"
+      assert_stops('keyless = "alter"', { tables = { "public.*" } })
+      assert_stops("add it to `exclude`", { tables = { "public.*" } })
+      server:ask "update u set id = 3; delete from u"
+    end)
+
+    it("follows names when tables are swapped, recreated, renamed and dropped", function()
+      server:ask "create table u (id int primary key); insert into t values (1); insert into u values (2)"
+      run()
+      server:ask "alter table t rename to x; alter table u rename to t; alter table x rename to u; insert into t values (3)"
+      run()
+      assert_equal "t"
+      assert_equal "u"
+      server:ask "drop table u; create table u (id int); insert into u values (4); alter table t rename to w"
+      run()
+      assert_equal "u"
+      assert_equal "w"
+      assert_logged "warn: public.t was dropped, renamed or excluded"
+      server:ask "drop table u, w"
+      assert.same({}, run())
+      server:ask "create table t (id int primary key); insert into t values (5)"
+      run()
+      assert_equal "t"
+    end)
+  end)
+
+  describe("and a table without a key", function()
+    local PARTITIONED <const> = [[create table p (id int, n int) partition by range (id);
+      create table p1 (n int primary key, id int); alter table p attach partition p1 for values from (0) to (10);
+      create table p2 partition of p for values from (10) to (20); insert into p values (1, 1), (11, 1), (11, 1);]]
+
+    before_each(function() server:ask "create table k (id int); insert into k select i / 2 from generate_series(1, 200) i" end)
+
+    local function start_copy()
+      local handle = assert(source:open(ALL))
+      repeat until take(handle) > 0
+      assert.same({ table = "public.k", rows = 16 }, source.side.copies(handle)[1])
+      return handle
+    end
+
+    it("delivers each change once, whether it was committed before or during the copy", function()
+      local handle = assert(source:open(ALL))
+      server:ask "insert into k values (500); delete from k where id = 1"
+      repeat until take(handle) > 0
+      server:ask "update k set id = id + 1000 where id % 10 = 0; insert into k values (500)"
+      finish(handle)
+      run()
+      assert_equal "k"
+    end)
+
+    it("skips the changes that the copy contains after a restart too", function()
+      local handle = assert(source:open(ALL))
+      server:ask "insert into k values (500)"
+      repeat take(handle) until source.side.copies(handle)[1].table ~= "public.k"
+      source:leave()
+      run()
+      assert_equal "k"
+    end)
+
+    it("starts an interrupted copy again, even if no position was stored", function()
+      start_copy()
+      source:leave()
+      source.context.positions = {}
+      server:ask "delete from k where id < 3"
+      run()
+      assert_equal "k"
+    end)
+
+    it("starts the copy again after it has lost its connection", function()
+      local handle = start_copy()
+      server:ask "select pg_terminate_backend(pid, 10000) from pg_stat_activity where state = 'idle in transaction'"
+      assert.is_nil((source:take(handle)))
+      finish(handle)
+      assert_equal "k"
+    end)
+
+    it("does not wait for the application's locks to set the replica identity", function()
+      local handle = assert(source:open())
+      local reader = assert(sessions.open(handle.parameters, 20))
+      finally(function() reader:close() end)
+      source:leave()
+      assert(reader:ask "begin; select from k")
+      assert.equal("EBUSY", select(3, source:open(ALL)))
+    end)
+
+    it("reads partitions under the table's name, and never publishes a new one without an identity", function()
+      server:ask(PARTITIONED)
+      run()
+      server:ask "update p set id = id + 1; update p set id = 15 where id = 2; create table p3 partition of p default"
+      assert.equal(5, #run()) -- The row that moves to another partition is deleted and inserted.
+      server:ask [[insert into p values (99); drop table k; create table p4 partition of p for values from (20) to (30);
+        insert into p values (21), (22); update p set n = 2; delete from p where id = 22]]
+      run()
+      assert_equal "p"
+      assert_logged "the new partition public.p4 of public.p received rows"
+      server:ask "truncate p; insert into p values (3, 3)"
+      run()
+      assert_equal "p"
+      server:ask "truncate p2"
+      assert_stops("the partition public.p2 of public.p was truncated", ALL)
+    end)
+  end)
+
+  it("copies a table again on request", function()
+    server:ask "insert into t values (1)"
+    run { copy = false }
+    source.context.resync = { "public.t", "public.other" }
+    assert(source:open { copy = false })
+    source:leave()
+    source.context.resync = nil
+    assert.same({ '{"_op":"truncate","_table":"public.t"}', '{"_op":"copy","_table":"public.t","id":1,"name":null}' },
+      run { copy = false })
+    assert_logged "cannot copy public.other again"
+  end)
+
+  it("describes its tables for verification, and changes nothing on the server", function()
+    server:ask "create table k (id int)"
+    local options = { tables = { "public.*" }, url = server.url, patience = 20, copy = true }
+    local inspection = assert(source.side.inspect(options, source.context))
+    finally(function() inspection.session:close() end)
+    assert.same({
+      { name = "public.k", from = "only public.k", columns = { "id" }, keys = {} },
+      { name = "public.t", from = "only public.t", columns = { "id", "name" }, keys = { "id" } },
+    }, inspection.tables)
+    assert.equal("0", server:ask "select count(*) from pg_publication")
+    local mark, positions = assert(inspection.mark(inspection.session)), source.context.positions
+    assert.is_false(inspection.has_passed(positions, mark))
+    assert.is_true(inspection.is_copying(positions, "public.k"))
+    run()
+    assert.is_true(inspection.has_passed(positions, mark))
+    assert.is_false(inspection.is_copying(positions, "public.k"))
+  end)
+end)

@@ -309,6 +309,8 @@ static void add(
     uint32_t set = rows_set_of(effect->L, rows, has, 0);
     const struct sent *last = rows->sent_count ? &rows->sent[rows->sent_count - 1] : NULL;
     bool follows = last && last->what == what && last->set == set;
+    bool needs_row =
+        what == ROWS_UPDATE || what == ROWS_MOVE || (what == ROWS_DELETE && rows->key_count == 0);
     if (effect->in_order && !follows) effect->stage++;
     rows->sent = rows_room(
         effect->L, rows->sent, rows->sent_count, &rows->sent_capacity, sizeof *rows->sent);
@@ -318,7 +320,7 @@ static void add(
         .order = rows->sent_count,
         .keys = key ? key->at + 1 : 0,
         .what = (uint8_t)what,
-        .may_miss = rows->about[CHANGE_COPYING] && (what == ROWS_UPDATE || what == ROWS_MOVE)};
+        .may_miss = rows->about[CHANGE_COPYING] && needs_row};
     rows->sent_count++;
     if (key) note(effect, key);
 }

@@ -1,0 +1,133 @@
+-- Describes PostgreSQL tables in the terms of mycorrizal.connector.table_schema.
+
+local json <const> = require "mycorrizal.json"
+local trouble <const> = require "connectors.postgres.errors"
+
+local M <const> = {}
+
+local TABLES <const> = [[select c.oid, n.nspname, c.relname, (select json_agg(a.attname order by k.place)
+    from (select * from pg_index where indrelid = c.oid and (indisprimary or indisreplident)
+        order by indisreplident desc limit 1) i,
+      unnest(i.indkey::int2[]) with ordinality k(number, place), pg_attribute a
+    where a.attrelid = c.oid and a.attnum = k.number and k.place <= i.indnkeyatts and i.indimmediate)
+  from pg_class c join pg_namespace n on n.oid = c.relnamespace where c.oid in (%s)]]
+
+-- b is the column's type without its domain, and e is the element type if b is an array. A column's sequence either
+-- belongs to an identity column or is the whole default.
+local COLUMNS <const> = [[
+select a.attrelid, a.attname, a.attnotnull, e.typname, e.typtype, n.nspname, m.modifier, e.oid <> b.oid,
+  format_type(e.oid, m.modifier),
+  (select json_agg(enumlabel order by enumsortorder) from pg_enum where enumtypid = e.oid),
+  s.seqrelid::regclass, has_sequence_privilege(s.seqrelid, 'select')
+from pg_attribute a join pg_type t on t.oid = a.atttypid
+  join pg_type b on b.oid = case t.typtype when 'd' then t.typbasetype else t.oid end
+  join pg_type e on e.oid = coalesce((select oid from pg_type where oid = b.typelem and typarray = b.oid), b.oid)
+  join pg_namespace n on n.oid = e.typnamespace
+  cross join lateral (select case t.typtype when 'd' then t.typtypmod else a.atttypmod end as modifier) m
+  left join lateral (select seqrelid from (
+      select objid as id from pg_depend where classid = 'pg_class'::regclass and refclassid = 'pg_class'::regclass
+        and refobjid = a.attrelid and refobjsubid = a.attnum and deptype = 'i'
+      union all
+      select refobjid from pg_attrdef d join pg_depend on classid = 'pg_attrdef'::regclass and objid = d.oid
+      where adrelid = a.attrelid and adnum = a.attnum and refclassid = 'pg_class'::regclass
+        and adbin::text like '%%:funcid 1574 %%' and adbin::text not like '%%OPEXPR%%') used
+    join pg_sequence on seqrelid = id and seqincrement > 0 limit 1) s on true
+where a.attrelid in (%s) and a.attnum > 0 and not a.attisdropped and (%s or a.attgenerated = '')
+order by a.attrelid, a.attnum]]
+
+local LAST_VALUE <const> = "select %d, last_value::numeric - (not is_called)::int from %s"
+local SEQUENCES_MAX <const> = 200 -- A query locks every sequence that it reads.
+
+local PLAIN <const> = {
+  bool = "boolean", bytea = "bytes", date = "date", uuid = "uuid", json = "json", jsonb = "json",
+}
+local INTEGERS <const> = { int2 = 16, int4 = 32, int8 = 64 }
+local FLOATS <const> = { float4 = 32, float8 = 64 }
+-- Records have arrays of these types as strings.
+local NO_LISTS <const> = { json = true, jsonb = true, box = true }
+
+local function built_in(name, modifier)
+  if INTEGERS[name] then return { type = "integer", bits = INTEGERS[name] } end
+  if FLOATS[name] then return { type = "float", bits = FLOATS[name] } end
+  if name == "numeric" then
+    if modifier < 4 then return { type = "decimal" } end
+    local precision <const>, scale <const> = (modifier - 4) >> 16, (((modifier - 4) & 0x7ff) ~ 1024) - 1024
+    if scale < 0 then return { type = "decimal", precision = precision - scale, scale = 0 } end
+    return { type = "decimal", precision = math.max(precision, scale), scale = scale }
+  end
+  if name == "time" or name == "timestamp" or name == "timestamptz" then
+    return {
+      type = name == "time" and "time" or "timestamp", precision = modifier < 0 and 6 or modifier,
+      zone = name == "timestamptz" or nil,
+    }
+  end
+  if (name == "varchar" or name == "bpchar") and modifier >= 4 then return { type = "text", length = modifier - 4 } end
+  return { type = PLAIN[name] or "text" }
+end
+
+local function column_of(row)
+  local name <const>, schema <const> = row[4], row[6]
+  local column = { type = "text" }
+  if row[5] == "e" then
+    column = { type = "enum", values = json.decode(row[10] or "[]"), enum = { schema = schema, name = name } }
+  elseif schema == "pg_catalog" then
+    column = built_in(name, math.tointeger(tonumber(row[7])))
+    -- The values of regclass and its relatives name objects that another database may lack.
+    column.native = not name:find "^reg" and row[9] or nil
+  end
+  if row[8] == "t" then
+    local native <const> = column.native and column.native .. "[]"
+    column = NO_LISTS[name] and { type = "text" } or { type = "array", element = column }
+    column.native = native
+  end
+  column.name, column.not_null = row[2], row[3] == "t" or nil
+  column.identity = row[11] and column.type == "integer" or nil
+  return column
+end
+
+local function read_sequences(session, columns, names)
+  for first = 1, #names, SEQUENCES_MAX do
+    local queries <const> = {}
+    for i = first, math.min(#names, first + SEQUENCES_MAX - 1) do
+      queries[#queries + 1] = LAST_VALUE:format(i, names[i])
+    end
+    local rows <const>, failed = session:ask(table.concat(queries, " union all "))
+    if not rows then return nil, trouble.explain(failed) end
+    for _, row in ipairs(rows) do columns[tonumber(row[1])].last_value = row[2] end
+  end
+  return true
+end
+
+--- Describes tables as they are now. A table that does not exist is missing from the result.
+---@param session connectors.postgres.session
+---@param oids integer[]
+---@param with_generated boolean? Include generated columns.
+---@return table<integer, myco.table_schema>? descriptions By OID.
+---@return string? message
+---@return string? code
+function M.tables(session, oids, with_generated)
+  if not oids[1] then return {} end
+  local list <const>, found <const> = table.concat(oids, ", "), {}
+  local rows, failed = session:ask(TABLES:format(list))
+  if not rows then return nil, trouble.explain(failed) end
+  for _, row in ipairs(rows) do
+    found[tonumber(row[1])] = {
+      engine = "postgres", schema = row[2], table = row[3], key = json.decode(row[4] or "[]"), columns = {},
+    }
+  end
+  rows, failed = session:ask(COLUMNS:format(list, with_generated and "true" or "false"))
+  if not rows then return nil, trouble.explain(failed) end
+  local generated <const>, sequences <const> = {}, {}
+  for _, row in ipairs(rows) do
+    local description <const>, column <const> = found[tonumber(row[1])], column_of(row)
+    if description then table.insert(description.columns, column) end
+    if column.identity and row[12] == "t" then
+      generated[#generated + 1], sequences[#sequences + 1] = column, row[11]
+    end
+  end
+  local done <const>, message, code = read_sequences(session, generated, sequences)
+  if not done then return nil, message, code end
+  return found
+end
+
+return M

@@ -27,6 +27,7 @@ local M <const> = {}
 ---@field enum { schema: string, name: string }? The name of a PostgreSQL enum type.
 ---@field element myco.table_schema.column? The element type of an array.
 ---@field identity boolean? The source generates the values: serial, identity or auto_increment.
+---@field generated string? The SQL expression of a generated column that records do not contain.
 ---@field last_value string? The highest generated value, in decimal digits, if the source can read it.
 
 ---@class myco.table_schema

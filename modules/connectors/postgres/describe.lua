@@ -18,7 +18,9 @@ local COLUMNS <const> = [[
 select a.attrelid, a.attname, a.attnotnull, e.typname, e.typtype, n.nspname, m.modifier, e.oid <> b.oid,
   format_type(e.oid, m.modifier),
   (select json_agg(enumlabel order by enumsortorder) from pg_enum where enumtypid = e.oid),
-  s.seqrelid::regclass, has_sequence_privilege(s.seqrelid, 'select')
+  s.seqrelid::regclass, has_sequence_privilege(s.seqrelid, 'select'),
+  (select pg_get_expr(adbin, adrelid) from pg_attrdef
+    where adrelid = a.attrelid and adnum = a.attnum and a.attgenerated <> '')
 from pg_attribute a join pg_type t on t.oid = a.atttypid
   join pg_type b on b.oid = case t.typtype when 'd' then t.typbasetype else t.oid end
   join pg_type e on e.oid = coalesce((select oid from pg_type where oid = b.typelem and typarray = b.oid), b.oid)
@@ -81,6 +83,7 @@ local function column_of(row)
     column.native = native
   end
   column.name, column.not_null = row[2], row[3] == "t" or nil
+  column.generated = row[13] or nil
   column.identity = row[11] and column.type == "integer" or nil
   return column
 end

@@ -461,7 +461,8 @@ static void forget_all(struct effect *effect)
 static bool holds_bytes(const struct effect *effect, uint32_t column)
 {
     const struct rows *rows = effect->rows;
-    uint8_t type = effect->batch->cells[rows->cell_of[column]].type;
+    uint8_t type =
+        rows_has(rows->has, column) ? effect->batch->cells[rows->cell_of[column]].type : REC_NULL;
     const char *kind = rows->format->kinds[rows->columns[column].as.kind];
     if (type != REC_NULL) return type == REC_BYTES;
     return strcmp(kind, "bytes") == 0 || strcmp(kind, "fixed") == 0 || strcmp(kind, "blob") == 0;
@@ -484,14 +485,22 @@ static void read_old_row(struct effect *effect, struct rec_cell *cells, const st
     }
 }
 
-/* All values of a row identify it. A delete removes one of the rows that have them, and an update
- * is a delete and an insert. Equal rows are interchangeable, so the deletes can follow all inserts. */
+static bool is_empty(const struct rows *rows)
+{
+    for (uint32_t i = 0; i < rows->words; i++)
+        if (rows->has[i]) return false;
+    return true;
+}
+
+/* The values in the record identify a row; the table may have further columns. A delete removes one
+ * of the rows that have these values, and an update is a delete and an insert. Equal rows are
+ * interchangeable, so the deletes can follow all inserts. */
 static void change_without_key(struct effect *effect, enum operation operation)
 {
     struct rows *rows = effect->rows;
     uint32_t old = rows->about[CHANGE_OLD];
     bool has_old = old && effect->batch->cells[old - 1].type == REC_MAP;
-    if (rows->column_count == 0 || !is_complete(rows) || (operation == UPDATE && !has_old)) {
+    if (is_empty(rows) || is_partial(rows) || (operation == UPDATE && !has_old)) {
         refuse(effect, "cannot identify the row to change: the table has no primary key, the `key` "
                        "option is not set, and the record lacks the row's previous values");
         return;
@@ -501,7 +510,8 @@ static void change_without_key(struct effect *effect, enum operation operation)
         read_old_row(effect, cells, &effect->batch->cells[old - 1]);
     else
         for (uint32_t i = 0; i < rows->column_count; i++)
-            cells[i] = effect->batch->cells[rows->cell_of[i]];
+            cells[i] = rows_has(rows->has, i) ? effect->batch->cells[rows->cell_of[i]]
+                                              : (struct rec_cell){.type = REC_NULL};
     add(effect, ROWS_DELETE, rows->has, NULL);
     struct sent *sent = &rows->sent[rows->sent_count - 1];
     sent->cells = (uint32_t)(cells - rows->known) + 1;

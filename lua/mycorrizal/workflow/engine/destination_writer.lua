@@ -14,6 +14,7 @@ local latency <const> = require "mycorrizal.workflow.engine.write_latency"
 local loop <const> = require "mycorrizal.io.loop"
 local refusing <const> = require "mycorrizal.workflow.failures.rejected_records"
 local same <const> = require "mycorrizal.deep_equal"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -146,6 +147,7 @@ local function write(self, batch, at, keep)
       part = at.part, place = at.place, from = self.written[at.part] or at.from, to = at.to, identity = at.identity,
       keep = function(...) return refused:take(...) end,
     }
+    own.schemas, own.is_filtered = table_schema.reaching(self.step, at.source, at.schemas)
     local began_ms = loop.now_ms()
     self.waiting = records
     done, failures, code = run.trouble:write(self.step.name, own, refused.write, refused, own)

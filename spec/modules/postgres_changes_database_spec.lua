@@ -72,8 +72,8 @@ describe("postgres-changes with a whole database", function()
 
   describe("and a pattern", function()
     it("reads the matching tables that are not excluded, with referenced tables first", function()
-      server:ask [[create table a (id int primary key references t); create table log_1 (id int); create view v as table t;
-        insert into t values (1); insert into a values (1); insert into log_1 values (1)]]
+      server:ask [[create table a (id int primary key references t); create table log_1 (id int);
+        create view v as table t; insert into t values (1); insert into a values (1); insert into log_1 values (1)]]
       assert.same({
         '{"_op":"copy","_table":"public.t","id":1,"name":null}', '{"_op":"copy","_table":"public.a","id":1}',
       }, run { tables = { "public.*" }, exclude = { "log_*" } })
@@ -113,7 +113,8 @@ describe("postgres-changes with a whole database", function()
     it("follows names when tables are swapped, recreated, renamed and dropped", function()
       server:ask "create table u (id int primary key); insert into t values (1); insert into u values (2)"
       run()
-      server:ask "alter table t rename to x; alter table u rename to t; alter table x rename to u; insert into t values (3)"
+      server:ask [[alter table t rename to x; alter table u rename to t; alter table x rename to u;
+        insert into t values (3)]]
       run()
       assert_equal "t"
       assert_equal "u"
@@ -135,7 +136,9 @@ describe("postgres-changes with a whole database", function()
       create table p1 (n int primary key, id int); alter table p attach partition p1 for values from (0) to (10);
       create table p2 partition of p for values from (10) to (20); insert into p values (1, 1), (11, 1), (11, 1);]]
 
-    before_each(function() server:ask "create table k (id int); insert into k select i / 2 from generate_series(1, 200) i" end)
+    before_each(function()
+      server:ask "create table k (id int); insert into k select i / 2 from generate_series(1, 200) i"
+    end)
 
     local function start_copy()
       local handle = assert(source:open(ALL))

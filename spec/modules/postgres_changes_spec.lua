@@ -221,8 +221,8 @@ describe("changes of PostgreSQL", function()
     context.once = false
     local handle = open { copy = false }
     server:ask "insert into t select i, repeat('x', 100) from generate_series(1, 100000) i"
-    local batch, part, to = side.read(handle)
-    assert.is_true(batch:count() > 0)
+    local batch, part, to
+    repeat batch, part, to = side.read(handle) until batch:count() > 0 -- An empty batch carries the descriptions.
     local pid = server:ask "select active_pid from pg_replication_slots"
     task.sleep(2.5) -- a destination that is away
     assert.equal(pid, server:ask "select active_pid from pg_replication_slots")

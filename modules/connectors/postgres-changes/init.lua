@@ -4,19 +4,19 @@
 
 local copies <const> = require "connectors.postgres-changes.initial_copy"
 local copy_steps <const> = require "connectors.postgres-changes.copy_steps"
+local descriptions <const> = require "connectors.postgres-changes.descriptions"
 local identities <const> = require "connectors.postgres-changes.replica_identity"
+local inspection <const> = require "connectors.postgres-changes.inspection"
 local loop <const> = require "mycorrizal.io.loop"
 local moved_rows <const> = require "connectors.postgres-changes.moved_rows"
 local native <const> = require "mycorrizal.native_module"
 local patterns <const> = require "mycorrizal.connector.table_patterns"
-local publications <const> = require "connectors.postgres-changes.publication"
 local schema_changes <const> = require "connectors.postgres-changes.schema_changes"
 local servers <const> = require "connectors.postgres.connection_options"
 local sessions <const> = require "connectors.postgres.session"
 local setup <const> = require "connectors.postgres-changes.setup"
 local slots <const> = require "connectors.postgres-changes.replication_slot"
 local streams <const> = require "connectors.postgres-changes.stream"
-local tables <const> = require "connectors.postgres-changes.tables"
 local trouble <const> = require "connectors.postgres.errors"
 local watching <const> = require "connectors.postgres-changes.wal_retention"
 
@@ -71,6 +71,10 @@ end
 ---@field next_check_ms number The time of the next reading of the catalog, or 0 for an early one.
 ---@field fingerprint string? Identifies the last reading, if it showed no change.
 ---@field is_unsaved boolean? `place` has changed since it was remembered.
+---@field schemas table<string, myco.table_schema>? The descriptions of the tables.
+---@field given_schemas table? The value of `schemas` when the last batch was returned.
+---@field next_description_ms number The time of the next update of `schemas`, or 0 for an early one.
+---@field is_ending boolean? With context.once: the stream has reached `ends`, and all tables are copied.
 ---@field visible integer? The ID of a transaction that other sessions can see.
 
 -- ── Opening ──
@@ -103,6 +107,7 @@ local function open(options, context)
   local parameters, message, code = servers.read(options, context)
   if not parameters then return nil, message, code end
   local handle = { options = options, context = context, parameters = parameters, moved_ms = loop.now_ms() }
+  handle.next_description_ms = 0
   handle.batch = context.engine:batch(BATCH_MAX)
   handle.changes = native.load("postgres").changes(handle.batch)
   local done
@@ -166,6 +171,7 @@ end
 -- What was read so far is a batch, and this the position after it.
 local function give(handle)
   local done, message, code = schema_changes.save(handle)
+  if done then done, message, code = descriptions.refresh(handle) end
   if not done then
     handle.stream:close() -- The next stream repeats the batch.
     return nil, message, code
@@ -187,11 +193,14 @@ local function rest(handle)
   if handle.changes:is_asked() then stream:answer() end
   if is_open then return false end
   if handle.batch:count() > 0 then return true end
+  -- New descriptions need a batch. During a copy, the next chunk carries them.
+  if handle.schemas ~= handle.given_schemas and not handle.copies[1] then return true end
   local moved = lsn > handle.at.offset
   if handle.check then return lsn >= handle.check.lsn end
   if handle.ends and lsn >= handle.ends and not handle.copies[1] then
-    if moved then return true end
-    return nil
+    if handle.is_ending and not moved then return nil end
+    if not handle.is_ending then handle.is_ending, handle.next_description_ms = true, 0 end -- The final sequences.
+    return true
   end
   return moved and loop.now_ms() - handle.moved_ms >= QUIET_MS
 end
@@ -237,6 +246,7 @@ local function read_changes(handle)
       end
     else
       local done, message, code = schema_changes.poll(handle)
+      if done then done, message, code = descriptions.refresh(handle) end
       local is_batch = done and rest(handle)
       if is_batch then return give(handle) end
       if done and is_batch == nil then return nil end
@@ -257,6 +267,9 @@ local function look(handle)
   if handle.is_shown then return nil end
   local found, message, code = setup.find_tables(handle)
   if not found then return nil, message, code end
+  handle.tables = found
+  local is_described, why, which = descriptions.refresh(handle)
+  if not is_described then return nil, why, which end
   handle.is_shown = true
   for _, each in ipairs(found) do
     local done
@@ -267,45 +280,18 @@ local function look(handle)
   return handle.batch, PART, {}
 end
 
--- Describes the tables for `mycorrizal workflow verify`, which runs in another process.
 local function inspect(options, context)
   local parameters, message, code = servers.read(options, context)
   if not parameters then return nil, message, code end
-  local handle, found = { options = options, parameters = parameters }, nil
-  found, message, code = connect(handle)
-  if found then found, message, code = publications.tables(handle.control, options) end
-  if not found then
-    close(handle)
-    return nil, message, code
-  end
-  local function names(columns)
-    local list = {}
-    for i, column in ipairs(columns) do list[i] = column.name end
-    return list
-  end
-  local described = {}
-  for i, each in ipairs(found) do
-    described[i] = {
-      name = each.name, from = tables.own_rows(each), filter = each.filter, columns = names(each.columns),
-      keys = names(each.keys),
-    }
-  end
-  return {
-    engine = "postgres", session = handle.control, tables = described,
-    mark = function(session)
-      local rows, failed = session:ask "select pg_wal_lsn_diff(pg_current_wal_lsn(), '0/0')"
-      if not rows then return nil, trouble.explain(failed) end
-      return math.tointeger(tonumber(rows[1][1]))
-    end,
-    has_passed = function(positions, mark) return positions[PART] ~= nil and positions[PART].offset >= mark end,
-    is_copying = function(positions, name)
-      local position = copies.latest_position(positions, name)
-      return not position and options.copy or position ~= nil and not position.done
-    end,
-  }
+  local handle = { options = options, parameters = parameters }
+  local result
+  result, message, code = connect(handle)
+  if result then result, message, code = inspection.new(handle.control, options) end
+  if not result then close(handle) end
+  return result, message, code
 end
 
-local function read(handle)
+local function next_batch(handle)
   local done, message, code = connect(handle)
   if not done then return nil, message, code end
   if handle.context.dry then return look(handle) end
@@ -313,6 +299,7 @@ local function read(handle)
   if handle.check and handle.at.offset >= handle.check.lsn then done, message, code = setup.apply_check(handle) end
   if done then done, message, code = schema_changes.start_tracking(handle) end
   if done then done, message, code = start_stream(handle) end
+  if done then done, message, code = descriptions.refresh(handle) end
   if not done then return nil, message, code end
   local batch, part, to = copy_steps.give_truncate(handle)
   if batch then return batch, part, to end
@@ -321,6 +308,12 @@ local function read(handle)
   if not done then return nil, message, code end
   if handle.cursor then return copy_steps.give_piece(handle) end
   return read_changes(handle)
+end
+
+local function read(handle)
+  local batch, part, to = next_batch(handle)
+  if batch then handle.given_schemas = handle.schemas end
+  return batch, part, to
 end
 
 return {
@@ -338,6 +331,7 @@ return {
   close = close,
   inspect = inspect,
   resyncs = true,
+  schemas = function(handle) return handle.schemas end,
 
   copies = function(handle)
     local list = {}

@@ -44,7 +44,8 @@ M.part_of = part_of
 function M.latest_position(positions, name)
   local prefix, latest, highest = PREFIX .. name, nil, 0
   for part, position in pairs(positions) do
-    local round = part == prefix and 1 or part:sub(1, #prefix) == prefix and tonumber(part:match("^ (%d+)$", #prefix + 1))
+    local round = part == prefix and 1
+      or part:sub(1, #prefix) == prefix and tonumber(part:match("^ (%d+)$", #prefix + 1))
     if round and round > highest then latest, highest = position, round end
   end
   return latest

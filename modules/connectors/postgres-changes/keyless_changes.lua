@@ -43,7 +43,7 @@ function M.adopt_partition(handle, described)
       -- The changes of a published table have the table's OID, and the stream describes the partition only in addition.
       if described.after == schema.oid then return nil end
       described.root, described.keyless = schema.oid, schema.key == ""
-      for _, column in ipairs(described.keyless and described.columns or {}) do column.key = true end
+      for i, column in ipairs(described.keyless and described.columns or {}) do column.key = i end
       return name
     end
   end

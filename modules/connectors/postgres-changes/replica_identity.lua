@@ -58,9 +58,9 @@ local function find_generated_problem(member, version)
     end
   end
   if member.identity ~= "f" and not member.needs_full or not member.generated[1] or version < 180000 then return nil end
-  return ("%s uses replica identity full and has the generated column %s: PostgreSQL rejects updates and deletes on such a "
-    .. "table once it is published. Give the table a primary key, and run: alter table %s replica identity default")
-    :format(member.name, member.generated[1], member.sql)
+  return ("%s uses replica identity full and has the generated column %s: PostgreSQL rejects updates and deletes on "
+    .. "such a table once it is published. Give the table a primary key, and run: alter table %s replica identity "
+    .. "default"):format(member.name, member.generated[1], member.sql)
 end
 
 local function find_storage_problem(member)

@@ -125,7 +125,7 @@ function M.note_columns(handle, found)
   local news, message, code = tables.compare(found, place.known[found.name], handle.options.columns)
   if not news then return nil, message, code end
   for _, sentence in ipairs(news) do handle.context.log("info", sentence) end
-  if news[1] then handle.is_unsaved, handle.next_check_ms = true, 0 end
+  if news[1] then handle.is_unsaved, handle.next_check_ms, handle.next_description_ms = true, 0, 0 end
   local schema = place.schemas[found.name]
   for _, column in ipairs(found.columns) do
     if column.ignore and schema and not (schema.omitted and schema.omitted[column.name]) then
@@ -222,6 +222,7 @@ local function identify(handle, described)
   if name then
     described.name = name
     if described.commit < schema.lsn then return true end
+    handle.next_description_ms = 0
     local done, message, code = inspect(handle, schema, described)
     if not done then return nil, message, code end
     described.copying = handle.inspections[schema.oid].differs

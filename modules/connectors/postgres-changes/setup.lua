@@ -1,6 +1,7 @@
 -- Prepares the source's handle for reading: the tables, the publication, the slot and the copies.
 
 local copies <const> = require "connectors.postgres-changes.initial_copy"
+local descriptions <const> = require "connectors.postgres-changes.descriptions"
 local identities <const> = require "connectors.postgres-changes.replica_identity"
 local keyless <const> = require "connectors.postgres-changes.keyless_changes"
 local matched <const> = require "connectors.postgres-changes.matched_tables"
@@ -115,7 +116,7 @@ function M.update_copy(handle, copy)
   if not done then return nil, why, which end
   copy.table, copy.is_outdated = found, false
   keyless.refresh(handle, found.oid)
-  return true
+  return descriptions.refresh(handle)
 end
 
 local function kept_tables(place, found)
@@ -158,7 +159,7 @@ function M.apply_check(handle)
       or keyless.has_other_partitions(handle.place.schemas[name], place.schemas[name])
   end
   schema_changes.resolve(handle, handle.check.since)
-  handle.place, handle.tables, handle.check = place, found, nil
+  handle.place, handle.tables, handle.check, handle.next_description_ms = place, found, nil, 0
   for _, copy in ipairs(handle.copies) do copy.is_outdated = true end
   if not must_restart then return true end
   if handle.stream then handle.stream:close() end

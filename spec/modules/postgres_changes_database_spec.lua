@@ -93,6 +93,18 @@ describe("postgres-changes with a whole database", function()
       assert_equal "u"
     end)
 
+    it("does not restore deleted rows of a table that is excluded and included before the stream catches up", function()
+      server:ask "create table u (id int primary key)"
+      run()
+      server:ask "insert into u values (1), (2)"
+      assert(source:open { tables = { "public.*" }, exclude = { "u" } })
+      source:leave()
+      server:ask "delete from u where id = 1"
+      run()
+      assert_equal "u"
+      assert_logged "public.u was not published for a while"
+    end)
+
     it("finds a table that is created while it runs", function()
       schema_changes.interval_ms, source.context.once = 10, false
       local handle = assert(source:open(ALL))
@@ -208,6 +220,58 @@ describe("postgres-changes with a whole database", function()
       server:ask "truncate p2"
       assert_stops("the partition public.p2 of public.p was truncated", ALL)
     end)
+  end)
+
+  describe("and a published table that loses its key", function()
+    local DROP <const> = "insert into t values (1), (2); alter table t drop constraint t_pkey"
+    local CHANGE <const> = "update t set id = 3 where id = 1; delete from t where id = 2"
+
+    it("unpublishes the table when it cannot start, and copies it when it has a key again", function()
+      run {}
+      server:ask(DROP)
+      assert_stops("there is no primary key in public.t")
+      assert_logged "public.t has lost its replica identity"
+      server:ask(CHANGE .. "; alter table t add primary key (id)")
+      run {}
+      server:ask "insert into t values (4)"
+      run {}
+      assert_equal "t"
+    end)
+
+    it("unpublishes the table when it stops while it runs", function()
+      schema_changes.interval_ms, source.context.once = 10, false
+      local handle = assert(source:open())
+      take(handle)
+      server:ask(DROP)
+      task.deadline(60, function() repeat until not source:take(handle) end)
+      source:leave()
+      server:ask(CHANGE)
+      source.context.once = true
+      run { keyless = "alter", columns = "add" }
+      assert_equal "t"
+    end)
+
+    it("reports a gap afterwards if it may not copy", function()
+      run { copy = false }
+      server:ask(DROP)
+      assert_stops("there is no primary key in public.t", { copy = false })
+      server:ask(CHANGE .. "; alter table t add primary key (id)")
+      assert_stops("no longer contains public.t", { copy = false })
+    end)
+  end)
+
+  it("describes its tables and sequences, also if no row changes", function()
+    server:ask "create table s (id serial primary key, n int not null, g int generated always as (n + 1) stored)"
+    run()
+    local handle = assert(source:open(ALL))
+    take(handle)
+    server:ask "select setval('s_id_seq', 41)"
+    local described
+    while source:take(handle) do described = source.side.schemas(handle)["public.s"] end
+    assert.same({ "id" }, described.key)
+    assert.equal("41", described.columns[1].last_value)
+    assert.is_true(described.columns[2].not_null)
+    assert.equal("(n + 1)", described.columns[3].generated)
   end)
 
   it("copies a table again on request", function()

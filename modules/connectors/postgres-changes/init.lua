@@ -8,6 +8,7 @@ local descriptions <const> = require "connectors.postgres-changes.descriptions"
 local identities <const> = require "connectors.postgres-changes.replica_identity"
 local inspection <const> = require "connectors.postgres-changes.inspection"
 local loop <const> = require "mycorrizal.io.loop"
+local lost_identity <const> = require "connectors.postgres-changes.lost_identity"
 local moved_rows <const> = require "connectors.postgres-changes.moved_rows"
 local native <const> = require "mycorrizal.native_module"
 local patterns <const> = require "mycorrizal.connector.table_patterns"
@@ -115,6 +116,7 @@ local function open(options, context)
   if done and not context.dry then done, message, code = setup.prepare(handle) end
   if done and not context.dry then handle.watcher = watching.start(handle) end
   if done then return handle end
+  lost_identity.release(handle, code)
   close(handle)
   return nil, message, code
 end
@@ -312,7 +314,7 @@ end
 
 local function read(handle)
   local batch, part, to = next_batch(handle)
-  if batch then handle.given_schemas = handle.schemas end
+  if batch then handle.given_schemas = handle.schemas else lost_identity.release(handle, to) end
   return batch, part, to
 end
 

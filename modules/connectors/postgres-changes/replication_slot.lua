@@ -34,6 +34,9 @@ local BUSY_TRIES <const> = 25 -- a session of ours that was just closed may not 
 ---@field emptied table<string, integer> Tables whose copy begins with a truncate, and the round of that copy.
 ---@field begun table<string, integer> The last round in which the copy of a keyless table may have delivered rows.
 ---@field earlier table<string, boolean> Tables that the workflow read before, so destinations may have old rows.
+---@field unpublished table<string, boolean> Tables whose changes in the stream have a gap. They are copied again after
+--- the stream has passed the gap.
+---@field removed table<string, integer> A WAL location after the removal of each table that is no longer read.
 ---@field round integer the next one: each time that there are new tables
 ---@field dropped string? why we dropped the slot
 ---@field gaps table[]? where somebody decided to begin anew
@@ -192,7 +195,7 @@ local function new_place(context, options, before)
   local name = options.slot or ("%s%s_%s"):format(PREFIX, word, core.hash(context.home or ""):sub(1, 8):lower())
   local place = {
     slot = name, publication = options.publication or name, tables = {}, known = {}, copy = {}, round = 1,
-    schemas = {}, emptied = {}, earlier = {}, begun = {},
+    schemas = {}, emptied = {}, earlier = {}, begun = {}, unpublished = {}, removed = {},
   }
   if not before then return place end
   place.earlier = before.earlier
@@ -211,6 +214,7 @@ function M.recall(context)
   if not context.place then return nil end
   local place = json.decode(json.encode(context.place))
   place.schemas, place.emptied, place.begun = place.schemas or {}, place.emptied or {}, place.begun or {}
+  place.unpublished, place.removed = place.unpublished or {}, place.removed or {}
   if place.earlier then return place end
   place.earlier = {}
   for name in pairs(place.begin and place.copy or {}) do place.earlier[name] = true end
@@ -306,6 +310,43 @@ local function resync(place, context)
   return has_news
 end
 
+local function still_published(place, found)
+  local published = {}
+  for _, each in ipairs(found) do
+    if not place.unpublished[each.name] then published[#published + 1] = each end
+  end
+  return published
+end
+
+--- Call this function after updating the publication. If a table is added back before the stream has passed its
+--- removal, older changes can follow the truncate of its copy, so the table needs another copy afterwards.
+---@param session connectors.postgres.session
+---@param place connectors.changes.place
+---@param before string[] The previous value of `place.tables`.
+---@param position table The position of the stream.
+---@return true?
+---@return string? message
+---@return string? code
+function M.note_removals(session, place, before, position)
+  local is_read, was_read, has_removed = {}, {}, false
+  for _, name in ipairs(before) do was_read[name] = true end
+  for _, name in ipairs(place.tables) do
+    is_read[name] = true
+    if not was_read[name] and place.copy[name] and position.offset < (place.removed[name] or 0) then
+      place.unpublished[name] = true
+    end
+    place.removed[name] = nil
+  end
+  for _, name in ipairs(before) do has_removed = has_removed or not is_read[name] end
+  if not has_removed then return true end
+  local rows, failed = session:ask "select pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')"
+  if not rows then return nil, trouble.explain(failed) end
+  for _, name in ipairs(before) do
+    if not is_read[name] then place.removed[name], place.unpublished[name] = tonumber(rows[1][1]), nil end
+  end
+  return true
+end
+
 --- Makes all that is needed there, or finds that it can go on.
 ---@param session connectors.postgres.session
 ---@param options table
@@ -320,13 +361,15 @@ function M.prepare(session, options, context, position, system, found)
   local place = M.recall(context) -- it counts once it is remembered
   if not place or context.start then place = new_place(context, options, place) end
   position = position or place.begin
+  local before = place.tables
   local removals = matched.forget_missing(place, found)
   local done, message, code = true, nil, nil
-  if position then done, message, code = M.check(session, place, position, system, found) end
+  if position then done, message, code = M.check(session, place, position, system, still_published(place, found)) end
   if not done then return nil, message, code end
   local has_news = M.set_tables(place, found, options.copy and context.start ~= "now")
   has_news = resync(place, context) or has_news or removals[1] ~= nil
   done, message, code = publications.make(session, options, place.publication, found)
+  if done and position then done, message, code = M.note_removals(session, place, before, position) end
   if not done then return nil, message, code end
   if position then
     if has_news then done, message, code = context.remember(place) end

@@ -194,7 +194,8 @@ local function inspect(handle, schema, described)
     local done, why, which = catalog.measure_attached(handle.control, schema, now)
     if not done then return nil, why, which end
   end
-  local differs = not now or catalog.compare(name, schema, now, since, ignored_columns(handle, name))[1] ~= nil
+  local differs = not now or handle.place.unpublished[name]
+    or catalog.compare(name, schema, now, since, ignored_columns(handle, name))[1] ~= nil
   handle.inspections[schema.oid] = { since = since, differs = differs or latest ~= nil and latest.differs }
   if differs then handle.next_check_ms = 0 end
   return true
@@ -271,7 +272,7 @@ end
 
 local function has_changed(handle, name, now, since)
   local before = handle.place.schemas[name]
-  if not now or now.successor then return true end
+  if not now or now.successor or handle.place.unpublished[name] then return true end
   local merged = catalog.merge(before, now, since, handle.place.known[name], ignored_columns(handle, name))
   merged.lsn = before.lsn
   return not same(merged, before)
@@ -354,6 +355,10 @@ local function accept(handle, place, name, log)
     must_copy, must_empty = must_copy or needs_copy, must_empty or needs_copy and difference.must_empty == true
     table.insert(log, needs_copy and { "info", difference.reason .. "; the table is copied again" }
       or { "warn", difference.reason .. "; the table is not copied again, so the destinations may differ from it" })
+  end
+  if place.unpublished[name] then
+    must_copy, must_empty, place.unpublished[name] = true, true, nil
+    table.insert(log, { "info", name .. " was not published for a while; the table is copied again" })
   end
   if must_copy then copies.schedule(place, name, must_empty or copies.awaits_truncate(place, name, handle.stored)) end
   place.schemas[name] = catalog.merge(before, now, check.since, place.known[name], is_ignored)

@@ -136,6 +136,7 @@ local function update_tables(handle, place, log)
   if not done then return nil, message, code end
   slots.set_tables(place, found, handle.options.copy)
   done, message, code = publications.make(handle.control, handle.options, place.publication, found)
+  if done then done, message, code = slots.note_removals(handle.control, place, handle.place.tables, handle.at) end
   if done then done, message, code = keyless.accept_partitions(handle, place, found, log) end
   if done then done, message, code = handle.context.remember(place) end
   return done and found, message, code

@@ -1,13 +1,16 @@
 -- Kafka, both ways, beside kcat.
 
-local certificates <const> = require "spec.support.certificates"
 local conformance <const> = require "mycorrizal.workflow.conformance"
 local connector <const> = require "spec.support.connector"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 local kafka <const> = require "spec.support.kafka"
+local task <const> = require "mycorrizal.task"
+
+local UNREACHABLE <const> = "the connector waits while the external system is unreachable"
 
 local function check(found)
+  assert.is_true(#found > 0)
   local wrong = {}
   for _, each in ipairs(found) do
     if each.message then wrong[#wrong + 1] = ("%s: %s"):format(each.name, each.message) end
@@ -28,13 +31,8 @@ describe("kafka", function()
   local broker
   if kafka.why_not() then return pending(kafka.why_not()) end
   setup(function() broker = kafka.start() end)
-  teardown(function() broker:stop() end)
 
-  local number = 0
-  local function new_topic(partitions)
-    number = number + 1
-    return broker:topic("topic-" .. number, partitions)
-  end
+  local function new_topic(partitions) return broker:topic(nil, partitions) end
 
   local function open(options, context)
     options.timeout, options.brokers = 10, options.brokers or broker.brokers
@@ -63,8 +61,20 @@ describe("kafka", function()
     assert.equal(1, try("127.0.0.1:" .. require("spec.support.cluster").free_ports(1)[1]).status)
   end)
 
+  -- Only the check that cuts the connection uses a relay, because the others count this process's handles.
+  local function conforms(run_checks, new_place)
+    check(run_checks(new_place))
+    local relay <close> = broker:relay()
+    check(run_checks(function()
+      local place <const> = new_place()
+      place.options.brokers = relay.brokers
+      place.away, place.back = function() relay:cut() end, function() relay:join() end
+      return place
+    end, UNREACHABLE))
+  end
+
   it("holds to the contract of sources", function()
-    check(conformance.source(function()
+    conforms(conformance.source, function()
       local topic <const> = new_topic()
       return {
         side = require("connectors.kafka").source, options = { brokers = broker.brokers, topic = { topic } },
@@ -76,26 +86,25 @@ describe("kafka", function()
           end
           broker:send(topic, table.concat(lines))
         end,
-        away = function() broker:tell "away" end, back = function() broker:tell "back" end,
       }
-    end))
+    end)
   end)
 
   it("holds to the contract of destinations", function()
-    check(conformance.destination(function()
+    conforms(conformance.destination, function()
       local topic <const> = new_topic()
       return {
         side = require("connectors.kafka").destination,
         options = { brokers = broker.brokers, topic = topic, home = topic, largest = 2000 },
         read = function()
           local rows = {}
+          broker:wait_for_markers(topic)
           for line in broker:read(topic):gmatch "[^\n]+" do rows[#rows + 1] = texts_of(line) end
           return rows
         end,
         refused = (',"text":"%s"'):format(("x"):rep(2000)),
-        away = function() broker:tell "away" end, back = function() broker:tell "back" end,
       }
-    end))
+    end)
   end)
 
   it("reads what kcat wrote, with all that a message has", function()
@@ -128,35 +137,78 @@ describe("kafka", function()
     assert(destination:write('{"id":7,"n":1.50,"with":{"trace":"7f"}}\n{"id":7,"_op":"delete"}\n', nil, 1))
     assert.same({ log = { offset = 1 } }, destination:positions())
     destination:close()
+    broker:wait_for_markers(topic, 2)
     assert.equal('7|39|trace=7f|{"id":7,"n":1.50,"with":{"trace":"7f"}}\n7|-1||\n',
       broker:read(topic, "-f", "%k|%S|%h|%s\n"))
   end)
 
   it("finds out what became of a batch whose answer was lost", function()
-    local topic <const> = new_topic()
-    local destination <const> = assert(open { topic = topic, home = topic })
+    local topic <const>, relay <close> = new_topic(), broker:relay()
+    local destination <const> = assert(open { brokers = relay.brokers, topic = topic, home = topic })
     assert(destination:positions())
     for i = 1, 3 do
-      broker:tell("lose", "end") -- the transaction is committed, and nobody hears it
-      while not destination:write({ { id = i } }, i > 1 and i - 1 or nil, i) do end
+      relay.on_commit = "lose"
+      helper.wait_until("the commit", 60, function()
+        return (destination:write({ { id = i } }, i > 1 and i - 1 or nil, i))
+      end)
+      assert.is_nil(relay.on_commit)
     end
     destination:close()
+    broker:wait_for_markers(topic)
     assert.equal('{"id":1}\n{"id":2}\n{"id":3}\n', broker:read(topic))
   end)
 
-  it("waits while the broker's disk is full", function()
-    local topic <const> = new_topic()
-    local destination <const> = assert(connector.destination("kafka",
-      { brokers = broker.brokers, topic = topic, home = topic, timeout = 2 }))
-    assert(destination:positions())
-    broker:tell("disk", "full")
-    local done, message, code = destination:write('{"id":1}\n', nil, 1)
-    broker:tell("disk", "free")
+  it("names the timeout when the broker aborts a slow transaction, and writes the batch again", function()
+    local topic <const>, relay <close> = new_topic(), broker:relay()
+    local destination <const> = assert(open {
+      brokers = relay.brokers, topic = topic, home = topic,
+      settings = { ["transaction.timeout.ms"] = 2000, ["socket.timeout.ms"] = 2000 },
+    })
+    helper.wait_until("the first transaction", 60, function() return (destination:positions()) end)
+    local is_held = false
+    relay.on_commit = function() is_held = true end
+    local writing <const> = task.spawn(destination.write, destination, { { id = 1 } }, nil, 1)
+    helper.wait_until("the commit", 60, function() return is_held end)
+    relay.network.round_trip_ms = 6000 -- for the library's own retry
+    broker:wait_for_markers(topic)
+    relay.network.round_trip_ms = 0
+    relay:cut()
+    relay:join()
+    local done <const>, message = writing:join()
     assert.is_nil(done)
-    assert.are_not.equal("EINVAL", code, message) -- which would end the workflow
-    helper.wait_until("room", 60, function() return (destination:write('{"id":1}\n', nil, 1)) end)
+    assert.matches("transaction.timeout.ms", message, 1, true)
+    assert.equal("", broker:read(topic))
+    helper.wait_until("the retry", 60, function() return (destination:write({ { id = 1 } }, nil, 1)) end)
     destination:close()
+    broker:wait_for_markers(topic)
     assert.equal('{"id":1}\n', broker:read(topic))
+  end)
+
+  it("reads from a broker that is 400 ms away", function()
+    local topic <const>, relay <close> = new_topic(), broker:relay()
+    broker:send(topic, '{"id":1}\n')
+    relay.network.round_trip_ms = 400
+    local status, out, err = run(
+      ('return { { "kafka", brokers = %q, topic = %q }, { "stdout" } }'):format(relay.brokers, topic))
+    assert.equal(0, status, err)
+    assert.equal('{"id":1}\n', out)
+  end)
+
+  it("compresses with each codec, and reads compressed messages", function()
+    local line <const> = ('{"text":"%s"}\n'):format(("x"):rep(2000))
+    for number, codec in ipairs { "gzip", "snappy", "lz4", "zstd" } do
+      local topic <const> = new_topic()
+      local destination <const> = assert(open { topic = topic, home = topic, compression = codec })
+      assert(destination:positions())
+      assert(destination:write(line, nil, 1))
+      destination:close()
+      broker:wait_for_markers(topic)
+      assert.equal(line, broker:read(topic))
+      local segment <close> = assert(io.open(("%s/storage/%s-0/%020d.log"):format(broker.folder, topic, 0), "rb"))
+      assert.equal(number, string.unpack(">i2", segment:read(23), 22) & 7, codec) -- the attributes of the first batch
+      local _, out, err = run(('return { { "kafka", brokers = "BROKERS", topic = %q }, { "stdout" } }'):format(topic))
+      assert.equal(line, out, err)
+    end
   end)
 
   it("keeps the order of each key, over new partitions and many batches", function()
@@ -168,6 +220,7 @@ describe("kafka", function()
       { "kafka", brokers = "BROKERS", topic = "%s", key = "key" } }]]):format(topic, copy))
     assert.equal(0, status, err)
     local last, count = {}, 0
+    broker:wait_for_markers(copy, 3)
     for line in broker:read(copy):gmatch "[^\n]+" do
       local row <const> = json.decode(line)
       assert.is_true(row.n > (last[row.key] or 0), line)
@@ -187,7 +240,7 @@ describe("kafka", function()
     end, folder
   end
 
-  it("tells a group how far it is, and says what is gone", function()
+  it("tells a group how far it is", function()
     local topic <const> = new_topic()
     local go_on <const> = new_flow(([[return {
       { "kafka", brokers = "BROKERS", topic = "%s", group = "%s" }, { "stdout" } }]]):format(topic, topic))
@@ -195,12 +248,6 @@ describe("kafka", function()
     assert.equal('{"id":1}\n{"id":2}\n', go_on())
     broker:send(topic, '{"id":3}\n{"id":4}\n')
     assert.equal('{"id":3}\n{"id":4}\n', broker:read(topic, "-o", "stored", "-X", "group.id=" .. topic))
-    broker:tell("trim", topic, 0, 3)
-    assert.matches("messages 2 to 2 were deleted before they were read", go_on(), 1, true)
-    assert.equal('{"id":4}\n', go_on("--from", "start", "--yes"))
-    broker:tell("topic", topic, 1)
-    assert.matches("ends at offset 0, but the workflow has read up to offset 4: the topic was recreated", go_on(), 1,
-      true)
   end)
 
   it("begins now, or at a time, and finds new partitions", function()
@@ -209,7 +256,7 @@ describe("kafka", function()
       ([[return { { "kafka", brokers = "BROKERS", topic = "%s" }, { "stdout" } }]]):format(topic))
     broker:send(topic, '{"id":1}\n')
     assert.equal("", go_on("--from", "now", "--yes"))
-    broker:tell("more", topic, 2)
+    broker:grow(topic, 2)
     broker:send(topic, '{"id":2}\n', "-p", "1")
     assert.equal('{"id":2}\n', go_on())
     broker:send(topic, '{"id":3}\n', "-p", "0")
@@ -237,35 +284,43 @@ describe("kafka", function()
   end)
 
   it("speaks TLS and logs in, and says what is wrong", function()
-    local folder <const> = helper.new_folder()
-    certificates.make(folder, "localhost")
-    local own <const> = folder .. "/localhost/node"
-    local secure <close> = kafka.start(own .. ".pem", own .. ".key", "ana", "hush hush")
+    local folder <const>, topic <const>, env <const> = helper.new_folder(), new_topic(), broker.env
     finally(function() helper.remove(folder) end)
-    secure:topic "t"
-    local right <const> = helper.write(folder .. "/password", "hush hush\n")
+    local right <const> = helper.write(folder .. "/password", "hush-hush\n")
     local function try(options)
       local given = {
-        brokers = secure.brokers, ca = folder .. "/ca.pem", user = "ana", password_file = right,
-        mechanism = "PLAIN", topic = "t",
+        brokers = env.KAFKA_SASL, ca = env.KAFKA_CA, user = "ana", password_file = right, mechanism = "PLAIN",
+        topic = topic, home = topic,
       }
       for name, value in pairs(options) do given[name] = value or nil end
       local destination, message, code = open(given)
       if destination then destination:close() end
       return not destination and ("%s (%s)"):format(message, code) or "ok"
     end
-    assert.equal("ok", try {})
-    assert.matches("wrong user name or password.*EDENIED",
-      try { password_file = helper.write(folder .. "/wrong", "hunter2") })
-    assert.matches("certificate does not match the host name", try { brokers = "127.0.0.1:" .. secure.port })
-    assert.matches("is not signed by a trusted CA", try { ca = false, tls = true })
-    assert.matches("the topic none does not exist: create it, or set create = true.*ENOTFOUND", try { topic = "none" })
-    assert.equal("ok", try { topic = "new", create = true })
-    assert.matches("the topic t is not compacted", try { positions = "t" })
-    assert.matches("password_file: .*No such file", try { password_file = "none" })
-    assert.matches("settings: .*no.such.thing", try { settings = { ["no.such.thing"] = "1" } })
-    certificates.expire(folder, "localhost")
-    local expired <close> = kafka.start(own .. ".pem", own .. ".key", "ana", "hush hush")
-    assert.matches("the server's certificate has expired", try { brokers = expired.brokers })
+    local has_scram <const> = require("mycorrizal.native_module").load("kafka").version >= 0x020601ff
+    local scram <const> = has_scram and "^ok$" or "librdkafka [%d.]+ cannot use SCRAM with Kafka 4.*EDENIED"
+    local expiring <const> = broker:topic(nil, 1, { ["cleanup.policy"] = "compact,delete" })
+    local cases <const> = {
+      { "^ok$", {} },
+      { "^ok$", { brokers = env.KAFKA_MTLS, user = false, certificate = broker.folder .. "/localhost/both.pem" } },
+      { scram, { mechanism = "SCRAM-SHA-512" } },
+      { scram, { mechanism = "SCRAM-SHA-256" } },
+      { "wrong user name or password.*EDENIED", { password_file = helper.write(folder .. "/wrong", "hunter2") } },
+      { "certificate does not match the host name", { brokers = env.KAFKA_SASL:gsub("localhost", "127.0.0.1") } },
+      { "is not signed by a trusted CA", { ca = false, tls = true } },
+      { "the server's certificate has expired", { brokers = env.KAFKA_EXPIRED, user = false } },
+      { "the topic none does not exist: create it, or set create = true.*ENOTFOUND", { topic = "none" } },
+      { "^ok$", { topic = topic .. "-new", create = true } },
+      { "is not compacted", { positions = topic } },
+      { "has cleanup.policy=compact,delete", { positions = expiring } },
+      { "password_file: .*No such file", { password_file = "none" } },
+      { "settings: .*no.such.thing", { settings = { ["no.such.thing"] = "1" } } },
+      { "OAUTHBEARER is not supported.*EINVAL", { settings = { ["sasl.mechanisms"] = "OAUTHBEARER" } } },
+    }
+    for i, case in ipairs(cases) do -- They run concurrently, because each refusal takes two seconds.
+      case[2].home = ("%s-%d"):format(topic, i)
+      case.running = task.spawn(try, case[2])
+    end
+    for _, case in ipairs(cases) do assert.matches(case[1], case.running:join()) end
   end)
 end)

@@ -81,19 +81,15 @@ describe("a server that is slow", function()
       ('{ "http-poll", url = %q, format = "jsonl" }'):format(url))
   end)
 
-  -- A broker tells its clients where it is, so no wire can be put between: it stands still most of the time.
   it("has each record once, written and read by kafka", function()
     if kafka.why_not() then return pending(kafka.why_not()) end
-    local broker <close> = kafka.start()
-    if not broker.process then return pending "this broker is not ours to stop" end
-    local step <const> = ('{ "kafka", brokers = %q, topic = %q }'):format(broker.brokers, broker:topic "orders")
-    local brake <const> = helper.spawn { "sh", "-c",
-      'trap "kill -CONT $0; exit" TERM; while kill -STOP $0; do sleep 0.3; kill -CONT $0; sleep 0.03; done',
-      tostring(broker.process.pid) }
-    local _ <close> = setmetatable({}, { __close = function()
-      brake:kill "sigterm"
-      brake:wait_end()
-    end })
+    local broker <const> = kafka.start()
+    if not broker.folder then return pending "KAFKA_BROKERS names a cluster that has no listener for a relay" end
+    relay = relays.new(broker.env.KAFKA_BEHIND, PAUSE)
+    relay:cut()
+    relay.address = broker.env.KAFKA_RELAY -- The broker tells its clients to connect there.
+    relay:join()
+    local step <const> = ('{ "kafka", brokers = %q, topic = %q }'):format(relay.address, broker:topic())
     there_and_back(step, step)
   end)
 

@@ -1,73 +1,135 @@
--- A broker of Kafka for specs (kafka_broker.lua), seen by kcat: what a connector wrote is read by other eyes.
--- KAFKA_BROKERS names a real cluster in its place, for all that needs no command.
+-- An Apache Kafka broker for specs (scripts/kafka-server), with kcat as the independent client. All specs of a process
+-- share one broker, which is removed when the process exits. KAFKA_BROKERS names another cluster to use instead, for
+-- tests that need only topic(), send() and read().
 
-local clusters <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
+local relays <const> = require "spec.support.kafka_relay"
+local socket <const> = require "mycorrizal.io.socket"
 local uv <const> = require "luv"
 
 local M <const> = {}
 
+local TIMEOUT_MS <const> = 60000
+local CREATE_TOPICS <const>, DELETE_TOPICS <const>, DELETE_RECORDS <const>, CREATE_PARTITIONS <const> = 19, 20, 21, 37
+
 ---@class spec.kafka
 ---@field brokers string
----@field port integer?
----@field private process myco.process?
----@field private said integer answers to commands
+---@field folder string?
+---@field env table<string, string> the variables that scripts/kafka-server prints
 local Kafka <const> = {}
 Kafka.__index = Kafka
-
---- The reason why there can't be one here; nil: there can.
----@return string?
-function M.why_not()
-  local found <const> = os.execute "command -v kcat >/dev/null 2>&1"
-  return not found and "kcat is not installed: run scripts/setup" or nil
-end
-
---- Starts one. Ends with stop().
----@param ... string of its certificate, if it is to speak TLS, and of who logs in: see kafka_broker.lua
----@return spec.kafka
-function M.start(...)
-  local others <const> = uv.os_getenv "KAFKA_BROKERS"
-  if others then return setmetatable({ brokers = others, said = 0 }, Kafka) end
-  local port <const> = clusters.free_ports(1)[1]
-  local host <const> = (...) and "localhost" or "127.0.0.1" -- of which the certificate is
-  local self <const> = setmetatable({ port = port, brokers = ("%s:%d"):format(host, port), said = 0 }, Kafka)
-  self.process = helper.spawn(
-    { helper.build .. "/bin/mycorrizal", "lua", "spec/support/kafka_broker.lua", self.brokers, ... }, { talk = true })
-  self:hear()
-  return self
-end
-
---- Waits for its next "ok".
----@private
-function Kafka:hear()
-  self.said = self.said + 1
-  helper.wait_until("the broker", 60, function()
-    if self.process.status then error("the broker ended: " .. self.process.err, 0) end
-    return select(2, self.process.out:gsub("ok\n", "")) >= self.said
-  end)
-end
-
---- Has it do something: `away`, `back`, `trim TOPIC PARTITION OFFSET`, … as in kafka_broker.lua.
----@param command string
----@param ... string|number
-function Kafka:tell(command, ...)
-  self.process:write(table.concat({ command, ... }, " ") .. "\n")
-  self:hear()
-end
-
---- Makes a topic.
----@param name string
----@param partitions integer?
----@return string name
-function Kafka:topic(name, partitions)
-  if self.process then self:tell("topic", name, partitions or 1) end -- real ones make it when it is asked for
-  return name
-end
 
 local function run(argv, input)
   local process <const> = helper.spawn(argv, { input = input })
   if process:wait_end() ~= 0 then error(process.err, 3) end
   return process.out
+end
+
+--- Returns the reason why no broker can run here, or nil.
+---@return string?
+function M.why_not()
+  if not os.execute "command -v kcat >/dev/null 2>&1" then return "kcat is not installed: run scripts/setup" end
+  if uv.os_getenv "KAFKA_BROKERS" or os.execute "scripts/tools/kafka check" then return nil end
+  return "Kafka is not installed: run scripts/setup"
+end
+
+--- Returns the shared broker, and starts it on the first call.
+---@return spec.kafka
+function M.start()
+  local others <const> = uv.os_getenv "KAFKA_BROKERS"
+  if others then return setmetatable({ brokers = others, env = {} }, Kafka) end
+  local registry <const> = debug.getregistry() -- busted empties package.loaded between files.
+  if not registry["spec.kafka"] then
+    local self <const> = setmetatable({ folder = assert(uv.fs_mkdtemp "/tmp/myco-kafka-XXXXXX"), env = {} }, Kafka)
+    self:start()
+    registry["spec.kafka"] = self
+  end
+  return registry["spec.kafka"]
+end
+
+--- Starts the broker again after kill(), at the same addresses.
+function Kafka:start()
+  local printed <const> =
+    run { "env", ("KAFKA_OWNER=%d"):format(uv.os_getpid()), "scripts/kafka-server", "start", self.folder }
+  for name, value in printed:gmatch "(%S+)=(%S+)" do self.env[name] = value end
+  self.brokers = self.env.KAFKA
+end
+
+--- Does nothing, because the shared broker runs until the process exits.
+function Kafka.stop() end
+
+--- Kills the broker, as a crash would.
+function Kafka:kill() run { "scripts/kafka-server", "kill", self.folder } end
+
+--- Starts a relay to the broker. Only one can run at a time.
+---@return spec.kafka.relay
+function Kafka:relay() return relays.new(self.env.KAFKA_RELAY, self.env.KAFKA_BEHIND) end
+
+-- Kafka's own tools take seconds to start, so the specs send these few requests themselves. Each is about one topic:
+-- https://kafka.apache.org/protocol.html
+local function administer(self, api, version, topic, body, error_at)
+  local connection <const> = assert(socket.connect(self.brokers:match "^[^,]+"))
+  connection:write(string.pack(">s4", string.pack(">i2i2i4s2i4s2", api, version, 1, "spec", 1, topic) .. body))
+  local response = ""
+  while #response < 4 or #response < 4 + string.unpack(">i4", response) do
+    response = response .. assert(connection:read())
+  end
+  connection:close()
+  local code <const> = string.unpack(">i2", response, 19 + #topic + (error_at or 0))
+  if code ~= 0 then error(("request %d for the topic %s failed with error %d"):format(api, topic, code), 3) end
+end
+
+local function wait_for_partitions(self, name, count)
+  helper.wait_until("the partitions of " .. name, 60, function()
+    local argv <const> = { "kcat", "-b", self.brokers, "-Q" }
+    for number = 0, count - 1 do
+      table.move({ "-t", ("%s:%d:-1"):format(name, number) }, 1, 2, #argv + 1, argv)
+    end
+    return helper.run_program(argv).status == 0
+  end)
+end
+
+--- Creates a topic.
+---@param name string? (default: a new name)
+---@param partitions integer?
+---@param settings table<string, string>?
+---@return string name
+function Kafka:topic(name, partitions, settings)
+  local pairs_of <const> = {}
+  name = name or ("topic-%x"):format(uv.hrtime())
+  for setting, value in pairs(settings or {}) do pairs_of[#pairs_of + 1] = string.pack(">s2s2", setting, value) end
+  administer(self, CREATE_TOPICS, 4, name, string.pack(">i4i2i4i4", partitions or 1, -1, 0, #pairs_of)
+    .. table.concat(pairs_of) .. string.pack(">i4B", TIMEOUT_MS, 0))
+  wait_for_partitions(self, name, partitions or 1)
+  return name
+end
+
+--- Deletes a topic, and creates an empty one with the same name.
+---@param name string
+---@param partitions integer?
+---@param settings table<string, string>?
+function Kafka:recreate(name, partitions, settings)
+  administer(self, DELETE_TOPICS, 1, name, string.pack(">i4", TIMEOUT_MS))
+  helper.wait_until("the deletion of " .. name, 60, function()
+    return not run({ "kcat", "-b", self.brokers, "-L" }):find(('"%s"'):format(name), 1, true)
+  end)
+  self:topic(name, partitions, settings)
+end
+
+--- Raises the number of a topic's partitions.
+---@param name string
+---@param count integer
+function Kafka:grow(name, count)
+  administer(self, CREATE_PARTITIONS, 0, name, string.pack(">i4i4i4B", count, -1, TIMEOUT_MS, 0))
+  wait_for_partitions(self, name, count)
+end
+
+--- Deletes the messages before an offset, as retention does. The offset -1 deletes all.
+---@param name string
+---@param partition integer
+---@param offset integer
+function Kafka:trim(name, partition, offset)
+  administer(self, DELETE_RECORDS, 0, name, string.pack(">i4i4i8i4", 1, partition, offset, TIMEOUT_MS), 16)
 end
 
 --- Sends messages by kcat, a line each.
@@ -83,13 +145,38 @@ end
 ---@param ... string more arguments
 ---@return string
 function Kafka:read(topic, ...)
-  return run { "kcat", "-b", self.brokers, "-C", "-q", "-e", "-t", topic, "-o", "beginning", ... }
+  return run {
+    "kcat", "-b", self.brokers, "-C", "-q", "-e", "-X", "fetch.wait.max.ms=10", "-t", topic, "-o", "beginning", ...,
+  }
 end
 
-function Kafka:stop()
-  if self.process then self.process:hang_up() end
-  if self.process then self.process:wait_end() end
+--- Waits until the broker has written the markers of all finished transactions, which follow the commit's response.
+---@param topic string
+---@param partitions integer?
+function Kafka:wait_for_markers(topic, partitions)
+  local function ends(isolation)
+    local argv <const> = { "kcat", "-b", self.brokers, "-Q", "-X", "isolation.level=" .. isolation }
+    for number = 0, (partitions or 1) - 1 do
+      table.move({ "-t", ("%s:%d:-1"):format(topic, number) }, 1, 2, #argv + 1, argv)
+    end
+    return run(argv)
+  end
+  helper.wait_until("the markers in " .. topic, 60, function() return ends "read_uncommitted" == ends "read_committed" end)
 end
-Kafka.__close = Kafka.stop
+
+--- Writes a workflow file, in which BROKERS stands for the broker's address. Returns a function that runs the workflow
+--- with --once and returns its output, or its error messages if it fails.
+---@param definition string
+---@param folder string
+---@return fun(...: string): string
+function Kafka:workflow(definition, folder)
+  local file <const> = helper.write(("%s/flow-%x.lua"):format(folder, uv.hrtime()),
+    (definition:gsub("BROKERS", self.brokers)))
+  return function(...)
+    local process <const> =
+      helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", file, "--once", "--patience", "100ms", ... }
+    return process:wait_end() == 0 and process.out or "failed: " .. process.err
+  end
+end
 
 return M

@@ -13,6 +13,7 @@
 #define SLICE_MS 200 /* after so long a call of the library looks whether it is still wanted */
 #define TROUBLE_MS                                                                                 \
     2000 /* so long trouble may pass by itself: one of two addresses is refused, say */
+#define ATTEMPT_MS  1000 /* the first timeout of a request for metadata or offsets */
 #define PATIENCE_MS 1000 /* for a thread that ends */
 
 enum { AT_ONCE = 256 };
@@ -136,6 +137,16 @@ static bool goes_on(struct ka_client *client, rd_kafka_resp_err_t code, int64_t 
     return false;
 }
 
+/* Returns the timeout for the next attempt of a call that cannot be resumed, given the result of
+ * the previous one. The first attempts are short, so that a refused connection is reported early.
+ * If the broker is only slow, the next attempt gets all the remaining time. */
+static int attempt_ms(const struct ka_client *client, rd_kafka_resp_err_t code, int64_t began_ms)
+{
+    int64_t left_ms = client->patience_ms - (now_ms() - began_ms);
+    bool is_slow = code == RD_KAFKA_RESP_ERR__TIMED_OUT && !client->trouble.code;
+    return is_slow && left_ms > ATTEMPT_MS ? (int)left_ms : ATTEMPT_MS;
+}
+
 static void pause_ms(long ms)
 {
     nanosleep(&(struct timespec){.tv_nsec = ms * 1000000}, NULL);
@@ -158,9 +169,10 @@ static const struct rd_kafka_metadata *find_topic(struct ka_client *client, rd_k
 {
     const struct rd_kafka_metadata *found = NULL;
     int64_t began_ms = now_ms();
-    rd_kafka_resp_err_t code;
+    rd_kafka_resp_err_t code = 0;
     do {
-        code = rd_kafka_metadata(client->handle, 0, topic, &found, SLICE_MS);
+        code =
+            rd_kafka_metadata(client->handle, 0, topic, &found, attempt_ms(client, code, began_ms));
     } while (code && goes_on(client, code, began_ms));
     if (code && !client->answer.trouble.code) fail(client, code);
     if (code) return NULL;
@@ -173,16 +185,15 @@ static const struct rd_kafka_metadata *find_topic(struct ka_client *client, rd_k
 
 /* Where partitions are at a time, or at their begin or end. rd_kafka_query_watermark_offsets() is not for us: it
  * waits for a broker that is away, however long that takes. */
-static bool locate(struct ka_client *client, rd_kafka_topic_partition_list_t *list, int64_t time_ms,
-    unsigned patience_ms)
+static bool locate(struct ka_client *client, rd_kafka_topic_partition_list_t *list, int64_t time_ms)
 {
     int64_t began_ms = now_ms();
-    rd_kafka_resp_err_t code;
+    rd_kafka_resp_err_t code = 0;
     do {
         for (int i = 0; i < list->cnt; i++) list->elems[i].offset = time_ms;
-        code = rd_kafka_offsets_for_times(client->handle, list, 5 * SLICE_MS);
+        code = rd_kafka_offsets_for_times(client->handle, list, attempt_ms(client, code, began_ms));
         for (int i = 0; !code && i < list->cnt; i++) code = list->elems[i].err;
-    } while (code && now_ms() - began_ms < patience_ms && goes_on(client, code, began_ms));
+    } while (code && goes_on(client, code, began_ms));
     if (code && !client->answer.trouble.code) fail(client, code);
     return !code;
 }
@@ -208,9 +219,8 @@ static void look(struct ka_client *client, struct myco_reader *words)
         first ? rd_kafka_topic_partition_list_copy(first) : NULL;
     client->answer.width = 3;
     bool is_there =
-        first && (client->is_producer ||
-                     (locate(client, first, RD_KAFKA_OFFSET_BEGINNING, client->patience_ms) &&
-                         locate(client, last, RD_KAFKA_OFFSET_END, client->patience_ms)));
+        first && (client->is_producer || (locate(client, first, RD_KAFKA_OFFSET_BEGINNING) &&
+                                             locate(client, last, RD_KAFKA_OFFSET_END)));
     for (int i = 0; is_there && i < first->cnt; i++) {
         answer(client, first->elems[i].partition);
         answer(client, first->elems[i].offset);
@@ -227,7 +237,7 @@ static void find(struct ka_client *client, struct myco_reader *words)
     int64_t time_ms = (int64_t)myco_read_u64(words);
     rd_kafka_topic_partition_list_t *list = list_parts(client, name);
     client->answer.width = 2;
-    bool is_there = list && locate(client, list, time_ms, client->patience_ms);
+    bool is_there = list && locate(client, list, time_ms);
     for (int i = 0; is_there && i < list->cnt; i++) {
         answer(client, list->elems[i].partition);
         answer(client, list->elems[i].offset);
@@ -264,7 +274,7 @@ static void nudge(struct ka_client *client, struct myco_reader *words)
     const struct part *part = client->parts[myco_read_u32(words)];
     rd_kafka_topic_partition_list_t *list = rd_kafka_topic_partition_list_new(1);
     rd_kafka_topic_partition_list_add(list, rd_kafka_topic_name(part->topic), part->number);
-    locate(client, list, RD_KAFKA_OFFSET_END, TROUBLE_MS);
+    locate(client, list, RD_KAFKA_OFFSET_END);
     rd_kafka_topic_partition_list_destroy(list);
 }
 
@@ -379,7 +389,9 @@ static void judge(struct ka_client *client, struct myco_reader *words)
     for (size_t i = 0; i < count; i++) {
         const char *value = rd_kafka_ConfigEntry_value(settings[i]);
         if (strcmp(rd_kafka_ConfigEntry_name(settings[i]), "cleanup.policy") == 0)
-            answer(client, value && strstr(value, "compact") != NULL);
+            answer(client, value ? (strstr(value, "compact") ? KA_COMPACTS : 0) |
+                                       (strstr(value, "delete") ? KA_DELETES : 0)
+                                 : 0);
     }
     rd_kafka_event_destroy(event);
     rd_kafka_ConfigResource_destroy(topic);
@@ -487,8 +499,7 @@ static void open_handle(struct ka_client *client)
     rd_kafka_queue_destroy(queue);
 }
 
-/* Also when it was done before. */
-static void finish(struct ka_client *client, struct myco_reader *words)
+static void stop(struct ka_client *client, struct myco_reader *words)
 {
     (void)words;
     for (size_t i = 0; i < client->part_count; i++) {
@@ -499,12 +510,18 @@ static void finish(struct ka_client *client, struct myco_reader *words)
         rd_kafka_topic_destroy(part->topic);
         myco_free(part);
     }
+    client->part_count = 0;
+}
+
+/* Also when it was done before. */
+static void finish(struct ka_client *client, struct myco_reader *words)
+{
+    stop(client, words);
     if (client->handle && client->is_producer)
         rd_kafka_purge(client->handle, RD_KAFKA_PURGE_F_QUEUE | RD_KAFKA_PURGE_F_INFLIGHT);
     if (client->handle)
         rd_kafka_destroy_flags(client->handle, RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);
     client->handle = NULL;
-    client->part_count = 0;
 }
 
 static void work(struct worker *worker)
@@ -512,6 +529,7 @@ static void work(struct worker *worker)
     static void (*const ways[])(struct ka_client *, struct myco_reader *) = {[KA_LOOK] = look,
         [KA_FIND] = find,
         [KA_START] = start,
+        [KA_STOP] = stop,
         [KA_NUDGE] = nudge,
         [KA_TELL] = tell,
         [KA_MAKE] = make,

@@ -16,6 +16,7 @@ local NEW_MS <const>, NEW_EVERY_MS <const> = 5000, 100
 ---@class connectors.kafka.client
 ---@field closed boolean
 ---@field handle any of the module in C
+---@field old_scram string? the version of librdkafka, if it cannot log in to Kafka 4 with the chosen mechanism
 ---@field private answered myco.io.poll
 ---@field private arrived myco.io.poll
 ---@field private busy boolean? in the middle of a call
@@ -33,7 +34,7 @@ local function answer(self)
     found, failed = self.handle:take()
   end
   self.busy = false
-  if not found then return nil, trouble.explain(failed) end
+  if not found then return nil, trouble.explain(failed, self.old_scram) end
   return found
 end
 
@@ -55,7 +56,7 @@ function M.open(server, is_producer, more)
   if not handle then return nil, ("settings: %s"):format(message), "EINVAL" end
   local self <const> = setmetatable({
     handle = handle, answered = poll.open(handle:event()), arrived = poll.open(handle:arrived()), closed = false,
-    failed_ms = 0,
+    failed_ms = 0, old_scram = trouble.old_scram(library.version, settings),
   }, Client)
   local done
   local _ <close> = setmetatable({}, { __close = function() -- also when the task is cancelled
@@ -111,7 +112,7 @@ function Client:wait(ms)
   if not self.failed or now_ms - self.failed_ms < PASSING_MS then return came and "came" or "late" end
   failed, self.failed = self.failed, nil
   if self:ask("nudge", 1) then return "came" end -- nothing comes, but somebody is there
-  return nil, trouble.explain(failed)
+  return nil, trouble.explain(failed, self.old_scram)
 end
 
 --- Messages came: what was wrong has passed.

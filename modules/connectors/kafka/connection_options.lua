@@ -92,6 +92,11 @@ function M.read(options, context)
     if not settings["sasl.password"] then return nil, message, code end
   end
   for name, value in pairs(options.settings) do settings[name] = value end
+  local mechanism <const> = settings["sasl.mechanism"] or settings["sasl.mechanisms"]
+  if mechanism == "OAUTHBEARER" and not settings["sasl.oauthbearer.method"]
+    and not settings["enable.sasl.oauthbearer.unsecure.jwt"] then -- librdkafka would wait for a token from us
+    return nil, "the SASL mechanism OAUTHBEARER is not supported: use SCRAM, PLAIN or a client certificate", "EINVAL"
+  end
   return { settings = settings, patience_ms = options.timeout * 1000 // 1 | 0 }
 end
 

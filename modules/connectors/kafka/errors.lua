@@ -6,7 +6,11 @@ local M <const> = {}
 local AWAY <const> = { "the server is unreachable: %s", "ENOTCONN" }
 local NOT_ALLOWED <const> = { "permission denied: %s", "EDENIED" }
 local NO_TOPIC <const> = { "the topic does not exist: %s", "ENOTFOUND" }
-local REPLACED <const> = { "another producer is writing with this workflow's transactional ID: %s", "ECONFLICT" }
+local REPLACED <const> = {
+  "the broker aborted the transaction, because it took longer than transaction.timeout.ms or because another producer "
+    .. "started with this workflow's transactional ID: %s",
+  "ECONFLICT",
+}
 local BUSY <const> = { "too few replicas of the Kafka partition are available: %s", "EUNAVAILABLE" }
 local TOO_LARGE <const> = {
   "the message batch is too large for the topic (%s): set `largest` to at most the topic's max.message.bytes",
@@ -38,10 +42,29 @@ local function sentence_of(text)
   return (text:gsub("^%S+/%w+: ", ""):gsub("%s*%(after %d+ms in state .*$", ""):gsub("%.?%s*$", ""))
 end
 
+local SCRAM_FIXED <const> = 0x020601ff
+local OLD_SCRAM <const> = "the SCRAM login failed: the installed librdkafka %s cannot use SCRAM with Kafka 4, whatever "
+  .. "the password. Install librdkafka 2.6.1 or later, or use mechanism = \"PLAIN\" with TLS. If the broker is older, "
+  .. "check the user name and the password (%s)"
+
+--- Returns the library's version if the settings choose SCRAM and the library sends a nonce that Kafka 4 rejects.
+---@param version integer as rd_kafka_version() returns it
+---@param settings table<string, string|number>
+---@return string?
+function M.old_scram(version, settings)
+  local mechanism <const> = tostring(settings["sasl.mechanism"] or settings["sasl.mechanisms"])
+  if version >= SCRAM_FIXED or not mechanism:find "^SCRAM" then return nil end
+  return ("%d.%d.%d"):format(version >> 24, version >> 16 & 255, version >> 8 & 255)
+end
+
 ---@param error { name: string, message: string }
+---@param old_scram string? the result of old_scram()
 ---@return string message
 ---@return string code
-function M.explain(error)
+function M.explain(error, old_scram)
+  if old_scram and error.name:find "AUTHENTICATION" and not error.message:find "[Uu]nsupported SASL mechanism" then
+    return OLD_SCRAM:format(old_scram, sentence_of(error.message)), "EDENIED"
+  end
   local wrong <const> = error.message:match "certificate error (%d+)"
   if wrong then return CERTIFICATE[wrong] or UNKNOWN, "ENOTCONN" end
   if error.message:find "to a SSL listener" then

@@ -18,16 +18,18 @@ enum ka_what { /* and what the question has behind it; texts as slices */
     KA_LOOK,   /* topic: each partition: its number, its first offset, the one behind its last */
     KA_FIND,   /* topic, i64 ms: each partition: its number, the first offset since then */
     KA_START, /* topic, u32 count, each: u32 partition, u64 offset: begins to take messages from there */
+    KA_STOP,  /* stops taking messages from all partitions */
     KA_NUDGE, /* u32 place: has the library see that there is room for more of a partition */
     KA_TELL,  /* u32 count, each: topic, u32 partition, u64 offset: what the client's group has */
     KA_MAKE,  /* topic, i32 partitions or -1, u32 count, each: setting, value: makes a topic */
-    KA_JUDGE, /* topic: 1: it keeps the last message of each key for ever; 0: it does not */
+    KA_JUDGE, /* topic: its cleanup.policy, as KA_COMPACTS | KA_DELETES */
     KA_BEGIN, /* ends what one of this transactional id had under way, and shuts it out */
     KA_SEND, /* messages, as ka_write_message() has them, in one transaction: the last one's offset */
     KA_END   /* the library lets go of all: nothing more is asked */
 };
 
 enum { KA_TEXT_MAX = 512 };
+enum { KA_COMPACTS = 1, KA_DELETES = 2 };
 
 struct ka_trouble {
     rd_kafka_resp_err_t code; /* 0: none */

@@ -19,6 +19,7 @@ struct ka_bound *ka_check(lua_State *L);
 int ka_push_trouble(lua_State *L, const struct ka_trouble *trouble);
 
 /* messages.c */
+int ka_peek(lua_State *L);
 int ka_read(lua_State *L);
 int ka_draft(lua_State *L);
 int ka_add(lua_State *L);

@@ -1,6 +1,7 @@
 /* Messages as records, and records as messages. */
 #include <string.h>
 
+#include "base/hash.h"
 #include "connectors/batch.h"
 #include "connectors/kafka/lua_client.h"
 #include "record/datetime.h"
@@ -131,8 +132,58 @@ static void add_record(struct rec_batch *batch, const struct names *names,
     put_headers(batch, names->headers, message, scratch);
 }
 
+/* Identifies a message, so that another one at the same offset is noticed. */
+struct mark {
+    int64_t offset, time_ms, hash;
+};
+
+static struct mark mark_of(const rd_kafka_message_t *message)
+{
+    uint64_t key = myco_hash(message->key ? message->key : "", message->key_len);
+    uint64_t value = myco_hash(message->payload ? message->payload : "", message->len);
+    /* 48 bits are exact in every JSON parser that may read a position. */
+    return (struct mark){message->offset, rd_kafka_message_timestamp(message, NULL),
+        (int64_t)(myco_hash_mix(key, value) >> 16)};
+}
+
+static void push_mark(lua_State *L, struct mark mark)
+{
+    lua_createtable(L, 0, 3);
+    lua_pushinteger(L, mark.offset);
+    lua_setfield(L, -2, "offset");
+    lua_pushinteger(L, mark.time_ms);
+    lua_setfield(L, -2, "time");
+    lua_pushinteger(L, mark.hash);
+    lua_setfield(L, -2, "hash");
+}
+
+static int push_error(lua_State *L, const rd_kafka_message_t *message)
+{
+    struct ka_trouble trouble = {.code = message->err};
+    snprintf(trouble.message, sizeof trouble.message, "%s", rd_kafka_message_errstr(message));
+    return ka_push_trouble(L, &trouble);
+}
+
+/* peek(place): returns the mark of a partition's next message, without consuming it. Returns false
+ * if nothing has arrived, and nil and an error otherwise, which can be the partition's end. */
+int ka_peek(lua_State *L)
+{
+    struct ka_bound *bound = ka_check(L);
+    lua_Integer place = luaL_checkinteger(L, 2);
+    luaL_argcheck(L, place >= 1 && (size_t)place <= ka_count(bound->client), 2,
+        "the Kafka message index is out of range");
+    const rd_kafka_message_t *message = ka_next(bound->client, (size_t)place - 1);
+    if (message && message->err) return push_error(L, message);
+    if (message)
+        push_mark(L, mark_of(message));
+    else
+        lua_pushboolean(L, 0);
+    return 1;
+}
+
 /* read(place, batch, names, size, stop): the next messages of a partition as records, up to about `size` bytes, and
- * to the offset `stop`. Where it goes on; and whether that is the end of it for now. nil, trouble: it goes no further. */
+ * to the offset `stop`. Where it goes on; and whether that is the end of it for now; and the mark of
+ * the last message, if any. nil, trouble: it goes no further. */
 int ka_read(lua_State *L)
 {
     struct ka_bound *bound = ka_check(L);
@@ -147,23 +198,25 @@ int ka_read(lua_State *L)
         name_of(L, 4, "headers")};
     const rd_kafka_message_t *message;
     bool is_end = false;
+    struct mark last = {.offset = -1};
     while (batch->size < size && (message = ka_next(bound->client, (size_t)place - 1)) != NULL) {
-        if (message->err == RD_KAFKA_RESP_ERR__PARTITION_EOF) {
+        bool is_eof = message->err == RD_KAFKA_RESP_ERR__PARTITION_EOF;
+        if (is_eof && message->offset <= stop) {
             is_end = true;
-            if (!batch->row_count) next = message->offset;
-        } else if (message->err) {
-            if (batch->row_count) break; /* they come first */
-            struct ka_trouble trouble = {.code = message->err};
-            snprintf(
-                trouble.message, sizeof trouble.message, "%s", rd_kafka_message_errstr(message));
+            next = message->offset; /* This passes the markers that end transactions. */
+        } else if (message->err && !is_eof) {
+            if (next >= 0) break; /* they come first */
+            int results = push_error(L, message);
             ka_pass(bound->client, (size_t)place - 1);
-            return ka_push_trouble(L, &trouble);
+            return results;
         } else if (message->offset >= stop) {
+            is_end = false;
             next = stop;
             break;
         } else {
             is_end = false;
             next = message->offset + 1;
+            last = mark_of(message);
             add_record(batch, &names, message, &bound->scratch);
             if (batch->failed)
                 return luaL_error(L, "the Kafka messages exceed the maximum batch size");
@@ -172,7 +225,9 @@ int ka_read(lua_State *L)
     }
     lua_pushinteger(L, next);
     lua_pushboolean(L, is_end);
-    return 2;
+    if (last.offset < 0) return 2;
+    push_mark(L, last);
+    return 3;
 }
 
 /* ── Records as messages ── */

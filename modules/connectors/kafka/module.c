@@ -204,6 +204,13 @@ static int begin(lua_State *L)
     return 0;
 }
 
+static int stop(lua_State *L)
+{
+    struct myco_buf none = {0};
+    ka_ask(ka_check(L)->client, KA_STOP, &none);
+    return 0;
+}
+
 static int finish(lua_State *L)
 {
     struct myco_buf none = {0};
@@ -277,11 +284,11 @@ static int behind(lua_State *L) /* behind(place, offset) */
 int luaopen_kafka(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"event", copy_event}, {"arrived", copy_arrived},
-        {"look", look}, {"find", find}, {"start", start}, {"nudge", nudge}, {"tell", tell},
-        {"make", make}, {"judge", judge}, {"begin", begin}, {"draft", ka_draft}, {"add", ka_add},
-        {"send", send_draft}, {"take", take}, {"read", ka_read}, {"trouble", say_trouble},
-        {"behind", behind}, {"finish", finish}, {"close", close_client}, {"__gc", close_client},
-        {"__close", close_client}, {NULL, NULL}};
+        {"look", look}, {"find", find}, {"start", start}, {"stop", stop}, {"peek", ka_peek},
+        {"nudge", nudge}, {"tell", tell}, {"make", make}, {"judge", judge}, {"begin", begin},
+        {"draft", ka_draft}, {"add", ka_add}, {"send", send_draft}, {"take", take},
+        {"read", ka_read}, {"trouble", say_trouble}, {"behind", behind}, {"finish", finish},
+        {"close", close_client}, {"__gc", close_client}, {"__close", close_client}, {NULL, NULL}};
     luaL_newmetatable(L, KA_CLIENT);
     luaL_setfuncs(L, methods, 0);
     lua_pushvalue(L, -1);
@@ -289,5 +296,7 @@ int luaopen_kafka(lua_State *L)
     lua_newtable(L);
     lua_pushcfunction(L, open_client);
     lua_setfield(L, -2, "open");
+    lua_pushinteger(L, rd_kafka_version());
+    lua_setfield(L, -2, "version");
     return 1;
 }

@@ -16,6 +16,7 @@ local record <const> = require "mycorrizal.record"
 
 local M <const> = {}
 
+local OLDEST <const> = -2 -- RD_KAFKA_OFFSET_BEGINNING
 local PAGE <const> = 1 << 20
 local NAMES <const> = { key = "key", value = "value" }
 local COMPACT <const> = { { "cleanup.policy", "compact" }, { "segment.bytes", "16777216" } }
@@ -72,8 +73,9 @@ end
 local function check(client, topic)
   local found <const> = client:ask("judge", topic)
   if not found or not found[1] or found[1][1] == 1 then return client:find_new(topic) end
-  return nil, ("the topic %s is not compacted, so Kafka would delete stored workflow positions: set "
-    .. "cleanup.policy=compact on it"):format(topic), "ERANGE"
+  local problem <const> = found[1][1] & 1 == 0 and "is not compacted" or "has cleanup.policy=compact,delete"
+  return nil, ("the topic %s %s, so Kafka would delete stored workflow positions: set cleanup.policy=compact on it")
+    :format(topic, problem), "ERANGE"
 end
 
 --- Makes the topic where it is not there. Asked for it before, some brokers would make one that forgets.
@@ -87,7 +89,7 @@ function M.make(client, topic)
   if done then return check(client, topic) end
   if code == "ENOTCONN" then return nil, message, code end
   done = client:ask("look", topic) -- who may not make one may use one that is there
-  if done then return done end
+  if done then return check(client, topic) end
   return nil, ("the positions topic %s does not exist and cannot be created: %s"):format(topic, message), code
 end
 
@@ -105,7 +107,7 @@ function M.read(server, topic, own, last)
   local _ <close> = setmetatable({}, { __close = function() client:close() end })
   local found
   found, message, code = client:ask("look", topic) -- what the library does not know it looks up at its leisure
-  if found then found, message, code = client:ask("start", topic, { { 0, found[1][2] } }) end
+  if found then found, message, code = client:ask("start", topic, { { 0, OLDEST } }) end
   if not found then return nil, message, code end
   return read_all(client, own, last, server.patience_ms)
 end

@@ -2,23 +2,20 @@
 -- group may be told, for others to look at.
 
 local clients <const> = require "connectors.kafka.client"
+local gaps <const> = require "connectors.kafka.gaps"
 local loop <const> = require "mycorrizal.io.loop"
 local servers <const> = require "connectors.kafka.connection_options"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
-local LOOK_EVERY_MS <const> = 60000 -- for partitions that are new
+local LOOK_EVERY_MS <const> = 10000 -- for partitions that are new
 local TELL_EVERY <const> = "1s"
 local SOON_MS <const>, LATE_MS <const> = 5, 1000
 local SETTINGS <const> = {
   ["enable.partition.eof"] = "true", ["auto.offset.reset"] = "error", ["queued.max.messages.kbytes"] = 2048,
   ["enable.auto.commit"] = "false",
 }
-local GONE <const> = "%s: messages %d to %d were deleted before they were read%s. Use --from start to continue with "
-  .. "the oldest remaining message, or --from now to read only new messages"
-local ANEW <const> = "%s ends at offset %d, but the workflow has read up to offset %d: the topic was recreated or lost "
-  .. "data. Use --from start to read all of its messages, or --from now to read only new messages"
 
 M.options = {
   topic = {
@@ -44,8 +41,11 @@ for name, option in pairs(servers.OPTIONS) do M.options[name] = option end
 ---@field topic string
 ---@field number integer
 ---@field at integer the next offset
+---@field last connectors.kafka.mark? the last message that was read
+---@field verified_ms number? when the broker last had that message
 ---@field ends integer? with context.once
 ---@field is_over boolean?
+---@field needs_position boolean it starts at its end, and has no stored position
 
 ---@class connectors.kafka.source
 ---@field private options table
@@ -53,7 +53,9 @@ for name, option in pairs(servers.OPTIONS) do M.options[name] = option end
 ---@field private server connectors.kafka.server
 ---@field private client connectors.kafka.client
 ---@field private parts connectors.kafka.part[] in the order in which the client began with them
----@field private known table<string, true>
+---@field private gaps connectors.kafka.gaps
+---@field private known table<string, connectors.kafka.part>
+---@field private counts table<string, integer> the number of partitions of each topic
 ---@field private begins connectors.kafka.part[] whose position is to be stored before anything comes
 ---@field private last integer the one that was read last
 ---@field private late_ms number how long to wait for more that is there
@@ -66,41 +68,53 @@ for name, option in pairs(servers.OPTIONS) do M.options[name] = option end
 
 -- ── Partitions ──
 
--- Where one begins for us; nil: something that was not read is gone.
-local function find_start(self, name, first, last)
-  local position <const> = self.context.positions[name]
-  if not position then return self.context.start == "now" and not self.is_open and last or first end
-  if position.offset < first then return nil, GONE:format(name, position.offset, first - 1, ""), "ENOTSUP" end
-  if position.offset > last then return nil, ANEW:format(name, last, position.offset), "ENOTSUP" end
-  return position.offset
+-- Returns how many partitions the topic had when the workflow last read it; nil if that is not known.
+local function known_count(self, topic)
+  local count = self.counts[topic]
+  for name, position in pairs(self.context.positions) do
+    if position.partitions and name:match "^(.*)/" == topic then count = math.max(count or 0, position.partitions) end
+  end
+  return count
 end
 
--- Begins with those that are not known yet.
+-- Returns the state of a partition that is not being read yet.
+local function new_part(self, topic, listed, count)
+  local number <const>, first <const>, last <const> = table.unpack(listed)
+  local name <const> = ("%s/%d"):format(topic, number)
+  local position <const>, is_now <const> = self.context.positions[name], self.context.start == "now" and not self.is_open
+  local is_added <const> = count and number >= count -- All messages of an added partition are unread.
+  local at <const> = position and position.offset or is_now and last or is_added and 0 or first
+  return {
+    name = name, topic = topic, number = number, at = at, last = position and position.last,
+    ends = self.context.once and last or nil, is_over = self.context.once and at >= last,
+    -- Without a stored position, messages that expire before the next start would go unnoticed.
+    needs_position = not position and at == last,
+  }
+end
+
+-- Checks the known partitions for gaps, and starts to read the others.
 local function find_parts(self, topic)
   local found, message, code = self.client:ask("look", topic)
   if not found then return nil, message, code end
-  local starts, fresh = {}, {}
-  for _, each in ipairs(found) do
-    local number <const>, first <const>, last <const> = table.unpack(each)
-    local name <const> = ("%s/%d"):format(topic, number)
-    if not self.known[name] then
-      local at
-      at, message, code = find_start(self, name, first, last)
-      if not at then return nil, message, code end
-      starts[#starts + 1] = { number, at }
-      fresh[#fresh + 1] = {
-        name = name, topic = topic, number = number, at = at, ends = self.context.once and last or nil,
-        is_over = self.context.once and at >= last,
-      }
-    end
+  local count <const>, starts <const>, fresh <const> = known_count(self, topic), {}, {}
+  local gap = gaps.in_count(topic, #found, count)
+  for _, listed in ipairs(found) do
+    local known <const> = self.known[("%s/%d"):format(topic, listed[1])]
+    local part <const> = known or new_part(self, topic, listed, count)
+    -- Messages that have been fetched can be read even if they have expired since.
+    gap = gap or gaps.in_range(part, known and 0 or listed[2], listed[3])
+    if not known then starts[#starts + 1], fresh[#fresh + 1] = { part.number, part.at }, part end
   end
+  if gap then return nil, gap, "ENOTSUP" end
   if not fresh[1] then return true end
-  found, message, code = self.client:ask("start", topic, starts)
+  found, message, code = self.gaps:open(fresh, self.context.stops)
+  if found then found, message, code = self.client:ask("start", topic, starts) end
   if not found then return nil, message, code end
   for _, part in ipairs(fresh) do
-    self.known[part.name], self.parts[#self.parts + 1] = true, part
-    if self.context.start == "now" and not self.is_open then self.begins[#self.begins + 1] = part end
+    self.known[part.name], self.parts[#self.parts + 1] = part, part
+    if part.needs_position then self.begins[#self.begins + 1] = part end
   end
+  self.counts[topic] = (self.counts[topic] or 0) + #fresh
   return true
 end
 
@@ -144,14 +158,16 @@ function M.open(options, context)
   if not server then return nil, message, code end
   local self <const> = {
     options = options, context = context, server = server, parts = {}, known = {}, begins = {}, last = 0, reached = {},
-    batch = context.engine:batch(), late_ms = SOON_MS,
+    batch = context.engine:batch(), late_ms = SOON_MS, counts = {}, gaps = gaps.new(server, context.log),
   }
   local done
   done, message, code = read_names(self)
   if done then self.client, message, code = clients.open(server, false, SETTINGS) end
   if not self.client then return nil, message, code end
   local _ <close> = setmetatable({}, { __close = function()
-    if not self.is_open then self.client:close() end
+    if self.is_open then return end
+    self.gaps:close()
+    self.client:close()
   end })
   done, message, code = find_all(self)
   if not done then return nil, message, code end
@@ -168,29 +184,39 @@ local function stop_of(self, part)
   return nearest
 end
 
-local function explain(part, failed)
-  if failed.name == "_AUTO_OFFSET_RESET" then
-    return nil, GONE:format(part.name, part.at, part.at, " (and perhaps more)"), "ENOTSUP"
+local function explain(self, part, failed)
+  if failed.name ~= "_AUTO_OFFSET_RESET" then return nil, ("%s: %s"):format(part.name, failed.message), "EIO" end
+  return nil, gaps.out_of_range(part, self.client:ask("look", part.topic) or {}), "ENOTSUP"
+end
+
+-- Verifies all partitions that have messages waiting and are due, in one request.
+local function verify(self)
+  local due <const> = {}
+  for place, part in ipairs(self.parts) do
+    if gaps.is_due(part) and self.client.handle:peek(place) ~= false then due[#due + 1] = part end
   end
-  return nil, ("%s: %s"):format(part.name, failed.message), "EIO"
+  return self.gaps:verify(due)
 end
 
 -- What is there of one partition, as far as a batch goes; false: nothing.
 local function read_part(self, place)
   local part <const>, batch <const> = self.parts[place], self.batch
-  if part.is_over then return false end
+  if part.is_over or self.client.handle:peek(place) == false then return false end
+  if gaps.is_due(part) then
+    local done <const>, message, code = verify(self)
+    if not done then return nil, message, code end
+  end
   batch:turn()
   batch:seek(0, 0)
   local stop <const> = stop_of(self, part)
-  local following, is_end = self.client.handle:read(place, batch, self.names, self.context.batch_size, stop)
-  if not following then return explain(part, is_end) end
+  local following, is_end, last = self.client.handle:read(place, batch, self.names, self.context.batch_size, stop)
+  if not following then return explain(self, part, is_end) end
   if part.ends and (is_end or following >= part.ends) then part.is_over = true end
-  local has_records <const> = batch:count() > 0
-  if has_records then
+  if last then
     self.client:is_well()
-    self.late_ms = SOON_MS
+    self.late_ms, part.last, part.verified_ms = SOON_MS, last, part.verified_ms or loop.now_ms()
   end
-  if not has_records and (is_end or following ~= stop) then return false end
+  if following <= part.at then return false end
   part.at = following
   if self.steps then self.steps:run(batch) end
   return batch
@@ -230,17 +256,29 @@ local function wait(self)
     self.late_ms = math.min(2 * self.late_ms, LATE_MS)
     done, message, code = self.client:ask("nudge", late)
   end
-  if done and loop.now_ms() - self.looked_ms >= LOOK_EVERY_MS then done, message, code = find_all(self) end
   return done, message, code
+end
+
+-- Destinations compare positions as a whole, so a position that one of them has stored is returned unchanged.
+local function position_of(self, part)
+  for _, stop in ipairs(self.context.stops[part.name] or {}) do
+    if stop.offset == part.at then return stop end
+  end
+  return { offset = part.at, last = part.last, partitions = self.counts[part.topic] }
 end
 
 function M.read(self)
   while true do
+    if not self.context.once and loop.now_ms() - self.looked_ms >= LOOK_EVERY_MS then
+      local done <const>, message, code = find_all(self)
+      if not done then return nil, message, code end
+    end
     local part = table.remove(self.begins)
     local batch, found, code = self.batch, part, nil
+    if part then batch:turn() end
     if not part then batch, found, code = read_any(self) end
     if batch == nil then return nil, found, code end
-    if batch then return batch, found.name, { offset = found.at } end
+    if batch then return batch, found.name, position_of(self, found) end
     if is_over(self) then return nil end
     local done, message
     done, message, code = wait(self)
@@ -312,6 +350,7 @@ function M.close(self)
   if self.telling then self.telling:cancel() end
   if self.options.group then tell_now(self) end
   if self.group then self.group:close() end
+  self.gaps:close()
   self.client:close()
 end
 

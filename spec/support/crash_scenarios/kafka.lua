@@ -15,7 +15,7 @@ local AT_ONCE <const> = 2000
 return {
   kills = 8, why_not = kafka.why_not,
   run = function(times)
-    local broker <close>, last, sum = kafka.start(), 0, 0
+    local broker <const>, last, sum = kafka.start(), 0, 0
     local run <const> = ("%d-%d"):format(os.time(), uv.os_getpid())
     local from <const>, to <const> = broker:topic("from-" .. run, 3), broker:topic("to-" .. run, 2)
     local definition <const> = DEFINITION:format(broker.brokers, from, broker.brokers, to, "positions-" .. run)
@@ -31,6 +31,7 @@ return {
     for _, point in ipairs(POINTS) do workflow:die(times, point, { pass = 1 }) end
     workflow:die(3 * times)
     workflow:finish()
+    broker:wait_for_markers(to, 2)
     return ("%d|%d|%d"):format(last, last, sum), way.look_at(broker:read(to)), workflow.deaths
   end,
 }

@@ -1,0 +1,125 @@
+-- The kafka source stops when a partition does not continue where the workflow left it, and only then.
+
+local helper <const> = require "spec.support.helper"
+local kafka <const> = require "spec.support.kafka"
+local sources <const> = require "spec.support.source_driver"
+local task <const> = require "mycorrizal.task"
+
+package.path = package.path .. ";modules/?.lua;modules/?/init.lua"
+
+local RECREATED <const> = "^failed.*the topic was recreated.*%-%-from start"
+
+local function lines(name, count)
+  local all <const> = {}
+  for i = 1, count do all[i] = ('{"%s":%d}\n'):format(name, i) end
+  return table.concat(all)
+end
+
+describe("gaps in a Kafka topic", function()
+  if kafka.why_not() then return pending(kafka.why_not()) end
+  local broker, folder, topic, run
+
+  before_each(function()
+    broker, folder = kafka.start(), helper.new_folder()
+    topic = broker:topic()
+    run = broker:workflow(
+      ('return { { "kafka", brokers = "BROKERS", topic = %q }, { "stdout" } }'):format(topic), folder)
+  end)
+  after_each(function() helper.remove(folder) end)
+
+  local function commit(text)
+    broker:send(topic, text, "-X", "transactional.id=" .. topic)
+    broker:wait_for_markers(topic)
+  end
+
+  it("reports a recreated topic, whether it is shorter, as long or longer", function()
+    broker:send(topic, lines("old", 3))
+    assert.equal(lines("old", 3), run())
+    broker:recreate(topic)
+    assert.matches("ends at offset 0, but the workflow has read up to offset 3: the topic was recreated", run())
+    broker:send(topic, lines("old", 3))
+    assert.matches(RECREATED, run())
+    broker:send(topic, lines("new", 2))
+    assert.matches(RECREATED, run())
+    assert.equal(lines("old", 3) .. lines("new", 2), run("--from", "start", "--yes"))
+  end)
+
+  for _, policy in ipairs { "delete", "compact" } do
+    it("reports a recreated topic that has a transaction marker at the offset, with policy " .. policy, function()
+      broker:send(topic, lines("old", 3))
+      assert.equal(lines("old", 3), run())
+      broker:recreate(topic, 1, { ["cleanup.policy"] = policy })
+      for _ = 1, 2 do
+        broker:send(topic, "a:1\nb:2\n", "-K", ":", "-X", "transactional.id=" .. topic)
+        broker:wait_for_markers(topic)
+      end
+      assert.matches(RECREATED, run())
+    end)
+  end
+
+  it("reports a topic that was recreated after --from now", function()
+    commit(lines("old", 2))
+    assert.equal("", run("--from", "now", "--yes"))
+    broker:recreate(topic)
+    broker:send(topic, lines("new", 5))
+    assert.matches(RECREATED, run())
+  end)
+
+  it("reports a topic that has lost partitions", function()
+    broker:grow(topic, 2)
+    broker:send(topic, lines("old", 1), "-p", "1")
+    assert.equal(lines("old", 1), run())
+    broker:recreate(topic)
+    assert.matches("the number of partitions of .* fell from 2 to 1", run())
+  end)
+
+  it("reports a topic that is recreated while the source is disconnected", function()
+    local relay <close> = broker:relay()
+    local reader <const> =
+      sources.new(require("connectors.kafka").source, { brokers = relay.brokers, topic = { topic } }, folder)
+    reader.options.timeout = 30
+    broker:send(topic, lines("old", 3))
+    reader:open():until_count(3)
+    relay:cut()
+    broker:recreate(topic)
+    broker:send(topic, lines("new", 5))
+    task.sleep(1) -- A partition counts as verified for this long.
+    relay:join()
+    local batch, message, code
+    helper.wait_until("the gap", 60, function()
+      batch, message, code = reader.side.read(reader.handle)
+      return batch or code == "ENOTSUP"
+    end)
+    reader:close()
+    assert.is_nil(batch)
+    assert.matches("the topic was recreated", message)
+  end)
+
+  it("reports expired messages, also of partitions that were empty or did not exist", function()
+    assert.equal("", run())
+    broker:send(topic, lines("id", 3))
+    broker:trim(topic, 0, 2)
+    assert.matches("/0: messages 0 to 1 were deleted before they were read", run())
+    assert.equal('{"id":3}\n', run("--from", "start", "--yes"))
+    broker:grow(topic, 2)
+    broker:send(topic, lines("id", 2), "-p", "1")
+    broker:trim(topic, 1, 1)
+    assert.matches("/1: messages 0 to 0 were deleted before they were read", run())
+  end)
+
+  it("continues if only messages that were read, and transaction markers, have expired", function()
+    commit(lines("old", 2))
+    assert.equal(lines("old", 2), run())
+    broker:trim(topic, 0, -1)
+    broker:send(topic, lines("new", 1))
+    assert.equal(lines("new", 1), run())
+  end)
+
+  it("continues from a position that has only an offset", function()
+    local reader <const> =
+      sources.new(require("connectors.kafka").source, { brokers = broker.brokers, topic = { topic } }, folder)
+    reader.options.timeout, reader.positions[topic .. "/0"] = 30, { offset = 2 }
+    broker:send(topic, lines("id", 3))
+    assert.same({ 3 }, reader:once():field "id")
+  end)
+end)

@@ -1,0 +1,58 @@
+-- A TCP relay in front of the Kafka broker, which can delay traffic, cut it, and disturb the commit of a transaction.
+
+local slow_network <const> = require "spec.support.slow_network"
+
+local M <const> = {}
+
+local END_TXN <const> = 26 -- the API key of the request that commits a transaction
+
+---@class spec.kafka.relay
+---@field brokers string the address for clients
+---@field network spec.slow_network its round_trip_ms can be changed
+---@field on_commit ("lose"|fun(forward: fun()))? applies to the next commit: lose its response, or hold it back
+---@field private ports integer[]
+local Relay <const> = {}
+Relay.__index = Relay
+
+-- librdkafka sends the commit only when no other request is in flight, so it starts a chunk.
+local function is_commit(bytes) return #bytes > 6 and string.unpack(">i2", bytes, 5) == END_TXN end
+
+local function pipe(self, from, to)
+  local network <const> = self.network
+  local later <const>, is_request <const> = network:delay_line(), from:getsockname().port == self.ports[1]
+  from:nodelay(true)
+  from:read_start(function(_, bytes)
+    local function forward()
+      if bytes and network.handles[to] and self.doomed ~= from then return to:write(bytes) end
+      network:release(from)
+      network:release(to)
+    end
+    local action <const> = is_request and bytes and is_commit(bytes) and self.on_commit
+    if action then self.on_commit = nil end
+    if type(action) == "function" then return action(forward) end
+    if action == "lose" then self.doomed = to end
+    later(forward)
+  end)
+end
+
+--- Accepts connections again after cut().
+function Relay:join() self.network:relay_tcp(self.ports[1], self.ports[2]) end
+
+--- Closes all connections, and refuses new ones.
+function Relay:cut() self.network:close() end
+Relay.__close = Relay.cut
+
+---@param address string that the broker advertises
+---@param target string the listener that advertises it
+---@return spec.kafka.relay
+function M.new(address, target)
+  local self <const> = setmetatable({
+    brokers = address, network = slow_network(),
+    ports = { tonumber(address:match "%d+$"), tonumber(target:match "%d+$") },
+  }, Relay)
+  self.network.pipe = function(_, from, to) pipe(self, from, to) end
+  self:join()
+  return self
+end
+
+return M

@@ -165,15 +165,14 @@ describe("kafka", function()
       settings = { ["transaction.timeout.ms"] = 2000, ["socket.timeout.ms"] = 2000 },
     })
     helper.wait_until("the first transaction", 60, function() return (destination:positions()) end)
-    local is_held = false
-    relay.on_commit = function() is_held = true end
+    local held <const> = {}
+    local function hold(forward) held[#held + 1], relay.on_commit = forward, hold end -- The library retries.
+    relay.on_commit = hold
     local writing <const> = task.spawn(destination.write, destination, { { id = 1 } }, nil, 1)
-    helper.wait_until("the commit", 60, function() return is_held end)
-    relay.network.round_trip_ms = 6000 -- for the library's own retry
+    helper.wait_until("the commit", 60, function() return held[1] end)
     broker:wait_for_markers(topic)
-    relay.network.round_trip_ms = 0
-    relay:cut()
-    relay:join()
+    relay.on_commit = nil
+    for _, forward in ipairs(held) do forward() end
     local done <const>, message = writing:join()
     assert.is_nil(done)
     assert.matches("transaction.timeout.ms", message, 1, true)

@@ -161,7 +161,9 @@ function Kafka:wait_for_markers(topic, partitions)
     end
     return run(argv)
   end
-  helper.wait_until("the markers in " .. topic, 60, function() return ends "read_uncommitted" == ends "read_committed" end)
+  helper.wait_until("the markers in " .. topic, 60, function()
+    return ends "read_uncommitted" == ends "read_committed"
+  end)
 end
 
 --- Writes a workflow file, in which BROKERS stands for the broker's address. Returns a function that runs the workflow

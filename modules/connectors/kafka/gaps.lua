@@ -114,7 +114,8 @@ local function fetch(self, parts, offset_of)
   for i, part in ipairs(parts) do
     local done, message, code = true, nil, nil
     local is_new <const> = not self.client or i > 1 and parts[i - 1].topic ~= part.topic
-    if is_new then done, message, code = ask(self, "look", part.topic) end -- Otherwise, metadata arrives a second later.
+    -- Without this request, the metadata arrives a second later.
+    if is_new then done, message, code = ask(self, "look", part.topic) end
     if done then done, message, code = ask(self, "start", part.topic, { { part.number, offset_of(part) } }) end
     if not done then return nil, message, code end
   end

@@ -81,7 +81,8 @@ end
 local function new_part(self, topic, listed, count)
   local number <const>, first <const>, last <const> = table.unpack(listed)
   local name <const> = ("%s/%d"):format(topic, number)
-  local position <const>, is_now <const> = self.context.positions[name], self.context.start == "now" and not self.is_open
+  local position <const> = self.context.positions[name]
+  local is_now <const> = self.context.start == "now" and not self.is_open
   local is_added <const> = count and number >= count -- All messages of an added partition are unread.
   local at <const> = position and position.offset or is_now and last or is_added and 0 or first
   return {

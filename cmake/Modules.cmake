@@ -66,6 +66,7 @@ myco_module_option(jose NEEDS MYCO_CJOSE_FOUND libcjose-dev MYCO_JANSSON_FOUND l
 myco_module_option(kafka NEEDS MYCO_RDKAFKA_FOUND librdkafka-dev)
 myco_module_option(mysql NEEDS MYCO_MARIADB_FOUND libmariadb-dev)
 myco_module_option(nats)
+myco_module_option(parquet) # It loads libduckdb at run time.
 myco_module_option(postgres NEEDS MYCO_PQ_FOUND libpq-dev)
 myco_module_option(redis)
 myco_module_option(redis-scripts NEEDS MYCO_LUA51_ARCHIVE liblua5.1-0-dev)

@@ -21,7 +21,7 @@ endfunction()
 
 add_subdirectory(connectors/sql)
 add_subdirectory(redis) # Contains two modules, and tests their options itself.
-foreach(directory s3 s3-libs3 curl http jose nats unpack xml connectors/postgres connectors/sqlite connectors/mysql
+foreach(directory s3 s3-libs3 curl http jose nats parquet unpack xml connectors/postgres connectors/sqlite connectors/mysql
     connectors/kafka connectors/s3)
   cmake_path(GET directory FILENAME name)
   string(MAKE_C_IDENTIFIER ${name} id)

@@ -48,7 +48,7 @@ describe("an output", function()
       assert.equal(("a,b\n1,2\n3,4\n"):gsub(",", name:find "tsv" and "\t" or ","), shell(command .. " " .. name))
       forget()
     end
-    assert.matches("cannot write the format", (select(2, open { path = "a.parquet" })))
+    assert.matches("cannot write the format", (select(2, open { path = "a.parquet.gz" })))
   end)
 
   it("keeps the format that it has", function()
@@ -126,7 +126,7 @@ describe("an output", function()
       forget()
       write({ path = "out/{k}", template = true, format = "csv" }, { { k = "d.tsv.gz", n = "" } })
       assert.matches("^[kn],[kn]\n", shell "cat out/d.tsv.gz")
-      assert.matches("cannot write the format", (select(2, open { path = "{k}.parquet", template = true })))
+      assert.matches("cannot write the format", (select(2, open { path = "{k}.orc", template = true })))
     end)
 
     it("limits the open files, and discards uncommitted records from closed files too", function()

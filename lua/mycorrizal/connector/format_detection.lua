@@ -55,6 +55,9 @@ M.options = {
   records = { type = "string", doc = "path to the list of records in a JSON document, such as data.items" },
 }
 
+--- The option `format` of the sources that also read Parquet.
+M.FORMAT_WITH_PARQUET = { type = "string", doc = (M.options.format.doc:gsub("tsv,", "tsv, parquet,")) }
+
 --- Only what was said.
 ---@param options table
 ---@return table
@@ -65,15 +68,31 @@ function M.said(options)
   return said
 end
 
+--- Like said(), for a source that also reads Parquet. Fails if `format` is "parquet" and the library is missing.
+---@param options table
+---@return table?
+---@return string? message
+---@return string? code
+function M.said_with_parquet(options)
+  local said <const> = M.said(options)
+  if said.format ~= "parquet" then return said end
+  local library <const>, message, code = require("mycorrizal.io.parquet").load()
+  if not library then return nil, message, code end
+  said.format = "jsonl" -- The Parquet reader yields JSON Lines.
+  return said
+end
+
 --- The number of bytes that `packing` needs.
 M.PACKING_BYTES = 10
 
 local SIGNATURES <const> = {
-  gzip = "^\x1f\x8b\x08", zstd = "^%(\xb5\x2f\xfd", xz = "^\xfd7zXZ\0", xlsx = "^PK\3\4",
+  gzip = "^\x1f\x8b\x08", zstd = "^%(\xb5\x2f\xfd", xz = "^\xfd7zXZ\0", xlsx = "^PK\3\4", parquet = "^PAR1\x15",
   bzip2 = "^BZh[1-9][1\x17][Ar][YE][&8][SP][Y\x90]", -- The marker of the first block, or of an empty stream.
 }
 local SKIPPABLE_FRAME <const> = "^[P-_]%*M\x18" -- pzstd starts its output with one.
-local EXTENSIONS <const> = { gz = "gzip", zst = "zstd", xz = "xz", bz2 = "bzip2", xlsx = "xlsx", xlsm = "xlsx" }
+local EXTENSIONS <const> = {
+  gz = "gzip", zst = "zstd", xz = "xz", bz2 = "bzip2", xlsx = "xlsx", xlsm = "xlsx", parquet = "parquet",
+}
 
 --- Returns how a file or object is packed, or nil if it is not packed. The content decides. The name counts only while
 --- there are too few bytes to tell. Every zip archive is reported as "xlsx"; the workbook reader rejects other ones.

@@ -8,7 +8,7 @@ local M <const> = {}
 
 local READ <const> = 1 << 16
 
----@alias myco.io.packed.kind "gzip"|"zstd"|"xz"|"bzip2"|"xlsx"
+---@alias myco.io.packed.kind "gzip"|"zstd"|"xz"|"bzip2"|"xlsx"|"parquet"
 
 ---@class myco.io.packed
 ---@field at integer how many of its bytes were given
@@ -32,12 +32,15 @@ end
 --- Begins at the front of an open file, which it borrows, or of whatever a function reads.
 ---@param from integer|fun(size: integer, offset: integer): string?, string?, string?
 ---@param kind myco.io.packed.kind
----@param sheet string? of a workbook
+---@param sheet any The sheet of a workbook, or the settings of its reader. A Parquet file uses only their `log`.
 ---@return myco.io.packed?
 ---@return string? message
 ---@return string? code
 function M.new(from, kind, sheet)
   if kind == "xlsx" then return require("mycorrizal.io.xlsx_reader").new(from --[[@as any]], sheet) --[[@as any]] end
+  if kind == "parquet" then
+    return require("mycorrizal.io.parquet").reader(from --[[@as integer]], sheet and sheet.log) --[[@as any]]
+  end
   local unpack, message, code = open(kind)
   if not unpack then return nil, message, code end
   local source = from

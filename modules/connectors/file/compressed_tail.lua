@@ -4,6 +4,7 @@
 local core <const> = require "mycorrizal.core"
 local identity <const> = require "connectors.file.identity"
 local packed <const> = require "mycorrizal.io.decompress"
+local parquet <const> = require "mycorrizal.io.parquet"
 local tail <const> = require "connectors.file.tail"
 
 local WINDOW <const> = identity.WINDOW
@@ -22,6 +23,17 @@ Packed.__index = Packed
 local function drop(self)
   if self.stream then self.stream:close() end
   self.stream, self.rest, self.recent, self.recent_end = nil, nil, nil, nil
+end
+
+--- Without its library, a Parquet file counts as a file that cannot be opened. Such a file retains its position.
+---@return true?
+---@return string? message
+---@return string? code
+function Packed:load_library()
+  if self.kind ~= "parquet" then return true end
+  local library <const>, message, code = parquet.load()
+  self.is_probed = library and self.is_probed
+  return library and true, message, code
 end
 
 function Packed:close()
@@ -174,8 +186,13 @@ function Packed:read(batch, parser, size, is_last, stop)
     local used = batch:used()
     if used > 0 then
       local all = table.concat(parts)
+      local reader <const> = self.kind == "parquet" and stream --[[@as myco.io.parquet.reader]]
+      local is_all <const> = reader and used == #all and reader:is_at_end()
+      if reader then reader:restore_types(batch) end
+      self.settings.column_types = reader and reader.types or nil
       self.rest = all:sub(used + 1)
       advance(self, before, all:sub(1, used), batch:lines())
+      if is_all and not self:has_changed() then finish(self) end
       return "records"
     end
     if bytes == "" then

@@ -14,8 +14,11 @@ local glob <const> = require "mycorrizal.glob"
 local journal <const> = require "connectors.file.output_journal"
 local loop <const> = require "mycorrizal.io.loop"
 local output <const> = require "connectors.file.output"
+local parquet <const> = require "mycorrizal.io.parquet"
+local parquet_output <const> = require "connectors.file.parquet_output"
 local paths <const> = require "connectors.file.output_paths"
 local rotation <const> = require "connectors.file.external_rotation"
+local spools <const> = require "mycorrizal.connector.parquet_spool"
 local writable <const> = require "mycorrizal.connector.writable_path"
 
 local M <const> = {}
@@ -41,8 +44,10 @@ local M <const> = {}
 -- Gives a finished file the name that it was made for.
 local function show(self, path, began)
   if not file.stat(path) then return true end -- before a crash
+  local ok, message, code = parquet_output.complete(path, self.path, self.context.log)
+  if not ok then return nil, message, code end
   local is_one = self.options.size == 0 and self.options.every == 0 and not file.stat(self.path)
-  local ok, message, code = file.rename(path, is_one and self.path or paths.dated(self.path, began))
+  ok, message, code = file.rename(path, is_one and self.path or paths.dated(self.path, began))
   if ok then return file.sync_folder(self.folder) end
   return nil, message, code
 end
@@ -53,6 +58,7 @@ end
 local function new_writer(self, columns, has_header)
   local options <const>, format <const> = self.options, self.layout.format
   if format == "jsonl" then return nil end
+  if format == "parquet" then return spools.encoder(options.columns) end
   local settings = { columns = columns or options.columns }
   if columns then settings.header, settings.strict = has_header or false, not options.columns end
   if format == "csv" then
@@ -64,7 +70,7 @@ end
 -- Returns the writer for a file. A file that has content decides the layout, also for the files that follow it.
 -- `is_own`: the destination continues a file that it has checked before.
 local function writer_for(self, path, size, is_own)
-  if size == 0 then return new_writer(self) end
+  if size == 0 or self.layout.format == "parquet" then return new_writer(self) end
   if self.book then return new_writer(self, self.book.columns) end
   local layout <const>, columns, code = formats.of_content(path, self.options)
   if not layout then return nil, columns, code end
@@ -82,7 +88,8 @@ local function use(self, opened, mark, existed)
   self.book = self.layout.format == "xlsx" and books.new(mark and mark.book) or nil
   local writer, message, code = writer_for(self, opened.path, opened.size, mark ~= nil)
   if not message and not mark then message, code = select(2, self.journal:add(opened, existed, self.path)) end
-  if not message and not self.book and not self.layout.packing then message, code = select(2, opened:end_line()) end
+  local is_text <const> = not self.book and not self.layout.packing and self.layout.format ~= "parquet"
+  if not message and is_text then message, code = select(2, opened:end_line()) end
   if message then
     opened:close()
     return nil, message, code
@@ -195,8 +202,13 @@ local function resume(self, place)
   end
   local ok
   ok, message, code = opened:cut(place.file.offset)
-  if ok and path == place.file.path then return use(self, opened, place.file) end
+  local is_same <const> = ((place.layout or {}).format == "parquet") == (self.layout.format == "parquet")
+  if ok and is_same and path == place.file.path then return use(self, opened, place.file) end
   opened:close()
+  if ok and not is_same and path ~= self.path and path == place.file.path then
+    return nil, ("cannot continue %s in another format: restore `format` until that file is finished"):format(path),
+      "EINVAL"
+  end
   return ok, message, code
 end
 
@@ -243,6 +255,7 @@ end
 function M.check_records(path, options, context, batch)
   local layout <const>, problem = formats.choose(path, options)
   if not layout then return nil, problem end
+  if layout.format == "parquet" then return parquet_output.check_records(batch, options.columns) end
   if layout.format == "xlsx" then
     context.log("info", "the dry run does not check whether the records fit within the limits of an Excel sheet")
     return {}
@@ -260,7 +273,7 @@ end
 --- For a dry run: checks the path and the records. Creates nothing.
 function M.would(options, context, batch)
   local path <const>, folder <const> = place_of(options, context)
-  local is_whole <const> = options.whole or formats.of_name(path, options).format == "xlsx"
+  local is_whole <const> = options.whole or formats.is_whole(formats.of_name(path, options))
   local ok, message = check_place(path, folder)
   if ok then ok, message = confinement.new({ folder .. "/" }, options.follow_links, context, true):check(path) end
   if ok then ok, message = writable.check_file(path, is_whole or options.size > 0 or options.every > 0) end
@@ -275,11 +288,13 @@ function M.open_at(path, journal_path, place, options, context)
   if not ok then return nil, message, code end
   local layout <const>, problem = formats.choose(path, options, place)
   if not layout then return nil, problem, "EINVAL" end
+  if layout.format == "parquet" then ok, message, code = parquet.load() end
+  if not ok then return nil, message, code end
   local self = {
     options = options, context = context, path = path, folder = folder, finished = {}, layout = layout,
     -- The templated destination checks its paths itself, against the directory above all of them.
     confinement = confinement.new({ folder .. "/" }, options.template or options.follow_links, context, true),
-    journal = journal.open(journal_path), is_whole = options.whole or layout.format == "xlsx",
+    journal = journal.open(journal_path), is_whole = options.whole or formats.is_whole(layout),
   }
   ok, message, code = recover(self, place)
   if not ok then return nil, message, code end
@@ -302,10 +317,10 @@ function M.discard(begun_files)
 end
 
 --- Makes the finished files of a closed destination visible.
-function M.show_finished(path, finished, options)
+function M.show_finished(path, finished, options, context)
   for _, each in ipairs(finished) do
     local ok <const>, message, code =
-      show({ path = path, folder = path:match "^.*/", options = options }, each.path, each.began)
+      show({ path = path, folder = path:match "^.*/", options = options, context = context }, each.path, each.began)
     if not ok then return nil, message, code end
   end
   return true
@@ -322,7 +337,7 @@ local function refused(self, batch, write)
   return true, #failures > count and table.move(failures, count + 1, #failures, 1, {}) or nil
 end
 
-function M.write(self, batch)
+function M.write(self, batch, at)
   local ok, message, code = follow_path(self)
   if ok and self.output and is_full(self, batch:count()) then ok, message, code = finish(self) end
   if ok and not self.output then ok, message, code = begin(self) end
@@ -330,6 +345,7 @@ function M.write(self, batch)
   local failures
   ok, failures, code = refused(self, batch, function()
     if self.book then return self.book:put(batch, self.writer, self.output) end
+    if self.layout.format == "parquet" then return parquet_output.write(self, batch, at and at.schemas) end
     return (self.compressor or self.output):write(batch, self.writer)
   end)
   -- The header was not written, so a new writer must repeat it.

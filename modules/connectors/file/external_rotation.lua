@@ -35,7 +35,8 @@ local function leave(self, new_writer)
   local text, message, code = output:withdraw()
   if not text then return nil, message, code end
   if self.compressor then text = self.compressor:pending() end
-  if text ~= "" and not self.book and not self.carried then carry(self, text, new_writer) end
+  local is_text <const> = not self.book and self.layout.format ~= "parquet"
+  if text ~= "" and is_text and not self.carried then carry(self, text, new_writer) end
   local mark
   mark, message, code = output:sync()
   if not mark then return nil, message, code end

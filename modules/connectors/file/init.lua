@@ -45,6 +45,7 @@ source.options = {
   },
 }
 for name, option in pairs(form.options) do source.options[name] = option end
+source.options.format = form.FORMAT_WITH_PARQUET
 for name, option in pairs(multiline.options) do source.options[name] = option end
 
 -- The option `template` selects one of two implementations.
@@ -64,9 +65,9 @@ destination.options = {
     type = "string", required = true, address = true, doc = "path of the output file; its directory must exist",
   },
   format = {
-    type = "string", choices = { "jsonl", "csv", "xlsx" },
-    doc = "output format (default: the format of an existing file; for a new file, csv or xlsx if the name says so, "
-      .. "otherwise jsonl)",
+    type = "string", choices = { "jsonl", "csv", "xlsx", "parquet" },
+    doc = "output format (default: the format of an existing file; for a new file, csv, xlsx or parquet if the name "
+      .. "says so, otherwise jsonl)",
   },
   template = templates.OPTION,
   max_open = {
@@ -76,7 +77,9 @@ destination.options = {
   },
   guard_formulas = encoding.GUARD_OPTION,
   columns = {
-    type = "list", doc = "columns to write to a CSV or Excel file (default: the fields of the first record)",
+    type = "list",
+    doc = "columns to write to a CSV, Excel or Parquet file (default: the fields of the first record; for Parquet, all "
+      .. "fields)",
   },
   separator = {
     type = "string",
@@ -93,7 +96,8 @@ destination.options = {
   },
   whole = {
     type = "boolean", default = false,
-    doc = "make each output file visible only once it is completely written; Excel files are always written this way",
+    doc = "make each output file visible only once it is completely written; Excel and Parquet files are always "
+      .. "written this way",
   },
 }
 

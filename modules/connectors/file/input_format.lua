@@ -71,6 +71,10 @@ function M.detect(tail, said, before, is_last, is_patient)
   local function read(size, offset) return tail:bytes(size, offset) end
   local found <const>, message, code = form.find_out(tail.path, read, said, before, is_last, is_patient)
   local former <const> = tail.former
+  if tail.kind == "parquet" then
+    if found then found.says = "parquet" end
+    return found, message, code
+  end
   if not found and not message then
     return former and former.format == "csv" and starts_with_row(tail, former, is_last) and continued(former) or nil
   end

@@ -8,7 +8,7 @@ local record <const> = require "mycorrizal.record"
 local M <const> = {}
 
 ---@class connectors.file.layout
----@field format "jsonl"|"csv"|"xlsx"
+---@field format "jsonl"|"csv"|"xlsx"|"parquet"
 ---@field packing "gzip"|"zstd"|nil
 ---@field separator string?
 
@@ -24,7 +24,7 @@ local UNSUPPORTED <const> = {
 
 --- Returns the layout of a new file, and an error message if the name promises a format that cannot be written.
 ---@param path string
----@param options { format: ("jsonl"|"csv"|"xlsx")?, template: boolean?, path: string? }
+---@param options { format: ("jsonl"|"csv"|"xlsx"|"parquet")?, template: boolean?, path: string? }
 ---@return connectors.file.layout
 ---@return string? problem
 function M.of_name(path, options)
@@ -33,11 +33,13 @@ function M.of_name(path, options)
   local stem <const>, last = path:lower():match "^(.*)%.(%w+)$"
   local packing <const> = PACKINGS[last]
   local extension <const> = packing and stem:match "%.(%w+)$" or last
-  local format <const> = options.format or path:find "%.xlsx$" and "xlsx" or FORMATS[extension] or "jsonl"
-  if format == "xlsx" then return { format = "xlsx" } end
+  local format <const> = options.format or path:find "%.xlsx$" and "xlsx" or last == "parquet" and "parquet"
+    or FORMATS[extension] or "jsonl"
+  if format == "xlsx" or format == "parquet" then return { format = format } end
   if not options.format and UNSUPPORTED[extension] then
     return { format = "jsonl" }, ("cannot write the format that the file name %s suggests. Use a name that ends in "
-      .. ".jsonl, .csv or .tsv (optionally followed by .gz or .zst) or in .xlsx, or set `format`"):format(path)
+      .. ".jsonl, .csv or .tsv (optionally followed by .gz or .zst), in .xlsx or in .parquet, or set `format`")
+      :format(path)
   end
   return { format = format, packing = packing, separator = extension == "tsv" and "\t" or nil }
 end
@@ -56,10 +58,22 @@ function M.name_problem(path, options)
   end
 end
 
+--- Returns whether files with this layout are hidden until they are finished, whatever the option `whole` is.
+---@param layout connectors.file.layout
+---@return boolean
+function M.is_whole(layout) return layout.format == "xlsx" or layout.format == "parquet" end
+
 -- Whether a stored place belongs to this path. A place without `path` has only the name of its file, or hidden file.
 local function is_place_of(place, path)
   if place.path then return place.path == path end
   return place.file.path == path or place.file.path:gsub("/%.([^/]*)%.%x+%-%x+%.part$", "/%1") == path
+end
+
+-- Whether a file that is named like a Parquet file contains JSON Lines, which the destination then continues.
+local function has_json_lines(path)
+  local stat <const> = file.stat(path)
+  local content <close> = stat and stat.type == "file" and io.open(path, "rb") or nil
+  return content ~= nil and content:read(1) == "{"
 end
 
 --- Returns the layout for the new files of a destination. An output that consists of several files keeps its layout.
@@ -70,11 +84,12 @@ end
 ---@return string? message
 function M.choose(path, options, place)
   local named <const>, problem = M.of_name(path, options)
-  if named.format == "xlsx" then return named end
+  if named.format == "xlsx" or options.format == "parquet" then return named end
   if place and is_place_of(place, path) and (options.whole or options.size > 0 or options.every > 0) then
     local stored <const> = place.layout or { format = "jsonl" } -- Places without a layout are of uncompressed files.
     return { format = options.format or stored.format, packing = stored.packing, separator = stored.separator }
   end
+  if named.format == "parquet" and not options.whole and has_json_lines(path) then return { format = "jsonl" } end
   local stat <const> = not options.whole and file.stat(path)
   if problem and not (stat and stat.size > 0) then return nil, problem end
   return named

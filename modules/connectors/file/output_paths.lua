@@ -45,6 +45,7 @@ function M.is_made_for(path, target)
     local stamp <const> = path:sub(#stem + 1, #path - #extension)
     if stamp:find "^%-%d%d%d%d%d%d%d%dT%d%d%d%d%d%d%-?%d*$" then return true end
   end
+  path = path:gsub("%.part%.new$", ".part") -- A Parquet file has this name while it is converted.
   return path:sub(-5) == ".part" and path:gsub("/%.([^/]*)%.%x+%-%x+%.part$", "/%1") == target
 end
 

@@ -11,6 +11,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local own_outputs <const> = require "connectors.file.own_outputs"
 local packed <const> = require "connectors.file.compressed_tail"
 local record <const> = require "mycorrizal.record"
+local spools <const> = require "mycorrizal.connector.parquet_spool"
 local watch <const> = require "mycorrizal.io.directory_watch"
 local whole_files <const> = require "connectors.file.whole_files"
 
@@ -32,6 +33,8 @@ local LOG_SECONDS <const> = 60    -- A file that has grown for longer is a log, 
 ---@field record_max integer bytes
 ---@field sheet any the settings of the workbook reader
 ---@field is_whole boolean the option `mode` is "whole"
+---@field is_parquet boolean the option `format` is "parquet"
+---@field column_types string? the packed types of the compressed file that was read last, if it is a Parquet file
 ---@field has_dated_names boolean? the names of generations give their order, and their modification times do not
 ---@field packed_class table the metatable of a compressed file
 
@@ -51,6 +54,7 @@ local LOG_SECONDS <const> = 60    -- A file that has grown for longer is a log, 
 ---@field private said table options that say what the files are
 ---@field private before myco.record.found? what the last new file was
 ---@field private batch table
+---@field private schemas table? stands for the column types of the last batch, if that came from a Parquet file
 ---@field private watch myco.io.watch
 ---@field private is_listed boolean names have to be looked at
 ---@field private look_ms number when that may be next
@@ -88,7 +92,8 @@ local function absolute(paths, context, keeps_names)
 end
 
 function M.open(options, context)
-  local said = form.said(options)
+  local said <const>, missing, kind = form.said_with_parquet(options)
+  if not said then return nil, missing, kind end
   local sniff, message, code = record.sniff { options = said }
   if not sniff then return nil, message, code end
   local patterns <const>, rotated_to <const> = absolute(options.path, context), absolute(options.rotated_to, context)
@@ -98,7 +103,7 @@ function M.open(options, context)
   for _, folder in ipairs(rotated_to) do allowed[#allowed + 1] = folder .. "/*" end
   local settings <const> = {
     confinement = confinement.new(allowed, options.follow_links, context), record_max = options.record_max,
-    has_dated_names = options.has_dated_names,
+    has_dated_names = options.has_dated_names, is_parquet = options.format == "parquet",
     sheet = options.sheet, is_whole = options.mode == "whole", packed_class = packed,
   }
   local watching <const>, files <const> = watch.new(), known.new(context)
@@ -162,7 +167,8 @@ local function failed(self, about)
 end
 
 local function said_of(self, tail)
-  return tail.kind == "xlsx" and { format = "jsonl", encoding = "utf-8" } or self.said -- as workbook.lua gives it
+  local is_table <const> = tail.kind == "xlsx" or tail.kind == "parquet" -- Their readers yield JSON Lines.
+  return is_table and { format = "jsonl", encoding = "utf-8" } or self.said
 end
 
 -- What it is; nil without a message: there is too little yet.
@@ -319,6 +325,7 @@ function M.at_hand(self)
     if message then return nil, message, code end
     if batch then
       tail.is_unsaved = false
+      self.schemas = spools.schemas_of(tail.is_packed and tail.settings.column_types or nil, self.schemas)
       return batch, tail.part, position_of(self, tail)
     end
   end
@@ -348,6 +355,8 @@ function M.since(options, context, time_ms)
   M.close(self)
   return positions
 end
+
+function M.schemas(self) return self.schemas end
 
 function M.settled(self, part, position)
   self.known.lanes:settle(part, position)

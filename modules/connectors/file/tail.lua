@@ -46,7 +46,7 @@ local HOLE <const> = ("\0"):rep(16) -- letters of UTF-16 have one zero
 ---@field floor number? `read_changed` when the source last listed the generations of its log
 ---@field waits integer? how often its first read was put off until the next look
 ---@field private verified number? the modification time at which its digest was last compared
----@field private is_probed boolean? enough bytes were seen to know whether it is compressed
+---@field is_probed boolean? enough bytes were seen to know whether it is compressed
 ---@field descriptor integer?
 ---@field part string
 ---@field turn integer
@@ -144,10 +144,10 @@ end
 local function probe(self)
   local head <const>, message, code = file.read(self.descriptor, form.PACKING_BYTES, 0)
   if not head then return nil, message, code end
-  self.kind, self.is_probed = form.packing(head, self.file), #head == form.PACKING_BYTES or self.offset > 0
-  self.is_packed = self.kind ~= nil
+  self.kind = self.settings.is_parquet and head ~= "" and "parquet" or form.packing(head, self.file)
+  self.is_probed, self.is_packed = #head == form.PACKING_BYTES or self.offset > 0, self.kind ~= nil
   setmetatable(self, self.kind and self.settings.packed_class or Tail)
-  return true
+  return self.settings.packed_class.load_library(self)
 end
 
 --- Opens it; it stays readable then, even when it is deleted.

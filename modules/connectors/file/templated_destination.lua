@@ -133,7 +133,7 @@ end
 
 local function show_closed(self, closed)
   for _, each in ipairs(closed) do
-    local ok <const>, message, code = single.show_finished(each.path, each.finished, self.options)
+    local ok <const>, message, code = single.show_finished(each.path, each.finished, self.options, self.context)
     if not ok then return nil, message, code end
   end
   return true
@@ -204,7 +204,7 @@ local function write_rows(self, path, rows)
   if not target then return nil, message, code end
   self.clock = self.clock + 1
   target.used, target.is_dirty = self.clock, true
-  return single.write(target.handle, rows)
+  return single.write(target.handle, rows, self.pending.at)
 end
 
 local function write_group(self, batch, group, failures)

@@ -116,7 +116,7 @@ end
 -- A compressed file, such as orders.jsonl.gz, has no Content-Encoding. Its first bytes identify it.
 local function decompress_file(response, size_max)
   local kind <const> = form.packing(response.body:sub(1, form.PACKING_BYTES))
-  if not kind or kind == "xlsx" then return true end
+  if not kind or kind == "xlsx" or kind == "parquet" then return true end
   local body <const>, message, code = content_encoding.decompress(kind, response.body, size_max)
   if not body then return nil, code == "ETOOBIG" and message .. ": raise `page_max`" or message, code end
   response.body = body

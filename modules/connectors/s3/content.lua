@@ -4,6 +4,7 @@
 local file <const> = require "mycorrizal.io.file"
 local form <const> = require "mycorrizal.connector.format_detection"
 local packed <const> = require "mycorrizal.io.decompress"
+local parquet <const> = require "mycorrizal.io.parquet"
 
 local M <const> = {}
 
@@ -16,7 +17,8 @@ local DOWNLOAD_PIECE <const> = 1 << 20
 ---@field private ahead connectors.s3.ahead
 ---@field private kind myco.io.packed.kind|false|nil false: it is not compressed; nil: nobody has looked yet
 ---@field private settings table The source's options, which the workbook reader uses.
----@field private copy integer? The descriptor of the temporary copy of a workbook.
+---@field private copy integer? The descriptor of the temporary copy of a workbook or a Parquet file.
+---@field private log myco.io.parquet.log?
 ---@field private stream myco.io.packed?
 ---@field private is_end boolean? all of it was asked for
 local Content <const> = {}
@@ -25,31 +27,42 @@ Content.__index = Content
 ---@param object connectors.s3.object
 ---@param ahead connectors.s3.ahead
 ---@param settings table
+---@param log myco.io.parquet.log?
 ---@return connectors.s3.content
-function M.new(object, ahead, settings)
-  return setmetatable({ object = object, ahead = ahead, settings = settings, at = 0 }, Content)
+function M.new(object, ahead, settings, log)
+  return setmetatable({ object = object, ahead = ahead, settings = settings, log = log, at = 0 }, Content)
 end
 
 local function look(self)
   if self.kind ~= nil then return true end
   local bytes, message, code = self.ahead:bytes(self.object, form.PACKING_BYTES, 0)
   if not bytes then return nil, message, code end
-  self.kind = form.packing(bytes) or false
+  self.kind = self.settings.format == "parquet" and bytes ~= "" and "parquet" or form.packing(bytes) or false
   return true
 end
 
--- A zip archive needs random access, so a workbook is copied to a file. The file is unlinked immediately.
+-- Opens self.copy, as a file without a name.
+local function create_copy(self)
+  local message, code
+  if self.kind == "parquet" then
+    local library <const>, reason, kind = parquet.load()
+    if not library then return nil, reason, kind end
+    self.copy, message, code = library.temporary_file(false)
+    return self.copy and true, message, code
+  end
+  local is_made, path = pcall(os.tmpname)
+  if not is_made then return nil, "cannot create a temporary file in /tmp for " .. self.object.key, "EIO" end
+  self.copy, message, code = file.open(path, "w+")
+  if not self.copy then return nil, message, code end
+  return file.remove(path)
+end
+
+-- A workbook or a Parquet file needs random access, so it is copied to a temporary file.
 local function download(self)
   if self.copy then file.close(self.copy) end
   self.copy = nil
-  local is_made, path = pcall(os.tmpname)
-  if not is_made then return nil, "cannot create a temporary file in /tmp for " .. self.object.key, "EIO" end
-  local message, code
-  self.copy, message, code = file.open(path, "w+")
-  if not self.copy then return nil, message, code end
   local offset = 0
-  local done
-  done, message, code = file.remove(path)
+  local done, message, code = create_copy(self)
   while done and offset < self.object.size do
     local bytes, why, which = self.ahead:bytes(self.object, DOWNLOAD_PIECE, offset)
     if not bytes then return nil, why, which end
@@ -65,10 +78,15 @@ local function open_stream(self)
     self.is_end = offset >= self.object.size
     return self.ahead:bytes(self.object, most, offset)
   end
-  if self.kind ~= "xlsx" then return packed.new(source, self.kind) end
+  if not self:is_table() then return packed.new(source, self.kind) end
   if not self.is_end then
     local done, message, code = download(self)
     if not done then return nil, message, code end
+  end
+  if self.kind == "parquet" then
+    local log <const> = self.log
+    self.log = nil -- The object is opened several times, and would repeat its warnings.
+    return parquet.reader(self.copy, log)
   end
   local options <const> = self.settings
   local settings <const> = {
@@ -83,10 +101,17 @@ local function close_stream(self)
   self.at, self.stream = 0, nil
 end
 
---- Whether the object is a workbook, whose rows are read as JSON lines. This is known after a seek or a read.
+--- Whether the object is a workbook or a Parquet file, whose rows are read as JSON lines. This is known after a seek or
+--- a read.
 ---@return boolean
-function Content:is_workbook()
-  return self.kind == "xlsx"
+function Content:is_table()
+  return self.kind == "xlsx" or self.kind == "parquet"
+end
+
+--- Returns the reader of a Parquet file that is being read.
+---@return myco.io.parquet.reader?
+function Content:parquet_reader()
+  return self.kind == "parquet" and self.stream --[[@as myco.io.parquet.reader?]] or nil
 end
 
 --- Releases the decompressor and the copy of a workbook.
@@ -109,7 +134,11 @@ function Content:read(size)
     if not self.stream then self.stream, message, code = open_stream(self) end
     if not self.stream then return nil, message, code end
     bytes, message, code = self.stream:read(size)
-    if not bytes and self.is_end then code = "ECORRUPT" end -- nothing is going to follow
+    if not bytes and self.kind == "parquet" and code ~= "EUNAVAILABLE" and code ~= "ECORRUPT" then
+      close_stream(self) -- A lack of memory or disk space is no reason to skip the object.
+    elseif not bytes and self.is_end then
+      code = "ECORRUPT" -- nothing is going to follow
+    end
   else
     bytes, message, code = self.ahead:bytes(self.object, size, self.at)
   end

@@ -13,6 +13,7 @@
 local address <const> = require "connectors.s3.address"
 local clients <const> = require "connectors.s3.client"
 local core <const> = require "mycorrizal.core"
+local formats <const> = require "connectors.s3.object_format"
 local loop <const> = require "mycorrizal.io.loop"
 local names <const> = require "connectors.s3.key_template"
 local objects <const> = require "connectors.s3.upload"
@@ -38,7 +39,7 @@ local M <const> = {}
 
 ---@class connectors.s3.output an object that is being made
 ---@field made connectors.s3.made|connectors.s3.object_set
----@field writer any
+---@field encode connectors.s3.encode
 ---@field number integer
 ---@field began integer seconds since 1970: of its name
 ---@field opened_ms number
@@ -51,6 +52,7 @@ local M <const> = {}
 ---@field private options table
 ---@field private context table
 ---@field private client connectors.s3.client
+---@field private format connectors.s3.format
 ---@field private template string of whole keys
 ---@field private fields myco.field_template? The template, if it contains record fields.
 ---@field private interrupted connectors.s3.plan[]
@@ -61,24 +63,17 @@ local M <const> = {}
 
 -- ── Objects that are being made ──
 
-local function new_writer(self)
-  if self.format ~= "csv" then return nil end
-  return assert(self.context.engine:writer("csv", {
-    separator = self.options.separator, columns = self.options.columns, guard_formulas = self.options.guard_formulas,
-  }))
-end
-
 local function key_of(self, number, began, template)
   local part = ("%06d-%s"):format(number, self.place.series)
   return names.fill(template or self.template, { workflow = self.context.name, part = part, began = began })
 end
 
 local function begin(self, number, began, goal)
-  local function key_for(template) return key_of(self, number, began, template) end
+  local function new_object(template)
+    return self.format.new_object(self.client, key_of(self, number, began, template))
+  end
   local output = {
-    made = self.fields and sets.new(self.client, self.packing, key_for)
-      or objects.new(self.client, key_for(), self.packing),
-    writer = new_writer(self),
+    made = self.fields and sets.new(new_object) or new_object(), encode = self.format.new_encoder(),
     number = number, began = began, opened_ms = loop.now_ms(), goal = goal, from = {}, to = {}, state = "open",
   }
   self.outputs[#self.outputs + 1] = output
@@ -188,8 +183,10 @@ function M.open(options, context)
   local done, fields
   done, message, code = names.check(options.path, options.template)
   if not done then return nil, message, code end
+  local format <const>, problem, kind = formats.of(options, context)
+  if not format then return nil, problem, kind end
   if options.template then
-    fields, message, code = templates.compile((options.path:gsub("^/+", "")), "key", context.engine, names.RESERVED)
+    fields, message, code = templates.compile((format.path:gsub("^/+", "")), "key", context.engine, names.RESERVED)
     if not fields then return nil, "path: " .. message, code end
   end
   local client
@@ -198,13 +195,11 @@ function M.open(options, context)
   local is_new = context.place == nil
   local prefix = place.prefix ~= "" and place.prefix:gsub("/*$", "/") or ""
   local self = {
-    options = options, context = context, client = client, template = prefix .. options.path:gsub("^/+", ""),
-    outputs = {}, reached = {}, fields = fields, prefix = prefix, existing = {},
+    options = options, context = context, client = client, template = prefix .. format.path:gsub("^/+", ""),
+    outputs = {}, reached = {}, fields = fields, prefix = prefix, existing = {}, format = format,
     interrupted = { table.unpack(fields and context.place and context.place.interrupted or {}) },
     place = context.place or { series = ("%08x"):format(math.random(0) & 0xffffffff), number = 0 },
   }
-  self.packing, self.format = names.kind(options.path)
-  self.format = options.format or self.format
   if not is_new then clean(self) end
   done, message, code = resume(self)
   if done then return self, is_new and self.place or nil end
@@ -245,9 +240,9 @@ end
 function M.reached(self) return self.reached end
 
 -- Records that this format can't hold are among its failures then.
-local function text_of(output, batch)
+local function text_of(output, batch, at)
   local known = #batch:failures()
-  local text = output.writer and batch:write(output.writer) or batch:json()
+  local text = output.encode(batch, at.schemas)
   local failures = batch:failures()
   return text, table.move(failures, known + 1, #failures, 1, {})
 end
@@ -279,7 +274,7 @@ local function add_by_key(self, output, batch, at)
   end
   for _, group in ipairs(wanted) do
     local selection <const> = self.fields:select(batch, group.rows)
-    output.made:add(self.prefix .. group.text, selection, function() return new_writer(self) end)
+    output.made:add(self.prefix .. group.text, selection, at.schemas, self.format.new_encoder)
     for _, each in ipairs(selection:failures()) do
       refused[#refused + 1] = { row = group.rows[each.row], reason = each.reason }
     end
@@ -296,7 +291,7 @@ function M.write(self, batch, at)
     refused, message, code = add_by_key(self, output, batch, at)
     if not refused then return nil, message, code end
   else
-    text, refused = text_of(output, batch)
+    text, refused = text_of(output, batch, at)
     output.made:add(text)
   end
   output.from[at.part] = output.from[at.part] or at.from or {}
@@ -359,6 +354,9 @@ function M.stored(self)
   return true
 end
 
-function M.close(self) self.client:close() end
+function M.close(self)
+  for _, output in ipairs(self.outputs) do output.made:close() end
+  self.client:close()
+end
 
 return M

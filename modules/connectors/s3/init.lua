@@ -29,6 +29,7 @@ source.options = {
   },
 }
 for name, option in pairs(form.options) do source.options[name] = option end
+source.options.format = form.FORMAT_WITH_PARQUET
 
 destination.options = {
   path = {
@@ -38,7 +39,7 @@ destination.options = {
       .. "compression",
   },
   format = {
-    type = "string", choices = { "jsonl", "csv" },
+    type = "string", choices = { "jsonl", "csv", "parquet" },
     doc = "output format (default: determined by the extension of `path`)",
   },
   template = {
@@ -53,7 +54,9 @@ destination.options = {
   },
   guard_formulas = encoding.GUARD_OPTION,
   columns = {
-    type = "list", doc = "columns to write in CSV output (default: the fields of the first record in each object)",
+    type = "list",
+    doc = "columns to write in CSV or Parquet output (default: the fields of the first record in each object; for "
+      .. "Parquet, all fields)",
   },
   separator = { type = "string", default = ",", doc = "column separator for CSV output" },
   size = {

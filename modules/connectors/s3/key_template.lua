@@ -3,6 +3,7 @@
 local M <const> = {}
 
 M.DEFAULT = "{workflow}/{date}/{hour}-{part}.jsonl.gz"
+M.DEFAULT_PARQUET = "{workflow}/{date}/{hour}-{part}.parquet"
 
 -- Times are UTC.
 local TIMES <const> = {
@@ -50,8 +51,9 @@ end
 --- By its ending.
 ---@param template string
 ---@return "gzip"|"zstd"|nil packing
----@return "csv"|"jsonl" format
+---@return "csv"|"jsonl"|"parquet" format
 function M.kind(template)
+  if template:lower():find "%.parquet$" then return nil, "parquet" end
   local packing = template:match("%.gz$") and "gzip" or template:match("%.zst$") and "zstd" or nil
   local plain = packing and template:gsub("%.%w+$", "") or template
   return packing, plain:match("%.csv$") and "csv" or "jsonl"

@@ -1,15 +1,13 @@
 -- The objects of one part when the key contains record fields: one object per distinct key. They are completed
 -- together, one after the other, and carry the same mark. So the last object exists only if all of them exist.
 
-local objects <const> = require "connectors.s3.upload"
-
 local M <const> = {}
 
 local BUFFER_MAX <const> = 1 << 18 -- An object gets a compressor and an upload only when it has this much text.
 
 ---@class connectors.s3.member
 ---@field template string The key with its fields filled in, but not the other placeholders.
----@field writer myco.record.writer?
+---@field encode connectors.s3.encode
 ---@field texts string[]
 ---@field buffered integer
 ---@field made connectors.s3.made?
@@ -20,19 +18,15 @@ local BUFFER_MAX <const> = 1 << 18 -- An object gets a compressor and an upload 
 ---@field members connectors.s3.member[]
 ---@field private by_template table<string, connectors.s3.member>
 ---@field private finished integer
----@field private client connectors.s3.client
----@field private packing "gzip"|"zstd"|nil
----@field private key_of fun(template: string): string
+---@field private new_object fun(template: string): connectors.s3.made
 local Set <const> = {}
 Set.__index = Set
 
----@param client connectors.s3.client
----@param packing "gzip"|"zstd"|nil
----@param key_of fun(template: string): string
+---@param new_object fun(template: string): connectors.s3.made
 ---@return connectors.s3.object_set
-function M.new(client, packing, key_of)
+function M.new(new_object)
   return setmetatable({
-    client = client, packing = packing, key_of = key_of, size = 0, mark = ("%016x"):format(math.random(0)),
+    new_object = new_object, size = 0, mark = ("%016x"):format(math.random(0)),
     members = {}, by_template = {}, finished = 0,
   }, Set)
 end
@@ -40,7 +34,7 @@ end
 ---@param member connectors.s3.member
 ---@return connectors.s3.made
 function Set:drain(member)
-  local made <const> = member.made or objects.new(self.client, self.key_of(member.template), self.packing)
+  local made <const> = member.made or self.new_object(member.template)
   member.made, made.mark = made, self.mark
   if member.buffered == 0 then return made end
   local before <const> = made.size
@@ -53,14 +47,15 @@ end
 --- Adds the records of a batch to one object.
 ---@param template string
 ---@param batch myco.record.batch
----@param new_writer fun(): myco.record.writer?
-function Set:add(template, batch, new_writer)
+---@param schemas table?
+---@param new_encoder fun(): connectors.s3.encode
+function Set:add(template, batch, schemas, new_encoder)
   local member = self.by_template[template]
   if not member then
-    member = { template = template, writer = new_writer(), texts = {}, buffered = 0 }
+    member = { template = template, encode = new_encoder(), texts = {}, buffered = 0 }
     self.members[#self.members + 1], self.by_template[template] = member, member
   end
-  local text <const> = member.writer and batch:write(member.writer) or batch:json()
+  local text <const> = member.encode(batch, schemas)
   member.texts[#member.texts + 1], member.buffered, self.size = text, member.buffered + #text, self.size + #text
   if member.buffered >= BUFFER_MAX then self:drain(member) end
 end
@@ -93,6 +88,12 @@ function Set:finish(after_each)
     after_each()
   end
   return true
+end
+
+function Set:close()
+  for _, member in ipairs(self.members) do
+    if member.made then member.made:close() end
+  end
 end
 
 return M

@@ -11,6 +11,7 @@ local finder <const> = require "connectors.s3.discovery"
 local form <const> = require "mycorrizal.connector.format_detection"
 local loop <const> = require "mycorrizal.io.loop"
 local record <const> = require "mycorrizal.record"
+local spools <const> = require "mycorrizal.connector.parquet_spool"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -34,6 +35,7 @@ local WORKBOOK <const> = { format = "jsonl", encoding = "utf-8" } -- The workboo
 ---@field private found myco.record.found? what that is,
 ---@field private parser myco.record.parser?
 ---@field private cast table? Applies the option `types` to the rows of workbooks.
+---@field private schemas table? Stands for the column types of the last batch, if that came from a Parquet file.
 ---@field private offset integer and how far it was given away
 ---@field private lines integer
 ---@field private pending string? bytes behind what the batch has
@@ -51,14 +53,15 @@ local function furthest(stops)
 end
 
 local function begin(self, object, position)
-  self.object, self.content = object, contents.new(object, self.ahead, self.options)
+  self.object, self.content = object, contents.new(object, self.ahead, self.options, self.context.log)
   self.turn = position and position.turn or object.turn or self.turn + 1
   self.offset, self.lines = position and position.offset or 0, position and position.lines or 0
   self.found, self.parser, self.pending = position and position.found, nil, nil
 end
 
 function M.open(options, context)
-  local said = form.said(options)
+  local said <const>, missing, kind = form.said_with_parquet(options)
+  if not said then return nil, missing, kind end
   local sniff, message, code = record.sniff { options = said }
   if not sniff then return nil, message, code end
   local cast
@@ -119,10 +122,11 @@ local function find_out(self)
     return table.concat(parts)
   end
   if not note(self.content:seek(0)) then return nil, trouble, why end
-  local said <const> = self.content:is_workbook() and WORKBOOK or self.said
+  local said <const> = self.content:is_table() and WORKBOOK or self.said
   local found, message, code = form.find_out(self.object.key, read, said, self.before, true, true)
   if trouble then return nil, trouble, why end
   if not found then return nil, message, code end
+  if self.content:parquet_reader() then found.says = "parquet" end
   if not self.before or self.before.says ~= found.says then
     self.context.log("info", ("%s: %s"):format(self.object.key, found.says))
   end
@@ -196,7 +200,10 @@ local function read_records(self)
     if self.batch:used() > 0 then
       self.offset, self.lines = self.batch:begin() + self.batch:used(), self.batch:lines()
       note_encoding(self)
-      if self.cast and self.content:is_workbook() then self.cast:run(self.batch) end
+      local reader <const> = self.content:parquet_reader()
+      if reader then reader:restore_types(self.batch) end
+      self.schemas = spools.schemas_of(reader and reader.types, self.schemas)
+      if self.cast and self.content:is_table() then self.cast:run(self.batch) end
       if self.batch:left() == 0 then self.pending = take(self) end -- it shows at once when that was all
       if self.pending == "" then finish(self) end
       return self.batch
@@ -294,6 +301,8 @@ end
 
 --- The object that was read last.
 function M.place(self) return self.place end
+
+function M.schemas(self) return self.schemas end
 
 function M.before(a, b)
   if a.turn ~= b.turn then return a.turn < b.turn end

@@ -193,6 +193,9 @@ function Made:finish()
   return complete(self)
 end
 
+--- An upload holds only memory, which the garbage collector releases.
+function Made.close() end
+
 --- Lets the store forget uploads that nobody finished, since their parts cost money.
 ---@param client connectors.s3.client
 ---@param prefix string of their keys

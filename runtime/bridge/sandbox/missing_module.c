@@ -15,6 +15,7 @@ static const struct {
     {"kafka", "KAFKA", "librdkafka-dev", true},
     {"mysql", "MYSQL", "libmariadb-dev", true},
     {"nats", "NATS", NULL, false},
+    {"parquet", "PARQUET", NULL, false},
     {"postgres", "POSTGRES", "libpq-dev", true},
     {"redis", "REDIS", NULL, false},
     {"redis-scripts", "REDIS_SCRIPTS", "liblua5.1-0-dev", false},

@@ -1,0 +1,145 @@
+-- Encodes records for a spool, which holds them until their Parquet file is complete. The format is described in
+-- modules/parquet/spool.h. The spool also declares the column types that the source knows. A declaration is only a
+-- preference: the conversion checks every value against it.
+
+local parquet <const> = require "mycorrizal.io.parquet"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
+
+local M <const> = {}
+
+local function entry(kind, content) return ("<c1s4"):pack(kind, content) end
+
+--- The first bytes of every spool.
+M.HEADER = entry("H", "mycorrizal parquet spool 1")
+
+-- ── Column types ──
+
+-- The numbers are those of `enum duck_type` and of the flags in modules/parquet/column_type.h.
+local UNKNOWN <const>, FLOAT <const>, DOUBLE <const>, TIMESTAMP <const>, TEXT <const> = 0, 10, 11, 12, 17
+local DECIMAL <const>, LIST <const>, STRUCT <const> = 19, 24, 25
+local PLAIN <const> = { boolean = 1, date = 13, time = 14, bytes = 18, uuid = 27 }
+local SIGNED <const> = { [8] = 2, [16] = 3, [24] = 4, [32] = 4, [64] = 5 }
+local UNSIGNED <const> = { [8] = 6, [16] = 7, [24] = 8, [32] = 8, [64] = 9 }
+local UTC <const>, JSON <const> = 1, 2
+local DECIMAL_DIGITS <const> = 38
+
+local function pack_type(name, type, children)
+  return (">BBBBs4I4"):pack(type.id, type.flags or 0, type.precision or 0, type.scale or 0, name, #children)
+    .. table.concat(children)
+end
+
+---@param column myco.table_schema.column
+local function type_of(column)
+  local kind <const> = column.type
+  if kind == "integer" then return { id = (column.unsigned and UNSIGNED or SIGNED)[column.bits or 64] or UNKNOWN } end
+  if kind == "float" then return { id = column.bits == 32 and FLOAT or DOUBLE } end
+  if kind == "timestamp" then return { id = TIMESTAMP, flags = column.zone and UTC } end
+  if kind == "json" then return { id = TEXT, flags = JSON } end
+  if kind ~= "decimal" then return { id = PLAIN[kind] or TEXT } end
+  -- Without a precision, the conversion derives the scale from the values.
+  if not column.precision or column.precision > DECIMAL_DIGITS then return { id = DECIMAL } end
+  return { id = DECIMAL, precision = column.precision, scale = column.scale }
+end
+
+local function pack_column(name, column)
+  if column.type ~= "array" then return pack_type(name, type_of(column), {}) end
+  local element <const> = type_of(column.element)
+  if element.id == DECIMAL and not element.precision then return pack_type(name, { id = UNKNOWN }, {}) end
+  return pack_type(name, { id = LIST }, { pack_type("", element, {}) })
+end
+
+-- Returns the position after a packed type, its name, and the position and number of its children.
+local function skip_type(packed, at)
+  local name <const>, count <const>, first <const> = (">xxxxs4I4"):unpack(packed, at)
+  at = first
+  for _ = 1, count do at = skip_type(packed, at) end
+  return at, name, first, count
+end
+
+-- The packed types of Parquet inputs, by the snapshot that stands for them.
+local input_types <const> = setmetatable({}, { __mode = "k" })
+
+--- Returns the result of `schemas()` for a source that reads a Parquet file. The snapshot describes no table, because
+--- descriptions cannot express structs and maps. Only a Parquet destination can look up its types.
+---@param types string? The packed types of a reader.
+---@param previous table? The previous result, which is returned again if the types are the same.
+---@return table?
+function M.schemas_of(types, previous)
+  if not types then return nil end
+  if previous and input_types[previous] == types then return previous end
+  local snapshot <const> = {}
+  input_types[snapshot] = types
+  return snapshot
+end
+
+-- ── Encoding ──
+
+---@class myco.parquet_spool
+---@field private library table
+---@field private columns string[]?
+---@field private wanted table<string, true>? The same names, as a set.
+---@field private declared table<string, any> What the spool last declared, by table.
+local Encoder <const> = {}
+Encoder.__index = Encoder
+
+--- Returns the encoder of one spool. parquet.load() must have succeeded.
+---@param columns string[]? The only fields to write, in this order.
+---@return myco.parquet_spool
+function M.encoder(columns)
+  local wanted <const> = columns and {}
+  for _, name in ipairs(columns or {}) do wanted[name] = true end
+  return setmetatable({ library = assert(parquet.load()), columns = columns, wanted = wanted, declared = {} }, Encoder)
+end
+
+local function declaration(columns) return entry("D", pack_type("", { id = STRUCT }, columns)) end
+
+-- `origin` is a table's description, or the packed types of a Parquet input.
+local function declare(self, name, origin, parts)
+  if not origin or self.declared[name] == origin then return end
+  local columns <const> = {}
+  local function add(field, packed)
+    if not self.wanted or self.wanted[field] then columns[#columns + 1] = packed end
+  end
+  if type(origin) == "string" then
+    local _, _, at, count = skip_type(origin, 1)
+    for _ = 1, count do
+      local after <const>, field <const> = skip_type(origin, at)
+      add(field, origin:sub(at, after - 1))
+      at = after
+    end
+  else
+    for _, column in ipairs(origin.columns) do
+      local field <const> = table_schema.field(column.name)
+      add(field, pack_column(field, column))
+    end
+  end
+  parts[#parts + 1], self.declared[name] = declaration(columns), origin
+end
+
+--- Returns the bytes to append for a batch. Records that Parquet cannot hold become failures of the batch. If the
+--- bytes are not appended, the encoder must be replaced.
+---@param batch myco.record.batch
+---@param schemas table<string, myco.table_schema>?
+---@param is_first boolean The spool is empty.
+---@return string
+function Encoder:encode(batch, schemas, is_first)
+  local rows <const>, tables <const> = self.library.encode(batch, self.wanted)
+  if rows == "" and not is_first then return "" end
+  local parts <const> = { is_first and M.HEADER or "" }
+  if is_first and self.columns then
+    local columns <const> = {}
+    for i, name in ipairs(self.columns) do columns[i] = pack_type(name, { id = UNKNOWN }, {}) end
+    parts[2] = declaration(columns)
+  end
+  if schemas then
+    local names <const>, only <const> = {}, next(schemas)
+    for name in pairs(tables) do names[#names + 1] = name end
+    if not names[1] and only and not next(schemas, only) then names[1] = only end
+    table.sort(names)
+    for _, name in ipairs(names) do declare(self, name, schemas[name], parts) end
+    declare(self, "", input_types[schemas], parts)
+  end
+  return table.concat(parts) .. rows
+end
+
+return M

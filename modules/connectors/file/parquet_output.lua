@@ -1,0 +1,80 @@
+-- The hidden file of a Parquet output is a spool, which can be truncated and continued after a crash. When the stored
+-- place lists it as finished, the Parquet file replaces it under the hidden name, and is then renamed like any other
+-- finished file. Both steps are atomic, so the records exist under exactly one name at any time.
+
+local core <const> = require "mycorrizal.core"
+local file <const> = require "mycorrizal.io.file"
+local parquet <const> = require "mycorrizal.io.parquet"
+local spools <const> = require "mycorrizal.connector.parquet_spool"
+
+local M <const> = {}
+
+local function closing(descriptor)
+  return descriptor and setmetatable({}, { __close = function() file.close(descriptor) end })
+end
+
+--- Appends a batch to the destination's spool. After an error, none of its records were added.
+---@param destination table
+---@param batch myco.record.batch
+---@param schemas table<string, myco.table_schema>?
+---@return true?
+---@return string? message
+---@return string? code
+function M.write(destination, batch, schemas)
+  local output <const> = destination.output
+  local ok <const>, message, code = output:add(destination.writer:encode(batch, schemas, output.size == 0))
+  if not ok then destination.writer = spools.encoder(destination.options.columns) end
+  return ok, message, code
+end
+
+--- For a dry run: returns the records that Parquet cannot hold.
+---@param batch myco.record.batch
+---@param columns string[]?
+---@return table[]?
+---@return string? message
+---@return string? code
+function M.check_records(batch, columns)
+  local library <const>, message, code = parquet.load()
+  if not library then return nil, message, code end
+  local known <const> = #batch:failures()
+  spools.encoder(columns):encode(batch, nil, true)
+  local failures <const> = batch:failures()
+  return table.move(failures, known + 1, #failures, 1, {})
+end
+
+local function convert(spool, path, log)
+  local ok, message, code = file.remove(path) -- A cancelled conversion may still be writing to the old file.
+  if not ok and code ~= "ENOTFOUND" then return nil, message, code end
+  local output <const>, reason, kind = file.open(path, "wx+")
+  if not output then return nil, reason, kind end
+  local _ <close> = closing(output)
+  ok, message, code = parquet.convert(spool, output, log)
+  if ok then return file.sync(output) end
+  file.remove(path) -- It frees the space. The next attempt reports a failure to remove the file.
+  return nil, message, code
+end
+
+--- Replaces a finished spool with its Parquet file. Leaves any other file alone.
+---@param path string The hidden file.
+---@param target string The destination's path, for messages.
+---@param log myco.io.parquet.log
+---@return true?
+---@return string? message
+---@return string? code
+function M.complete(path, target, log)
+  local spool <const>, reason, kind = file.open(path, "r")
+  if not spool then return nil, reason, kind end
+  local _ <close> = closing(spool)
+  local head <const>, why, which = file.read(spool, #spools.HEADER, 0)
+  if not head then return nil, why, which end
+  if head ~= spools.HEADER then return true end
+  local ok, message, code =
+    convert(spool, path .. ".new", function(level, text) log(level, ("%s: %s"):format(target, text)) end)
+  if not ok then return nil, ("cannot convert the records in %s to Parquet: %s"):format(path, message), code end
+  core.fault "parquet.converted"
+  ok, message, code = file.rename(path .. ".new", path)
+  core.fault "parquet.replaced"
+  return ok, message, code
+end
+
+return M

@@ -1,0 +1,58 @@
+-- The format of a destination's objects: how records become bytes, and how these bytes become an object.
+
+local names <const> = require "connectors.s3.key_template"
+local parquet <const> = require "mycorrizal.io.parquet"
+local parquet_objects <const> = require "connectors.s3.parquet_object"
+local spools <const> = require "mycorrizal.connector.parquet_spool"
+local uploads <const> = require "connectors.s3.upload"
+
+local M <const> = {}
+
+--- Returns the next bytes of one object. Records that the format cannot hold become failures of the batch.
+---@alias connectors.s3.encode fun(batch: myco.record.batch, schemas: table?): string
+
+---@class connectors.s3.format
+---@field path string The template of the keys.
+---@field new_encoder fun(): connectors.s3.encode
+---@field new_object fun(client: connectors.s3.client, key: string): connectors.s3.made
+
+local function parquet_format(path, options, context)
+  if names.kind(path) then
+    return nil, "path: a Parquet object is compressed internally, so remove the extension .gz or .zst", "EINVAL"
+  end
+  local library <const>, message, code = parquet.load()
+  if not library then return nil, message, code end
+  local function new_encoder()
+    local encoder, is_first = spools.encoder(options.columns), true
+    return function(batch, schemas)
+      local bytes <const> = encoder:encode(batch, schemas, is_first)
+      is_first = false
+      return bytes
+    end
+  end
+  local function new_object(client, key) return parquet_objects.new(client, key, context.log) end
+  return { path = path, new_encoder = new_encoder, new_object = new_object }
+end
+
+---@param options table The destination's options.
+---@param context table
+---@return connectors.s3.format?
+---@return string? message
+---@return string? code
+function M.of(options, context)
+  local packing <const>, named <const> = names.kind(options.path)
+  local format <const> = options.format or named
+  if format == "parquet" then
+    return parquet_format(options.path == names.DEFAULT and names.DEFAULT_PARQUET or options.path, options, context)
+  end
+  local function new_encoder()
+    local writer <const> = format == "csv" and assert(context.engine:writer("csv", {
+      separator = options.separator, columns = options.columns, guard_formulas = options.guard_formulas,
+    }))
+    return function(batch) return writer and batch:write(writer) or batch:json() end
+  end
+  local function new_object(client, key) return uploads.new(client, key, packing) end
+  return { path = options.path, new_encoder = new_encoder, new_object = new_object }
+end
+
+return M

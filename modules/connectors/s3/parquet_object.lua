@@ -1,0 +1,100 @@
+-- An object in Parquet format, with the interface of upload.lua. The column types are known only when all records are,
+-- so the records are spooled to a temporary file, and the object is converted and uploaded when it is finished.
+
+local file <const> = require "mycorrizal.io.file"
+local parquet <const> = require "mycorrizal.io.parquet"
+local uploads <const> = require "connectors.s3.upload"
+
+local M <const> = {}
+
+local PIECE <const> = 1 << 20
+
+---@class connectors.s3.parquet_object
+---@field size integer Bytes of the spool.
+---@field mark string
+---@field private upload connectors.s3.made
+---@field private log myco.io.parquet.log
+---@field private pending string[] The bytes that follow those in the spool's file.
+---@field private spooled integer Bytes in the spool's file.
+---@field private spool integer?
+---@field private converted integer? The descriptor of the Parquet file.
+---@field private is_converted boolean?
+local Object <const> = {}
+Object.__index = Object
+
+---@param client connectors.s3.client
+---@param key string
+---@param log myco.io.parquet.log
+---@return connectors.s3.parquet_object
+function M.new(client, key, log)
+  local upload <const> = uploads.new(client, key)
+  return setmetatable({
+    upload = upload, mark = upload.mark, size = 0, spooled = 0, pending = {},
+    log = function(level, message) log(level, ("%s: %s"):format(key, message)) end,
+  }, Object)
+end
+
+---@param bytes string Entries of a spool.
+function Object:add(bytes) self.pending[#self.pending + 1], self.size = bytes, self.size + #bytes end
+
+--- Moves the added bytes from memory to the spool's file. After an error, it can be called again.
+---@return true?
+---@return string? message
+---@return string? code
+function Object:make_room()
+  local ok, message, code = true, nil, nil ---@type true?, string?, string?
+  if not self.spool then
+    self.spool, message, code = assert(parquet.load()).temporary_file(true)
+    if not self.spool then return nil, message, code end
+  end
+  if not self.pending[1] then return true end
+  local is_torn <const> = assert(file.stat_open(self.spool)).size > self.spooled
+  if is_torn then ok, message, code = file.cut(self.spool, self.spooled) end
+  if ok then ok, message, code = file.append(self.spool, table.concat(self.pending)) end
+  if not ok then return nil, ("cannot buffer Parquet records in TMPDIR (default: /tmp): %s"):format(message), code end
+  self.pending, self.spooled = {}, self.size
+  return true
+end
+
+---@private
+function Object:convert()
+  local ok, message, code = self:make_room()
+  if not ok then return nil, message, code end
+  if self.converted then file.close(self.converted) end
+  self.converted, message, code = assert(parquet.load()).temporary_file(false)
+  if not self.converted then return nil, message, code end
+  ok, message, code = parquet.convert(self.spool, self.converted, self.log)
+  self.is_converted = ok
+  if ok then return true end
+  return nil, ("cannot convert %s in TMPDIR (default: /tmp): %s"):format(self.upload.key, message), code
+end
+
+--- Converts and uploads the object. After an error, it can be called again.
+---@return true?
+---@return string? message
+---@return string? code
+function Object:finish()
+  local upload <const> = self.upload
+  local ok, message, code = true, nil, nil ---@type true?, string?, string?
+  if not self.is_converted then ok, message, code = self:convert() end
+  upload.mark = self.mark
+  while ok do
+    local bytes <const>, reason, kind = file.read(self.converted, PIECE, upload.size)
+    if not bytes then return nil, reason, kind end
+    if bytes == "" then break end
+    upload:add(bytes)
+    ok, message, code = upload:make_room()
+  end
+  if ok then ok, message, code = upload:finish() end
+  if ok then self:close() end
+  return ok, message, code
+end
+
+--- Releases the temporary files.
+function Object:close()
+  if self.spool then file.close(self.spool) end
+  if self.converted then file.close(self.converted) end
+  self.spool, self.converted = nil, nil
+end
+
+return M

@@ -1,0 +1,41 @@
+/* The type of a column, as a tree. The root is a struct whose children are the columns of a file. A
+ * list has one child, and a map has two: its key and its value. */
+#ifndef MYCO_PARQUET_COLUMN_TYPE_H
+#define MYCO_PARQUET_COLUMN_TYPE_H
+
+#include "base/buf.h"
+#include "duckdb_api.h"
+
+enum { PQ_DEPTH_MAX = 64, PQ_DECIMAL_DIGITS = 38 };
+enum {
+    PQ_UTC = 1,  /* a timestamp with a time zone */
+    PQ_JSON = 2, /* text that holds JSON */
+};
+
+struct pq_type {
+    uint8_t id; /* enum duck_type */
+    uint8_t flags, precision, scale;
+    uint32_t count, name_size;
+    char *name; /* also ends with a zero byte */
+    struct pq_type *children;
+};
+
+void pq_type_free(struct pq_type *type);
+void pq_type_name(struct pq_type *type, struct myco_slice name);
+/* Adds an empty child. Earlier children may move. */
+struct pq_type *pq_type_add(struct pq_type *type);
+/* Returns the index of a child, or -1. The search starts at `hint`. */
+int pq_type_find(const struct pq_type *type, struct myco_slice name, uint32_t hint);
+/* Whether DuckDB can write these field names: it ignores case, and needs C strings. */
+bool pq_type_has_plain_names(const struct pq_type *type);
+
+/* The binary form, which parquet_spool.lua shares: id, flags, precision and scale as one byte each,
+ * the name with a 32-bit length, the 32-bit number of children, and the children. Big-endian. */
+void pq_type_pack(const struct pq_type *type, struct myco_buf *out);
+bool pq_type_unpack(struct pq_type *type, struct myco_reader *in, int depth);
+
+/* Converts and destroys a DuckDB type. Returns false if the type is not supported. */
+bool pq_type_from_duck(struct pq_type *type, void *logical, int depth);
+void *pq_type_to_duck(const struct pq_type *type);
+
+#endif

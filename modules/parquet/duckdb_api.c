@@ -1,0 +1,105 @@
+/* Finds and loads libduckdb, and opens its databases. */
+#include "duckdb_api.h"
+
+#include <dlfcn.h>
+#include <limits.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+struct duck_api duck;
+
+static bool is_supported(const char *version)
+{
+    return strncmp(version, "v1.", 3) == 0 && strtol(version + 3, NULL, 10) >= 5;
+}
+
+/* Returns the name of a missing function, or NULL. */
+static const char *find_functions(void *library)
+{
+    static const struct {
+        const char *name;
+        void *member;
+    } functions[] = {
+#define DUCK_ENTRY(result, name, ...) {"duckdb_" #name, (void *)&duck.name},
+        DUCK_FUNCTIONS(DUCK_ENTRY)
+#undef DUCK_ENTRY
+    };
+    for (size_t i = 0; i < sizeof functions / sizeof *functions; i++) {
+        void *address = dlsym(library, functions[i].name);
+        if (!address) return functions[i].name;
+        memcpy(functions[i].member, (const void *)&address, sizeof address);
+    }
+    return NULL;
+}
+
+static bool load(struct pq_failure *failure)
+{
+    char prefix[PATH_MAX] = "duckdb", own[PATH_MAX + 32];
+    Dl_info module;
+    const char *slash = dladdr(&duck, &module) ? strrchr(module.dli_fname, '/') : NULL;
+    if (slash)
+        snprintf(prefix, sizeof prefix, "%.*s/duckdb", (int)(slash - module.dli_fname),
+            module.dli_fname);
+    snprintf(own, sizeof own, "%s/lib/libduckdb.so", prefix);
+    const char *path = secure_getenv("MYCORRIZAL_DUCKDB");
+    if (!path || !*path) path = access(own, F_OK) == 0 ? own : "libduckdb.so";
+
+    void *library = dlopen(path, RTLD_NOW | RTLD_LOCAL);
+    const char *problem = library ? NULL : dlerror();
+    if (library && (find_functions(library) || !is_supported(duck.library_version())))
+        problem = "the library that was found is not a supported version";
+    if (!problem) return true;
+    return pq_fail(failure, "ENOTSUP",
+        "Parquet needs the library libduckdb 1.5, which cannot be loaded (%.300s). Install it with "
+        "`micromamba create -p %.300s -c conda-forge libduckdb=1.5.1`, or set MYCORRIZAL_DUCKDB to "
+        "the path of libduckdb.so",
+        problem, prefix);
+}
+
+bool duck_load(struct pq_failure *failure)
+{
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    static bool is_loaded;
+    pthread_mutex_lock(&lock);
+    bool result = is_loaded = is_loaded || load(failure);
+    pthread_mutex_unlock(&lock);
+    return result;
+}
+
+bool duck_fail(struct pq_failure *failure, const char *code, const char *what, const char *error)
+{
+    if (!error) error = "unknown error";
+    if (strncmp(error, "Out of Memory", 13) == 0) code = "ENOMEM";
+    if (strncmp(error, "IO Error", 8) == 0) code = "EIO";
+    return pq_fail(failure, code, "%s: %.*s", what, (int)strcspn(error, "\n"), error);
+}
+
+bool duck_open(struct duck_session *session, struct pq_failure *failure)
+{
+    static const char *const settings[][2] = {{"autoinstall_known_extensions", "false"},
+        {"autoload_known_extensions", "false"}, {"allow_community_extensions", "false"},
+        {"enable_external_file_cache", "false"}, {"temp_directory", ""}, {"threads", "1"},
+        {"memory_limit", "1GiB"},
+        /* Required for a limit on the bytes of a row group. A single thread still keeps the order. */
+        {"preserve_insertion_order", "false"}};
+    if (!duck_load(failure)) return false;
+    void *config = NULL;
+    char *error = NULL;
+    bool ok = duck.create_config(&config) == 0;
+    for (size_t i = 0; ok && i < sizeof settings / sizeof *settings; i++)
+        ok = duck.set_config(config, settings[i][0], settings[i][1]) == 0;
+    ok = ok && duck.open_ext(NULL, &session->database, config, &error) == 0 &&
+         duck.connect(session->database, &session->connection) == 0;
+    if (!ok) duck_fail(failure, "EIO", "cannot start libduckdb", error);
+    duck.free(error);
+    duck.destroy_config(&config);
+    return ok;
+}
+
+void duck_close(struct duck_session *session)
+{
+    if (session->connection) duck.disconnect(&session->connection);
+    if (session->database) duck.close(&session->database);
+}

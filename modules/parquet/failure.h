@@ -1,0 +1,27 @@
+/* The error of a job, in the form in which Lua receives it. */
+#ifndef MYCO_PARQUET_FAILURE_H
+#define MYCO_PARQUET_FAILURE_H
+
+#include <stdarg.h>
+#include <stdbool.h>
+#include <stdio.h>
+
+struct pq_failure {
+    const char *code; /* NULL if nothing has failed */
+    char message[1024];
+};
+
+/* Records the first error. Always returns false. */
+__attribute__((format(printf, 3, 4))) static inline bool pq_fail(
+    struct pq_failure *failure, const char *code, const char *format, ...)
+{
+    if (failure->code) return false;
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(failure->message, sizeof failure->message, format, arguments);
+    va_end(arguments);
+    failure->code = code;
+    return false;
+}
+
+#endif

@@ -1,0 +1,43 @@
+/* Reads the schema in the footer of a Parquet file, for the details that DuckDB does not preserve.
+ *
+ * DuckDB has no nanosecond type with a time zone, and would truncate such values to microseconds. So
+ * it sees these columns without their flag isAdjustedToUTC, which is a single byte of the footer. It
+ * would also truncate a nanosecond TIME, so it sees such a column as a TIMESTAMP. Both types have the
+ * same parameters, and again differ in a single byte. */
+#ifndef MYCO_PARQUET_FOOTER_H
+#define MYCO_PARQUET_FOOTER_H
+
+#include "base/buf.h"
+#include "failure.h"
+
+enum pq_unit { PQ_NO_UNIT, PQ_UNIT_MILLIS, PQ_UNIT_MICROS, PQ_UNIT_NANOS };
+
+struct pq_element {
+    struct myco_slice name;
+    int64_t children, precision;
+    uint32_t parent; /* index; the root is element 0 */
+    enum pq_unit unit;
+    bool is_leaf, is_int96, is_utc, is_time;
+    uint64_t flag_offset; /* of isAdjustedToUTC in the file; 0 if there is no such flag */
+    uint64_t kind_offset; /* of the byte that tells TIME from TIMESTAMP; 0 if there is none */
+    uint8_t flag_byte;
+};
+
+struct pq_footer {
+    uint8_t *bytes;
+    struct pq_element *elements; /* depth first */
+    uint32_t count;
+    int64_t rows;
+};
+
+/* Fails with EUNAVAILABLE if the file has no footer yet. */
+bool pq_footer_read(struct pq_footer *footer, int fd, struct pq_failure *failure);
+void pq_footer_free(struct pq_footer *footer);
+/* Returns the next leaf after element *index and moves there, or returns NULL. */
+const struct pq_element *pq_footer_next_leaf(const struct pq_footer *footer, uint32_t *index);
+bool pq_footer_set_utc(
+    int fd, const struct pq_element *element, bool is_utc, struct pq_failure *failure);
+bool pq_footer_set_time(
+    int fd, const struct pq_element *element, bool is_time, struct pq_failure *failure);
+
+#endif

@@ -1,0 +1,164 @@
+/* Stored positions count the bytes of this output, so its spelling must never change. */
+#include "json_output.h"
+
+#include <string.h>
+
+#include "record/datetime.h"
+#include "record/json.h"
+#include "record/json_string.h"
+#include "record/value.h"
+#include "scalar.h"
+
+static void write_value(struct myco_buf *out, const struct pq_type *type, void *vector,
+    uint64_t row, struct rec_batch *scratch);
+
+static void write_string(struct myco_buf *out, struct myco_slice text)
+{
+    myco_buf_u8(out, '"');
+    rec_escape(out, text);
+    myco_buf_u8(out, '"');
+}
+
+static bool is_json(struct myco_slice text, struct rec_batch *scratch)
+{
+    rec_batch_seek(scratch, 0, 0);
+    uint8_t *room = rec_batch_room(scratch, (uint32_t)text.size);
+    if (!room) return false;
+    memcpy(room, text.data, text.size);
+    rec_batch_filled(scratch, (uint32_t)text.size);
+    struct rec_json json = {.batch = scratch};
+    struct rec_cell cell;
+    uint32_t end = rec_json_value(&json, rec_json_space(&json, 0), &cell);
+    return end && rec_json_space(&json, end) == text.size;
+}
+
+static void write_text(struct myco_buf *out, const struct pq_type *type,
+    const struct duck_string *string, struct rec_batch *scratch)
+{
+    const char *inlined = (const char *)string + sizeof string->length;
+    struct myco_slice text = {string->length <= 12 ? inlined : string->pointer, string->length};
+    if (type->id == DUCK_BYTES) {
+        myco_buf_u8(out, '"');
+        rec_base64(out, text);
+        myco_buf_u8(out, '"');
+    } else if (type->flags & PQ_JSON && is_json(text, scratch)) {
+        size_t start = out->size;
+        myco_buf_bytes(out, text.data, text.size);
+        for (size_t i = start; i < out->size; i++)
+            if (out->data[i] == '\n' || out->data[i] == '\r') out->data[i] = ' ';
+    } else {
+        write_string(out, text);
+    }
+}
+
+/* A key that is not a string becomes the string of its JSON text. */
+static void write_key(struct myco_buf *out, const struct pq_type *type, void *vector, uint64_t row,
+    struct rec_batch *scratch)
+{
+    size_t start = out->size;
+    write_value(out, type, vector, row, scratch);
+    if (out->failed || out->data[start] == '"') return;
+    struct myco_buf key = {0};
+    myco_buf_bytes(&key, out->data + start, out->size - start);
+    out->size = start;
+    write_string(out, myco_buf_as_slice(&key));
+    if (key.failed) out->failed = true;
+    myco_buf_free(&key);
+}
+
+static void write_elements(struct myco_buf *out, const struct pq_type *type, void *vector,
+    uint64_t row, struct rec_batch *scratch)
+{
+    struct duck_range range = ((const struct duck_range *)duck.vector_get_data(vector))[row];
+    void *child = duck.list_vector_get_child(vector);
+    myco_buf_u8(out, type->id == DUCK_MAP ? '{' : '[');
+    for (uint64_t i = range.offset; i < range.offset + range.length && !out->failed; i++) {
+        if (i > range.offset) myco_buf_u8(out, ',');
+        if (type->id == DUCK_LIST) {
+            write_value(out, &type->children[0], child, i, scratch);
+            continue;
+        }
+        write_key(out, &type->children[0], duck.struct_vector_get_child(child, 0), i, scratch);
+        myco_buf_u8(out, ':');
+        write_value(out, &type->children[1], duck.struct_vector_get_child(child, 1), i, scratch);
+    }
+    myco_buf_u8(out, type->id == DUCK_MAP ? '}' : ']');
+}
+
+static void write_fields(struct myco_buf *out, const struct pq_type *type, void *parent,
+    void *(*child_of)(void *, uint64_t), uint64_t row, struct rec_batch *scratch)
+{
+    myco_buf_u8(out, '{');
+    for (uint32_t i = 0; i < type->count; i++) {
+        const struct pq_type *child = &type->children[i];
+        if (i) myco_buf_u8(out, ',');
+        write_string(out, (struct myco_slice){child->name, child->name_size});
+        myco_buf_u8(out, ':');
+        write_value(out, child, child_of(parent, i), row, scratch);
+    }
+    myco_buf_u8(out, '}');
+}
+
+static void write_value(struct myco_buf *out, const struct pq_type *type, void *vector,
+    uint64_t row, struct rec_batch *scratch)
+{
+    const uint64_t *validity = duck.vector_get_validity(vector);
+    if (type->id == DUCK_NULL || (validity && !(validity[row / 64] >> row % 64 & 1))) {
+        myco_buf_bytes(out, "null", 4);
+    } else if (type->id == DUCK_STRUCT) {
+        write_fields(out, type, vector, duck.struct_vector_get_child, row, scratch);
+    } else if (type->count) {
+        write_elements(out, type, vector, row, scratch);
+    } else if (type->id == DUCK_TEXT || type->id == DUCK_BYTES) {
+        const struct duck_string *strings = duck.vector_get_data(vector);
+        write_text(out, type, &strings[row], scratch);
+    } else {
+        const uint8_t *values = duck.vector_get_data(vector);
+        char text[PQ_TEXT_MAX];
+        bool is_string;
+        size_t size = pq_scalar_format(type, values + row * pq_scalar_size(type), text, &is_string);
+        if (is_string) myco_buf_u8(out, '"');
+        myco_buf_bytes(out, text, size);
+        if (is_string) myco_buf_u8(out, '"');
+    }
+}
+
+void pq_write_row(struct myco_buf *out, const struct pq_type *root, void *chunk, uint64_t row,
+    struct rec_batch *scratch)
+{
+    write_fields(out, root, chunk, duck.data_chunk_get_vector, row, scratch);
+    myco_buf_u8(out, '\n');
+}
+
+static void restore(struct rec_batch *batch, struct rec_cell *cell, const struct pq_type *type)
+{
+    struct rec_moment moment;
+    if (type->id == DUCK_TEXT || type->id == DUCK_INTERVAL) return;
+    if (type->id == DUCK_BYTES) {
+        uint8_t *room = rec_batch_reserve(batch, cell->size);
+        int64_t size = room ? pq_base64_decode(room, rec_cell_text(batch, *cell)) : -1;
+        if (size < 0) return;
+        cell->at = rec_batch_made(batch, (uint32_t)size);
+        cell->size = (uint32_t)size;
+        cell->type = REC_BYTES;
+    } else if (type->id == DUCK_UUID) {
+        cell->type = REC_UUID;
+    } else if (rec_moment_read(&moment, rec_cell_text(batch, *cell))) {
+        cell->type = (uint8_t)rec_moment_type(&moment);
+    } else {
+        return; /* NaN, infinity, or a year that records have no type for */
+    }
+    cell->flags = REC_MADE;
+}
+
+void pq_restore_types(struct rec_batch *batch, const struct pq_type *root)
+{
+    for (uint32_t i = 0; i < batch->row_count; i++) {
+        const struct rec_row *row = &batch->rows[i];
+        for (uint32_t column = 0; !row->flags && column < row->count && column < root->count;
+             column++) {
+            struct rec_cell *cell = &batch->cells[row->first + column];
+            if (cell->type == REC_STRING) restore(batch, cell, &root->children[column]);
+        }
+    }
+}

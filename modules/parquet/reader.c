@@ -1,0 +1,202 @@
+/* DuckDB opens the file through its descriptor, so no file name ever appears in a statement. */
+#include "reader.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/sendfile.h>
+#include <unistd.h>
+
+#include "footer.h"
+#include "json_output.h"
+
+enum { PIECE = 256 << 10, ROW_MAX = 32 << 20 };
+
+static const char corrupt[] = "the Parquet file is corrupt or unsupported";
+
+int pq_temporary_file(int flags, struct pq_failure *failure)
+{
+    const char *directory = secure_getenv("TMPDIR");
+    char path[PATH_MAX];
+    if (!directory || !*directory) directory = "/tmp";
+    snprintf(path, sizeof path, "%s/mycorrizal-XXXXXX", directory);
+    int fd = mkostemp(path, O_CLOEXEC | flags);
+    if (fd >= 0)
+        unlink(path);
+    else
+        pq_fail(failure, "EIO", "cannot create a temporary file in %s: %s. Set TMPDIR", directory,
+            strerror(errno));
+    return fd;
+}
+
+static bool is_same_name(const struct pq_element *a, const struct pq_element *b)
+{
+    if (a->parent != b->parent || a->name.size != b->name.size) return false;
+    if (!a->name.size) return true;
+    /* DuckDB renames fields that differ only in case. Only the names of columns are restored. */
+    return (a->parent ? strncasecmp(a->name.data, b->name.data, a->name.size)
+                      : memcmp(a->name.data, b->name.data, a->name.size)) == 0;
+}
+
+/* Rejects what DuckDB would change without an error. */
+static bool check_schema(
+    const struct pq_footer *footer, struct myco_buf *notes, struct pq_failure *failure)
+{
+    for (uint32_t i = 1; i < footer->count; i++) {
+        const struct pq_element *element = &footer->elements[i];
+        int size = element->name.size < 200 ? (int)element->name.size : 200;
+        const char *name = size ? element->name.data : "";
+        if (element->precision > PQ_DECIMAL_DIGITS)
+            return pq_fail(failure, "ECORRUPT",
+                "the decimal column '%.*s' has more than 38 digits, which is not supported", size,
+                name);
+        for (uint32_t j = element->parent + 1; j < i; j++)
+            if (is_same_name(element, &footer->elements[j]))
+                return pq_fail(failure, "ECORRUPT",
+                    "the field name '%.*s' occurs twice, which is not supported", size, name);
+        if (!element->is_int96) continue;
+        myco_buf_printf(notes,
+            "the Parquet column '%.*s' has the obsolete type INT96, which is read to the "
+            "microsecond only",
+            size, name);
+        myco_buf_u8(notes, 0);
+    }
+    return true;
+}
+
+static bool make_copy(struct pq_reader *reader, int fd, struct pq_failure *failure)
+{
+    reader->copy = pq_temporary_file(0, failure);
+    reader->has_copy = reader->copy >= 0;
+    if (!reader->has_copy) return false;
+    ssize_t count;
+    for (off_t offset = 0; (count = sendfile(reader->copy, fd, &offset, 1 << 26)) > 0;) continue;
+    return count == 0 ||
+           pq_fail(failure, "EIO", "cannot make a temporary copy of the file: %s", strerror(errno));
+}
+
+/* See footer.h. The input must not be modified, so the types are changed in a copy. */
+static bool disguise_nanos(
+    struct pq_reader *reader, int fd, const struct pq_footer *footer, struct pq_failure *failure)
+{
+    for (uint32_t i = 1; i < footer->count; i++) {
+        const struct pq_element *element = &footer->elements[i];
+        if (element->unit != PQ_UNIT_NANOS || !(element->is_utc || element->is_time)) continue;
+        if (!reader->has_copy && !make_copy(reader, fd, failure)) return false;
+        if (!pq_footer_set_utc(reader->copy, element, false, failure)) return false;
+        if (!pq_footer_set_time(reader->copy, element, false, failure)) return false;
+    }
+    return true;
+}
+
+static bool start_query(struct pq_reader *reader, int fd, struct pq_failure *failure)
+{
+    char sql[128];
+    if (!duck_open(&reader->session, failure)) return false;
+    void *connection = reader->session.connection;
+    if (duck.query(connection, "SET enable_geoparquet_conversion = false", NULL))
+        return pq_fail(failure, "ENOTSUP", "this build of libduckdb has no Parquet support");
+    snprintf(sql, sizeof sql,
+        "SELECT * FROM read_parquet('/proc/self/fd/%d', hive_partitioning = false)", fd);
+    if (duck.prepare(connection, sql, &reader->statement))
+        return duck_fail(failure, "ECORRUPT", corrupt, duck.prepare_error(reader->statement));
+    reader->has_result = true;
+    if (duck.execute_prepared_streaming(reader->statement, &reader->result))
+        return duck_fail(failure, "ECORRUPT", corrupt, duck.result_error(&reader->result));
+    return true;
+}
+
+static bool annotate(struct pq_type *type, const struct pq_footer *footer, uint32_t *index)
+{
+    for (uint32_t i = 0; i < type->count; i++)
+        if (!annotate(&type->children[i], footer, index)) return false;
+    if (type->count) return true;
+    const struct pq_element *leaf = pq_footer_next_leaf(footer, index);
+    if (!leaf || (type->id != DUCK_TIMESTAMP && type->id != DUCK_TIMESTAMP_NS)) return leaf != NULL;
+    if (leaf->is_time)
+        type->id = DUCK_TIME_NS;
+    else if (leaf->is_utc)
+        type->flags |= PQ_UTC;
+    return true;
+}
+
+static bool describe(
+    struct pq_reader *reader, const struct pq_footer *footer, struct pq_failure *failure)
+{
+    reader->root.id = DUCK_STRUCT;
+    for (uint32_t i = 1; i < footer->count; i++) {
+        if (footer->elements[i].parent) continue;
+        struct pq_type *column = pq_type_add(&reader->root);
+        uint32_t index = reader->root.count - 1, leaf = i - 1;
+        pq_type_name(column, footer->elements[i].name);
+        if (index >= duck.column_count(&reader->result) ||
+            !pq_type_from_duck(column, duck.column_logical_type(&reader->result, index), 0) ||
+            !annotate(column, footer, &leaf))
+            return pq_fail(failure, "ECORRUPT",
+                "the type of the Parquet column '%.200s' is not supported", column->name);
+    }
+    return true;
+}
+
+bool pq_reader_open(
+    struct pq_reader *reader, int fd, struct myco_buf *notes, struct pq_failure *failure)
+{
+    if (rec_keys_init(&reader->keys)) return pq_fail(failure, "ENOMEM", "out of memory");
+    rec_batch_init(&reader->scratch, &reader->keys, 0);
+    struct pq_footer footer = {0};
+    bool ok = duck_load(failure) && pq_footer_read(&footer, fd, failure) &&
+              check_schema(&footer, notes, failure) &&
+              disguise_nanos(reader, fd, &footer, failure) &&
+              start_query(reader, reader->has_copy ? reader->copy : fd, failure) &&
+              describe(reader, &footer, failure);
+    reader->missing = footer.rows;
+    pq_footer_free(&footer);
+    return ok;
+}
+
+static bool fetch(struct pq_reader *reader, struct pq_failure *failure)
+{
+    if (reader->chunk) duck.destroy_data_chunk(&reader->chunk);
+    reader->chunk = duck.fetch_chunk(reader->result);
+    reader->row = 0;
+    if (reader->chunk) return true;
+    const char *error = duck.result_error(&reader->result);
+    if (error) return duck_fail(failure, "ECORRUPT", corrupt, error);
+    reader->is_finished = true;
+    return reader->missing == 0 ||
+           pq_fail(
+               failure, "ECORRUPT", "%s: its rows do not match the count in its footer", corrupt);
+}
+
+bool pq_reader_next(struct pq_reader *reader, struct myco_buf *out, struct pq_failure *failure)
+{
+    out->size_max = PIECE + ROW_MAX;
+    while (out->size < PIECE && !reader->is_finished) {
+        if (!reader->chunk || reader->row == duck.data_chunk_get_size(reader->chunk)) {
+            if (out->size) break; /* The rows before an error are delivered first. */
+            if (!fetch(reader, failure)) return false;
+            continue;
+        }
+        pq_write_row(out, &reader->root, reader->chunk, reader->row++, &reader->scratch);
+        reader->missing--;
+        if (out->failed)
+            return pq_fail(failure, "ENOMEM",
+                "a row of the Parquet file is larger than 32 MiB, or memory is exhausted");
+    }
+    return true;
+}
+
+void pq_reader_close(struct pq_reader *reader)
+{
+    if (reader->chunk) duck.destroy_data_chunk(&reader->chunk);
+    if (reader->has_result) duck.destroy_result(&reader->result);
+    if (reader->statement) duck.destroy_prepare(&reader->statement);
+    duck_close(&reader->session);
+    if (reader->has_copy) close(reader->copy);
+    rec_batch_free(&reader->scratch);
+    rec_keys_free(&reader->keys);
+    pq_type_free(&reader->root);
+}

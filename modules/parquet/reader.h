@@ -1,0 +1,31 @@
+/* Reads a Parquet file from its first row on, as JSON Lines. All functions block. */
+#ifndef MYCO_PARQUET_READER_H
+#define MYCO_PARQUET_READER_H
+
+#include "column_type.h"
+#include "record/batch.h"
+
+struct pq_reader { /* starts zeroed */
+    struct pq_type root;
+    struct duck_session session;
+    struct duck_result result;
+    void *statement, *chunk;
+    uint64_t row;    /* in the chunk */
+    int64_t missing; /* rows that the footer promises and that were not read yet */
+    struct rec_keys keys;
+    struct rec_batch scratch;
+    int copy; /* a temporary file, if has_copy */
+    bool has_copy, has_result, is_finished;
+};
+
+/* Adds warnings to `notes`, each followed by a zero byte. The descriptor is borrowed. */
+bool pq_reader_open(
+    struct pq_reader *reader, int fd, struct myco_buf *notes, struct pq_failure *failure);
+/* Appends some whole lines, or nothing at the end of the file. */
+bool pq_reader_next(struct pq_reader *reader, struct myco_buf *out, struct pq_failure *failure);
+void pq_reader_close(struct pq_reader *reader);
+
+/* Returns the descriptor of a temporary file that has no name, or -1. `flags` is 0 or O_APPEND. */
+int pq_temporary_file(int flags, struct pq_failure *failure);
+
+#endif

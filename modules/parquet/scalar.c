@@ -1,0 +1,438 @@
+/* Dates outside the years 1 to 9999 are spelled as in PostgreSQL: 0044-03-15 BC, infinity. */
+#include "scalar.h"
+
+#include <inttypes.h>
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "record/float.h"
+#include "record/number.h"
+
+_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "integers are copied by their low bytes");
+
+enum { DAY = 86400, NANOS = 1000000000 };
+
+static bool is_word(struct myco_slice text, const char *word)
+{
+    return text.size == strlen(word) && memcmp(text.data, word, text.size) == 0;
+}
+
+size_t pq_scalar_size(const struct pq_type *type)
+{
+    switch (type->id) {
+    case DUCK_BOOLEAN:
+    case DUCK_INT8:
+    case DUCK_UINT8: return 1;
+    case DUCK_INT16:
+    case DUCK_UINT16: return 2;
+    case DUCK_INT32:
+    case DUCK_UINT32:
+    case DUCK_FLOAT:
+    case DUCK_DATE: return 4;
+    case DUCK_UUID:
+    case DUCK_INTERVAL: return 16;
+    case DUCK_DECIMAL:
+        return type->precision <= 4 ? 2 : type->precision <= 9 ? 4 : type->precision <= 18 ? 8 : 16;
+    default: return 8;
+    }
+}
+
+static bool is_unsigned(const struct pq_type *type)
+{
+    return type->id >= DUCK_UINT8 && type->id <= DUCK_UINT64;
+}
+
+static int64_t ticks_per_second(const struct pq_type *type)
+{
+    if (type->id == DUCK_TIMESTAMP_NS || type->id == DUCK_TIME_NS) return NANOS;
+    return type->id == DUCK_TIMESTAMP_MS ? 1000 : 1000000;
+}
+
+/* ── Numbers ── */
+
+static int count_digits(unsigned __int128 digits)
+{
+    int count = 0;
+    for (unsigned __int128 limit = 1; digits >= limit && count < 38; limit *= 10) count++;
+    return count;
+}
+
+bool pq_count_digits(struct myco_slice text, int *whole, int *fraction)
+{
+    struct rec_number number;
+    if (!rec_is_number(text) || !rec_number_read(&number, text)) return false;
+    *fraction = number.exponent < 0 ? -number.exponent : 0;
+    *whole = number.digits ? count_digits(number.digits) + number.exponent : 0;
+    if (*whole < 0) *whole = 0;
+    return *whole + *fraction <= PQ_DECIMAL_DIGITS;
+}
+
+/* The number multiplied by 10^scale, if that is an integer of at most `precision` digits. */
+static bool parse_scaled(struct myco_slice text, int precision, int scale, __int128 *value)
+{
+    struct rec_number number;
+    if (!rec_is_number(text) || !rec_number_read(&number, text)) return false;
+    int shift = number.digits ? number.exponent + scale : 0;
+    for (; shift < 0 && number.digits % 10 == 0; shift++) number.digits /= 10;
+    if (shift < 0 || count_digits(number.digits) + shift > precision) return false;
+    for (; shift > 0; shift--) number.digits *= 10;
+    *value = number.negative ? -(__int128)number.digits : (__int128)number.digits;
+    return true;
+}
+
+static bool parse_integer(const struct pq_type *type, struct myco_slice text, __int128 *value)
+{
+    __int128 range = (__int128)1 << 8 * pq_scalar_size(type);
+    __int128 lowest = is_unsigned(type) ? 0 : -range / 2;
+    return parse_scaled(text, 20, 0, value) && *value >= lowest && *value < lowest + range;
+}
+
+static size_t format_scaled(__int128 value, int scale, char *text)
+{
+    if (!scale && value == (int64_t)value) return rec_integer_write((int64_t)value, text);
+    char digits[48];
+    char *end = digits + sizeof digits, *at = end;
+    unsigned __int128 left = value < 0 ? -(unsigned __int128)value : (unsigned __int128)value;
+    for (int count = 0; left || count <= scale; count++, left /= 10) {
+        if (count == scale && scale) *--at = '.';
+        *--at = (char)('0' + (int)(left % 10));
+    }
+    if (value < 0) *--at = '-';
+    memcpy(text, at, (size_t)(end - at));
+    return (size_t)(end - at);
+}
+
+bool pq_is_nonfinite(struct myco_slice text)
+{
+    return is_word(text, "NaN") || is_word(text, "Infinity") || is_word(text, "-Infinity");
+}
+
+static size_t format_float(double value, bool is_single, char *text)
+{
+    if (!isfinite(value))
+        return (size_t)snprintf(text, PQ_TEXT_MAX, "%s",
+            isnan(value) ? "NaN"
+            : value < 0  ? "-Infinity"
+                         : "Infinity");
+    for (int digits = 6; is_single && digits <= 9; digits++) {
+        snprintf(text, PQ_TEXT_MAX, "%.*g", digits, value);
+        if (strtof(text, NULL) == (float)value) return rec_float_write(strtod(text, NULL), text);
+    }
+    return rec_float_write(value, text);
+}
+
+/* A float holds a number if it prints as that number with as many digits as the number has. */
+static bool parse_float(struct myco_slice text, bool is_single, void *out)
+{
+    char copy[PQ_TEXT_MAX], again[PQ_TEXT_MAX];
+    bool is_nonfinite = pq_is_nonfinite(text);
+    if (text.size >= sizeof copy || (!is_nonfinite && !rec_is_number(text))) return false;
+    memcpy(copy, text.data, text.size);
+    copy[text.size] = 0;
+    float single = is_single ? strtof(copy, NULL) : 0;
+    double value = is_single ? (double)single : strtod(copy, NULL);
+    if (is_single)
+        memcpy(out, &single, sizeof single);
+    else
+        memcpy(out, &value, sizeof value);
+    if (is_nonfinite) return true;
+    if (!isfinite(value)) return false;
+    if (!is_single && text.size <= 15 && isnormal(value)) return true;
+    if (rec_number_compare(
+            (struct myco_slice){again, format_float(value, is_single, again)}, text) == 0)
+        return true;
+    if (!strpbrk(copy, ".eE")) return false; /* an integer that a reader would see rounded */
+    for (int digits = 1; digits <= (is_single ? 9 : 17); digits++) {
+        snprintf(again, sizeof again, "%.*g", digits, value);
+        if (rec_number_compare(myco_str(again), text) == 0) return true;
+    }
+    return false;
+}
+
+/* ── Dates and times ── */
+
+static int64_t floor_divide(int64_t a, int64_t b)
+{
+    return a / b - (a % b < 0);
+}
+
+/* Days from 1970 to the first day of a month. Years that start in March end with their leap day. */
+static int64_t month_start(int64_t year, int64_t month)
+{
+    if (month < 3) year--, month += 12;
+    return 365 * year + floor_divide(year, 4) - floor_divide(year, 100) + floor_divide(year, 400) +
+           (153 * (month - 3) + 2) / 5 - 719468;
+}
+
+struct scan {
+    const char *at, *end;
+    bool bad;
+};
+
+static bool accept(struct scan *scan, char letter)
+{
+    if (scan->at == scan->end || *scan->at != letter) return false;
+    scan->at++;
+    return true;
+}
+
+static bool has_digit(const struct scan *scan)
+{
+    return scan->at < scan->end && *scan->at >= '0' && *scan->at <= '9';
+}
+
+static int64_t scan_number(struct scan *scan, char before, int fewest, int most, int64_t highest)
+{
+    int64_t value = 0;
+    int count = 0;
+    if (before && !accept(scan, before)) scan->bad = true;
+    for (; count < most && has_digit(scan); count++) value = value * 10 + (*scan->at++ - '0');
+    if (count < fewest || value > highest) scan->bad = true;
+    return value;
+}
+
+static int64_t scan_date(struct scan *scan)
+{
+    bool is_bc = scan->end - scan->at > 3 && memcmp(scan->end - 3, " BC", 3) == 0;
+    if (is_bc) scan->end -= 3;
+    int64_t year = scan_number(scan, 0, 4, 7, INT32_MAX);
+    int64_t month = scan_number(scan, '-', 2, 2, 12), day = scan_number(scan, '-', 2, 2, 31);
+    if (is_bc) year = 1 - year;
+    int64_t days = month_start(year, month) + day - 1;
+    if (!month || !day || days >= month_start(year, month + 1)) scan->bad = true;
+    return days;
+}
+
+/* Returns nanoseconds since midnight. */
+static int64_t scan_time(struct scan *scan)
+{
+    int64_t seconds = scan_number(scan, 0, 2, 2, 23) * 3600, nanos = 0;
+    seconds += scan_number(scan, ':', 2, 2, 59) * 60;
+    if (accept(scan, ':')) seconds += scan_number(scan, 0, 2, 2, 59);
+    if (accept(scan, '.'))
+        for (int64_t unit = NANOS / 10; has_digit(scan); unit /= 10, scan->at++) {
+            if (!unit && *scan->at != '0') scan->bad = true;
+            nanos += unit * (*scan->at - '0');
+        }
+    return seconds * NANOS + nanos;
+}
+
+/* Returns whether there is a zone. The offset is in seconds. */
+static bool scan_zone(struct scan *scan, int64_t *offset)
+{
+    if (accept(scan, 'Z')) return true;
+    bool is_west = accept(scan, '-');
+    if (!is_west && !accept(scan, '+')) return false;
+    *offset = scan_number(scan, 0, 2, 2, 23) * 3600;
+    if (accept(scan, ':') || has_digit(scan)) *offset += scan_number(scan, 0, 2, 2, 59) * 60;
+    if (is_west) *offset = -*offset;
+    return true;
+}
+
+static bool parse_moment(const struct pq_type *type, struct myco_slice text, __int128 *value)
+{
+    struct scan scan = {.at = text.data, .end = (const char *)text.data + text.size};
+    bool is_time = type->id == DUCK_TIME || type->id == DUCK_TIME_NS;
+    int64_t infinity = type->id == DUCK_DATE ? INT32_MAX : INT64_MAX;
+    if (!is_time && (is_word(text, "infinity") || is_word(text, "-infinity"))) {
+        *value = *scan.at == '-' ? -infinity : infinity;
+        return true;
+    }
+    *value = is_time ? 0 : scan_date(&scan);
+    if (type->id != DUCK_DATE) {
+        if (!is_time && !accept(&scan, 'T') && !accept(&scan, ' ')) return false;
+        int64_t nanos = scan_time(&scan), offset = 0, ticks = ticks_per_second(type);
+        if (scan_zone(&scan, &offset) != ((type->flags & PQ_UTC) != 0)) return false;
+        if (nanos % (NANOS / ticks)) return false;
+        *value = (*value * DAY - offset) * ticks + nanos / (NANOS / ticks);
+    }
+    return !scan.bad && scan.at == scan.end && *value > -infinity && *value < infinity;
+}
+
+static char *put_digits(char *at, int64_t value, int count)
+{
+    for (int i = count; i-- > 0; value /= 10) at[i] = (char)('0' + value % 10);
+    return at + count;
+}
+
+static char *put_time(char *at, int64_t ticks, int64_t per_second)
+{
+    int64_t seconds = ticks / per_second, nanos = ticks % per_second * (NANOS / per_second);
+    at = put_digits(at, seconds / 3600, 2);
+    *at++ = ':';
+    at = put_digits(at, seconds / 60 % 60, 2);
+    *at++ = ':';
+    at = put_digits(at, seconds % 60, 2);
+    if (!nanos) return at;
+    *at++ = '.';
+    for (at = put_digits(at, nanos, 9); at[-1] == '0';) at--;
+    return at;
+}
+
+static size_t format_date(const struct pq_type *type, int64_t value, char *text)
+{
+    int64_t infinity = type->id == DUCK_DATE ? INT32_MAX : INT64_MAX;
+    if (value == infinity || value == -infinity)
+        return (size_t)snprintf(text, PQ_TEXT_MAX, "%sinfinity", value < 0 ? "-" : "");
+    int64_t per_day = type->id == DUCK_DATE ? 1 : DAY * ticks_per_second(type);
+    int64_t days = floor_divide(value, per_day), month = 1;
+    int64_t year = 1971 + floor_divide(days * 400, 146097);
+    while (month_start(year, 1) > days) year--;
+    while (month < 12 && month_start(year, month + 1) <= days) month++;
+    int64_t shown = year > 0 ? year : 1 - year;
+    char *at = shown > 9999 ? text + rec_integer_write(shown, text) : put_digits(text, shown, 4);
+    *at++ = '-';
+    at = put_digits(at, month, 2);
+    *at++ = '-';
+    at = put_digits(at, days - month_start(year, month) + 1, 2);
+    if (type->id != DUCK_DATE) {
+        *at++ = 'T';
+        at = put_time(at, (value % per_day + per_day) % per_day, ticks_per_second(type));
+        if (type->flags & PQ_UTC) *at++ = 'Z';
+    }
+    if (year <= 0) at = stpcpy(at, " BC");
+    return (size_t)(at - text);
+}
+
+/* A file can hold any integer in a time column. One that is not a time of day stays a number. */
+static size_t format_time(const struct pq_type *type, int64_t ticks, char *text, bool *is_string)
+{
+    if (type->id == DUCK_TIME_ZONED) ticks >>= 24; /* The low bits hold the offset, always UTC. */
+    *is_string = ticks >= 0 && ticks <= DAY * ticks_per_second(type);
+    if (!*is_string) return rec_integer_write(ticks, text);
+    return (size_t)(put_time(text, ticks, ticks_per_second(type)) - text);
+}
+
+static size_t format_interval(const void *value, char *text)
+{
+    struct {
+        int32_t months, days;
+        int64_t micros;
+    } interval;
+    memcpy(&interval, value, sizeof interval);
+    size_t size = (size_t)snprintf(
+        text, PQ_TEXT_MAX, "P%" PRId32 "M%" PRId32 "DT", interval.months, interval.days);
+    size += format_scaled(interval.micros / 1000, 3, text + size);
+    text[size] = 'S';
+    return size + 1;
+}
+
+/* ── UUIDs, which DuckDB stores with the highest bit inverted ── */
+
+static const char hex_digits[] = "0123456789abcdef";
+static const char uuid_pattern[] = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx";
+#define HIGHEST_BIT ((unsigned __int128)1 << 127)
+
+static bool parse_uuid(struct myco_slice text, __int128 *value)
+{
+    const char *from = text.data;
+    unsigned __int128 bits = 0;
+    if (text.size != sizeof uuid_pattern - 1) return false;
+    for (size_t i = 0; i < text.size; i++) {
+        int letter = from[i] >= 'A' && from[i] <= 'F' ? from[i] | 0x20 : from[i];
+        const char *digit = memchr(hex_digits, letter, 16);
+        if (uuid_pattern[i] == '-' ? letter != '-' : !digit) return false;
+        if (digit) bits = bits << 4 | (unsigned)(digit - hex_digits);
+    }
+    *value = (__int128)(bits ^ HIGHEST_BIT);
+    return true;
+}
+
+static size_t format_uuid(__int128 value, char *text)
+{
+    unsigned __int128 bits = (unsigned __int128)value ^ HIGHEST_BIT;
+    memcpy(text, uuid_pattern, sizeof uuid_pattern);
+    for (size_t i = sizeof uuid_pattern - 1; i-- > 0;) {
+        if (text[i] == '-') continue;
+        text[i] = hex_digits[(unsigned)bits & 15];
+        bits >>= 4;
+    }
+    return sizeof uuid_pattern - 1;
+}
+
+/* ── Any type ── */
+
+bool pq_scalar_parse(const struct pq_type *type, struct myco_slice text, void *out)
+{
+    __int128 value = 0;
+    bool fits;
+    switch (type->id) {
+    case DUCK_FLOAT:
+    case DUCK_DOUBLE: return parse_float(text, type->id == DUCK_FLOAT, out);
+    case DUCK_BOOLEAN:
+        value = is_word(text, "true");
+        fits = value || is_word(text, "false");
+        break;
+    case DUCK_DECIMAL: fits = parse_scaled(text, type->precision, type->scale, &value); break;
+    case DUCK_UUID: fits = parse_uuid(text, &value); break;
+    case DUCK_DATE:
+    case DUCK_TIME:
+    case DUCK_TIME_NS:
+    case DUCK_TIMESTAMP:
+    case DUCK_TIMESTAMP_MS:
+    case DUCK_TIMESTAMP_NS: fits = parse_moment(type, text, &value); break;
+    default:
+        fits =
+            type->id >= DUCK_INT8 && type->id <= DUCK_UINT64 && parse_integer(type, text, &value);
+    }
+    memcpy(out, &value, pq_scalar_size(type));
+    return fits;
+}
+
+size_t pq_scalar_format(
+    const struct pq_type *type, const void *value, char text[PQ_TEXT_MAX], bool *is_string)
+{
+    size_t size = pq_scalar_size(type);
+    bool is_negative = !is_unsigned(type) && ((const uint8_t *)value)[size - 1] & 0x80;
+    __int128 number = is_negative ? -1 : 0;
+    memcpy(&number, value, size);
+    *is_string = true;
+    switch (type->id) {
+    case DUCK_FLOAT:
+    case DUCK_DOUBLE: {
+        double real =
+            type->id == DUCK_FLOAT ? (double)*(const float *)value : *(const double *)value;
+        *is_string = !isfinite(real);
+        return format_float(real, type->id == DUCK_FLOAT, text);
+    }
+    case DUCK_UUID: return format_uuid(number, text);
+    case DUCK_INTERVAL: return format_interval(value, text);
+    case DUCK_TIME:
+    case DUCK_TIME_NS:
+    case DUCK_TIME_ZONED: return format_time(type, (int64_t)number, text, is_string);
+    case DUCK_DATE:
+    case DUCK_TIMESTAMP:
+    case DUCK_TIMESTAMP_MS:
+    case DUCK_TIMESTAMP_NS: return format_date(type, (int64_t)number, text);
+    case DUCK_BOOLEAN:
+        *is_string = false;
+        return (size_t)(stpcpy(text, number ? "true" : "false") - text);
+    default: *is_string = false; return format_scaled(number, type->scale, text);
+    }
+}
+
+int64_t pq_base64_decode(uint8_t *out, struct myco_slice text)
+{
+    const uint8_t *from = text.data;
+    int64_t size = 0;
+    uint32_t bits = 0, count = 0;
+    if (text.size % 4) return -1;
+    for (int i = 0; i < 2 && text.size && from[text.size - 1] == '='; i++) text.size--;
+    for (size_t i = 0; i < text.size; i++) {
+        uint8_t letter = from[i];
+        int digit = letter >= 'A' && letter <= 'Z'   ? letter - 'A'
+                    : letter >= 'a' && letter <= 'z' ? letter - 'a' + 26
+                    : letter >= '0' && letter <= '9' ? letter - '0' + 52
+                    : letter == '+'                  ? 62
+                    : letter == '/'                  ? 63
+                                                     : -1;
+        if (digit < 0) return -1;
+        bits = bits << 6 | (uint32_t)digit;
+        count += 6;
+        if (count < 8) continue;
+        count -= 8;
+        out[size++] = (uint8_t)(bits >> count);
+    }
+    return size;
+}

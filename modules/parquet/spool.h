@@ -1,0 +1,55 @@
+/* A spool holds the records of a Parquet file until the file is complete. Unlike a Parquet file, it
+ * can be appended to, and can be truncated after a crash. It is a sequence of entries:
+ *
+ *     kind (1 byte), size (4 bytes, little-endian), content
+ *
+ * The content of a row is the name, the rec_type and the text of each field. The content of a
+ * declaration is a packed pq_type. parquet_spool.lua writes the header and the declarations. */
+#ifndef MYCO_PARQUET_SPOOL_H
+#define MYCO_PARQUET_SPOOL_H
+
+#include <stdatomic.h>
+
+#include "failure.h"
+#include "record/batch.h"
+#include "record/nested_json.h"
+
+enum { PQ_HEADER = 'H', PQ_DECLARATION = 'D', PQ_ROW = 'R' };
+
+struct pq_value {
+    uint8_t type;           /* enum rec_type */
+    bool is_nested;         /* It comes from JSON, where bytes and times are strings. */
+    bool is_key;            /* It is the key of a map, so it may be any type as a string. */
+    struct myco_slice text; /* without escapes */
+};
+
+size_t pq_row_begin(struct myco_buf *out);
+/* Follows the name of the field, which the caller adds with myco_buf_slice(). */
+void pq_row_value(struct myco_buf *out, uint8_t type, struct myco_slice text);
+void pq_row_end(struct myco_buf *out, size_t start);
+bool pq_row_next(struct myco_reader *row, struct myco_slice *name, struct pq_value *value);
+
+/* Iterates over a list or an object. pq_members_free() releases it. */
+struct pq_members {
+    struct rec_inner inner;
+    struct myco_buf key_text, value_text;
+    struct pq_value key, value;
+};
+struct pq_members pq_members(struct pq_value container);
+bool pq_members_next(struct pq_members *members);
+void pq_members_free(struct pq_members *members);
+void pq_write_json(struct myco_buf *out, struct pq_value value);
+
+struct pq_spool {
+    int fd;
+    uint64_t offset; /* of the end of the buffer */
+    struct myco_buf buffer;
+    size_t used;
+    const atomic_bool *is_cancelled;
+    struct pq_failure *failure;
+};
+void pq_spool_rewind(struct pq_spool *spool);
+/* Finds the next entry of a kind. Returns false at the end, or after setting spool->failure. */
+bool pq_spool_next(struct pq_spool *spool, uint8_t kind, struct myco_reader *content);
+
+#endif

@@ -1,0 +1,286 @@
+/* DuckDB pulls the rows from a table function and writes to a descriptor, so neither a file name nor
+ * a column name ever appears in a statement. */
+#include "writer.h"
+
+#include <string.h>
+#include <strings.h>
+
+#include "footer.h"
+#include "scalar.h"
+#include "survey.h"
+
+enum { CHUNK_BYTES = 4 << 20 };
+
+struct writer {
+    struct pq_spool *spool;
+    struct pq_type root;  /* with the names of the fields */
+    struct pq_type names; /* the names of the columns in the file */
+    bool has_overflow;    /* The last column holds the fields that have no column. */
+    int64_t rows;
+    struct myco_buf scratch, overflow;
+};
+
+/* ── Filling vectors ── */
+
+static bool put(struct writer *writer, const struct pq_type *type, void *vector, uint64_t row,
+    struct pq_value value);
+
+static void put_null(const struct pq_type *type, void *vector, uint64_t row)
+{
+    duck.vector_ensure_validity_writable(vector);
+    duck.vector_get_validity(vector)[row / 64] &= ~(UINT64_C(1) << row % 64);
+    for (uint32_t i = 0; type->id == DUCK_STRUCT && i < type->count; i++)
+        put_null(&type->children[i], duck.struct_vector_get_child(vector, i), row);
+}
+
+static bool put_struct(struct writer *writer, const struct pq_type *type, void *vector,
+    uint64_t row, struct pq_value value)
+{
+    for (uint32_t i = 0; i < type->count; i++)
+        put_null(&type->children[i], duck.struct_vector_get_child(vector, i), row);
+    struct pq_members members = pq_members(value);
+    bool ok = true;
+    for (int index = -1; ok && pq_members_next(&members);) {
+        index = pq_type_find(type, members.key.text, (uint32_t)(index + 1));
+        ok = index >= 0 &&
+             put(writer, &type->children[index],
+                 duck.struct_vector_get_child(vector, (uint64_t)index), row, members.value);
+    }
+    pq_members_free(&members);
+    return ok;
+}
+
+static bool put_elements(struct writer *writer, const struct pq_type *type, void *vector,
+    uint64_t row, struct pq_value value)
+{
+    struct pq_members members = pq_members(value);
+    struct duck_range range = {.offset = duck.list_vector_get_size(vector)};
+    for (struct rec_inner inner = members.inner; rec_inner_next(&inner);) range.length++;
+    ((struct duck_range *)duck.vector_get_data(vector))[row] = range;
+    bool ok = duck.list_vector_reserve(vector, range.offset + range.length) == 0 &&
+              duck.list_vector_set_size(vector, range.offset + range.length) == 0;
+    void *child = duck.list_vector_get_child(vector);
+    for (uint64_t i = range.offset; ok && pq_members_next(&members); i++)
+        if (type->id == DUCK_LIST)
+            ok = put(writer, &type->children[0], child, i, members.value);
+        else
+            ok = put(writer, &type->children[0], duck.struct_vector_get_child(child, 0), i,
+                     members.key) &&
+                 put(writer, &type->children[1], duck.struct_vector_get_child(child, 1), i,
+                     members.value);
+    pq_members_free(&members);
+    return ok;
+}
+
+static bool put_text(struct writer *writer, const struct pq_type *type, void *vector, uint64_t row,
+    struct pq_value value)
+{
+    struct myco_buf *scratch = &writer->scratch;
+    myco_buf_clear(scratch);
+    if (type->flags & PQ_JSON) {
+        pq_write_json(scratch, value);
+        value.text = myco_buf_as_slice(scratch);
+    } else if (type->id == DUCK_BYTES && value.type != REC_BYTES) {
+        if (!myco_buf_reserve(scratch, value.text.size + 1)) return false;
+        int64_t size = pq_base64_decode(scratch->data, value.text);
+        if (size < 0) return false;
+        value.text = (struct myco_slice){scratch->data, (size_t)size};
+    }
+    if (scratch->failed) return false;
+    duck.vector_assign_string_element_len(
+        vector, row, value.text.size ? value.text.data : "", value.text.size);
+    const uint64_t *validity = duck.vector_get_validity(vector);
+    return !validity || validity[row / 64] >> row % 64 & 1; /* Invalid UTF-8 would become NULL. */
+}
+
+static bool put(struct writer *writer, const struct pq_type *type, void *vector, uint64_t row,
+    struct pq_value value)
+{
+    if (value.type == REC_NULL) {
+        put_null(type, vector, row);
+        return true;
+    }
+    uint64_t *validity = duck.vector_get_validity(vector);
+    if (validity) validity[row / 64] |= UINT64_C(1) << row % 64;
+    if (type->id == DUCK_STRUCT) return put_struct(writer, type, vector, row, value);
+    if (type->count) return put_elements(writer, type, vector, row, value);
+    if (type->id == DUCK_TEXT || type->id == DUCK_BYTES)
+        return put_text(writer, type, vector, row, value);
+    uint8_t *values = duck.vector_get_data(vector);
+    return pq_scalar_parse(type, value.text, values + row * pq_scalar_size(type));
+}
+
+static bool put_row(struct writer *writer, void *chunk, uint64_t row, struct myco_reader *fields)
+{
+    struct pq_type columns = writer->root;
+    struct myco_buf *overflow = &writer->overflow;
+    struct myco_slice name;
+    struct pq_value value;
+    for (uint32_t i = 0; i < columns.count; i++)
+        put_null(&columns.children[i], duck.data_chunk_get_vector(chunk, i), row);
+    columns.count -= writer->has_overflow;
+    myco_buf_clear(overflow);
+    for (int index = -1; pq_row_next(fields, &name, &value);) {
+        index = pq_type_find(&columns, name, (uint32_t)(index + 1));
+        if (index < 0) {
+            myco_buf_u8(overflow, overflow->size ? ',' : '{');
+            pq_write_json(overflow, (struct pq_value){.type = REC_STRING, .text = name});
+            myco_buf_u8(overflow, ':');
+            pq_write_json(overflow, value);
+        } else if (!put(writer, &columns.children[index],
+                       duck.data_chunk_get_vector(chunk, (uint64_t)index), row, value)) {
+            return false;
+        }
+    }
+    if (!overflow->size && !overflow->failed) return true;
+    myco_buf_u8(overflow, '}');
+    return writer->has_overflow && !overflow->failed &&
+           put(writer, &columns.children[columns.count],
+               duck.data_chunk_get_vector(chunk, columns.count), row,
+               (struct pq_value){.type = REC_MAP, .text = myco_buf_as_slice(overflow)});
+}
+
+/* ── The table function ── */
+
+static void bind_columns(void *info)
+{
+    const struct writer *writer = duck.bind_get_extra_info(info);
+    for (uint32_t i = 0; i < writer->root.count; i++) {
+        void *logical = pq_type_to_duck(&writer->root.children[i]);
+        duck.bind_add_result_column(info, writer->names.children[i].name, logical);
+        duck.destroy_logical_type(&logical);
+    }
+}
+
+static void start_scan(void *info)
+{
+    (void)info;
+}
+
+static void scan(void *info, void *chunk)
+{
+    struct writer *writer = duck.function_get_extra_info(info);
+    struct pq_failure *failure = writer->spool->failure;
+    struct myco_reader fields;
+    uint64_t count = 0, limit = duck.vector_size();
+    for (size_t bytes = 0; count < limit && bytes < CHUNK_BYTES && !failure->code &&
+                           pq_spool_next(writer->spool, PQ_ROW, &fields);) {
+        bytes += myco_read_left(&fields);
+        if (!put_row(writer, chunk, count++, &fields))
+            pq_fail(failure, "EIO", "cannot convert record %lld", (long long)writer->rows + 1);
+        writer->rows++;
+    }
+    if (failure->code) duck.function_set_error(info, failure->message);
+    duck.data_chunk_set_size(chunk, failure->code ? 0 : count);
+}
+
+static bool copy_rows(struct writer *writer, int fd, struct pq_failure *failure)
+{
+    struct duck_session session = {0};
+    struct duck_result result = {0};
+    char sql[256];
+    snprintf(sql, sizeof sql,
+        "COPY (SELECT * FROM spool()) TO '/proc/self/fd/%d' (FORMAT parquet, COMPRESSION snappy, "
+        "ROW_GROUP_SIZE_BYTES '32MiB', USE_TMP_FILE false)",
+        fd);
+    if (duck_open(&session, failure)) {
+        void *function = duck.create_table_function();
+        duck.table_function_set_name(function, "spool");
+        duck.table_function_set_extra_info(function, writer, NULL);
+        duck.table_function_set_bind(function, bind_columns);
+        duck.table_function_set_init(function, start_scan);
+        duck.table_function_set_function(function, scan);
+        pq_spool_rewind(writer->spool);
+        if (duck.register_table_function(session.connection, function))
+            pq_fail(failure, "EIO", "cannot register a function with libduckdb");
+        else if (duck.query(session.connection, sql, &result))
+            duck_fail(failure, "EIO", "libduckdb failed", duck.result_error(&result));
+        duck.destroy_result(&result);
+        duck.destroy_table_function(&function);
+    }
+    duck_close(&session);
+    return !failure->code;
+}
+
+/* ── Names and times ── */
+
+static bool is_taken(const struct writer *writer, const char *name, bool is_generated)
+{
+    const struct pq_type *others = is_generated ? &writer->root : &writer->names;
+    for (uint32_t i = 0; i < others->count; i++)
+        if (strcasecmp(others->children[i].name, name) == 0) return true;
+    return is_generated && is_taken(writer, name, false);
+}
+
+/* DuckDB cannot write names that are empty, contain a zero byte, or differ only in case. */
+static void name_column(struct writer *writer, const struct pq_type *column, struct myco_buf *notes)
+{
+    char generated[256];
+    const char *name = column->name;
+    if (!*name || strlen(name) != column->name_size || is_taken(writer, name, false)) {
+        const char *stem = strlen(name) < 200 ? name : "column";
+        int number = 2;
+        do snprintf(generated, sizeof generated, "%s_%d", stem, number++);
+        while (is_taken(writer, generated, true));
+        myco_buf_printf(notes,
+            "the field '%.200s' is stored in the column '%s', because Parquet column names must "
+            "be printable and differ by more than case",
+            name, generated);
+        myco_buf_u8(notes, 0);
+        name = generated;
+    }
+    pq_type_name(pq_type_add(&writer->names), myco_str(name));
+}
+
+static void name_columns(struct writer *writer, struct myco_buf *notes)
+{
+    if (writer->has_overflow) {
+        myco_buf_printf(notes,
+            "the records have more than %d different fields, so the column '_other' holds the "
+            "remaining fields as JSON",
+            PQ_COLUMNS_MAX);
+        myco_buf_u8(notes, 0);
+    }
+    if (!writer->root.count) writer->has_overflow = true; /* A file needs at least one column. */
+    if (writer->has_overflow) {
+        struct pq_type *other = pq_type_add(&writer->root);
+        pq_type_name(other, myco_str("_other"));
+        other->id = DUCK_TEXT;
+        other->flags = PQ_JSON;
+    }
+    for (uint32_t i = 0; i < writer->root.count; i++)
+        name_column(writer, &writer->root.children[i], notes);
+}
+
+/* See footer.h. */
+static bool restore_times(const struct pq_type *type, const struct pq_footer *footer,
+    uint32_t *index, int fd, struct pq_failure *failure)
+{
+    for (uint32_t i = 0; i < type->count; i++)
+        if (!restore_times(&type->children[i], footer, index, fd, failure)) return false;
+    if (type->count) return true;
+    const struct pq_element *leaf = pq_footer_next_leaf(footer, index);
+    if (!leaf) return pq_fail(failure, "EIO", "libduckdb did not write all columns");
+    if (type->id == DUCK_TIME_NS) return pq_footer_set_time(fd, leaf, true, failure);
+    return !(type->flags & PQ_UTC) || pq_footer_set_utc(fd, leaf, true, failure);
+}
+
+bool pq_convert(struct pq_spool *spool, int fd, struct myco_buf *notes)
+{
+    struct writer writer = {.spool = spool};
+    struct pq_failure *failure = spool->failure;
+    struct pq_footer footer = {0};
+    uint32_t index = 0;
+    bool ok = duck_load(failure) && pq_survey(spool, &writer.root, &writer.has_overflow, notes);
+    if (ok) name_columns(&writer, notes);
+    ok = ok && copy_rows(&writer, fd, failure) && pq_footer_read(&footer, fd, failure) &&
+         restore_times(&writer.root, &footer, &index, fd, failure);
+    if (ok && footer.rows != writer.rows)
+        ok = pq_fail(failure, "EIO", "libduckdb did not write all records");
+    pq_footer_free(&footer);
+    pq_type_free(&writer.root);
+    pq_type_free(&writer.names);
+    myco_buf_free(&writer.scratch);
+    myco_buf_free(&writer.overflow);
+    return ok;
+}

@@ -1,0 +1,197 @@
+-- Catches a value or a type that changes on its way into or out of a Parquet file, and a damaged file that goes
+-- unnoticed. pyarrow writes the inputs and checks the outputs.
+
+local connector <const> = require "spec.support.connector"
+local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
+local once <const> = require "spec.support.workflow_once"
+local parquet <const> = require "spec.support.parquet"
+local postgres <const> = require "spec.support.postgres"
+local uv <const> = require "luv"
+
+local TO_STDOUT <const> = '{ "file", path = "*.parquet" }, { "stdout" }'
+local FROM_JSON <const> = '{ "file", path = "in.jsonl" }, { "file", path = "out.parquet" }'
+
+describe("Parquet", function()
+  if parquet.why_not() then return pending(parquet.why_not()) end
+  local folder
+  before_each(function() folder = helper.new_folder() end)
+  after_each(function() helper.remove(folder) end)
+
+  local function python(code) return parquet.python(folder, code) end
+  local function input(name, text) assert(uv.fs_utime(helper.write(folder .. "/" .. name, text), 1e9, 1e9)) end
+  local function count_lines(text) return select(2, text:gsub("\n", "")) end
+
+  describe("as a source", function()
+    it("reads every type exactly", function()
+      python 'write(every_type(), "in.parquet")'
+      assert.equal(table.concat {
+        '{"yes":true,"i8":1,"i64":9223372036854775807,"u32":1,"u64":18446744073709551615,"f32":0.1,',
+        '"f64":0.30000000000000004,"price":1.10,"wide":9999999999999999999999999999.9999999999,',
+        '"text":"Zoë \\"🍄\\"\\n\\u0000","raw":"AP8=","day":"2024-02-29","clock":"23:59:59.999999",',
+        '"clock_ns":"00:00:00.000000001","local":"2026-02-28T18:30:00.123456",',
+        '"instant":"2026-02-28T18:30:00.123456Z","nanos":"2023-11-14T22:13:20.123456789Z",',
+        '"id":"f81d4fae-7dec-11d0-a765-00a0c91e6bf6","list":[1,null],"point":{"x":1,"at":"2020-01-02","raw":"YQ=="},',
+        '"map":{"7":["a"]}}',
+      }, once.succeed(folder, TO_STDOUT):match "^[^\n]*")
+    end)
+
+    it("reads the types that it does not write, and values outside the usual range", function()
+      python [[
+        write(pa.table({name: pa.array([value], kind) for name, (kind, value) in {
+          "ms": (pa.timestamp("ms", "Europe/Paris"), 1001), "t32": (pa.time32("ms"), 1001), "none": (pa.null(), None),
+          "fixed": (pa.binary(2), b"ab"), "span": (pa.duration("ns"), 5), "nan": (pa.float64(), float("nan")),
+          "bc": (pa.date32(), -735160), "far": (pa.timestamp("us"), 2**62), "times": (pa.list_(pa.time64("ns")), [7]),
+          "code": (pa.dictionary(pa.int8(), pa.string()), "x"), "CODE": (pa.json_(), '{"a":\n1}'),
+        }.items()}), "in.parquet")]]
+      local wanted <const> = '{"ms":"1970-01-01T00:00:01.001Z","t32":"00:00:01.001","none":null,"fixed":"YWI=",'
+        .. '"span":5,"nan":"NaN","bc":"0044-03-15 BC","far":"148108-07-06T14:00:27.387904",'
+        .. '"times":["00:00:00.000000007"],"code":"x","CODE":{"a": 1}}\n'
+      assert.equal(wanted, (once.succeed(folder, TO_STDOUT)))
+      once.succeed(folder, '{ "file", path = "in.parquet" }, { "file", path = "out", format = "parquet" }')
+      assert.equal(wanted:gsub("CODE", "CODE_2"), (once.succeed(folder, '{ "file", path = "out" }, { "stdout" }')))
+    end)
+
+    it("reads every codec and many row groups, whatever a file is called", function()
+      python [[
+        for i, codec in enumerate(["none", "snappy", "gzip", "zstd", "brotli", "lz4"]):
+          write(numbered(5000, 1 + 5000 * i), f"{codec} '[*]\";.data", compression=codec, row_group_size=700,
+            data_page_version=["1.0", "2.0"][i % 2], use_dictionary=i < 3)
+        write(numbered(0), "empty.data")]]
+      local out <const> = once.succeed(folder, '{ "file", path = "*.data" }, { "stdout" }')
+      local seen <const> = {}
+      for id, cents in out:gmatch '{"id":(%d+),"cents":(%d+)}' do
+        seen[tonumber(id)] = tonumber(cents) == id * 7919 % 100003 or nil
+      end
+      assert.equal(30000, count_lines(out))
+      for id = 1, 30000 do assert(seen[id], id) end
+      assert.equal("", (once.succeed(folder, '{ "file", path = "*.data" }, { "stdout" }')))
+    end)
+
+    it("reports damaged and unsupported files, and reads the others", function()
+      python [[
+        write(numbered(3), "good.parquet")
+        write(pa.table({"n": pa.array([Decimal(1)], pa.decimal256(60, 0))}), "wide.parquet")
+        write(numbered(3000, 10), "whole", row_group_size=1000)
+        data = open("whole", "rb").read()
+        page = pq.ParquetFile("whole").metadata.row_group(2).column(0).dictionary_page_offset
+        for name, content in {"cut": data[:-100], "footer": data[:-8] + b"\xff\xff\xff\x7fPAR1",
+            "text": b"a,b\n1,2\n" * 9, "page": data[:page] + b"\xff" * 40 + data[page + 40:]}.items():
+          open(name + ".parquet", "wb").write(content)
+          os.utime(name + ".parquet", (1e9, 1e9))]]
+      local driver <const> = require "spec.support.source_driver"
+      local reader <const> = driver.new(require("connectors.file").source,
+        { path = { folder .. "/*.parquet" }, format = "parquet", record_max = 1 << 20 }, folder)
+        :open { once = true }:to_end():close()
+      local reasons <const>, good <const> = {}, {}
+      for _, failure in ipairs(reader.failures) do reasons[failure.reason:match "(%w+)%.parquet"] = failure.reason end
+      for _, row in ipairs(reader.rows) do good[#good + 1] = tonumber(row.id) < 10 or nil end
+      assert.equal(5, #reader.failures)
+      assert.equal(3, #good)
+      for name, reason in pairs {
+        cut = "no Parquet footer", text = "no Parquet footer", footer = "invalid footer size", page = "is corrupt",
+        wide = "more than 38 digits",
+      } do
+        assert.matches(reason, reasons[name])
+      end
+    end)
+  end)
+
+  describe("as a destination", function()
+    it("preserves the types of a Parquet source, also through a path template", function()
+      python 'write(every_type().append_column("k", pa.array(["a"] * 3)), "in.parquet")'
+      local _, log <const> = once.succeed(folder, [[{ "file", name = "in", path = "in.parquet" },
+        { "file", name = "one", path = "out.bin", format = "parquet" },
+        { "file", name = "many", path = "to-{k}.parquet", template = true, after = { "in" } }]])
+      assert.not_matches("warn", log)
+      python [[
+        for name in "out.bin", "to-a.parquet": expect(pq.read_table("in.parquet"), name)
+        assert not glob.glob(".*.part*")]]
+    end)
+
+    it("finds types that hold fields which appear late or change", function()
+      input("in.jsonl", ('{"n":1,"big":1,"mixed":1,"deep":{"a":[1]},"exact":0.5}\n'):rep(20000) .. table.concat {
+        '{"n":2.5,"big":18446744073709551615,"mixed":"1","deep":{"b":true},"exact":0.12345678901234567890123,',
+        '"late":-9223372036854775808,"huge":1e999,"a\\"\'); --":"x","N":1}\n',
+      })
+      local _, log <const> = once.succeed(folder, FROM_JSON)
+      assert.matches("'mixed' have no common Parquet type", log)
+      assert.matches("'N' is stored in the column 'N_2'", log)
+      python [[
+        def column(kind, first, last): return pa.array([first] * 20000 + [last], kind)
+        deep = pa.struct([("a", pa.list_(pa.int64())), ("b", pa.bool_())])
+        expect(pa.table({
+          "n": column(pa.float64(), 1, 2.5), "big": column(pa.uint64(), 1, 2**64 - 1),
+          "mixed": column(pa.json_(), "1", '"1"'), "deep": column(deep, {"a": [1]}, {"b": True}),
+          "exact": column(pa.decimal128(38, 23), Decimal("0.5"), Decimal("0.12345678901234567890123")),
+          "late": column(pa.int64(), None, -2**63), "huge": column(pa.json_(), None, "1e999"),
+          "a\"'); --": column(pa.string(), None, "x"), "N_2": column(pa.int64(), None, 1),
+        }), "out.parquet")]]
+    end)
+
+    it("writes only `columns`, in their order, and never replaces a file", function()
+      local steps <const> = FROM_JSON:gsub('"out.parquet"', '%0, columns = { "b", "none", "a" }')
+      for id = 1, 2 do
+        input("in.jsonl", ('{"a":%d,"b":"x","c":3}\n'):format(id))
+        once.succeed(folder, steps)
+      end
+      python [[
+        for a, name in enumerate(["out.parquet"] + glob.glob("out-*.parquet"), 1):
+          expect(pa.table({"b": ["x"], "none": pa.array([None], pa.string()), "a": [a]}), name)
+        assert a == 2]]
+    end)
+
+    it("uses the column types of a database table", function()
+      if postgres.why_not() then return pending(postgres.why_not()) end
+      local server <const> = postgres.start()
+      finally(function() server:stop() end)
+      server:ask [[create table t (id int2 primary key, price numeric(9,2), free numeric, odd numeric(5,0), r float4,
+          raw bytea, day date, clock time, local timestamp, instant timestamptz, u uuid, days date[], doc jsonb,
+          unset int8, _op text);
+        insert into t values (1, 1.1, 0.125, 'NaN', 0.1, '\x00ff', '2024-02-29', '23:59:59.999999',
+          '2026-02-28 18:30:00.123456', '2026-02-28 19:30:00.123456+01', 'f81d4fae-7dec-11d0-a765-00a0c91e6bf6',
+          '{2020-01-02,NULL}', '[1]', null, 'own')]]
+      local _, log <const> = once.succeed(folder,
+        ('{ "postgres-changes", url = %q, tables = { "t" } }, { "file", path = "out.parquet" }'):format(server.url))
+      assert.matches("'odd' do not fit the Parquet type of their source column", log)
+      python [[
+        found = pq.read_table("out.parquet")
+        for name, (kind, value) in {
+          "id": (pa.int16(), 1), "price": (pa.decimal128(9, 2), Decimal("1.10")), "odd": (pa.string(), "NaN"),
+          "free": (pa.decimal128(38, 3), Decimal("0.125")), "r": (pa.float32(), 0.1), "raw": (pa.binary(), b"\0\xff"),
+          "day": (pa.date32(), date(2024, 2, 29)), "clock": (pa.time64("us"), time(23, 59, 59, 999999)),
+          "local": (pa.timestamp("us"), MOMENT), "instant": (pa.timestamp("us", "UTC"), INSTANT),
+          "u": (pa.uuid(), ID.bytes), "days": (pa.list_(pa.date32()), [date(2020, 1, 2), None]),
+          "doc": (pa.json_(), "[1]"), "unset": (pa.int64(), None), "_op_": (pa.string(), "own"),
+          "_op": (pa.string(), "copy"),
+        }.items():
+          assert found[name].combine_chunks().equals(pa.array([value], kind)), (name, found[name].type, found[name])]]
+    end)
+
+    it("does not continue an unfinished file in another format", function()
+      assert(uv.fs_mkdir(folder .. "/own", 493))
+      local context <const> = { folder = folder .. "/own", base = folder }
+      local output <const> = assert(connector.destination("file", { path = "out.parquet" }, context))
+      assert(output:write { { a = 1 } })
+      context.place = json.decode(json.encode(assert(output.side.flush(output.handle))))
+      output:close()
+      local _, message <const> = connector.destination("file", { path = "out.parquet", format = "csv" }, context)
+      assert.matches("cannot continue .* in another format", message)
+    end)
+  end)
+
+  it("names the remedy if libduckdb is missing, and loses nothing", function()
+    python 'write(numbered(3), "in.parquet")'
+    input("in.jsonl", '{"a":1}\n')
+    uv.os_setenv("MYCORRIZAL_DUCKDB", folder .. "/missing.so")
+    finally(function() uv.os_unsetenv "MYCORRIZAL_DUCKDB" end)
+    for _, steps in ipairs { FROM_JSON, (TO_STDOUT:gsub('parquet"', '%0, format = "parquet"')), TO_STDOUT } do
+      helper.remove(folder .. "/flow.myco")
+      local ran <const> = once.run(folder, steps)
+      assert.not_equal(0, ran.status)
+      assert.matches("Parquet needs the library libduckdb .*micromamba create", ran.err)
+    end
+    uv.os_unsetenv "MYCORRIZAL_DUCKDB"
+    assert.equal(3, count_lines((once.succeed(folder, TO_STDOUT))))
+  end)
+end)

@@ -57,7 +57,7 @@ endfunction()
 
 myco_package(mycorrizal_library libmycorrizal${PROJECT_VERSION_MAJOR}
   SYNOPSIS "embeddable clustering library with key-value store and messaging"
-  TEXT "The library, its Lua layer, and the modules for HTTP, Redis, NATS, S3 and SQLite."
+  TEXT "The library, its Lua layer, and the modules for HTTP, Redis, NATS, S3, SQLite and Parquet."
   CONTROL shlibs triggers)
 set(CPACK_DEBIAN_MYCORRIZAL_LIBRARY_PACKAGE_SECTION libs)
 

@@ -38,7 +38,11 @@ M.OPTIONS = {
       .. "stores the record as a failed record and continues; later records with the same key are stored as failed "
       .. "too. Change records (CDC) always use 'wait' (default: 'wait' if there is a key, otherwise 'keep')",
   },
-  create = { type = "boolean", default = false, essential = true, doc = "create the table if it does not exist" },
+  create = {
+    type = "boolean", default = false, essential = true,
+    doc = "create tables that do not exist: from the source's schema if the source describes it, otherwise from the "
+      .. "first records",
+  },
   columns = {
     type = "string", choices = { "stop", "add", "ignore" },
     doc = "what to do when the table has no column for a field, or the column is too narrow for the value (default: "
@@ -52,10 +56,12 @@ M.OPTIONS = {
 ---@field columns { name: string, kind: string, size: integer?, key: boolean?, empty: string? }[]
 ---@field id string? by which others name it as one of
 ---@field parents string[]? tables that its foreign keys refer to
+---@field origin string? The source table, if the table was created from a description. See described_table.lua.
+---@field generated table<string, true>? The generated columns, which `columns` omits.
 
 --- The checks of a dry run that depend on the database. None of them changes the database.
 ---@class myco.workflow.preview
----@field may_create fun(session: any, name: string): true?, string?
+---@field may_create fun(session: any, name: string, description: myco.table_schema?): true?, string?
 ---@field may_alter (fun(session: any, target: any): true?, string?)?
 ---@field rows fun(session: any, fit: myco.workflow.fit, groups: table[]): table[]?, string? the rejected rows
 
@@ -71,6 +77,8 @@ M.OPTIONS = {
 ---@field session fun(): any the open session
 ---@field target myco.workflow.fit.target? as it was found; nil: to be looked at again
 ---@field rows any of the target's columns
+---@field dialect myco.described_table.dialect
+---@field description myco.table_schema? The description that a created table follows.
 ---@field private made boolean?
 local Fit <const> = {}
 Fit.__index = Fit
@@ -206,6 +214,25 @@ local function mode_of(self)
   return self.options.columns or self.options.create and "add" or "stop"
 end
 
+--- Returns whether the options allow adding and widening columns.
+---@return boolean
+function Fit:may_alter() return mode_of(self) == "add" end
+
+-- A table that follows a description must hold every value of its source, even if that takes a less specific type.
+local function relax(self, refusal)
+  for _, column in ipairs(self.target.columns) do
+    if column.name == refusal.column then
+      local done <const>, message, code = self.dialect.relax(self, column)
+      if done then
+        self.log("warn", ("changed column %s of table %s from %s to a type without limits, because of this value: %s")
+          :format(column.name, self.target.table, column.declared, refusal.reason))
+      end
+      return done, message, code
+    end
+  end
+  return false
+end
+
 -- true: the table is another one now; false: it stays as it is.
 local function adapt(self, refused, unknown)
   local mode = mode_of(self)
@@ -221,15 +248,19 @@ local function adapt(self, refused, unknown)
   end
   for _, refusal in ipairs(refused) do
     local done, message, code = false, nil, nil
-    if refusal.wide then done, message, code = self.widen(self.target, refusal.column) end
-    if done then self.log("info", ("widened column %s of table %s"):format(refusal.column, self.target.table)) end
+    if self.description and self.target.origin then
+      done, message, code = relax(self, refusal)
+    elseif refusal.wide then
+      done, message, code = self.widen(self.target, refusal.column)
+      if done then self.log("info", ("widened column %s of table %s"):format(refusal.column, self.target.table)) end
+    end
     if done ~= false then return done, message, code end
   end
   return false
 end
 
 local function would_create(self, batch, ...)
-  if batch:count() > 0 then
+  if batch:count() > 0 and not self.description then
     local types <const>, message, code = new_columns(self, batch, ...)
     if not types then return nil, message, code end
     for _, key in ipairs(self.options.key) do
@@ -238,7 +269,7 @@ local function would_create(self, batch, ...)
       end
     end
   end
-  local allowed <const>, message = self.preview.may_create(self.session(), self.options.table)
+  local allowed <const>, message = self.preview.may_create(self.session(), self.options.table, self.description)
   return allowed and {}, message
 end
 
@@ -302,7 +333,7 @@ end
 function Fit:take(batch, ...)
   for _ = 1, CHANGES_MAX do
     local done, message, code = self:look()
-    if not done and code == "ENOTFOUND" and self.options.create and not self.made then
+    if not done and code == "ENOTFOUND" and self.options.create and not self.made and not self.description then
       -- Changes without any value are truncates, and a table that does not exist has no rows to remove.
       if ... and self.options.key and not new_columns(self, batch, ...) then return {} end
       done, message, code = create(self, batch, ...)

@@ -7,6 +7,7 @@
 -- Where the order of all of them counts, as by a foreign key, they are taken in order: then a group has only changes
 -- that followed each other.
 
+local described <const> = require "mycorrizal.connector.described_table"
 local kept <const> = require "mycorrizal.connector.positions"
 
 local M <const> = {}
@@ -38,6 +39,9 @@ M.NO_EQUAL_ROW = "cannot apply the change: the table has no primary key, and no 
 ---@field private flat myco.workflow.tables.flat?
 ---@field private names table<string, string> The destination table of each source table that the options do not map.
 ---@field private sources table<string, string> The source table that has claimed each destination table.
+---@field private schemas table<string, myco.table_schema> The latest descriptions of the source's tables.
+---@field private followed table<string, myco.table_schema> The description that each source table's table agrees with.
+---@field private complete table? The latest descriptions that all tables agree with.
 ---@field private changes any
 ---@field private plain myco.workflow.fit? for records that are no changes
 ---@field private fits table<string, myco.workflow.fit> for changes, by table
@@ -58,6 +62,7 @@ Tables.__index = Tables
 function M.new(options, library, new_fit, flat)
   return setmetatable({
     options = options, new_fit = new_fit, flat = flat, fits = {}, names = {}, sources = {},
+    schemas = {}, followed = {},
     changes = options.changes and library.effect() or nil,
   }, Tables)
 end
@@ -88,8 +93,9 @@ end
 
 -- Both the schema and the table may contain dots, and some sources have no schemas, so an existing table decides.
 local function without_schema(self, name)
-  local candidates <const> = {}
-  for start in name:gmatch "%.()." do candidates[#candidates + 1] = name:sub(start) end
+  local description <const> = self.options.create and self.schemas[name]
+  local candidates <const> = { description and description.table or nil }
+  for start in (description and "" or name):gmatch "%.()." do candidates[#candidates + 1] = name:sub(start) end
   candidates[#candidates + 1] = name
   for i, candidate in ipairs(candidates) do
     if self.flat.qualify and candidate:find(".", 1, true) then candidates[i] = self.flat.qualify(candidate) end
@@ -118,16 +124,60 @@ local function default_table(self, name)
   return own
 end
 
+-- Returns the destination table of a source table. The table is first created or altered from its description, unless
+-- this is a dry run.
+local function table_of(self, name, is_dry)
+  local mapped <const> = self.options.table or (self.options.tables or {})[name]
+  if not mapped and name == "" then
+    return nil, "a record has no _table field, and the option `table` is not set", "EINVAL"
+  end
+  local own, message, code = mapped, nil, nil
+  if not own then own, message, code = default_table(self, name) end
+  if not own then return nil, message, code end
+  local description <const> = self.schemas[name]
+  if not description or self.followed[name] == description then return own end
+  if is_dry then
+    fit_of(self, own).description = description
+    return own
+  end
+  local done <const>, why, which = described.follow(fit_of(self, own), description, name, mapped ~= nil)
+  if not done then return nil, why, which end
+  self.followed[name] = description
+  return own
+end
+
+--- Sets the descriptions of the source's tables for the batches that follow. Nothing is altered before their changes
+--- arrive.
+---@param schemas table<string, myco.table_schema>?
+function Tables:describe(schemas) self.schemas = self.changes and schemas or {} end
+
+--- Creates and alters the tables that a source describes, including those that have no changes. If a step may filter
+--- out whole tables, a table is created only when its first change arrives.
+---@param at { schemas: table<string, myco.table_schema>?, is_filtered: boolean? }
+---@return true?
+---@return string? message
+---@return string? code
+function Tables:follow(at)
+  self:describe(at.schemas)
+  if not next(self.schemas) or self.complete == self.schemas then return true end
+  local names <const> = {}
+  for name in pairs(self.schemas) do
+    if self.followed[name] or self.options.create and not at.is_filtered then names[#names + 1] = name end
+  end
+  table.sort(names)
+  for _, name in ipairs(names) do
+    local own <const>, message, code = table_of(self, name)
+    if not own then return nil, message, code end
+  end
+  self.complete = self.schemas
+  return true
+end
+
 -- The tables of changes, each once, and for each of their names which one it is.
-local function parts_of(self, names)
+local function parts_of(self, names, is_dry)
   local fits, numbers, known = {}, {}, {}
   for i, name in ipairs(names) do
-    local own = self.options.table or (self.options.tables or {})[name]
-    if not own and name == "" then
-      return nil, "a record has no _table field, and the option `table` is not set", "EINVAL"
-    end
-    local message, code
-    if not own then own, message, code = default_table(self, name) end
+    local own <const>, message, code = table_of(self, name, is_dry)
     if not own then return nil, message, code end
     if not known[own] then
       fits[#fits + 1] = fit_of(self, own)
@@ -157,7 +207,7 @@ end
 -- Calls a method of each table's fit with its part of the batch: the fits, and all that is refused.
 local function each(self, method, batch, in_order)
   local names = self.changes and self.changes:read(batch)
-  if not names and not self.options.table and batch:count() == 0 then return {}, {}, false end
+  if not names and batch:count() == 0 and (not self.options.table or next(self.schemas)) then return {}, {}, false end
   if not names then
     local fit, message, code = plain(self)
     if not fit then return nil, message, code end
@@ -166,7 +216,7 @@ local function each(self, method, batch, in_order)
     if not refused then return nil, message, code end
     return { fit }, refused, false
   end
-  local fits, numbers, code = parts_of(self, names)
+  local fits, numbers, code = parts_of(self, names, method == "would")
   if not fits then return nil, numbers, code end
   self.changes:assign(numbers)
   local all = {}

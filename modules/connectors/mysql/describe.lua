@@ -74,7 +74,7 @@ local LAST_VALUE <const> = [[select cast(auto_increment as decimal(20)) - 1 from
 local JSON <const> = [[select check_clause from information_schema.check_constraints
   where constraint_schema = %s and table_name = %s and check_clause like 'json_valid(%%']]
 -- Without this setting, MySQL reports an AUTO_INCREMENT value that is up to a day old.
-local UNCACHED <const> = "set session information_schema_stats_expiry = 0; "
+M.UNCACHED = "set session information_schema_stats_expiry = 0; "
 
 --- Describes a table as it is now, with its generated and invisible columns.
 ---@param session connectors.mysql.session
@@ -86,7 +86,7 @@ local UNCACHED <const> = "set session information_schema_stats_expiry = 0; "
 function M.table(session, database, name)
   local found <const> = {}
   local queries <const> = session.is_mariadb and { COLUMNS, KEY, LAST_VALUE, JSON }
-    or { COLUMNS, KEY, UNCACHED .. LAST_VALUE }
+    or { COLUMNS, KEY, M.UNCACHED .. LAST_VALUE }
   for i, sql in ipairs(queries) do
     local rows <const>, failed = session:ask(sql:format(session:text(database), session:text(name)))
     if not rows then return nil, trouble.explain(failed) end

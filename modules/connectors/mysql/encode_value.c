@@ -135,6 +135,39 @@ static enum rows_verdict write_float(
     return ROWS_TOO_WIDE;
 }
 
+/* NaN and Infinity. */
+static enum rows_verdict refuse_word(struct myco_slice text, struct myco_buf *reason)
+{
+    myco_buf_printf(
+        reason, "%.*s%s is not a finite number", shown(text), (const char *)text.data, rest(text));
+    return ROWS_REFUSED;
+}
+
+/* MySQL's binary JSON rounds a number to a double, unless it is an integer of 64 bits. */
+static bool json_fits(struct myco_slice json, struct myco_buf *reason)
+{
+    const char *at = json.data, *end = at + json.size;
+    for (; at < end; at++) {
+        if (*at == '"') {
+            for (at++; at < end && *at != '"'; at++) at += *at == '\\';
+        } else if (*at == '-' || (*at >= '0' && *at <= '9')) {
+            struct myco_slice number = {at, 1};
+            bool is_whole = true;
+            for (; at + 1 < end && at[1] && strchr("0123456789+-.eE", at[1]); at++, number.size++)
+                is_whole = is_whole && at[1] >= '0' && at[1] <= '9';
+            char whole[NUMBER_WHOLE_MAX];
+            if (is_whole && number_whole(number, whole) &&
+                !is_beyond(whole, *whole == '-' ? 8 : -8))
+                continue;
+            if (number_floats(number, 8) && abs(number_magnitude(number)) < 308) continue;
+            myco_buf_printf(reason, "MySQL would round the JSON number %.*s%s", shown(number),
+                (const char *)number.data, rest(number));
+            return false;
+        }
+    }
+    return true;
+}
+
 static bool is_all_digits(struct myco_slice text)
 {
     const char *digits = text.data;
@@ -244,12 +277,19 @@ static enum rows_verdict write_value(struct myco_buf *out, struct rec_batch *bat
     if (cell->type == REC_TRUE || cell->type == REC_FALSE)
         return write_boolean(out, cell->type == REC_TRUE, kind);
     struct myco_slice text = rec_plain(batch, cell);
+    bool is_string = cell->type == REC_STRING;
+    if (column->is_created && (kind == MY_DECIMAL || kind == MY_FLOAT) && is_string &&
+        !rec_is_number(text))
+        return refuse_word(text, reason);
     switch (kind) {
     case MY_INTEGER: return write_integer(out, text, column->size, reason);
     case MY_DECIMAL: return write_decimal(out, text, column->size, reason);
     case MY_FLOAT: return write_float(out, text, column->size, reason);
-    case MY_JSON: return write_json(out, cell, text);
-    case MY_BYTES: return write_bytes(out, text);
+    case MY_JSON: /* `size` is 1 for MySQL's binary JSON, and 0 for MariaDB's text. */
+        if (column->is_created && column->size && !is_string && !json_fits(text, reason))
+            return ROWS_REFUSED;
+        return write_json(out, cell, text);
+    case MY_BYTES: return is_longer(text, column, reason) ? ROWS_TOO_WIDE : write_bytes(out, text);
     case MY_FIXED:
         if (text.size >= (size_t)column->size) return write_bytes(out, text);
         myco_buf_printf(reason,

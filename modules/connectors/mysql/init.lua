@@ -4,6 +4,7 @@
 -- there innodb-error-handling.html and packet-too-large.html; https://mariadb.com/kb/en/mariadb-error-codes/.
 
 local core <const> = require "mycorrizal.core"
+local dialect <const> = require "connectors.mysql.create_table"
 local fit <const> = require "mycorrizal.connector.schema"
 local kept <const> = require "mycorrizal.connector.positions"
 local native <const> = require "mycorrizal.native_module"
@@ -48,7 +49,7 @@ local function new_tables(handle)
   return tables.new(handle.options, library, function(options)
     local name, keys = options.table, options.key
     return fit.new {
-      options = options, log = handle.context.log, library = library,
+      options = options, log = handle.context.log, library = library, dialect = dialect,
       preview = preview, session = function() return handle.session end,
       find = function() return targets.find(handle.session, name, keys) end,
       create = function(types) return targets.create(handle.session, name, keys or {}, types) end,
@@ -85,6 +86,7 @@ local function would(options, context, batch)
   local handle, message, code = open(options, context)
   if not handle then return nil, message, code end
   local _ <close> = setmetatable({}, { __close = function() drop(handle) end })
+  handle.tables:describe(context.schemas)
   local refused
   refused, message, code = handle.tables:would(batch)
   if not refused then return nil, message, code end
@@ -102,7 +104,11 @@ end
 
 local function write(handle, batch, at)
   local done, message, code = connect(handle)
-  if not done then return nil, message, code end
+  if done then done, message, code = handle.tables:follow(at) end
+  if not done then
+    handle.tables:forget()
+    return nil, message, code
+  end
   local groups, refused
   groups, refused, code = handle.tables:take(batch)
   if not groups then return nil, refused, code end

@@ -1,6 +1,7 @@
 -- The table that rows go to: its columns and their types, as the server has them; made and widened when that is asked
 -- for.
 
+local described <const> = require "mycorrizal.connector.described_table"
 local fit <const> = require "mycorrizal.connector.schema"
 local sessions <const> = require "connectors.mysql.session"
 local trouble <const> = require "connectors.mysql.errors"
@@ -18,12 +19,20 @@ local M <const> = {}
 ---@field collation string?
 ---@field comment string
 ---@field modified string? what is said behind another type; nil: it would lose something with it
+---@field declared string The type as create_table.lua spells it.
+---@field not_null boolean
+---@field is_required boolean NOT NULL without a default.
+---@field is_counter boolean AUTO_INCREMENT.
+---@field is_created boolean The table was created from a description. See sql/rows.h.
 
 ---@class connectors.mysql.target
 ---@field table string as the definition has it
 ---@field sql string quoted
 ---@field columns connectors.mysql.column[]
 ---@field keys string[]
+---@field resolved connectors.mysql.table_name
+---@field origin string?
+---@field counter string? The AUTO_INCREMENT column.
 ---@field has_others boolean a row may be like another one in more columns than the key: those of another unique index
 
 local INTEGERS <const> = { tinyint = 1, smallint = 2, mediumint = 3, int = 4, bigint = 8 }
@@ -53,6 +62,11 @@ local NEW <const> = {
 }
 local KEY_SIZE_MAX <const> = 3072 -- InnoDB's limit for an index entry, in bytes.
 local FIXED_KEY_SIZE <const> = 144 -- The largest key column of a fixed size is char(36).
+
+M.UTC, M.KEY_SIZE_MAX = UTC, KEY_SIZE_MAX
+
+-- In a created table with long keys, these two indexes replace the primary key. See create_table.lua.
+M.KEY_HASH, M.KEY_PREFIX = "mycorrizal_key_hash", "mycorrizal_key_prefix"
 
 -- What takes more than a type does.
 local WIDER <const> = {
@@ -102,7 +116,7 @@ local function kind_of(type, whole, length, precision, scale)
   if type == "char" or type == "varchar" then return "text", length end
   if type == "enum" or type == "set" then return whole:find "'%d+'" and "long" or "word" end
   if type == "binary" then return "fixed", length end
-  if BYTES[type] then return "bytes" end
+  if BYTES[type] then return "bytes", type == "varbinary" and length or nil end
   if type == "json" or type == "year" or type == "date" then return type end
   if TIMES[type] then return type, precision end
   return "long", length and length < 1 << 31 and length or 0
@@ -117,12 +131,13 @@ local COLUMNS <const> = [[select column_name, data_type, column_type, character_
 local NAMES <const> = [[select column_name from information_schema.columns
   where table_schema = %s and table_name = %s order by ordinal_position]]
 
-local ENGINE <const> = [[select t.engine, e.transactions from information_schema.tables t
+local ENGINE <const> = [[select t.engine, e.transactions, t.table_comment from information_schema.tables t
     left join information_schema.engines e on e.engine = t.engine
   where t.table_schema = %s and t.table_name = %s]]
 
 local UNIQUE <const> = [[select index_name, column_name, sub_part from information_schema.statistics
-  where table_schema = %s and table_name = %s and non_unique = 0 order by index_name, seq_in_index]]
+  where table_schema = %s and table_name = %s and (non_unique = 0 or index_name = ']] .. M.KEY_PREFIX .. [[')
+  order by index_name, seq_in_index]]
 
 -- MariaDB keeps JSON as text that it checks.
 local JSON <const> = [[select check_clause from information_schema.check_constraints
@@ -154,9 +169,9 @@ local function read_unique(rows)
       index = {}
       by_name[row[1]], indexes[#indexes + 1] = index, index
     end
-    index[#index + 1] = row[3] and "" or row[2] or "" -- the begin of a column is none
+    index[#index + 1] = row[3] and row[1] ~= M.KEY_PREFIX and "" or row[2] or "" -- the begin of a column is none
   end
-  return indexes, by_name.PRIMARY
+  return indexes, by_name.PRIMARY or by_name[M.KEY_HASH] and by_name[M.KEY_PREFIX]
 end
 
 local function has_all(index, keys)
@@ -220,15 +235,24 @@ function M.find(session, name, keys)
       .. "engine = InnoDB"):format(
       name, resolved.sql), "EINVAL"
   end
-  local target <const>, is_json <const> = { table = name, sql = resolved.sql, columns = {} }, {}
+  local target <const>, is_json <const> = {
+    table = name, sql = resolved.sql, columns = {}, resolved = resolved,
+    origin = described.origin(engine and engine[3]),
+  }, {}
   for _, row in ipairs(found[4] or {}) do is_json[row[1]:match "^json_valid%(`(.*)`%)$" or ""] = true end
   for i, row in ipairs(rows) do
     local type <const> = is_json[row[1]] and "json" or row[2]
     local kind, size = kind_of(type, row[3], number(row[4]), number(row[5]), number(row[6]))
     if kind == "datetime" and row[11] == UTC then kind = "timestamp" end
+    if kind == "json" then size = session.is_mariadb and 0 or 1 end
+    local is_counter <const>, not_null <const> = row[8]:find "auto_increment" ~= nil, row[7] == "NO"
+    if is_counter then target.counter = row[1] end
     target.columns[i] = {
       name = row[1], kind = kind, size = size, type = type, whole = row[3], modified = modified(row),
       collation = row[10], comment = row[11], empty = EMPTY[kind] or EMPTY[type],
+      declared = type == "json" and type or row[3] .. (row[11] == UTC and (" comment '%s'"):format(UTC) or ""),
+      not_null = not_null, is_required = not_null and not row[9] and not is_counter, is_counter = is_counter,
+      is_created = target.origin ~= nil,
     }
   end
   return set_keys(target, found[3], keys)
@@ -271,6 +295,14 @@ local function key_types(keys, types)
   return { string = ("varchar(%d)"):format(size // 4), bytes = ("varbinary(%d)"):format(size) }
 end
 
+--- Returns the options of a new table. Unlike utf8mb4_bin, its collation does not ignore trailing spaces.
+---@param session connectors.mysql.session
+---@return string
+function M.table_options(session)
+  return "engine = InnoDB row_format = dynamic character set utf8mb4 collate "
+    .. (session.is_mariadb and "utf8mb4_nopad_bin" or "utf8mb4_0900_bin")
+end
+
 --- Makes the table for records with these fields.
 ---@param session connectors.mysql.session
 ---@param name string
@@ -296,10 +328,8 @@ function M.create(session, name, keys, types)
   if #quoted > 0 then parts[#parts + 1] = ("primary key (%s)"):format(table.concat(quoted, ", ")) end
   local resolved <const>, message, code = M.resolve(session, name)
   if not resolved then return nil, message, code end
-  -- Unlike utf8mb4_bin, these collations do not ignore trailing spaces.
-  local collation <const> = session.is_mariadb and "utf8mb4_nopad_bin" or "utf8mb4_0900_bin"
-  return change(session, ("create table %s (%s) engine = InnoDB row_format = dynamic character set utf8mb4 collate %s")
-    :format(resolved.sql, table.concat(parts, ", "), collation))
+  return change(session,
+    ("create table %s (%s) %s"):format(resolved.sql, table.concat(parts, ", "), M.table_options(session)))
 end
 
 --- Adds columns for these fields.

@@ -51,7 +51,7 @@ local function delete_by_value(session, group, failures)
   for number = group.from, group.to do
     local left <const>, found = session:write(parts, rows, number, number, 1)
     if not left and not trouble.is_data(found) then return nil, found end
-    if found ~= 1 then
+    if found ~= 1 and not (left and group.may_miss) then
       local reason <const> = left and destination.NO_EQUAL_ROW or trouble.sentence(found)
       failures[#failures + 1] = { row = rows:row(number), reason = reason }
       return true

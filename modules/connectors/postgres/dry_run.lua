@@ -14,6 +14,10 @@ local MAY_CREATE <const> = [[select case when oid is null then 'its schema does 
     else format('permission denied. Run: grant create on schema %%I to %%I', nspname, current_user) end
   from (select) one left join pg_namespace on nspname = %s
   where oid is null or not has_schema_privilege(oid, 'create')]]
+local MAY_CREATE_WITH_SCHEMA <const> = [[select format('permission denied. Run: grant create on %%s %%I to %%I',
+    case when oid is null then 'database' else 'schema' end, coalesce(nspname, current_database()), current_user)
+  from (select) one left join pg_namespace on nspname = %s
+  where not coalesce(has_schema_privilege(oid, 'create'), has_database_privilege(current_database(), 'create'))]]
 local MAY_ALTER <const> = [[select format('permission denied: the records need new or wider columns, but only the owner'
   ' of table %%s may alter it', oid::regclass) from pg_class where oid = %s and not pg_has_role(relowner, 'usage')]]
 local MAY_WRITE <const> = [[select 'the server is a read-only replica, or this user may only read'
@@ -72,13 +76,15 @@ end
 
 ---@param session connectors.postgres.session
 ---@param name string
+---@param description myco.table_schema? With a description, a missing schema is created too.
 ---@return true?
 ---@return string? message
-function M.may_create(session, name)
+function M.may_create(session, name, description)
   local resolved <const>, message = table_names.resolve(session, name)
   if not resolved then return nil, message end
   local schema <const> = resolved.schema
-  local allowed <const>, reason = check(session, MAY_CREATE:format(schema and session:text(schema) or "current_schema"))
+  local sql <const> = description and schema and MAY_CREATE_WITH_SCHEMA or MAY_CREATE
+  local allowed <const>, reason = check(session, sql:format(schema and session:text(schema) or "current_schema"))
   return allowed, reason and ("cannot create the table %s: %s"):format(name, reason)
 end
 

@@ -225,6 +225,33 @@ static bool time_fits(
     return true;
 }
 
+/* MySQL's 0000-00-00, with or without the time 00:00:00. */
+static bool is_zero_date(struct myco_slice text)
+{
+    const char *from = text.data;
+    for (size_t i = 0; i < text.size; i++)
+        if (!from[i] || !strchr("0-: .", from[i])) return false;
+    return text.size >= 10;
+}
+
+/* MySQL also stores the year 0 and days that no calendar has, such as 2026-00-00 and 2026-02-31. */
+static bool is_in_calendar(struct myco_slice text, struct myco_buf *reason)
+{
+    static const long days[] = {0, 31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
+    const char *from = text.data;
+    char date[11] = {0};
+    if (text.size < 10 || from[4] != '-' || from[text.size - 1] == 'C') return true;
+    memcpy(date, from, 10);
+    long year = strtol(date, NULL, 10), month = strtol(date + 5, NULL, 10);
+    long day = strtol(date + 8, NULL, 10);
+    bool is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+    if (year > 0 && month >= 1 && month <= 12 && day >= 1 &&
+        day <= days[month] - (month == 2 && !is_leap))
+        return true;
+    myco_buf_printf(reason, "%s is not a day of the calendar", date);
+    return false;
+}
+
 /* ── JSON, and lists ── */
 
 static void write_json(struct myco_buf *out, const struct rec_cell *cell, struct myco_slice text)
@@ -331,6 +358,9 @@ static enum rows_verdict write_value(struct myco_buf *out, struct rec_batch *bat
     case PG_TIMESTAMP:
     case PG_TIMESTAMP_ZONE:
         if (!time_fits(text, column, reason)) return ROWS_REFUSED;
+        if (!column->is_created || column->kind == PG_TIME) break;
+        if (is_zero_date(text)) return write_text(out, myco_str("-infinity"), reason);
+        if (!is_in_calendar(text, reason)) return ROWS_REFUSED;
         break;
     case PG_BYTES: write_hex(out, text); return ROWS_WRITTEN;
     case PG_JSON: write_json(out, cell, text); return ROWS_WRITTEN;

@@ -3,6 +3,7 @@
 -- What the server does, and what its errors mean: https://www.postgresql.org/docs/current/sql-copy.html, and there
 -- sql-insert.html and errcodes-appendix.html.
 
+local dialect <const> = require "connectors.postgres.create_table"
 local fit <const> = require "mycorrizal.connector.schema"
 local kept <const> = require "mycorrizal.connector.positions"
 local native <const> = require "mycorrizal.native_module"
@@ -50,7 +51,7 @@ local function new_tables(handle)
   return tables.new(handle.options, library, function(options)
     local name, keys = options.table, options.key
     return fit.new {
-      options = options, log = handle.context.log, library = library,
+      options = options, log = handle.context.log, library = library, dialect = dialect,
       preview = preview, session = function() return handle.session end,
       find = function()
         local target, message, code = targets.find(handle.session, name, keys)
@@ -92,6 +93,7 @@ local function would(options, context, batch)
   local handle, message, code = open(options, context)
   if not handle then return nil, message, code end
   local _ <close> = setmetatable({}, { __close = function() drop(handle) end })
+  handle.tables:describe(context.schemas)
   local refused
   refused, message, code = handle.tables:would(batch)
   if not refused then return nil, message, code end
@@ -101,7 +103,11 @@ end
 
 local function write(handle, batch, at)
   local done, message, code = connect(handle)
-  if not done then return nil, message, code end
+  if done then done, message, code = handle.tables:follow(at) end
+  if not done then
+    handle.tables:forget()
+    return nil, message, code
+  end
   done, message, code = writing.write({
     session = handle.session, tables = handle.tables, owner = handle.owner, batch = batch, keep = at.keep,
     replica = function() return replica.begin(handle.session, handle.options, handle.context.log) end,

@@ -6,6 +6,7 @@
 --     move      two rows for each, of which the first one has the old key
 --     delete    only keys wait, or whole rows if the table has no key
 
+local created <const> = require "connectors.postgres.create_table"
 local tables <const> = require "mycorrizal.connector.sql_destination"
 
 local M <const> = {}
@@ -140,6 +141,17 @@ function finish.move(session, group, from, to)
     ("update %s t set %s from %s"):format(target.own, changes(session, group, "r", true), rows))
 end
 
+-- The sequences of a created table stay above its rows, even if the source cannot read its own sequences.
+local function raise_sequences(session, group)
+  local target <const>, parts <const> = group.part.target, {}
+  for _, at in ipairs(group.columns) do
+    local column <const> = target.columns[at]
+    parts[#parts + 1] = column.sequence and created.raise_sequence(session, column,
+      ("(select max(%s) from %s)"):format(session:name(column.name), target.waiting))
+  end
+  return table.concat(parts)
+end
+
 -- Of rows with the same key the last one; changes were looked through for that (connectors/sql/merge_changes.c).
 function finish.put(session, group, from, to)
   local target, columns, overriding = group.part.target, names(session, group), ""
@@ -152,6 +164,7 @@ function finish.put(session, group, from, to)
   local distinct, order = ("distinct on (%s) "):format(keys), ("%s, %s desc"):format(keys, NUMBER)
   if group.stage > 0 then distinct, order = "", NUMBER end
   local check <const> = check_identity(session, group, matching_rows(target, from, to))
+    .. raise_sequences(session, group)
   return check .. ([[insert into %s (%s) %sselect %s%s from %s where %s between %d and %d order by %s
     on conflict (%s) do %s;]]):format(
     target.sql, all, overriding, distinct, all, target.waiting, NUMBER, from, to, order, keys,

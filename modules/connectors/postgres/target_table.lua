@@ -1,6 +1,7 @@
 -- The table that rows go to: its columns and their types, as the server has them; made and widened when that is asked
 -- for.
 
+local described <const> = require "mycorrizal.connector.described_table"
 local fit <const> = require "mycorrizal.connector.schema"
 local table_names <const> = require "connectors.postgres.table_name"
 local trouble <const> = require "connectors.postgres.errors"
@@ -16,6 +17,10 @@ local M <const> = {}
 ---@field key boolean?
 ---@field empty "missing"|"reject"|nil what becomes of an empty string: see sql/rows_private.h
 ---@field identity boolean? numbers that the server gives, unless it is told otherwise
+---@field declared string The type as create_table.lua spells it.
+---@field is_required boolean NOT NULL without a default.
+---@field sequence string? The sequence of a serial column in a created table.
+---@field is_created boolean The table was created from a description. See sql/rows.h.
 
 ---@class connectors.postgres.target
 ---@field table string as the definition has it
@@ -26,6 +31,8 @@ local M <const> = {}
 ---@field id string
 ---@field parents string[] ids of tables that it refers to
 ---@field own string The table in UPDATE, DELETE and TRUNCATE, without the tables that inherit from it.
+---@field origin string?
+---@field generated table<string, true>
 ---@field referenced boolean? other tables refer to it, so that the server does not truncate it
 
 -- What a type keeps; all others are text that the server reads.
@@ -65,10 +72,16 @@ select a.attname, coalesce(b.typname, t.typname), coalesce(b.typcategory, t.typc
   case t.typtype when 'd' then t.typtypmod else a.atttypmod end, a.attidentity, format_type(a.atttypid, a.atttypmod),
   a.attrelid, exists (select from pg_constraint where confrelid = a.attrelid and conrelid <> a.attrelid),
   (select string_agg(confrelid::text, ' ') from pg_constraint where conrelid = a.attrelid and contype = 'f'),
-  (select relkind = 'r' from pg_class where oid = a.attrelid)
+  (select relkind = 'r' from pg_class where oid = a.attrelid), obj_description(a.attrelid, 'pg_class'),
+  a.attnotnull and not a.atthasdef and a.attidentity = '', a.attgenerated <> '',
+  (select format('"%%s"."%%s"%%s', replace(nspname, '"', '""'), replace(typname, '"', '""'),
+      case when e.oid <> t.oid then '[]' end)
+    from pg_type e join pg_namespace n on n.oid = typnamespace where e.oid in (t.oid, t.typelem) and typtype = 'e'),
+  (select s from pg_get_serial_sequence(a.attrelid::regclass::text, a.attname) s
+    where has_sequence_privilege(s, 'update') and has_sequence_privilege(s, 'usage, select'))
 from pg_attribute a join pg_type t on t.oid = a.atttypid
   left join pg_type b on t.typtype = 'd' and b.oid = t.typbasetype
-where a.attrelid = to_regclass(%s) and a.attnum > 0 and not a.attisdropped and a.attgenerated = '' order by a.attnum]]
+where a.attrelid = to_regclass(%s) and a.attnum > 0 and not a.attisdropped order by a.attnum]]
 
 -- The columns by which rows are known: those of the replica identity where there is an index for it, as changes have
 -- them, else of the primary key.
@@ -103,18 +116,25 @@ function M.find(session, name, keys)
   local target = {
     table = name, sql = sql, columns = {}, keys = {}, waiting = "pg_temp.mycorrizal_rows_" .. rows[1][7],
     own = rows[1][10] == "t" and "only " .. sql or sql,
-    referenced = rows[1][8] == "t", id = rows[1][7], parents = {},
+    referenced = rows[1][8] == "t", id = rows[1][7], parents = {}, origin = described.origin(rows[1][11]),
+    generated = {},
   }
   for id in (rows[1][9] or ""):gmatch("%d+") do table.insert(target.parents, id) end
   local by_name = {}
-  for i, row in ipairs(rows) do
+  for _, row in ipairs(rows) do
     local type, modifier = row[2], math.tointeger(tonumber(row[4]))
-    target.columns[i] = {
+    local column <const> = {
       name = row[1], kind = row[3] == "A" and "array" or (KINDS[type] or { "text" })[1], size = size_of(type, modifier),
       type = row[6], base = type, identity = row[5] == "a",
       empty = row[3]:find(NO_EMPTY_CATEGORY) and "reject" or EMPTY[type],
+      declared = row[14] or row[6], is_required = row[12] == "t", is_created = target.origin ~= nil,
+      sequence = target.origin and row[3] == "N" and row[15] or nil,
     }
-    by_name[row[1]] = target.columns[i]
+    if row[13] == "t" then
+      target.generated[row[1]] = true
+    else
+      target.columns[#target.columns + 1], by_name[row[1]] = column, column
+    end
   end
   if not keys then
     keys, failed = session:ask(KEY:format(session:text(sql)))

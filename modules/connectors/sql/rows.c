@@ -74,10 +74,12 @@ static void read_column(lua_State *L, struct rows *rows)
     rows->key_count += column->is_key;
     lua_getfield(L, -5, "empty");
     column->empty = (enum empty_rule)luaL_checkoption(L, -1, "keep", empty_rules);
-    lua_pop(L, 5);
+    lua_getfield(L, -6, "is_created");
+    column->as.is_created = lua_toboolean(L, -1);
+    lua_pop(L, 6);
 }
 
-/* rows({{name =, kind =, size =, key =, empty =}, …}) */
+/* rows({{name =, kind =, size =, key =, empty =, is_created =}, …}) */
 static int new_rows(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);

@@ -12,8 +12,9 @@
 #include "record/batch.h"
 
 struct rows_column {
-    int kind; /* its place among the format's kinds */
-    int size; /* what that means says the format */
+    int kind;        /* its place among the format's kinds */
+    int size;        /* what that means says the format */
+    bool is_created; /* The table was created from the description of its source table. */
 };
 
 enum rows_verdict {

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "connectors/sql/exact_number.h"
+#include "record/json_string.h"
 #include "record/number.h"
 #include "sqlite.h"
 
@@ -74,10 +75,25 @@ static enum rows_verdict write_string(struct myco_buf *out, const struct rec_cel
     return ROWS_REFUSED;
 }
 
+static enum rows_verdict write_json_string(struct myco_buf *out, struct myco_slice text)
+{
+    struct myco_buf quoted = {0};
+    myco_buf_u8(&quoted, '"');
+    rec_escape(&quoted, text);
+    myco_buf_u8(&quoted, '"');
+    write_bytes(out, SQ_IS_TEXT, myco_buf_as_slice(&quoted));
+    if (quoted.failed) out->failed = true;
+    myco_buf_free(&quoted);
+    return ROWS_WRITTEN;
+}
+
 static enum rows_verdict write_value(struct myco_buf *out, struct rec_batch *batch,
     const struct rec_cell *cell, const struct rows_column *column, struct myco_buf *reason)
 {
     enum sq_kind kind = (enum sq_kind)column->kind;
+    if (kind == SQ_JSON && cell->type == REC_STRING)
+        return write_json_string(out, rec_plain(batch, cell));
+    if (kind == SQ_JSON) kind = SQ_TEXT;
     if (cell->type == REC_NULL) {
         myco_buf_u8(out, SQ_IS_NULL);
         return ROWS_WRITTEN;
@@ -99,7 +115,7 @@ static enum rows_verdict write_value(struct myco_buf *out, struct rec_batch *bat
     }
 }
 
-static const char *const kinds[] = {"text", "integer", "real", "numeric", "blob", NULL};
+static const char *const kinds[] = {"text", "integer", "real", "numeric", "blob", "json", NULL};
 
 const struct rows_format sq_format = {.type = "mycorrizal.sqlite.rows",
     .kinds = kinds,

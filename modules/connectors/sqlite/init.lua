@@ -2,6 +2,7 @@
 -- Who waits for whom, and what its errors mean: https://www.sqlite.org/wal.html, and there rescode.html.
 
 local core <const> = require "mycorrizal.core"
+local dialect <const> = require "connectors.sqlite.create_table"
 local fit <const> = require "mycorrizal.connector.schema"
 local kept <const> = require "mycorrizal.connector.positions"
 local native <const> = require "mycorrizal.native_module"
@@ -50,7 +51,7 @@ local function new_tables(handle)
   return tables.new(handle.options, library, function(options)
     local name, keys = options.table, options.key
     return fit.new {
-      options = options, log = handle.context.log, library = library,
+      options = options, log = handle.context.log, library = library, dialect = dialect,
       preview = preview, session = function() return handle.session end,
       find = function() return targets.find(handle.session, name, keys) end,
       create = function(types) return targets.create(handle.session, name, keys or {}, types) end,
@@ -94,6 +95,7 @@ local function would(options, context, batch)
   end
   if not handle then return nil, message, code end
   local _ <close> = setmetatable({}, { __close = function() drop(handle) end })
+  handle.tables:describe(context.schemas)
   local refused
   refused, message, code = handle.tables:would(batch)
   if not refused then return nil, message, code end
@@ -110,7 +112,7 @@ local function write_group(handle, group, failures)
   end
   local size = group.what == "move" and 2 or 1
   local by_value <const> = tables.deletes_by_value(group)
-  local must_find = by_value or not group.may_miss and (group.what == "move" or group.what == "update")
+  local must_find = not group.may_miss and (by_value or group.what == "move" or group.what == "update")
   local refused, message, code = session:write(
     targets.statement(group), rows, group.from, group.to, #group.columns, size, must_find)
   if not refused then return nil, message, code end
@@ -152,7 +154,11 @@ end
 
 local function write(handle, batch, at)
   local done, message, code = connect(handle)
-  if not done then return nil, message, code end
+  if done then done, message, code = handle.tables:follow(at) end
+  if not done then
+    handle.tables:forget()
+    return nil, message, code
+  end
   local groups, refused
   groups, refused, code = handle.tables:take(batch)
   if not groups then return nil, refused, code end

@@ -12,7 +12,7 @@
 #include "connectors/sql/rows.h"
 
 /* What a column turns values into: the affinity that SQLite finds in its type. */
-enum sq_kind { SQ_TEXT, SQ_INTEGER, SQ_REAL, SQ_NUMERIC, SQ_BLOB };
+enum sq_kind { SQ_TEXT, SQ_INTEGER, SQ_REAL, SQ_NUMERIC, SQ_BLOB, SQ_JSON };
 
 /* A value in a row, or in an answer: one of these, then 8 bytes of a number, or a slice. */
 enum {

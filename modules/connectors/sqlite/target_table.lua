@@ -1,5 +1,6 @@
 -- The table that rows go to: its columns, and what SQLite makes of values there.
 
+local described <const> = require "mycorrizal.connector.described_table"
 local fit <const> = require "mycorrizal.connector.schema"
 local sessions <const> = require "connectors.sqlite.session"
 local tables <const> = require "mycorrizal.connector.sql_destination"
@@ -34,6 +35,10 @@ local function missing(session, name)
   return nil, fit.no_table(names, name), "ENOTFOUND"
 end
 
+local COLUMNS <const> = [[select name, type, pk, "notnull" and dflt_value is null,
+    (select sql from sqlite_schema where type = 'table' and name = %s collate nocase)
+  from pragma_table_xinfo(%s) where hidden = 0]]
+
 ---@param session connectors.sqlite.session
 ---@param name string
 ---@param keys string[]? nil: its primary key
@@ -41,14 +46,17 @@ end
 ---@return string? message
 ---@return string? code
 function M.find(session, name, keys)
-  local rows, message, code = session:ask(
-    ("select name, type, pk from pragma_table_xinfo(%s) where hidden = 0"):format(sessions.text(name)))
+  local rows, message, code = session:ask(COLUMNS:format(sessions.text(name), sessions.text(name)))
   if not rows then return nil, message, code end
   if #rows == 0 then return missing(session, name) end
   local target, by_name, primary = { table = name, columns = {} }, {}, {}
+  target.origin = described.origin((rows[1][5] or ""):match "%(/%* ([^*]*) %*/")
   for i, row in ipairs(rows) do
-    local kind <const> = kind_of(row[2])
-    target.columns[i] = { name = row[1], kind = kind, empty = empty_rule(row[2], kind) }
+    local kind <const>, declared <const> = kind_of(row[2]), row[2]:lower()
+    target.columns[i] = {
+      name = row[1], kind = target.origin and declared == "json text" and "json" or kind,
+      empty = empty_rule(row[2], kind), declared = declared, is_required = row[4] == 1,
+    }
     by_name[row[1]] = target.columns[i]
     if row[3] > 0 then primary[row[3]] = row[1] end
   end

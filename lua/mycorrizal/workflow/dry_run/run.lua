@@ -8,6 +8,7 @@ local flow <const> = require "mycorrizal.workflow.engine.batch_routing"
 local gatherings <const> = require "mycorrizal.workflow.engine.aggregating_step"
 local record <const> = require "mycorrizal.record"
 local sights <const> = require "mycorrizal.workflow.engine.step_samples"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -42,8 +43,9 @@ local function read_some(plan, engine, step, options)
     context.log("info", "listening for one minute; received records are displayed but not stored")
   end
   local batch, why = task.deadline(step.side.listens and WAIT_FOR_SENDER or WAIT, step.side.read, handle)
+  local schemas <const> = step.side.schemas and step.side.schemas(handle)
   if step.side.close then step.side.close(handle) end
-  return batch, why or "the source returned no records"
+  return batch, why or "the source returned no records", schemas
 end
 
 --- A batch of records that somebody gives.
@@ -68,13 +70,14 @@ end
 local function asks_destinations(options) return options.is_real or not options.given end
 
 -- What the destination would refuse; or what keeps it from taking anything.
-local function ask(plan, engine, step, batch, seen, options)
+local function ask(plan, engine, step, batch, at, seen, options)
   local would <const> = step.side.would
   local context <const> = context_of(plan, engine, step, options)
   if not would then
     context.log("info", "the dry run does not check this destination, because its connector does not support dry runs")
     return true
   end
+  context.schemas = table_schema.reaching(step, at.identity, at.schemas)
   local refused, message = task.deadline(WAIT, would, step.options, context, batch)
   if not refused then return nil, ("%s: %s"):format(step.name, message) end
   if step.side.unchecked then context.log("info", "the dry run does not check " .. step.side.unchecked) end
@@ -110,9 +113,9 @@ local function build(plan, engine, source, seen, options)
   if not way then return nil, message, run end
   local only <const> = options.failed and again.edges_behind(run, options.failed)
   flow.each_edge(way, function(edge)
-    function edge.write(_, batch)
+    function edge.write(_, batch, at)
       if not asks_destinations(options) or only and not only[edge] then return true end
-      return ask(plan, engine, edge.step, batch, seen, options)
+      return ask(plan, engine, edge.step, batch, at, seen, options)
     end
   end)
   return way, nil, run
@@ -126,14 +129,14 @@ end
 ---@return string? message also when only a destination could not be asked
 function M.run(plan, source, options)
   local engine <const> = record.engine(options.limits)
-  local batch <const>, why = get_batch(plan, engine, source, options)
+  local batch <const>, why, schemas = get_batch(plan, engine, source, options)
   if not batch then return nil, ("%s: %s"):format(source.name, why) end
   local seen <const> = sights.new(options.records, options.size_max)
   local way <const>, wrong, run = build(plan, engine, source, seen, options)
   local _ <close> = setmetatable({}, { __close = function() flow.close(run) end })
   if not way then return nil, wrong end
   local function keep() return true end
-  local at <const> = { part = "trial", from = {}, to = {}, identity = source.name, sights = seen }
+  local at <const> = { part = "trial", from = {}, to = {}, identity = source.name, sights = seen, schemas = schemas }
   local gathered <const> = gatherings.try(run.edges, run.context, function(step, failures)
     for _, failure in ipairs(failures) do seen:refuse(step, failure.row, failure.reason) end
   end)

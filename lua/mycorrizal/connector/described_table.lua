@@ -1,0 +1,236 @@
+-- Creates a destination table from the description of its source table (table_schema.lua), and alters it when the
+-- description changes. Alterations only make a table accept more: they add columns, widen types and drop NOT NULL.
+--
+-- A created table has a comment that names its source table. Tables without that comment belong to the user, and
+-- descriptions do not alter them.
+
+local M <const> = {}
+
+local COMMENT <const> = "Created by Mycorrizal from "
+local IS_NUMBER <const> = { integer = true, decimal = true, float = true }
+
+--- A type as `dialect.parse` returns it.
+---@class myco.described_table.type: myco.table_schema.column
+---@field is_special boolean? The column holds only some of the values of `type`, as inet holds only some strings.
+
+---@class myco.described_table.change
+---@field name string
+---@field column table? The existing column. It is missing if the column is to be added.
+---@field type string? The column's new type in SQL.
+---@field source myco.table_schema.column? The description of a column that is to be added.
+---@field drops_not_null boolean?
+
+--- The part that depends on the destination's database. Its targets have the field `origin` (see M.origin), and their
+--- columns have `declared` (the type in SQL) and `is_required` (NOT NULL without a default).
+---@class myco.described_table.dialect
+---@field type_of fun(column: myco.table_schema.column, description: myco.table_schema): string? Returns nil for a
+---column that the destination leaves out.
+---@field parse fun(sql: string): myco.described_table.type
+---@field create fun(fit: myco.workflow.fit, description: myco.table_schema, comment: string): true?, string?, string?
+---@field alter fun(fit: myco.workflow.fit, changes: myco.described_table.change[]): true?, string?, string?
+---@field prepare (fun(fit: myco.workflow.fit, description: myco.table_schema): true?, string?, string?)? Creates the
+---types that the columns need.
+---@field advance (fun(fit: myco.workflow.fit, column: myco.table_schema.column): true?, string?, string?)? Makes the
+---next generated value of a column larger than its `last_value`.
+---@field relax fun(fit: myco.workflow.fit, column: table): boolean?, string?, string? Changes a column that has
+---rejected a value to a type that holds any value. Returns false if there is no such type.
+
+--- Returns the name of the source table in the comment of a created table, or nil for any other comment.
+---@param comment string?
+---@return string?
+function M.origin(comment)
+  local encoded <const> = comment and comment:match("^" .. COMMENT .. "(.*)$")
+  return encoded and (encoded:gsub("%%(%x%x)", function(digits) return string.char(tonumber(digits, 16)) end))
+end
+
+--- Returns the comment for a table that is created from a source table. It is also safe inside /* */.
+---@param source string
+---@return string
+function M.comment(source)
+  return COMMENT .. source:gsub("[%%*%c]", function(char) return ("%%%02X"):format(char:byte()) end)
+end
+
+--- Returns whether a column belongs to the key.
+---@param description myco.table_schema
+---@param name string?
+---@return boolean
+function M.is_key(description, name)
+  for _, key in ipairs(description.key) do
+    if key == name then return true end
+  end
+  return false
+end
+
+-- ── Wider types ──
+
+local function value_bits(integer) return integer.bits - (integer.unsigned and 0 or 1) end
+
+local function as_decimal(number)
+  if number.type == "integer" then return math.ceil(value_bits(number) * math.log(2, 10)), 0 end
+  if number.type == "decimal" and number.precision then return number.precision - number.scale, number.scale end
+  return math.huge, math.huge
+end
+
+-- Returns whether a column of type `a` can store every value of type `b`.
+local function holds(a, b)
+  if a.is_special then return false end
+  if a.type == "text" and not a.length then return b.type ~= "bytes" end
+  if a.type == "decimal" and IS_NUMBER[b.type] then
+    local whole <const>, scale <const> = as_decimal(a)
+    local other_whole <const>, other_scale <const> = as_decimal(b)
+    return whole >= other_whole and scale >= other_scale
+  end
+  if a.type == "timestamp" and b.type == "date" then return true end
+  if a.type ~= b.type then return false end
+  if a.type == "integer" then return value_bits(a) >= value_bits(b) and (b.unsigned or not a.unsigned) end
+  if a.type == "float" then return a.bits >= b.bits end
+  if a.type == "array" then return holds(a.element, b.element) end
+  if a.precision then return a.precision >= b.precision and (a.zone or not b.zone) end
+  return (a.length or math.huge) >= (b.length or math.huge)
+end
+
+-- Returns a type for the values of two types of which neither holds the other.
+local function union(a, b)
+  if a.type == "bytes" or b.type == "bytes" then return { type = "bytes" } end
+  if IS_NUMBER[a.type] and IS_NUMBER[b.type] then
+    local whole <const>, scale <const> = as_decimal(a)
+    local other_whole <const>, other_scale <const> = as_decimal(b)
+    local places <const> = math.max(scale, other_scale)
+    local precision <const> = math.tointeger(math.max(whole, other_whole) + places)
+    return { type = "decimal", precision = precision, scale = precision and places }
+  end
+  if a.type == "timestamp" and b.type == "timestamp" then return { type = "timestamp", precision = 6, zone = true } end
+  return { type = "text" }
+end
+
+-- Returns the type that an existing column needs for its old and its new values, or nil if it has such a type.
+local function wider_type(dialect, column, wanted, description)
+  if column.declared == wanted then return nil end
+  local old <const>, new <const> = dialect.parse(column.declared), dialect.parse(wanted)
+  if holds(old, new) then return nil end
+  if holds(new, old) then return wanted end
+  local both <const> = union(old, new)
+  both.name = column.name
+  local sql <const> = dialect.type_of(both, description)
+  return sql ~= column.declared and sql or nil
+end
+
+local function plan(dialect, target, description)
+  local changes <const>, existing <const>, described <const> = {}, {}, {}
+  for _, column in ipairs(target.columns) do existing[column.name] = column end
+  for _, source in ipairs(description.columns) do
+    described[source.name] = source
+    if not existing[source.name] and not (target.generated or {})[source.name] then
+      local type <const> = dialect.type_of(source, description)
+      changes[#changes + 1] = type and { name = source.name, type = type, source = source }
+    end
+  end
+  for _, column in ipairs(target.columns) do
+    local source <const> = described[column.name]
+    local wanted <const> = source and dialect.type_of(source, description)
+    local type <const> = wanted and wider_type(dialect, column, wanted, description)
+    local drops <const> = column.is_required and not column.key and not (wanted and source.not_null)
+    if type or drops then
+      changes[#changes + 1] = { name = column.name, column = column, type = type, drops_not_null = drops }
+    end
+  end
+  return changes
+end
+
+-- ── Following a description ──
+
+-- With another key than the source's, distinct rows would overwrite each other.
+local function check_key(target, description, source)
+  local names <const>, is_same = {}, true
+  for _, column in ipairs(target.columns) do
+    if column.key then
+      names[#names + 1], is_same = column.name, is_same and M.is_key(description, column.name)
+    end
+  end
+  if #names == 0 or is_same and #names == #description.key then return true end
+  return nil, ("table %s has the key (%s), but its source table %s has %s: change the key of the destination table, or "
+    .. "drop that table and copy it again with `mycorrizal workflow resync`"):format(
+    target.table, table.concat(names, ", "), source,
+    description.key[1] and ("the key (%s)"):format(table.concat(description.key, ", ")) or "no key"), "EINVAL"
+end
+
+local function with_key(description, key)
+  if not key then return description end
+  local names <const> = {}
+  for _, column in ipairs(description.columns) do names[column.name] = true end
+  for _, name in ipairs(key) do
+    if not names[name] then
+      return nil, ("the source table %s has no column '%s', which the option `key` names"):format(
+        description.table, name), "EINVAL"
+    end
+  end
+  return setmetatable({ key = key }, { __index = description })
+end
+
+local function warn_of_omitted(fit, description)
+  for _, column in ipairs(description.columns) do
+    if not fit.dialect.type_of(column, description) then
+      fit.log("warn", ("table %s lacks the generated column %s, because the source does not send its values"):format(
+        fit.options.table, column.name))
+    end
+  end
+end
+
+local function create(fit, description, source)
+  fit.log("info", ("creating table %s"):format(fit.options.table))
+  local done <const>, message, code = fit.dialect.create(fit, description, M.comment(source))
+  if not done then return nil, ("cannot create the table %s: %s"):format(fit.options.table, message), code end
+  warn_of_omitted(fit, description)
+  return fit:look()
+end
+
+local function alter(fit, description)
+  local done, message, code = true, nil, nil
+  if fit.dialect.prepare then done, message, code = fit.dialect.prepare(fit, description) end
+  local changes <const> = plan(fit.dialect, fit.target, description)
+  if not done or not changes[1] then return done, message, code end
+  for _, change in ipairs(changes) do
+    local what <const> = not change.column and "adding it as " .. change.type
+      or change.type and "changing its type to " .. change.type or "dropping NOT NULL"
+    fit.log("info", ("column %s of table %s: %s"):format(change.name, fit.options.table, what))
+  end
+  done, message, code = fit.dialect.alter(fit, changes)
+  fit.target = nil
+  if not done then return nil, ("cannot alter the table %s: %s"):format(fit.options.table, message), code end
+  return fit:look()
+end
+
+--- Makes the table of a fit agree with the description of a source table, as far as the options allow.
+---@param fit myco.workflow.fit
+---@param given myco.table_schema
+---@param source string The name of the source table.
+---@param is_mapped boolean The options name this table, so it may receive several source tables.
+---@return true?
+---@return string? message
+---@return string? code
+function M.follow(fit, given, source, is_mapped)
+  local description <const>, why, which = with_key(given, fit.options.key)
+  if not description then return nil, why, which end
+  local done, message, code = fit:look()
+  if not done and fit.options.create and message:find "^there is no table " then
+    done, message, code = create(fit, description, source)
+  end
+  if not done then return nil, message, code end
+  local origin <const> = fit.target.origin
+  if not origin then return true end
+  if not is_mapped and origin ~= source then
+    return nil, ("table %s was created for the source table %s, so it does not receive %s: map that table with the "
+      .. "option `tables`, such as tables = { [%q] = \"another_table\" }"):format(
+      fit.options.table, origin, source, source), "EINVAL"
+  end
+  done, message, code = check_key(fit.target, description, source)
+  if done and fit:may_alter() then done, message, code = alter(fit, description) end
+  for _, column in ipairs(fit.dialect.advance and description.columns or {}) do
+    if done and column.last_value then done, message, code = fit.dialect.advance(fit, column) end
+  end
+  if not done then return nil, message, code end
+  fit.description = description
+  return true
+end
+
+return M

@@ -1,0 +1,255 @@
+-- Creates and alters MySQL and MariaDB tables from descriptions. See myco.described_table.dialect.
+
+local describe <const> = require "connectors.mysql.describe"
+local described <const> = require "mycorrizal.connector.described_table"
+local sessions <const> = require "connectors.mysql.session"
+local targets <const> = require "connectors.mysql.target_table"
+local trouble <const> = require "connectors.mysql.errors"
+
+local M <const> = {}
+
+local quote <const> = sessions.name
+
+local VARCHAR_MAX <const> = 4096 -- A longer string would take too much of a row's 65,535 bytes.
+local FIXED_KEY_SIZE <const> = 32 -- The largest key column that is not a string is decimal(65,30).
+local EXISTS <const>, ROW_TOO_LARGE <const>, LOCK_TIMEOUT <const> = 1050, 1118, 1205
+
+-- ── Types ──
+
+local INTEGERS <const> = { [8] = "tinyint", [16] = "smallint", [24] = "mediumint", [32] = "int", [64] = "bigint" }
+local PLAIN <const> = { boolean = "tinyint(1)", date = "date", uuid = "char(36)", json = "json", array = "json" }
+local UTC <const> = (" comment '%s'"):format(targets.UTC)
+local FROM_MYSQL <const> = { mysql = true, mariadb = true }
+local GEOMETRIES <const> = {
+  geometry = true, point = true, linestring = true, polygon = true, multipoint = true, multilinestring = true,
+  multipolygon = true,
+}
+
+-- Returns the source's own type, if MySQL and MariaDB both have it and it does not depend on a character set.
+local function native_type(column, description)
+  local native <const> = FROM_MYSQL[description.engine] and column.native
+  if not native then return nil end
+  if column.type == "integer" or column.type == "timestamp" or GEOMETRIES[native] then return native end
+  return native:find "^geom%a*collection$" and "geometry" or native:match "^binary%(%d+%)$"
+end
+
+local function value_type(column, description)
+  local type <const>, native <const> = column.type, native_type(column, description)
+  if native then return native end
+  if type == "integer" then return INTEGERS[column.bits] .. (column.unsigned and " unsigned" or "") end
+  if type == "float" then return column.bits == 32 and "float" or "double" end
+  if type == "decimal" then
+    local precision <const>, scale <const> = column.precision or 65, column.scale or 30
+    return precision <= 65 and scale <= 30 and ("decimal(%d,%d)"):format(precision, scale) or "longtext"
+  end
+  if type == "time" or type == "duration" then return ("time(%d)"):format(column.precision) end
+  if type == "timestamp" then return ("datetime(%d)%s"):format(column.precision, column.zone and UTC or "") end
+  if PLAIN[type] then return PLAIN[type] end
+  -- An ENUM would trim its labels, read digits as positions, and reject the empty string that it may itself contain.
+  local length <const> = type == "enum" and 255 or column.length
+  if not length or length > VARCHAR_MAX then return type == "bytes" and "longblob" or "longtext" end
+  return ("%s(%d)"):format(type == "bytes" and "varbinary" or "varchar", length)
+end
+
+-- Returns the type of a key column without regard to the size of the index, and its size in bytes if it is a string.
+local function unlimited_key_type(column, description)
+  local sql <const> = value_type(column, description)
+  local name <const>, length <const> = sql:match "^(%a+)%(?(%d*)"
+  if name == "varchar" or name == "char" then return sql, 4 * tonumber(length) end
+  if name == "varbinary" or name == "binary" then return sql, tonumber(length) end
+  if column.type == "bytes" then return "longblob", math.huge end
+  local is_text <const> = name == "longtext" or name == "json" or column.type == "decimal" and not column.precision
+  return is_text and "longtext" or sql, is_text and math.huge or nil
+end
+
+-- Returns the bytes of the index entry that each long string may take. Short strings take only what they need.
+local function key_share(description, changed)
+  local sizes <const>, left = {}, targets.KEY_SIZE_MAX
+  for _, column in ipairs(description.columns) do
+    if described.is_key(description, column.name) then
+      local _, size = unlimited_key_type(column.name == changed.name and changed or column, description)
+      if size then sizes[#sizes + 1] = size else left = left - FIXED_KEY_SIZE end
+    end
+  end
+  table.sort(sizes)
+  for i, size in ipairs(sizes) do
+    local share <const> = left // (#sizes - i + 1)
+    if size > share then return share end
+    left = left - size
+  end
+  return math.huge
+end
+
+---@param column myco.table_schema.column
+---@param description myco.table_schema
+---@return string?
+function M.type_of(column, description)
+  if column.generated then return nil end
+  if not described.is_key(description, column.name) then return value_type(column, description) end
+  local sql <const>, size <const> = unlimited_key_type(column, description)
+  local share <const> = key_share(description, column)
+  if not size or size <= share then return sql end
+  return column.type == "bytes" and ("varbinary(%d)"):format(share) or ("varchar(%d)"):format(share // 4)
+end
+
+---@param sql string
+---@return myco.described_table.type
+function M.parse(sql)
+  local type <const> = describe.column("", sql) --[[@as myco.described_table.type]]
+  local name <const>, size <const> = sql:match "^(%a+)%(?(%d*)"
+  if name == "year" then return { type = "date" } end -- MariaDB calls it year(4). No integer type fits into it.
+  if name == "bit" then type.bits = tonumber(size) end
+  type.zone = type.zone or sql:sub(-#UTC) == UTC
+  type.is_special = name == "binary" or GEOMETRIES[name]
+  return type
+end
+
+-- ── Statements ──
+
+local function is_string(sql) return sql:find "^var" or sql:find "^long" end
+
+-- A row has a size limit, toward which LONGTEXT and LONGBLOB count only a few bytes.
+local function unbounded(sql) return (sql:gsub("^varchar.*", "longtext"):gsub("^varbinary.*", "longblob")) end
+
+-- Runs the statement that `make(false)` returns, or that of `make(true)` if a row would be too large. Older servers
+-- give the first TIMESTAMP column the current time on every update, unless explicit_defaults_for_timestamp is set.
+local function run(session, make)
+  local sql <const> = make(false)
+  local done, failed = true, nil
+  if sql:find "` timestamp" then
+    done, failed = session:ask "select @@explicit_defaults_for_timestamp"
+    if done and done[1][1] == "0" then done, failed = session:ask "set session explicit_defaults_for_timestamp = 1" end
+  end
+  if done then done, failed = session:ask(sql) end
+  if not done and failed.code == ROW_TOO_LARGE then done, failed = session:ask(make(true)) end
+  if done or failed.code == EXISTS then return true end -- Another process has just created the table.
+  return nil, trouble.explain(failed)
+end
+
+-- A table has at most one AUTO_INCREMENT column. The hash of a long key (see M.relax) cannot include that column.
+local function counter_of(description)
+  local found, has_strings
+  for _, column in ipairs(description.columns) do
+    local is_key <const> = described.is_key(description, column.name)
+    has_strings = has_strings or is_key and is_string(M.type_of(column, description) or "")
+    if column.identity and column.not_null and (not found or column.name == description.key[1]) then found = column end
+  end
+  return found and not (has_strings and described.is_key(description, found.name)) and found.name or nil
+end
+
+local function definitions(description, is_compact)
+  local parts <const>, keys <const>, counter <const> = {}, {}, counter_of(description)
+  for _, column in ipairs(description.columns) do
+    local type <const>, is_key <const> = M.type_of(column, description), described.is_key(description, column.name)
+    parts[#parts + 1] = type and ("%s %s %s%s"):format(
+      quote(column.name), is_compact and not is_key and unbounded(type) or type,
+      (column.not_null or is_key) and "not null" or "null", column.name == counter and " auto_increment" or "")
+  end
+  for i, key in ipairs(description.key) do keys[i] = quote(key) end
+  if keys[1] then parts[#parts + 1] = ("primary key (%s)"):format(table.concat(keys, ", ")) end
+  if counter and counter ~= description.key[1] then parts[#parts + 1] = ("key (%s)"):format(quote(counter)) end
+  return table.concat(parts, ", ")
+end
+
+---@param fit myco.workflow.fit
+---@param description myco.table_schema
+---@param comment string
+---@return true?
+---@return string? message
+---@return string? code
+function M.create(fit, description, comment)
+  local session <const> = fit.session()
+  local resolved <const>, message, code = targets.resolve(session, fit.options.table)
+  if not resolved then return nil, message, code end
+  return run(session, function(is_compact)
+    return ("create table %s (%s) %s comment %s"):format(
+      resolved.sql, definitions(description, is_compact), targets.table_options(session), session:text(comment))
+  end)
+end
+
+local function modification(column, type, drops_not_null)
+  local counts <const> = column.is_counter and type:find "^%a*int"
+  return ("modify %s %s %s%s"):format(quote(column.name), type,
+    column.not_null and not drops_not_null and "not null" or "null", counts and " auto_increment" or "")
+end
+
+---@param fit myco.workflow.fit
+---@param changes myco.described_table.change[]
+---@return true?
+---@return string? message
+---@return string? code
+function M.alter(fit, changes)
+  return run(fit.session(), function(is_compact)
+    local parts <const> = {}
+    for i, change in ipairs(changes) do
+      local column <const> = change.column
+      local type = change.type or column.declared
+      if is_compact and not (column and column.key) then type = unbounded(type) end
+      parts[i] = column and modification(column, type, change.drops_not_null)
+        or ("add %s %s null"):format(quote(change.name), type)
+    end
+    return ("alter table %s %s"):format(fit.target.sql, table.concat(parts, ", "))
+  end)
+end
+
+local NEXT_VALUE <const> = [[%s select cast(%s as decimal(20)) + 1 from information_schema.tables
+  where table_schema = %s and table_name = %s and cast(auto_increment as decimal(20)) <= cast(%s as decimal(20))]]
+
+--- Inserted rows advance AUTO_INCREMENT, so the table is altered only for values that no row of it has. ALTER TABLE
+--- blocks all other sessions while it waits for a lock. It therefore waits only briefly.
+---@param fit myco.workflow.fit
+---@param source myco.table_schema.column
+---@return true?
+---@return string? message
+---@return string? code
+function M.advance(fit, source)
+  local session <const>, target <const> = fit.session(), fit.target
+  if target.counter ~= source.name then return true end
+  local value <const> = session:text(source.last_value)
+  local rows, failed = session:ask(NEXT_VALUE:format(session.is_mariadb and "" or describe.UNCACHED, value,
+    target.resolved.database, target.resolved.table, value))
+  if not rows then return nil, trouble.explain(failed) end
+  if not rows[1] then return true end
+  local done <const>, refused = session:ask(([[set @patience = @@lock_wait_timeout, lock_wait_timeout = 1;
+    alter table %s auto_increment = %s]]):format(target.sql, rows[1][1]))
+  rows, failed = session:ask "set lock_wait_timeout = @patience"
+  if not rows or not done and refused.code ~= LOCK_TIMEOUT then return nil, trouble.explain(failed or refused) end
+  if not done then
+    fit.log("warn", ("AUTO_INCREMENT of table %s remains below the source's value %s for now, because another session "
+      .. "has locked the table"):format(target.table, source.last_value))
+  end
+  return true
+end
+
+-- Replaces the primary key by a unique index on a hash of its columns, and an index on their prefixes for lookups.
+local function hash_key(target)
+  local parts <const>, hashes <const>, prefixes <const>, by_name <const> = { "drop primary key" }, {}, {}, {}
+  for _, column in ipairs(target.columns) do by_name[column.name] = column end
+  for i, key in ipairs(target.keys) do
+    local column <const> = by_name[key]
+    hashes[i], prefixes[i] = ("sha2(%s, 256)"):format(quote(key)), quote(key)
+    if is_string(column.declared) then
+      parts[#parts + 1] = modification(column, unbounded(column.declared))
+      prefixes[i] = ("%s(%d)"):format(quote(key), targets.KEY_SIZE_MAX // 4 // #target.keys)
+    end
+  end
+  return ([[%s, add %s binary(32) as (unhex(sha2(concat(%s), 256))) stored invisible, add unique %s (%s),
+    add key %s (%s)]]):format(table.concat(parts, ", "), targets.KEY_HASH, table.concat(hashes, ", "), targets.KEY_HASH,
+    targets.KEY_HASH, targets.KEY_PREFIX, table.concat(prefixes, ", "))
+end
+
+--- Only text can store NaN, infinity or a year before Christ, and only a hash can index a string of any length.
+---@param fit myco.workflow.fit
+---@param column connectors.mysql.column
+---@return boolean?
+---@return string? message
+---@return string? code
+function M.relax(fit, column)
+  local sql <const> = column.declared
+  if sql:find "^long" or column.key and not is_string(sql) then return false end
+  local change <const> = column.key and hash_key(fit.target)
+    or modification(column, M.parse(sql).type == "bytes" and "longblob" or "longtext")
+  return run(fit.session(), function() return ("alter table %s %s"):format(fit.target.sql, change) end)
+end
+
+return M

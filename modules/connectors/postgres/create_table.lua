@@ -1,0 +1,264 @@
+-- Creates and alters PostgreSQL tables from descriptions. See myco.described_table.dialect.
+
+local table_names <const> = require "connectors.postgres.table_name"
+local trouble <const> = require "connectors.postgres.errors"
+
+local M <const> = {}
+
+local NAME_MAX <const> = 63 -- The server truncates longer names.
+local PRECISION_MAX <const> = 1000
+
+-- ── Types, spelled as format_type() spells them ──
+
+local PLAIN <const> = { boolean = "boolean", bytes = "bytea", date = "date", uuid = "uuid", duration = "interval" }
+
+local function quote(name) return '"' .. name:gsub('"', '""') .. '"' end
+
+-- Returns the name of an enum type. `declared` in target_table.lua has the same form.
+local function enum_name(enum) return ("%s.%s"):format(quote(enum.schema), quote(enum.name)) end
+
+local function integer_type(column)
+  local bits <const> = column.bits + (column.unsigned and 1 or 0)
+  return bits <= 16 and "smallint" or bits <= 32 and "integer" or bits <= 64 and "bigint" or "numeric(20,0)"
+end
+
+---@param column myco.table_schema.column
+---@param description myco.table_schema
+---@return string
+function M.type_of(column, description)
+  local type <const> = column.type
+  if description.engine == "postgres" and column.native then return column.native end
+  if column.enum then return enum_name(column.enum) end
+  if type == "array" then return M.type_of(column.element, description) .. "[]" end
+  if type == "integer" then return integer_type(column) end
+  if type == "float" then return column.bits == 32 and "real" or "double precision" end
+  if type == "decimal" then
+    local is_bounded <const> = column.precision and column.precision <= PRECISION_MAX
+    return is_bounded and ("numeric(%d,%d)"):format(column.precision, column.scale) or "numeric"
+  end
+  if type == "time" or type == "timestamp" then
+    return ("%s(%d) %s time zone"):format(type, column.precision, column.zone and "with" or "without")
+  end
+  -- MariaDB stores JSON as text, with its order and its duplicate keys.
+  if type == "json" then return description.engine == "mariadb" and "json" or "jsonb" end
+  if type == "text" and (column.length or 0) > 0 then return ("character varying(%d)"):format(column.length) end
+  return PLAIN[type] or "text"
+end
+
+local PARSED <const> = {
+  smallint = { type = "integer", bits = 16 }, integer = { type = "integer", bits = 32 },
+  bigint = { type = "integer", bits = 64 }, real = { type = "float", bits = 32 },
+  ["double precision"] = { type = "float", bits = 64 }, numeric = { type = "decimal" }, text = { type = "text" },
+  ["character varying"] = { type = "text" }, bytea = { type = "bytes" }, date = { type = "date" },
+  json = { type = "json" }, jsonb = { type = "json" },
+}
+
+---@param sql string
+---@return myco.described_table.type
+function M.parse(sql)
+  if PARSED[sql] then return PARSED[sql] end
+  if sql:find "%[%]$" then return { type = "array", element = M.parse(sql:sub(1, -3)) } end
+  local precision <const>, scale <const> = sql:match "^numeric%((%d+),(%-?%d+)%)$"
+  if precision then return { type = "decimal", precision = tonumber(precision), scale = tonumber(scale) } end
+  local length <const> = sql:match "^character varying%((%d+)%)$"
+  if length then return { type = "text", length = tonumber(length) } end
+  local time <const>, digits <const>, zone <const> = sql:match "^(time%a*)%(?(%d?)%)? (%a+) time zone$"
+  if time then return { type = time, precision = tonumber(digits) or 6, zone = zone == "with" } end
+  return { type = "text", is_special = true }
+end
+
+-- ── Statements ──
+
+local function run(session, sql)
+  local done <const>, failed = session:ask(sql)
+  if done then return true end
+  return nil, trouble.explain(failed)
+end
+
+-- CREATE SCHEMA IF NOT EXISTS needs a privilege even if the schema exists.
+local function create_schema(session, name)
+  local rows <const>, failed = session:ask("select from pg_namespace where nspname = " .. session:text(name))
+  if not rows then return nil, trouble.explain(failed) end
+  if rows[1] then return true end
+  return run(session, "create schema if not exists " .. quote(name))
+end
+
+local LABELS <const> = [[select enumlabel from pg_type t left join pg_enum on enumtypid = t.oid
+  where t.oid = to_regtype(%s)]]
+
+local function create_enum(session, column)
+  local name <const>, labels <const> = enum_name(column.enum), column.values
+  local rows <const>, failed = session:ask(LABELS:format(session:text(name)))
+  if not rows then return nil, trouble.explain(failed) end
+  local parts <const> = {}
+  if not rows[1] then
+    local done <const>, message, code = create_schema(session, column.enum.schema)
+    if not done then return nil, message, code end
+    for i, label in ipairs(labels) do parts[i] = session:text(label) end
+    return run(session, ("create type %s as enum (%s)"):format(name, table.concat(parts, ", ")))
+  end
+  local known <const> = {}
+  for _, row in ipairs(rows) do known[row[1] or false] = true end
+  for i = #labels, 1, -1 do
+    if not known[labels[i]] then
+      parts[#parts + 1] = ("alter type %s add value if not exists %s%s;"):format(
+        name, session:text(labels[i]), labels[i + 1] and " before " .. session:text(labels[i + 1]) or "")
+    end
+  end
+  if not parts[1] then return true end
+  return run(session, table.concat(parts))
+end
+
+---@param fit myco.workflow.fit
+---@param description myco.table_schema
+---@return true?
+---@return string? message
+---@return string? code
+function M.prepare(fit, description)
+  for _, column in ipairs(description.columns) do
+    if #column.name > NAME_MAX then
+      return nil, ("the name of the column %s is longer than the %d bytes that PostgreSQL allows"):format(
+        column.name, NAME_MAX), "EINVAL"
+    end
+    local element <const> = column.element or column
+    if element.enum then
+      local done <const>, message, code = create_enum(fit.session(), element)
+      if not done then return nil, message, code end
+    end
+  end
+  return true
+end
+
+local function definition(column, type)
+  local generated <const> = column.generated and (" generated always as (%s) stored"):format(column.generated) or ""
+  return ("%s %s%s"):format(quote(column.name), type, generated)
+end
+
+-- These errors mean that a function or a type in the expression of a generated column does not exist.
+local UNDEFINED <const> = { ["42883"] = true, ["42704"] = true, ["3F000"] = true }
+
+local function warn_of_generated(fit, name, failed)
+  fit.log("warn", ("table %s lacks the generated column %s: %s"):format(fit.options.table, name, failed.message))
+end
+
+-- Unlike an identity column, a serial column can get any type. Its sequence remains a bigint.
+local function create_statements(sql, description, with_generated)
+  local parts <const>, after <const>, keys <const> = {}, {}, {}
+  for _, column in ipairs(description.columns) do
+    local type <const> = M.type_of(column, description)
+    if column.identity and column.not_null then
+      parts[#parts + 1] = definition(column, "bigserial")
+      after[#after + 1] = ("alter table %s alter %s type %s;"):format(sql, quote(column.name), type)
+    elseif with_generated or not column.generated then
+      parts[#parts + 1] = definition(column, type) .. (column.not_null and " not null" or "")
+    end
+  end
+  for i, key in ipairs(description.key) do keys[i] = quote(key) end
+  if keys[1] then parts[#parts + 1] = ("primary key (%s)"):format(table.concat(keys, ", ")) end
+  return ("create table %s (%s); %s"):format(sql, table.concat(parts, ", "), table.concat(after))
+end
+
+-- The schema of a table name that does not exist yet. A name from the options may contain any number of dots.
+local function schema_to_create(name, description, resolved)
+  local own <const> = description.schema
+  return own and name == ("%s.%s"):format(own, description.table) and own or resolved.schema
+end
+
+---@param fit myco.workflow.fit
+---@param description myco.table_schema
+---@param comment string
+---@return true?
+---@return string? message
+---@return string? code
+function M.create(fit, description, comment)
+  local session <const>, name <const> = fit.session(), fit.options.table
+  local resolved, message, code = table_names.resolve(session, name)
+  if not resolved then return nil, message, code end
+  local schema <const> = schema_to_create(name, description, resolved)
+  local done = true
+  if schema then done, message, code = create_schema(session, schema) end
+  if done then done, message, code = M.prepare(fit, description) end
+  if done then resolved, message, code = table_names.resolve(session, name) end
+  if not done or not resolved then return nil, message, code end
+  local last <const> = ("comment on table %s is %s"):format(resolved.sql, session:text(comment))
+  local failed
+  done, failed = session:ask(create_statements(resolved.sql, description, true) .. last)
+  if done or failed.state == "42P07" then return true end -- Another process has just created it.
+  if not UNDEFINED[failed.state] then return nil, trouble.explain(failed) end
+  return run(session, create_statements(resolved.sql, description, false) .. last) -- M.alter tries each such column.
+end
+
+local function type_change(name, old, new)
+  local using = ("%s::%s"):format(name, new)
+  if new == "bytea" then using = ("convert_to(%s::text, 'UTF8')"):format(name) end
+  if old == "bytea" then using = name end
+  return ("alter %s type %s using %s"):format(name, new, using)
+end
+
+---@param fit myco.workflow.fit
+---@param changes myco.described_table.change[]
+---@return true?
+---@return string? message
+---@return string? code
+function M.alter(fit, changes)
+  for _, change in ipairs(changes) do
+    local name <const>, parts <const> = quote(change.name), {}
+    if not change.column then
+      parts[1] = "add if not exists " .. definition(change.source, change.type)
+    elseif change.type then
+      parts[1] = type_change(name, change.column.declared, change.type)
+    end
+    if change.drops_not_null then parts[#parts + 1] = ("alter %s drop not null"):format(name) end
+    local done <const>, failed = fit.session():ask(
+      ("alter table %s %s"):format(fit.target.sql, table.concat(parts, ", ")))
+    if not done and change.source and change.source.generated and UNDEFINED[failed.state] then
+      warn_of_generated(fit, change.name, failed)
+    elseif not done then
+      return nil, trouble.explain(failed)
+    end
+  end
+  return true
+end
+
+--- Returns a statement that raises a column's sequence to the value of an SQL expression. It never lowers it.
+---@param session connectors.postgres.session
+---@param column connectors.postgres.column
+---@param value string
+---@return string
+function M.raise_sequence(session, column, value)
+  local sequence <const> = session:text(column.sequence)
+  return ([[select setval(%s, least(v, %d)::bigint) from (select %s as v) highest
+    where v > coalesce(pg_sequence_last_value(%s), 0);]]):format(sequence, math.maxinteger, value, sequence)
+end
+
+---@param fit myco.workflow.fit
+---@param source myco.table_schema.column
+---@return true?
+---@return string? message
+---@return string? code
+function M.advance(fit, source)
+  local session <const> = fit.session()
+  for _, column in ipairs(fit.target.columns) do
+    if column.name == source.name and column.sequence then
+      return run(session, M.raise_sequence(session, column, session:text(source.last_value) .. "::numeric"))
+    end
+  end
+  return true
+end
+
+local IS_DATE <const> = { date = true, timestamp = true, timestamp_zone = true }
+
+--- Only text can store a date of MySQL such as 2026-00-00.
+---@param fit myco.workflow.fit
+---@param column connectors.postgres.column
+---@return boolean?
+---@return string? message
+---@return string? code
+function M.relax(fit, column)
+  if not IS_DATE[column.kind] or column.key then return false end
+  local name <const> = quote(column.name)
+  return run(fit.session(), ("alter table %s alter %s type text using replace(%s::text, '-infinity', '%s')"):format(
+    fit.target.sql, name, name, column.kind == "date" and "0000-00-00" or "0000-00-00 00:00:00"))
+end
+
+return M

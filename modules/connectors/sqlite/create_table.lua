@@ -1,0 +1,128 @@
+-- Creates and alters SQLite tables from descriptions. See myco.described_table.dialect.
+
+local described <const> = require "mycorrizal.connector.described_table"
+local sessions <const> = require "connectors.sqlite.session"
+
+local M <const> = {}
+
+local quote <const> = sessions.name
+
+local EXACT_DIGITS <const> = 15 -- A double stores every decimal number with this many digits.
+
+local PLAIN <const> = { boolean = "boolean", float = "real", bytes = "blob", json = "json text", array = "json text" }
+
+--- A column without a type stores an integer as such if it fits into 64 bits with a sign, and otherwise as text.
+---@param column myco.table_schema.column
+---@return string?
+function M.type_of(column)
+  if column.generated then return nil end
+  if column.type == "integer" then return column.unsigned and column.bits == 64 and "" or "integer" end
+  if column.type == "decimal" and (column.precision or math.huge) <= EXACT_DIGITS then return "numeric" end
+  return PLAIN[column.type] or "text"
+end
+
+local PARSED <const> = {
+  integer = { type = "integer", bits = 64 }, [""] = { type = "decimal", precision = 20, scale = 0 },
+  numeric = { type = "decimal", precision = 2 * EXACT_DIGITS, scale = EXACT_DIGITS },
+  real = { type = "float", bits = 64 }, blob = { type = "bytes" }, text = { type = "text" },
+}
+
+---@param sql string
+---@return myco.described_table.type
+function M.parse(sql) return PARSED[sql] or { type = "text", is_special = true } end
+
+local function create_statement(name, comment, parts, key)
+  local keys <const> = {}
+  for i, column in ipairs(key) do keys[i] = quote(column) end
+  return ("create table if not exists %s (/* %s */ %s%s);"):format(quote(name), comment, table.concat(parts, ", "),
+    keys[1] and (", primary key (%s)"):format(table.concat(keys, ", ")) or "")
+end
+
+---@param fit myco.workflow.fit
+---@param description myco.table_schema
+---@param comment string
+---@return true?
+---@return string? message
+---@return string? code
+function M.create(fit, description, comment)
+  local parts <const> = {}
+  for _, column in ipairs(description.columns) do
+    local type <const> = M.type_of(column)
+    parts[#parts + 1] = type and ("%s %s%s"):format(quote(column.name), type, column.not_null and " not null" or "")
+  end
+  local done <const>, message, code = fit.session():ask(
+    create_statement(fit.options.table, comment, parts, description.key))
+  return done and true, message, code
+end
+
+local COLUMNS <const> = [[select name, type, "notnull", dflt_value, pk, hidden from pragma_table_xinfo(%s)]]
+local DEPENDENTS <const> = [[select sql from sqlite_schema where tbl_name = %s collate nocase
+  and type in ('index', 'trigger') and sql is not null]]
+
+-- SQLite cannot change a column, so the table is created again, with the indexes and triggers that users have added.
+local function rebuild_statements(session, target, changes)
+  local name <const> = quote(target.table)
+  local columns, message, code = session:ask(COLUMNS:format(sessions.text(target.table)))
+  if not columns then return nil, message, code end
+  local parts <const>, key <const> = {}, {}
+  for i, row in ipairs(columns) do
+    if row[6] ~= 0 then
+      return nil, ("the table must be rebuilt, which would lose its generated column %s: drop that column"):format(
+        row[1]), "EINVAL"
+    end
+    local change <const> = changes[row[1]] or {}
+    parts[i] = ("%s %s%s%s"):format(quote(row[1]), change.type or row[2],
+      row[3] == 1 and not change.drops_not_null and " not null" or "", row[4] and " default (" .. row[4] .. ")" or "")
+    if row[5] > 0 then key[row[5]] = row[1] end
+  end
+  local dependents
+  dependents, message, code = session:ask(DEPENDENTS:format(sessions.text(target.table)))
+  if not dependents then return nil, message, code end
+  local statements <const> = {
+    ("create table mycorrizal_rebuilt as select * from %s; drop table %s;"):format(name, name),
+    create_statement(target.table, described.comment(target.origin), parts, key),
+    ("insert into %s select * from mycorrizal_rebuilt; drop table mycorrizal_rebuilt;"):format(name),
+  }
+  for _, row in ipairs(dependents) do statements[#statements + 1] = row[1] .. "\n;" end
+  return table.concat(statements)
+end
+
+---@param fit myco.workflow.fit
+---@param changes myco.described_table.change[]
+---@return true?
+---@return string? message
+---@return string? code
+function M.alter(fit, changes)
+  local session <const>, additions <const>, changed <const> = fit.session(), {}, {}
+  for _, change in ipairs(changes) do
+    if change.column then
+      changed[change.name] = change
+    else
+      additions[#additions + 1] = ("alter table %s add %s %s;"):format(
+        quote(fit.target.table), quote(change.name), change.type)
+    end
+  end
+  local sql, message, code = session:ask "begin immediate"
+  if sql and next(changed) then
+    sql, message, code = rebuild_statements(session, fit.target, changed)
+  elseif sql then
+    sql = ""
+  end
+  if sql then sql, message, code = session:ask(sql .. table.concat(additions) .. "commit") end
+  if sql then return true end
+  session:ask "rollback"
+  return nil, message, code
+end
+
+--- Only text can store a number with more digits than a double has.
+---@param fit myco.workflow.fit
+---@param column table
+---@return boolean?
+---@return string? message
+---@return string? code
+function M.relax(fit, column)
+  if column.key or column.kind == "text" or column.kind == "json" or column.kind == "blob" then return false end
+  return M.alter(fit, { { name = column.name, column = column, type = "text" } })
+end
+
+return M

@@ -23,7 +23,7 @@ end
 
 local PARSED <const> = {
   integer = { type = "integer", bits = 64 }, [""] = { type = "decimal", precision = 20, scale = 0 },
-  numeric = { type = "decimal", precision = 2 * EXACT_DIGITS, scale = EXACT_DIGITS },
+  numeric = { type = "decimal", precision = 19 + EXACT_DIGITS, scale = EXACT_DIGITS },
   real = { type = "float", bits = 64 }, blob = { type = "bytes" }, text = { type = "text" },
 }
 

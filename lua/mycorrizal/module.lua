@@ -204,6 +204,15 @@ function M.declaration(group, name)
     word, declaration == nil and "nothing" or "a " .. type(declaration)), "EINVAL"
 end
 
+--- Returns what another file of an installed module returns. The file is loaded as the module would load it.
+---@param word string Such as "connectors.sqlite".
+---@param file string The file's name, without ".lua".
+---@return any
+function M.load_file(word, file)
+  local folder <const> = find(word) or error(("the module %s is not installed"):format(word), 2)
+  return new_env(word, folder).require(word .. "." .. file)
+end
+
 --- The names of what is in a group.
 ---@param group string
 ---@return string[]

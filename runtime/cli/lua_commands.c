@@ -22,17 +22,24 @@ int myco_program_call(
     const struct myco_command *command, const struct myco_program_call *call, struct myco_err *err)
 {
     char lua_path[MYCO_LUA_PATH_MAX], script[MYCO_LUA_PATH_MAX + 64];
-    char *words[WORDS_MAX];
     int count = 0;
     if (myco_lua_path(NULL, lua_path, err) < 0) return myco_complain(err);
     snprintf(script, sizeof script, "%s/mycorrizal/%s", lua_path, call->script);
+    char **words = myco_alloc((WORDS_MAX + call->table_count) * sizeof *words);
     words[count++] = myco_strdup(strrchr(command->name, ' ') + 1);
     if (call->argument) words[count++] = myco_strdup(call->argument);
     for (size_t i = 0; command->options[i].name; i++)
         if (myco_option_in(call->given, i))
             words[count++] = option_word(&command->options[i], call->options);
     if (call->more) words[count++] = myco_strdup(call->more);
+    for (size_t i = 0; i < call->table_count; i++) {
+        struct myco_buf word = {0};
+        myco_buf_printf(&word, "table=%s", call->tables[i]);
+        myco_buf_u8(&word, '\0');
+        words[count++] = (char *)word.data;
+    }
     int status = myco_bridge_main(lua_path, script, count, words);
     while (count > 0) myco_free(words[--count]);
+    myco_free(words);
     return status;
 }

@@ -10,8 +10,10 @@ struct myco_program_call {
     const char *script;  /* below lua/mycorrizal/ */
     const void *options; /* the object that the command's table describes */
     const struct myco_option_set *given;
-    const char *argument; /* NULL: the command takes none */
-    const char *more;     /* one more word; NULL: none */
+    const char *argument;      /* NULL: the command takes none */
+    const char *more;          /* one more word; NULL: none */
+    const char *const *tables; /* Each is passed as "table=NAME". */
+    size_t table_count;
 };
 
 /* The exit status. */

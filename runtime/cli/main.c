@@ -63,12 +63,12 @@ const struct myco_command *const myco_commands[] = {&myco_run_command, &myco_dae
     &myco_sim_command, &myco_recover_command,
 #endif
     &myco_backup_list_command, &myco_backup_verify_command, &myco_restore_command,
-    &myco_workflow_run_command, &myco_workflow_try_command, &myco_workflow_check_command,
-    &myco_workflow_test_command, &myco_workflow_new_command, &myco_workflow_apply_command,
-    &myco_workflow_list_command, &myco_workflow_export_command, &myco_new_connector_command,
-    &myco_init_command, &myco_token_command, &myco_renew_command, &myco_ca_prepare_command,
-    &myco_ca_switch_command, &myco_ca_finish_command, &myco_keygen_command, &myco_lua_command,
-    NULL};
+    &myco_workflow_run_command, &myco_workflow_try_command, &myco_workflow_verify_command,
+    &myco_workflow_resync_command, &myco_workflow_check_command, &myco_workflow_test_command,
+    &myco_workflow_new_command, &myco_workflow_apply_command, &myco_workflow_list_command,
+    &myco_workflow_export_command, &myco_new_connector_command, &myco_init_command,
+    &myco_token_command, &myco_renew_command, &myco_ca_prepare_command, &myco_ca_switch_command,
+    &myco_ca_finish_command, &myco_keygen_command, &myco_lua_command, NULL};
 
 static int print_usage(FILE *file)
 {

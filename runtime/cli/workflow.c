@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "base/mem.h"
 #include "bridge/bridge.h"
 #include "cli/lua_commands.h"
 
@@ -11,6 +12,8 @@ struct workflow_options {
     char *data, *from, *config, *control, *control_ca, *token_file, *connect, *note;
     uint64_t records, patience_ms;
     bool once, yes, json, prune, dry_run;
+    const char **tables; /* The arguments after the file. NULL if the command takes none. */
+    size_t table_count;
 };
 
 /* Options may stand before and behind the file. */
@@ -27,10 +30,13 @@ static int read_line(const struct myco_command *command, struct workflow_options
         if (!command->argument)
             return myco_err(err, MYCO_EINVAL,
                 "unexpected argument \"%.80s\": this command accepts only options", *argv);
-        if (*file)
+        if (*file && !options->tables)
             return myco_err(
                 err, MYCO_EINVAL, "unexpected argument \"%.80s\": specify only one file", *argv);
-        *file = *argv++;
+        if (*file)
+            options->tables[options->table_count++] = *argv++;
+        else
+            *file = *argv++;
         argc--;
     }
     if (*file || !command->argument) return 0;
@@ -67,7 +73,9 @@ static int call_program(const struct myco_command *command, const struct workflo
     struct myco_program_call call = {.script = "workflow/cli/main.lua",
         .options = options,
         .given = given,
-        .argument = file ? file : ""};
+        .argument = file ? file : "",
+        .tables = options->tables,
+        .table_count = options->table_count};
     if (config.size > 0) {
         myco_buf_u8(&config, '\0');
         call.more = (const char *)config.data;
@@ -83,9 +91,12 @@ static int run(const struct myco_command *command, int argc, char **argv, struct
     struct myco_option_set given = {{0}};
     const char *file = NULL;
     myco_options_set_defaults(command->options, &options);
+    if (command == &myco_workflow_verify_command || command == &myco_workflow_resync_command)
+        options.tables = myco_alloc(((size_t)argc + 1) * sizeof *options.tables);
     int rc = read_line(command, &options, argc, argv, &file, &given, err);
     if (rc == 0) rc = call_program(command, &options, file, &given, err);
     myco_options_release(command->options, &options);
+    myco_free(options.tables);
     return rc;
 }
 
@@ -160,6 +171,58 @@ const struct myco_command myco_workflow_try_command = {.name = "workflow try",
     .options = try_options,
     .argument = "FILE.lua",
     .run = try_command};
+
+/* ── verify, resync ── */
+
+#define DATA_OF_RUN_OPTION                                                                         \
+    {                                                                                              \
+        "data", MYCO_OPTION_TEXT, AT(data),                                                        \
+            .hint = "DIR", .doc = "data directory that `workflow run` uses for this workflow",     \
+            .shown = "NAME.myco next to the workflow file"                                         \
+    }
+
+static const struct myco_option verify_options[] = {DATA_OF_RUN_OPTION, CONFIG_OPTION,
+    {"patience", MYCO_OPTION_DURATION, AT(patience_ms), .initial = "30s",
+        .doc = "how long to wait for a destination that is behind and receives no changes"},
+    JSON_OPTION, {0}};
+
+static int verify_command(int argc, char **argv, struct myco_err *err)
+{
+    return run(&myco_workflow_verify_command, argc, argv, err);
+}
+
+const struct myco_command myco_workflow_verify_command = {.name = "workflow verify",
+    .usage = "FILE.lua [TABLE…] [OPTION…]",
+    .summary = "compare a synced database with its source",
+    .doc =
+        "Compares the tables of a postgres-changes or mysql-changes source with those of its "
+        "postgres, mysql and sqlite destinations, by checksums. The command only reads. The "
+        "workflow can keep running, and the source can keep changing: rows that differ are "
+        "checked again after the destination has caught up.\n\n"
+        "Exit status: 0 if all tables are equal; 1 if a table differs; 2 if the arguments or the "
+        "file are invalid; 3 if no table differs, but a table could not be compared.",
+    .options = verify_options,
+    .argument = "FILE.lua",
+    .run = verify_command};
+
+static const struct myco_option resync_options[] = {DATA_OF_RUN_OPTION, CONFIG_OPTION, {0}};
+
+static int resync_command(int argc, char **argv, struct myco_err *err)
+{
+    return run(&myco_workflow_resync_command, argc, argv, err);
+}
+
+const struct myco_command myco_workflow_resync_command = {.name = "workflow resync",
+    .usage = "FILE.lua TABLE [OPTION…]",
+    .summary = "copy one table of a synced database again",
+    .doc = "Makes `workflow run` empty TABLE in the destinations and copy it again. A running "
+           "workflow starts the copy within seconds, and a stopped one when it next runs. The "
+           "command does not wait for the copy.\n\n"
+           "Exit status: 0 if the request was stored; 1 if it could not be stored; 2 if the "
+           "arguments or the file are invalid.",
+    .options = resync_options,
+    .argument = "FILE.lua",
+    .run = resync_command};
 
 /* ── check, test, new ── */
 

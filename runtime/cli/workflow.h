@@ -6,7 +6,8 @@
 #include "cli/command.h"
 
 extern const struct myco_command myco_workflow_run_command, myco_workflow_try_command,
-    myco_workflow_check_command, myco_workflow_test_command, myco_workflow_new_command,
-    myco_workflow_apply_command, myco_workflow_list_command, myco_workflow_export_command;
+    myco_workflow_verify_command, myco_workflow_resync_command, myco_workflow_check_command,
+    myco_workflow_test_command, myco_workflow_new_command, myco_workflow_apply_command,
+    myco_workflow_list_command, myco_workflow_export_command;
 
 #endif

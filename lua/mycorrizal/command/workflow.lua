@@ -115,6 +115,8 @@ end
 local function restart(context, args, flags)
   local from, message, code = read_from(flags.from)
   if message then return nil, message, code end
+  if flags.resync and from then return nil, "--resync cannot be combined with --from", "EINVAL" end
+  if flags.resync then return ask("resync", flags.resync)(context, args) end
   return ask("restart", from)(context, args)
 end
 
@@ -231,6 +233,7 @@ return {
         "Position to restart from: the beginning (start), new records only (now), a time such as 2026-12-24T10:00:00Z, "
           .. "or an age such as 90m.",
       },
+      resync = { "TABLE", "Empty this table of a synced database in the destinations, and copy it again." },
       yes = { false, "Discard the saved position without asking for confirmation." },
     },
   },

@@ -154,7 +154,9 @@ function M.or_daemons(name, run)
   return function(context, args, flags)
     local result, message, code = run(context, args, flags)
     for _, daemon in ipairs(daemons_of(context, args.name, result, code)) do
-      result, message, code = M.ask_daemon(context, daemon, { what = name, args = args, flags = { from = flags.from } })
+      result, message, code = M.ask_daemon(context, daemon, {
+        what = name, args = args, flags = { from = flags.from, resync = flags.resync },
+      })
       if not result then return nil, message, code end
     end
     return result, message, code

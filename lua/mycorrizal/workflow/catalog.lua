@@ -53,6 +53,9 @@ local M <const> = {}
 ---@field forgets string? why it can't begin where it was once: what came is not there any more
 ---@field waits_for (fun(handle: any): string?)? the input that does not exist yet, as in "a file that matches *.csv"
 ---@field schemas (fun(handle: any): table<string, table>?)? See connector/table_schema.lua.
+---@field copies (fun(handle: any): myco.workflow.copy[])? The unfinished table copies, the current one first.
+---@field inspect (fun(options: table, context: table): myco.verify.source?, string?)? See verify/databases.lua.
+---@field resyncs boolean? Whether open() schedules new copies of the tables in `context.resync`.
 ---@field lag fun(handle: any): number?
 ---@field leaves (fun(handle: any): string?)? what stays elsewhere when the workflow is gone, and how it is removed
 ---@field buffer fun(handle: any): { used: integer, limit: integer, lost: integer } of engine/source_buffer.lua:

@@ -22,7 +22,7 @@ return {
       connections = "StepLink[]?", log = "WorkflowLogLine[]?",
       nodes = "string[]?: The nodes that run the workflow. Present if the request has the parameter `all`.",
       daemons = "string[]?: The daemons that run the workflow. Present if the request has the parameter `all`.",
-      stall = "Stall?", is_retrying = "boolean?", is_busy = "boolean?",
+      stall = "Stall?", copy = "TableCopy?", is_retrying = "boolean?", is_busy = "boolean?",
       is_opening = "boolean?: True while the workflow opens its sources and destinations.",
       failed_total = "integer?: The number of records that have failed in all runs since the process started.",
       waiting_for = "string?: What the workflow is waiting for: `schedule` (its next run time), or a `daemon` or "
@@ -33,6 +33,12 @@ return {
     Stall = {
       "The step at which a workflow is stalled, and the time at which it stalled.", step = "string?",
       since_ms = "number", outbox = "string?: The stream or septum to which a daemon cannot forward the records.",
+    },
+    TableCopy = {
+      "The progress of the table that a change source is copying.", table = "string",
+      rows = "integer: The number of rows that have been copied.",
+      estimate = "integer?: The database's estimate of the number of rows in the table.", percent = "integer?",
+      tables_waiting = "integer: The number of tables that will be copied after this one.",
     },
     VersionCounters = {
       "A workflow's record counts since its current version started running.", records = "integer",

@@ -173,6 +173,8 @@ int myco__open_record(lua_State *L)
     lua_setfield(L, -2, "bulk");
     myco__define_sniff(L);
     lua_setfield(L, -2, "sniff");
+    myco__define_comparison(L);
+    lua_setfield(L, -2, "comparison");
     myco__add_record_text(L);
     return 1;
 }

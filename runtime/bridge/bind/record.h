@@ -92,6 +92,9 @@ int myco__batch_drop(lua_State *L);
 int myco__batch_encoding(lua_State *L);
 void myco__define_sniff(lua_State *L);
 
+/* bind/record_compare.c: pushes the module's function comparison(). */
+void myco__define_comparison(lua_State *L);
+
 /* Types, each defined by its file when the module is opened. */
 void myco__define(lua_State *L, const char *type, const luaL_Reg *methods, lua_CFunction gc);
 void myco__define_batch(lua_State *L);

@@ -1,5 +1,5 @@
 -- `mycorrizal workflow COMMAND FILE`: the words come checked from runtime/cli/workflow.c, as "run", the file, and
--- "name=value" for each option that was given.
+-- "name=value" for each option that was given. Each table argument is "table=NAME".
 
 local connections <const> = require "mycorrizal.workflow.definition.named_connections"
 local declare <const> = require "mycorrizal.apply_config"
@@ -40,16 +40,22 @@ end
 local COMMANDS <const> = { check = check, new = require "mycorrizal.workflow.cli.new_workflow" }
 function COMMANDS.run(...) return require("mycorrizal.workflow.cli.run_standalone").run(...) end
 function COMMANDS.test(...) return require("mycorrizal.workflow.cli.test").run(...) end
+function COMMANDS.verify(...) return require("mycorrizal.workflow.cli.verify").run(...) end
+function COMMANDS.resync(...) return require("mycorrizal.workflow.cli.resync").run(...) end
 function COMMANDS.try(...) return require("mycorrizal.workflow.cli.try").run(...) end
 for _, name in ipairs { "apply", "list", "export" } do
   COMMANDS[name] = function(...) return require("mycorrizal.workflow.cli.cluster_commands")[name](...) end
 end
 
 local function main(command, file, ...)
-  local options = {}
+  local options = { tables = {} }
   for _, word in ipairs { ... } do
     local name, value = word:match("^([%w_]+)=(.*)$")
-    options[name] = value ~= "false" and value or nil
+    if name == "table" then
+      table.insert(options.tables, value)
+    else
+      options[name] = value ~= "false" and value or nil
+    end
   end
   local connected, message = connections.resolve(declare.read(options.declared).connections)
   if not connected then

@@ -1,6 +1,7 @@
 -- What a person, or a program, sees of a run on standard error: on a terminal one line in place, else a line of JSON
 -- every 10 s; sentences of the log between them; a summary at the end.
 
+local copy_progress <const> = require "mycorrizal.workflow.engine.copy_progress"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local tally <const> = require "mycorrizal.workflow.engine.step_counters"
@@ -55,7 +56,7 @@ local function numbers(self)
   return {
     workflow = run.name, records = run.counts.read, written = run:written(), failed = run.counts.failed,
     rate = run.counts.read / seconds // 1, lag = run:lag(), buffer = tally.buffer(run),
-    seconds = seconds * 100 // 1 / 100,
+    seconds = seconds * 100 // 1 / 100, copy = copy_progress.of(run),
   }
 end
 
@@ -68,7 +69,9 @@ local function show(self)
     local used, limit = text.show_count(now.buffer.used, 1024), text.show_count(now.buffer.limit, 1024)
     lag = (", %sB of %sB in the buffer"):format(used, limit)
   end
-  io.stderr:write(("\r\27[K%s records, %s/s, %d failed%s"):format(records, rate, now.failed, lag))
+  local line = ("%s records, %s/s, %d failed%s"):format(records, rate, now.failed, lag)
+  if now.copy then line = ("%s, %s/s"):format(text.printable(copy_progress.describe(now.copy)), rate) end
+  io.stderr:write("\r\27[K", line)
 end
 
 --- Shows a run from now on.

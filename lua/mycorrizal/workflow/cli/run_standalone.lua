@@ -4,12 +4,14 @@
 local backs <const> = require "mycorrizal.workflow.engine.rewind"
 local clock <const> = require "mycorrizal.workflow.supervisor.cron_schedule"
 local core <const> = require "mycorrizal.core"
+local data_directory <const> = require "mycorrizal.workflow.cli.data_directory"
 local files <const> = require "mycorrizal.io.directory"
 local loop <const> = require "mycorrizal.io.loop"
 local myco <const> = require "mycorrizal"
 local plans <const> = require "mycorrizal.workflow.definition.plan"
 local progress <const> = require "mycorrizal.workflow.cli.progress"
 local reload <const> = require "mycorrizal.workflow.cli.reload"
+local resync <const> = require "mycorrizal.workflow.cli.resync"
 local runs <const> = require "mycorrizal.workflow.engine.run"
 local stores <const> = require "mycorrizal.workflow.engine.state_store"
 local task <const> = require "mycorrizal.task"
@@ -47,7 +49,7 @@ local function may_begin_anew(plan, folder, options)
   return tty.confirm(("Discard the stored positions of %s and start %s?"):format(plan.name, how))
 end
 
-local SETTLE_EVERY_MS <const> = 1000
+local SETTLE_EVERY_MS <const>, REQUESTS_EVERY_MS <const> = 1000, 1000
 local COLLECT_AT_PERCENT <const> = 120 -- of what was in use after the last time: most of it is large texts
 
 -- Who can't wait fills a buffer. Most of it lies in an object store in the folder, and not in memory.
@@ -80,6 +82,7 @@ end
 ---@class myco.workflow.alone
 ---@field plan myco.workflow.plan
 ---@field node myco.node
+---@field folder string The data directory.
 ---@field options table
 ---@field places table? where it begins: of rewind.lua
 ---@field running myco.workflow.run?
@@ -87,9 +90,28 @@ end
 ---@field stopped boolean?
 ---@field stop_watching fun() for signals
 
+-- Waits for the end of the run. A source takes resync requests only when it opens, so a request stops the run.
+local function wait_or_interrupt(self)
+  local is_interrupted = false
+  local cancel
+  local function poll()
+    is_interrupted = self.running.status == "running" and data_directory.list_requests(self.folder)[1] ~= nil
+    if is_interrupted then self.running:stop() else cancel = loop.after(REQUESTS_EVERY_MS, poll) end
+  end
+  cancel = loop.after(REQUESTS_EVERY_MS, poll)
+  local status, why = self.running:wait()
+  if not is_interrupted then cancel() end
+  return status, why, is_interrupted
+end
+
 -- Once, from its beginning to its end.
 local function run_once(self, once)
   if self.stopped then return "done" end
+  local accepted <const>, message = resync.accept_requests(self.node, self.plan.name, self.folder)
+  if not accepted then
+    complain(message)
+    return "failed", message
+  end
   local options = self.options
   local view = progress.new(options.json ~= nil)
   self.running = runs.start(self.plan, {
@@ -100,13 +122,16 @@ local function run_once(self, once)
   })
   options.from = nil
   view:follow(self.running)
-  local status, why = self.running:wait()
+  local status, why, is_interrupted = wait_or_interrupt(self)
   view:close()
   if status == "failed" then complain(why) end
   if status == "done" and self.running.counts.failed > 0 then
     status, why = "some failed", ("%d records failed"):format(self.running.counts.failed)
   end
-  return status, why
+  if not is_interrupted or status == "failed" then return status, why end
+  local next_status <const>, next_why = run_once(self, once)
+  if next_status == "done" then return status, why end
+  return next_status, next_why
 end
 
 -- Each time that its schedule says so.
@@ -125,7 +150,7 @@ local function run_by_clock(self)
     last_ms = began_ms -- what was due meanwhile, or while nobody ran it, is done by this run
     store:remember(self.plan.name, {
       due_ms = last_ms, began_ms = began_ms, took_ms = loop.wall_ms() // 1 - began_ms, status = status, message = why,
-      records = self.running.counts.read, failed = self.running.counts.failed,
+      records = self.running and self.running.counts.read, failed = self.running and self.running.counts.failed,
     })
   end
   return status
@@ -154,7 +179,7 @@ function M.run(file, options)
   local _ <close> = setmetatable({}, { __close = reload.watch({ file, options.config }, complain) })
   local plan = plans.open(file, options.connections)
   if not plan then return WRONG end
-  local folder = options.data or ("%s/%s.myco"):format(plan.definition.folder, plan.definition.name)
+  local folder = data_directory.path(plan, options)
   if not read_from(options) or not may_begin_anew(plan, folder, options) then return WRONG end
   local node, message = open_node(plan, folder)
   if not node then
@@ -162,7 +187,7 @@ function M.run(file, options)
     return FAILED
   end
   collectgarbage("incremental", COLLECT_AT_PERCENT)
-  local self = { plan = plan, node = node, options = options }
+  local self = { plan = plan, node = node, options = options, folder = folder }
   local stop_settling
   local function settle()
     core.settle_libraries()

@@ -5,6 +5,7 @@ local again <const> = require "mycorrizal.workflow.failures.replay"
 local beginnings <const> = require "mycorrizal.workflow.engine.start_position"
 local contexts <const> = require "mycorrizal.workflow.engine.connector_context"
 local contract <const> = require "mycorrizal.workflow.connector_contract"
+local copy_progress <const> = require "mycorrizal.workflow.engine.copy_progress"
 local crowd <const> = require "mycorrizal.workflow.engine.read_ahead_limit"
 local external_steps <const> = require "mycorrizal.workflow.engine.external_step"
 local flow <const> = require "mycorrizal.workflow.engine.batch_routing"
@@ -12,6 +13,7 @@ local gatherings <const> = require "mycorrizal.workflow.engine.aggregating_step"
 local intakes <const> = require "mycorrizal.workflow.engine.source_buffer"
 local loop <const> = require "mycorrizal.io.loop"
 local record <const> = require "mycorrizal.record"
+local resync <const> = require "mycorrizal.workflow.resync"
 local stores <const> = require "mycorrizal.workflow.engine.state_store"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -98,7 +100,7 @@ function Run:open_source(step)
   if not done then return nil, ("%s: %s"):format(step.name, message), code end
   local context = self:context(step, wanted)
   source.context, source.batch_size = context, batch
-  source.handle, message, code = self.trouble:insist(step.name, step.side.open, step.options, context)
+  source.handle, message, code = self.trouble:insist(step.name, resync.open_source, self, step, context)
   if not source.handle then return nil, ("%s: %s"):format(step.name, message), code end
   self.ahead[step] = nil
   self.sources[#self.sources + 1] = source
@@ -173,6 +175,7 @@ end
 
 -- Failed records that somebody has sent again have their turn between two batches.
 function Run:look_again(source)
+  copy_progress.log(source)
   local now_ms = loop.now_ms()
   if now_ms - source.looked_ms < LOOK_EVERY_MS then return true end
   source.looked_ms = now_ms

@@ -14,6 +14,7 @@ local paces <const> = require "mycorrizal.workflow.engine.throughput"
 local origins <const> = require "mycorrizal.workflow.definition.origin"
 local plans <const> = require "mycorrizal.workflow.definition.plan"
 local redact <const> = require "mycorrizal.redact"
+local resync <const> = require "mycorrizal.workflow.resync"
 local runs <const> = require "mycorrizal.workflow.engine.run"
 local stall_memory <const> = require "mycorrizal.workflow.supervisor.stall_memory"
 local statuses <const> = require "mycorrizal.workflow.supervisor.status"
@@ -349,6 +350,14 @@ end
 function Duty:restart(from, places)
   self.anew = { from = from, places = places }
   self:start()
+end
+
+--- Stores a request to copy a table again at the next start.
+---@param name string
+function Duty:request_resync(name)
+  local plan <const> = self.fresh or self.plan
+  if not plan then return nil, self.message, "EINVAL" end
+  return resync.request(self.node, named(self, plan), name)
 end
 
 --- Ends it on this node; another one that has it goes on.

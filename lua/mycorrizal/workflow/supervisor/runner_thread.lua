@@ -3,7 +3,7 @@
 --
 --     told     { verb = "add", file =, connections = }   { verb = "leave" }
 --              { verb = "follow", reach =, share =, of =, own =, connections = }: its share of what was published
---              { verb = "start"|"restart"|"stop"|"pause"|"show"|"look"|"look away", name =, id =, with = }
+--              { verb = "start"|"restart"|"resync"|"stop"|"pause"|"show"|"look"|"look away", name =, id =, with = }
 --              { verb = "configure", stalled_after_ms = }: before any workflow is added
 --              { verb = "hurry" }: somebody goes on looking at all of them
 --     tells    { workflows = { status, … } }   { id =, answer = } or { id =, message =, code = }
@@ -112,6 +112,12 @@ function VERBS.restart(self, duty, from)
   if done then done, message, code = take_back_pause(self, duty) end
   if done then duty:restart(from, places) end
   return done or nil, message, code
+end
+
+function VERBS.resync(self, duty, name)
+  local done, message, code = duty:request_resync(name)
+  if not done then return nil, message, code end
+  return VERBS.restart(self, duty)
 end
 
 function VERBS.stop(_, duty)

@@ -1,6 +1,7 @@
 -- The status of a workflow on this node, as `pulse workflow list` shows it. The state `stalled` exists only here: for
 -- lifecycle.lua, a stalled workflow is running.
 
+local copy_progress <const> = require "mycorrizal.workflow.engine.copy_progress"
 local loop <const> = require "mycorrizal.io.loop"
 local tally <const> = require "mycorrizal.workflow.engine.step_counters"
 
@@ -79,7 +80,7 @@ local function add_progress(duty, status)
   if obstacle then
     status.is_retrying, status.message = true, message .. "; retrying"
   elseif run then
-    status.message = status.message or missing_input(run)
+    status.message = status.message or missing_input(run) or status.copy and copy_progress.describe(status.copy)
   end
 end
 
@@ -111,6 +112,7 @@ function M.of(duty)
     status.records, status.failed, status.bytes = run.counts.read, run.counts.failed, run.counts.bytes
     status.written, status.lag, status.epoch = run:written(), duty.run and run:lag(), run.epoch
     status.buffer, status.leaves = tally.buffer(run), tally.leaves(run)
+    status.copy = duty.run and copy_progress.of(run)
   end
   add_progress(duty, status)
   return status

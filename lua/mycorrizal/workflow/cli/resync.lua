@@ -1,0 +1,62 @@
+-- `mycorrizal workflow resync FILE TABLE`: leaves a request in the data directory, for `mycorrizal workflow run`.
+
+local data_directory <const> = require "mycorrizal.workflow.cli.data_directory"
+local directories <const> = require "mycorrizal.io.directory"
+local files <const> = require "mycorrizal.io.file"
+local json <const> = require "mycorrizal.json"
+local plans <const> = require "mycorrizal.workflow.definition.plan"
+local resync <const> = require "mycorrizal.workflow.resync"
+local text <const> = require "mycorrizal.text"
+
+local DONE <const>, FAILED <const>, INVALID <const> = 0, 1, 2
+
+local M <const> = {}
+
+local function fail(status, message)
+  io.stderr:write("mycorrizal: cannot resync: ", text.printable(message), "\n")
+  return status
+end
+
+--- Moves the requests in a data directory into the workflow's store.
+---@param node myco.node
+---@param workflow string
+---@param path string
+---@return true?
+---@return string? message
+function M.accept_requests(node, workflow, path)
+  for _, request_path in ipairs(data_directory.list_requests(path)) do
+    local file <close>, reason = io.open(request_path)
+    if not file then return nil, reason end
+    local is_json <const>, request = pcall(json.decode, file:read "a")
+    if not is_json or type(request) ~= "table" or not request.table then
+      return nil, request_path .. " is not a resync request: delete the file"
+    end
+    local done, message = resync.add(node, workflow, request)
+    if done then done, message = files.remove(request_path) end
+    if not done then return nil, message end
+  end
+  return true
+end
+
+---@param file string
+---@param options table
+---@return integer status
+function M.run(file, options)
+  if #options.tables ~= 1 then return fail(INVALID, "specify exactly one table after the file") end
+  local plan <const> = plans.open(file, options.connections)
+  if not plan then return INVALID end
+  local request <const>, message, code = resync.prepare(plan, options.tables[1])
+  if not request then return fail(code == "EINVAL" and INVALID or FAILED, message) end
+  local path <const> = data_directory.path(plan, options)
+  if not directories.exists(path) then
+    return fail(FAILED, ("the data directory %s does not exist. Specify it with --data. If the workflow runs on a node "
+      .. "or a daemon, run: pulse workflow restart %s --resync %s"):format(path, plan.name, request.table))
+  end
+  local done <const>, why = data_directory.add_request(path, json.encode(request))
+  if not done then return fail(FAILED, why) end
+  print(text.printable(("%s will be emptied in the destination and copied again%s"):format(request.table,
+    data_directory.is_running(path) and "" or " when the workflow next runs")))
+  return DONE
+end
+
+return M

@@ -1,0 +1,67 @@
+-- The progress of the table copies that a change source makes, for the terminal, the log and the workflow's status.
+
+local loop <const> = require "mycorrizal.io.loop"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local LOG_EVERY_MS <const> = 10000
+
+---@class myco.workflow.copy What the function `copies` of a source lists.
+---@field table string
+---@field rows integer The number of rows that have been delivered.
+---@field estimate number? The approximate number of rows in the table.
+
+---@class myco.workflow.copy_progress : myco.workflow.copy
+---@field percent integer?
+---@field tables_waiting integer The number of tables that are copied after this one.
+
+local function progress_of(source)
+  local copies <const> = source.step.side.copies and source.step.side.copies(source.handle)
+  local copy <const> = copies and copies[1]
+  if not copy then return nil end
+  local is_plausible <const> = copy.estimate and copy.estimate >= math.max(1, copy.rows)
+  local estimate <const> = is_plausible and math.floor(copy.estimate) or nil
+  return {
+    table = copy.table, rows = copy.rows, estimate = estimate, tables_waiting = #copies - 1,
+    percent = estimate and math.min(99, copy.rows * 100 // estimate),
+  }
+end
+
+--- Returns the progress of the current copy, or nil if no table is being copied.
+---@param run myco.workflow.run
+---@return myco.workflow.copy_progress?
+function M.of(run)
+  for _, source in ipairs(run.sources) do
+    local progress <const> = progress_of(source)
+    if progress then return progress end
+  end
+end
+
+--- Returns text such as "copying public.orders: 30k of about 120k rows (25%), 2 more tables".
+---@param progress myco.workflow.copy_progress
+---@return string
+function M.describe(progress)
+  local rows <const> = text.show_count(progress.rows)
+  local amount <const> = progress.estimate
+    and ("%s of about %s rows (%d%%)"):format(rows, text.show_count(progress.estimate), progress.percent)
+    or rows .. " rows"
+  local waiting <const> = progress.tables_waiting
+  return ("copying %s: %s%s"):format(progress.table, amount,
+    waiting > 0 and (", %d more table%s"):format(waiting, waiting == 1 and "" or "s") or "")
+end
+
+--- Logs the start of each table's copy, its progress every 10 seconds, and the end of the last copy.
+---@param source table A source of run.lua.
+function M.log(source)
+  local progress <const>, logged <const> = progress_of(source), source.logged_copy
+  if not progress then
+    if logged then source.context.log("info", "all tables have been copied") end
+    source.logged_copy = nil
+  elseif not logged or logged.table ~= progress.table or loop.now_ms() - logged.time_ms >= LOG_EVERY_MS then
+    source.context.log("info", M.describe(progress))
+    source.logged_copy = { table = progress.table, time_ms = loop.now_ms() }
+  end
+end
+
+return M

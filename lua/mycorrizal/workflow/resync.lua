@@ -1,0 +1,120 @@
+-- Requests to copy a table again. A request stays in the septum `positions` until its source has scheduled the copy:
+--
+--     "@resync/WORKFLOW/HASH"   { source = "postgres-changes", table = "public.orders" }
+
+local contexts <const> = require "mycorrizal.workflow.engine.connector_context"
+local core <const> = require "mycorrizal.core"
+local stores <const> = require "mycorrizal.workflow.engine.state_store"
+
+local M <const> = {}
+
+---@class myco.workflow.resync_request
+---@field source string The name of the step.
+---@field table string As in the field _table.
+
+local function prefix_of(workflow) return ("@resync/%s/"):format(workflow) end
+
+-- The copy begins by emptying the destination table, which must therefore contain no rows from elsewhere.
+local function find_sharer(source, name, step)
+  for _, other in ipairs(contexts.linked(step)) do
+    if other ~= source.step then return other.name end
+  end
+  local function target_of(table_name)
+    return step.options.table or (step.options.tables or {})[table_name] or table_name
+  end
+  local function is_same(a, b) return a == b or a:sub(-#b - 1) == "." .. b or b:sub(-#a - 1) == "." .. a end
+  for _, other in ipairs(source.tables) do
+    if other.name ~= name and is_same(target_of(other.name), target_of(name)) then return other.name end
+  end
+end
+
+local function check_in(plan, step, name)
+  local databases <const> = require "mycorrizal.workflow.verify.databases"
+  local source <close>, message = databases.open_source(plan, step)
+  if not source then return nil, message, "ENOTCONN" end
+  local found <const>, why = databases.find_table(source.tables, name)
+  if not found then return false, why end
+  for _, destination in ipairs(contexts.linked(step)) do
+    local sharer <const> = databases.is_database(destination) and destination.options.changes
+      and find_sharer(source, found.name, destination)
+    if sharer then
+      return nil, ("copying %s again would also remove the rows of %s from the destination %s. To copy all tables "
+        .. "again, restart the workflow with --from start"):format(found.name, sharer, destination.name), "ENOTSUP"
+    end
+  end
+  return { source = step.name, table = found.name }
+end
+
+--- Asks the workflow's sources for a table, and returns the request that copies it again.
+---@param plan myco.workflow.plan
+---@param name string With or without its schema.
+---@return myco.workflow.resync_request?
+---@return string? message
+---@return string? code EINVAL if the workflow does not read the table.
+function M.prepare(plan, name)
+  local reason = "the workflow has no postgres-changes or mysql-changes source"
+  for _, step in ipairs(plan.steps) do
+    if step.role == "source" and step.side.resyncs and step.side.inspect then
+      local request <const>, message, code = check_in(plan, step, name)
+      if request ~= false then return request, message, code end
+      reason = message
+    end
+  end
+  return nil, reason, "EINVAL"
+end
+
+--- Stores a request. It takes effect when the workflow next starts.
+---@param node myco.node
+---@param workflow string
+---@param request myco.workflow.resync_request
+---@return integer? version
+---@return string? message
+---@return string? code
+function M.add(node, workflow, request)
+  local store <const>, message, code = stores.open(node)
+  if not store then return nil, message, code end
+  return store.positions:put(prefix_of(workflow) .. core.hash(("%s %s"):format(request.source, request.table)), request)
+end
+
+--- Calls prepare() and add().
+---@param node myco.node
+---@param plan myco.workflow.plan
+---@param name string
+---@return integer? version
+---@return string? message
+---@return string? code
+function M.request(node, plan, name)
+  local request <const>, message, code = M.prepare(plan, name)
+  if not request then return nil, message, code end
+  return M.add(node, plan.name, request)
+end
+
+--- Opens a source. Passes it the requests as `context.resync`, and deletes them when the source has opened.
+---@param run myco.workflow.run
+---@param step myco.workflow.step
+---@param context table
+---@return any handle
+---@return string? message
+---@return string? code
+function M.open_source(run, step, context)
+  if not step.side.resyncs then return step.side.open(step.options, context) end
+  local tables <const>, versions <const> = {}, {}
+  for key, request, version in run.store.positions:scan(prefix_of(run.name)) do
+    if request.source == step.name then tables[#tables + 1], versions[key] = request.table, version end
+  end
+  context.resync = tables[1] and tables
+  local handle <const>, why, which = step.side.open(step.options, context)
+  if not handle then return nil, why, which end
+  context.resync = nil
+  for key, version in pairs(versions) do
+    core.fault "resync.scheduled"
+    local done <const>, message, code = run.store.positions:del(key, { if_version = version })
+    if done == nil and code ~= "ECONFLICT" then -- A newer request stays.
+      step.side.close(handle)
+      return nil, message, code
+    end
+  end
+  return handle
+end
+
+return M

@@ -1,0 +1,175 @@
+-- Separates real differences from changes that are still in flight. A round reads the suspect rows in this order:
+--
+--     source (before)  →  wait until the destination has all earlier changes  →  destination  →  source (after)
+--
+-- A value is wrong if it is the same before and after, and the destination has another one. A value that changed and
+-- changed back can look the same, so a row is only reported if several consecutive rounds find the same wrong values.
+
+local failure <const> = require "mycorrizal.workflow.verify.failure"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local CONFIRMATIONS <const> = { watched = 2, unwatched = 4, changing = 12 }
+local ROUNDS_MAX <const> = 40
+local WATCHED_MAX <const>, WATCHES <const>, WATCH_INTERVAL <const> = 1000, 6, "10ms"
+local EXACT_ROUNDS <const> = 3 -- After these rounds, a row that keeps changing is accepted if its stable values match.
+local KEYS_PER_QUERY <const> = 100
+local HASH_SIZE <const> = 8
+
+---@class myco.verify.value
+---@field type "null"|"number"|"text"|"bytes"
+---@field text string
+
+---@class myco.verify.suspect
+---@field id integer The hash of the key.
+---@field [integer] myco.verify.value The key, or the first columns of a row without a key.
+---@field evidence table<integer, string>? The wrong values that the last round found.
+---@field streaks table<integer, integer>? For each of them, the number of consecutive rounds that found it.
+---@field is_changing boolean? The row has changed in the source.
+---@field problem "missing"|"extra"|"changed"|nil
+---@field rows integer? The number of rows that have the problem.
+---@field columns integer[]? The columns that have wrong values.
+
+---@class myco.verify.recheck
+---@field comparison any See runtime/bridge/bind/record_compare.c.
+---@field source myco.verify.reader
+---@field destination myco.verify.reader
+---@field keys integer[] The numbers of the key columns.
+---@field can_look_up boolean Whether a key from one database finds the same row in the other.
+---@field catch_up (fun(meanwhile: fun()?))? Waits until the destination has the source's changes. Nil if the workflow
+--- is not running.
+
+-- Returns nil if the reader cannot express the key in SQL.
+local function condition_of(pair, reader, suspect)
+  local parts <const> = {}
+  for i, column in ipairs(pair.keys) do
+    parts[i] = suspect[i].type == "null" and reader.names[column] .. " is null" or reader:equals(column, suspect[i])
+    if not parts[i] then return nil end
+  end
+  return table.concat(parts, " and ")
+end
+
+-- Each query counts only its own keys, because a collation may also match rows of another query.
+local function look_up(pair, reader, suspects, counts, digests)
+  local conditions <const> = {}
+  for i, suspect in ipairs(suspects) do
+    conditions[i] = condition_of(pair, reader, suspect)
+    if not conditions[i] then return false end
+  end
+  for first = 1, #suspects, KEYS_PER_QUERY do
+    local last <const>, found <const> = math.min(#suspects, first + KEYS_PER_QUERY - 1), {}
+    for i = first, last do found[suspects[i].id] = 0 end
+    failure.check(reader:find(table.concat(conditions, " or ", first, last)))
+    pair.comparison:observe(reader.batch, found, digests)
+    for id, count in pairs(found) do counts[id] = count end
+  end
+  return true
+end
+
+local function observe(pair, reader, suspects)
+  local counts <const>, digests <const> = {}, {}
+  if not pair.can_look_up or not look_up(pair, reader, suspects, counts, digests) then
+    for _, suspect in ipairs(suspects) do counts[suspect.id] = 0 end
+    local next_chunk <const> = reader:scan()
+    while failure.check(next_chunk()) do pair.comparison:observe(reader.batch, counts, digests) end
+  end
+  return { counts = counts, digests = digests }
+end
+
+local function is_same(id, a, b) return a.counts[id] == b.counts[id] and a.digests[id] == b.digests[id] end
+
+-- Returns what is wrong, by column number. The number of rows counts as column 0. Values that changed are left out.
+local function find_evidence(suspect, before, found, after)
+  local id <const>, evidence <const> = suspect.id, {}
+  local count <const> = found.counts[id]
+  local fewest <const> = math.min(before.counts[id], after.counts[id])
+  local most <const> = math.max(before.counts[id], after.counts[id])
+  if count < fewest or count > most then
+    suspect.rows = count < fewest and fewest - count or count - most
+    return { [0] = count < fewest and "missing" or "extra" }
+  end
+  suspect.rows = 1
+  for at = 1, fewest > 0 and #found.digests[id] or 0, HASH_SIZE do
+    local expected <const> = before.digests[id]:sub(at, at + HASH_SIZE - 1)
+    local actual <const> = found.digests[id]:sub(at, at + HASH_SIZE - 1)
+    if actual ~= expected and after.digests[id]:sub(at, at + HASH_SIZE - 1) == expected then
+      evidence[at // HASH_SIZE + 1] = expected .. actual
+    end
+  end
+  return evidence
+end
+
+---@param needed integer The number of consecutive rounds that must find the same evidence.
+---@return "equal"|"changing"|"different"|nil verdict Nil if another round is needed.
+local function judge(suspect, round, needed, before, found, after)
+  if is_same(suspect.id, found, before) or is_same(suspect.id, found, after) then return "equal" end
+  local evidence <const>, streaks <const>, confirmed <const> = find_evidence(suspect, before, found, after), {}, {}
+  for column, wrong in pairs(evidence) do
+    streaks[column] = suspect.evidence and suspect.evidence[column] == wrong and suspect.streaks[column] + 1 or 1
+    if streaks[column] >= needed then confirmed[#confirmed + 1] = column end
+  end
+  suspect.evidence, suspect.streaks = evidence, streaks
+  if not next(evidence) then return round >= EXACT_ROUNDS and "changing" or nil end
+  if not confirmed[1] then return nil end
+  table.sort(confirmed)
+  suspect.problem, suspect.columns = evidence[0] or "changed", not evidence[0] and confirmed or nil
+  return "different"
+end
+
+-- Reads the source again, and marks the rows that have changed since `before`.
+local function observe_again(pair, suspects, before)
+  local now <const> = observe(pair, pair.source, suspects)
+  for _, suspect in ipairs(suspects) do
+    suspect.is_changing = suspect.is_changing or not is_same(suspect.id, before, now)
+  end
+  return now
+end
+
+-- A few rows are cheap to read, so they are also watched during the wait. Returns the confirmations that a row needs
+-- if it has not been seen to change.
+local function wait_for_destination(pair, suspects, before)
+  if not pair.catch_up then return 1 end
+  if not pair.can_look_up or #suspects > WATCHED_MAX then
+    pair.catch_up()
+    return CONFIRMATIONS.unwatched
+  end
+  local function watch() observe_again(pair, suspects, before) end
+  pair.catch_up(watch)
+  for _ = 1, WATCHES do
+    task.sleep(WATCH_INTERVAL)
+    watch()
+  end
+  return CONFIRMATIONS.watched
+end
+
+--- Returns the suspects that really differ, and the number of rows that changed too often to be compared completely.
+---@param pair myco.verify.recheck
+---@param suspects myco.verify.suspect[]
+---@return myco.verify.suspect[]
+---@return integer
+function M.run(pair, suspects)
+  local different, changing = {}, 0
+  local after = observe(pair, pair.source, suspects)
+  for round = 1, ROUNDS_MAX do
+    local before <const> = after
+    local needed <const> = wait_for_destination(pair, suspects, before)
+    local found <const> = observe(pair, pair.destination, suspects)
+    -- If the workflow is stopped, no later change will repair a row.
+    after = pair.catch_up and observe_again(pair, suspects, before) or before
+    local undecided <const> = {}
+    for _, suspect in ipairs(suspects) do
+      local verdict <const> = judge(suspect, round, suspect.is_changing and CONFIRMATIONS.changing or needed, before,
+        found, after)
+      if verdict == "different" then different[#different + 1] = suspect end
+      if verdict == "changing" then changing = changing + 1 end
+      if not verdict then undecided[#undecided + 1] = suspect end
+    end
+    suspects = undecided
+    if not suspects[1] then return different, changing end
+  end
+  if different[1] then return different, changing + #suspects end
+  return failure.check(nil, ("%d rows differed in every check, but kept changing in the source"):format(#suspects))
+end
+
+return M

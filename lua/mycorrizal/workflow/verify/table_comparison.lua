@@ -1,0 +1,134 @@
+-- Compares one source table with its destination table. Both are read in chunks, each in its own order.
+
+local failure <const> = require "mycorrizal.workflow.verify.failure"
+local recheck <const> = require "mycorrizal.workflow.verify.recheck"
+local record <const> = require "mycorrizal.record"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local MEMORY <const> = 32 << 20 -- for the keys of rows that only one side has shown so far
+local RECHECK_ROWS <const> = 20000
+local EXAMPLES <const>, SHOWN_BYTES <const> = 5, 40
+
+-- How the values of a source column are compared. All other kinds are compared as text.
+local HASH_KINDS <const> = {
+  number = "number", bits = "number", float32 = "float64", float64 = "float64", boolean = "boolean", padded = "padded",
+  moment = "moment", time = "time", json = "json",
+}
+local LOOKUP_KINDS <const> = { number = true, text = true, padded = true, uuid = true, bytes = true, moment = true }
+
+---@class myco.verify.table
+---@field name string As in the field _table.
+---@field from string The SQL that follows FROM.
+---@field filter string? An SQL condition for the rows that are replicated.
+---@field columns string[]
+---@field keys string[]
+
+--- What open() in a connector's table_reader.lua returns.
+---@class myco.verify.reader
+---@field batch any Receives the rows. Their first fields are the wanted columns, in order.
+---@field kinds string[] The kind of each column: a key of HASH_KINDS or LOOKUP_KINDS, or "other".
+---@field names string[] The quoted name of each column.
+---@field scan fun(self: any): (fun(): integer|false|nil, any) The function reads the next chunk and returns its number
+--- of rows. It returns false after the last chunk, and nil and a message after an error.
+---@field find fun(self: any, condition: string): integer?, string? Reads the rows that match.
+---@field equals fun(self: any, column: integer, value: myco.verify.value): string? Returns a condition that matches at
+--- least this value, or nil if there is none.
+
+---@class myco.verify.differences
+---@field rows integer The number of rows that were read from the source.
+---@field missing integer
+---@field extra integer
+---@field changed integer
+---@field changing integer Rows that changed so often that only their stable values were compared.
+---@field is_partial boolean? More rows may differ.
+---@field examples { problem: string, key: string, columns: string[]? }[]
+
+local function show_value(value)
+  if value.type == "null" then return "NULL" end
+  local shown = value.text:sub(1, SHOWN_BYTES)
+  if value.type == "bytes" then
+    shown = "0x" .. text.to_hex(shown)
+  else
+    local _, invalid_at = utf8.len(shown)
+    shown = invalid_at and shown:sub(1, invalid_at - 1) or shown
+  end
+  shown = #value.text > SHOWN_BYTES and shown .. "…" or shown
+  return value.type == "text" and ("'%s'"):format(shown) or shown
+end
+
+local function describe(source_table, suspect)
+  local names <const>, parts <const> = source_table.keys[1] and source_table.keys or source_table.columns, {}
+  for i, value in ipairs(suspect) do parts[i] = ("%s = %s"):format(names[i], show_value(value)) end
+  if #suspect < #names then parts[#parts + 1] = "…" end
+  local example <const> = { problem = suspect.problem, key = table.concat(parts, ", "), columns = suspect.columns }
+  for i, column in ipairs(example.columns or {}) do example.columns[i] = source_table.columns[column] end
+  return example
+end
+
+-- Reads from the side that is behind, so that rows in a similar order meet soon. Returns the source's number of rows.
+local function read_both(pair)
+  local source <const> = { reader = pair.source, next_chunk = pair.source:scan(), rows = 0 }
+  local destination <const> = { reader = pair.destination, next_chunk = pair.destination:scan(), rows = 0 }
+  while not (source.is_done and destination.is_done) do
+    local side <const> = not source.is_done and (destination.is_done or source.rows <= destination.rows) and source
+      or destination
+    local count <const> = failure.check(side.next_chunk())
+    if count then pair.comparison:add(side.reader.batch, side == source) end
+    side.rows, side.is_done = side.rows + (count or 0), not count
+  end
+  return source.rows
+end
+
+local function new_pair(source_table, source, destination, memory)
+  local kinds, numbers, keys = {}, {}, {}
+  for i, name in ipairs(source_table.columns) do
+    local is_float32 <const> = source.kinds[i] == "float32" and destination.kinds[i] == "float32"
+    kinds[i], numbers[name] = is_float32 and "float32" or HASH_KINDS[source.kinds[i]] or "text", i
+  end
+  local can_look_up = source_table.keys[1] ~= nil
+  for i, name in ipairs(source_table.keys) do
+    keys[i] = failure.check(numbers[name], ("the key column %s is not replicated"):format(name))
+    can_look_up = can_look_up and LOOKUP_KINDS[source.kinds[keys[i]]] or false
+  end
+  return {
+    comparison = record.comparison(kinds, keys, memory), source = source,
+    destination = destination, keys = keys, can_look_up = can_look_up,
+  }
+end
+
+--- Must run inside failure.protect().
+---@param source_table myco.verify.table
+---@param source myco.verify.reader
+---@param destination myco.verify.reader
+---@param options { catch_up: function?, memory: integer? } See myco.verify.recheck.
+---@return myco.verify.differences
+function M.run(source_table, source, destination, options)
+  local pair <const> = new_pair(source_table, source, destination, options.memory or MEMORY)
+  local comparison <const> = pair.comparison
+  local _ <close> = setmetatable({}, { __close = function() comparison:close() end })
+  pair.catch_up = options.catch_up
+  local result <const> = { rows = read_both(pair), missing = 0, extra = 0, changed = 0, changing = 0, examples = {} }
+  while true do
+    local suspects <const> = comparison:take(RECHECK_ROWS)
+    if not suspects[1] and not comparison:next_pass() then break end
+    if result.missing + result.extra + result.changed >= RECHECK_ROWS // 2 then
+      result.is_partial = true
+      break
+    elseif suspects[1] then
+      local different <const>, changing = recheck.run(pair, suspects)
+      result.changing = result.changing + changing
+      for _, suspect in ipairs(different) do
+        result[suspect.problem] = result[suspect.problem] + suspect.rows
+        if #result.examples < EXAMPLES then table.insert(result.examples, describe(source_table, suspect)) end
+      end
+    else
+      read_both(pair)
+    end
+  end
+  table.sort(result.examples, function(a, b) return a.key < b.key end)
+  return result
+end
+
+return M

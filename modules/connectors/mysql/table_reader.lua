@@ -1,0 +1,179 @@
+-- Reads a MySQL table for `mycorrizal workflow verify`. Each query is its own read-only transaction. The interface is
+-- described in mycorrizal/workflow/verify/table_comparison.lua.
+
+local errors <const> = require "connectors.mysql.errors"
+local sessions <const> = require "connectors.mysql.session"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local CHUNK_BYTES <const>, CHUNK_ROWS <const> = 1 << 20, 10000
+local RANGE_BYTES <const>, RANGE_ROWS <const> = 16 << 20, 200000 -- Each range costs a scan of the table.
+local LOOKUP_BYTES <const> = 1 << 28
+local CRC_END <const> = 1 << 32
+
+local PRIMARY_KEY <const> = "show index from %s where key_name = 'PRIMARY'"
+
+local KINDS <const> = {
+  tinyint = "number", smallint = "number", mediumint = "number", int = "number", bigint = "number", decimal = "number",
+  year = "number", bit = "bits", float = "float32", double = "float64", char = "padded", varchar = "text",
+  tinytext = "text", text = "text", mediumtext = "text", longtext = "text", binary = "bytes", varbinary = "bytes",
+  tinyblob = "bytes", blob = "bytes", mediumblob = "bytes", longblob = "bytes", uuid = "uuid", json = "json",
+  date = "moment", datetime = "moment", timestamp = "moment", time = "time",
+}
+local SORTS_BY_NUMBER <const> = { enum = true, set = true, bit = true }
+
+---@class connectors.mysql.table_reader : myco.verify.reader
+---@field session connectors.mysql.session
+---@field from string
+---@field selected string
+---@field floats table<integer, boolean>
+---@field order string[] Expressions for the columns of the primary key.
+local Reader <const> = {}
+Reader.__index = Reader
+
+local function ask(session, sql)
+  local rows <const>, failed = session:ask(sql)
+  if not rows then return nil, errors.explain(failed) end
+  return rows
+end
+
+M.ask = ask
+
+--- Makes the session read-only. The server must keep it open while the other database is being read.
+---@param session connectors.mysql.session
+---@return table?
+---@return string? message
+function M.prepare(session) return ask(session, "set session transaction read only; set wait_timeout = 86400") end
+
+--- Returns the SQL that selects from a destination's table.
+---@param target connectors.mysql.target
+---@return string
+function M.from(target) return target.sql end
+
+-- Returns the type of each column by its lowercase name. MariaDB's JSON is text with a check constraint.
+local function read_types(session, from)
+  local rows, message = ask(session, "show columns from " .. from)
+  local definition
+  if rows then definition, message = ask(session, "show create table " .. from) end
+  if not definition then return nil, message end
+  local types <const> = {}
+  for _, row in ipairs(rows) do
+    local is_json <const> = definition[1][2]:find(("json_valid(%s)"):format(sessions.name(row[1])), 1, true)
+    types[row[1]:lower()] = is_json and "json" or row[2]:match "^%w+"
+  end
+  return types
+end
+
+-- The server prints only six digits of a FLOAT, unless it is converted to a DOUBLE.
+local function expression(name, type, is_order)
+  return sessions.name(name) .. (type == "float" and " + 0e0" or is_order and SORTS_BY_NUMBER[type] and " + 0" or "")
+end
+
+---@param session connectors.mysql.session
+---@param batch any
+---@param wanted myco.verify.table
+---@return myco.verify.reader?
+---@return string? message
+---@return string[]? missing The wanted columns that the table does not have.
+function M.open(session, batch, wanted)
+  local types, message = read_types(session, wanted.from)
+  local primary
+  if types then primary, message = ask(session, PRIMARY_KEY:format(wanted.from)) end
+  if not primary then return nil, message end
+  local self <const> = { session = session, batch = batch, from = wanted.from, kinds = {}, names = {}, floats = {} }
+  local missing, selected = {}, {}
+  for i, name in ipairs(wanted.columns) do
+    local type <const> = types[name:lower()]
+    if not type then missing[#missing + 1] = name end
+    self.kinds[i], self.names[i], self.floats[i] = KINDS[type] or "other", sessions.name(name), type == "float"
+    selected[i] = ("%s as mycorrizal_%d"):format(expression(name, type), i)
+  end
+  if missing[1] then return nil, nil, missing end
+  self.selected, self.order = table.concat(selected, ", "), {}
+  for _, row in ipairs(primary) do self.order[tonumber(row[4])] = expression(row[5], types[row[5]:lower()], true) end
+  return setmetatable(self, Reader)
+end
+
+local function read(self, sql, size, key_count)
+  self.batch:turn()
+  local count <const>, key, is_cut = self.session:page(sql, size, self.batch, key_count, self.floats)
+  if not count then return nil, (errors.explain(key)) end
+  return count, key, is_cut
+end
+
+---@param condition string
+---@return integer? count
+---@return string? message
+function Reader:find(condition)
+  local count <const>, message, is_cut = read(self,
+    ("select %s from %s where %s"):format(self.selected, self.from, condition), LOOKUP_BYTES, 0)
+  if is_cut then return nil, "the differing rows are too large to be read again" end
+  return count, message
+end
+
+-- The server uses an index for this form, but not for a comparison of rows.
+local function after(order, key)
+  local sql = ("%s > %s"):format(order[#order], key[#order])
+  for i = #order - 1, 1, -1 do sql = ("(%s > %s or %s = %s and %s)"):format(order[i], key[i], order[i], key[i], sql) end
+  return ("where %s >= %s and %s"):format(order[1], key[1], sql)
+end
+
+local function scan_by_key(self)
+  local order <const> = table.concat(self.order, ", ")
+  local condition, limit = "", 64
+  return function()
+    local count <const>, key = read(self, ("select %s, %s from %s %s order by %s limit %d"):format(
+      self.selected, order, self.from, condition, order, limit), CHUNK_BYTES, #self.order)
+    if not count then return nil, key end
+    if count == 0 then return false end
+    condition, limit = after(self.order, key), math.min(CHUNK_ROWS, 16 + count * 2)
+    return count
+  end
+end
+
+-- MySQL has no row addresses, and concurrent writes shift OFFSET. The chunks are therefore ranges of a hash of the row.
+-- Only rows with the same hash, which are normally identical, are divided by OFFSET.
+local function scan_by_hash(self)
+  local hashes <const> = {}
+  for i, name in ipairs(self.names) do hashes[i] = ("crc32(cast(%s as binary))"):format(name) end
+  local sql <const> = ("select %s from %s where crc32(concat_ws(',', %s))"):format(
+    self.selected, self.from, table.concat(hashes, ", "))
+  local low, width, offset = 0, CRC_END, 0
+  return function()
+    while low < CRC_END do
+      local count <const>, message, is_cut = read(self,
+        ("%s between %d and %d limit %d, %d"):format(sql, low, low + width - 1, offset, RANGE_ROWS), RANGE_BYTES, 0)
+      if not count then return nil, message end
+      if not is_cut and count < RANGE_ROWS then
+        local is_small <const> = count < RANGE_ROWS // 4
+        low, width, offset = low + width, math.min(CRC_END, is_small and width * 2 or width), 0
+        return count
+      elseif width == 1 then
+        offset = offset + count
+        return count
+      end
+      width = math.max(1, width // 4)
+    end
+    return false
+  end
+end
+
+function Reader:scan() return self.order[1] and scan_by_key(self) or scan_by_hash(self) end
+
+function Reader:equals(column, value)
+  local kind <const> = self.kinds[column]
+  local literal
+  if kind == "number" then
+    literal = value.type == "number" and value.text
+  elseif kind == "bytes" then
+    literal = ("x'%s'"):format(text.to_hex(value.text))
+  elseif kind == "moment" then
+    literal = value.text:find "^%d%d%d%d%-[%d:.TZ-]+$" and self.session:text((value.text:gsub("Z$", "")))
+  elseif kind == "text" or kind == "padded" or kind == "uuid" then
+    literal = value.type ~= "bytes" and self.session:text(value.text)
+  end
+  return literal and ("%s = %s"):format(self.names[column], literal) or nil
+end
+
+return M

@@ -1,0 +1,170 @@
+-- Reads a PostgreSQL table for `mycorrizal workflow verify`. Each query is its own read-only transaction. The interface
+-- is described in mycorrizal/workflow/verify/table_comparison.lua.
+
+local columns <const> = require "connectors.postgres.columns"
+local errors <const> = require "connectors.postgres.errors"
+local native <const> = require "mycorrizal.native_module"
+local pages <const> = require "connectors.postgres.paging"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local CHUNK_BYTES <const>, CHUNK_ROWS <const>, CHUNK_PAGES <const> = 1 << 20, 10000, 128
+
+local KINDS <const> = {
+  smallint = "number", integer = "number", bigint = "number", numeric = "number", real = "float32",
+  ["double precision"] = "float64", boolean = "boolean", text = "text", ["character varying"] = "text",
+  character = "padded", bytea = "bytes", uuid = "uuid", json = "json", jsonb = "json", date = "moment",
+  ["timestamp without time zone"] = "moment", ["timestamp with time zone"] = "moment",
+  ["time without time zone"] = "time",
+}
+
+local PRIMARY_KEY <const> = [[select a.attname from pg_index i,
+  unnest(i.indkey::int2[]) with ordinality k(number, place) join pg_attribute a on a.attnum = k.number
+  where i.indrelid = %s and i.indisprimary and a.attrelid = i.indrelid and k.place <= i.indnkeyatts
+  order by k.place]]
+
+local PAGE_COUNT <const> = [[select max(pg_relation_size(oid)) / current_setting('block_size')::int
+  from (select relid from pg_partition_tree(%s) union select %s) parts(oid)]]
+
+---@class connectors.postgres.table_reader : myco.verify.reader
+---@field session connectors.postgres.session
+---@field relation string An SQL expression for the table's OID.
+---@field conditions string[]
+---@field primary string[]
+---@field rows table What paging.lua and the decoder need to know.
+---@field decoder any
+local Reader <const> = {}
+Reader.__index = Reader
+
+local function ask(session, sql)
+  local rows <const>, failed = session:ask(sql)
+  if not rows then return nil, errors.explain(failed) end
+  return rows
+end
+
+M.ask = ask
+
+--- Makes the session read-only, and makes queries fail if row-level security would hide rows.
+---@param session connectors.postgres.session
+---@return true?
+---@return string? message
+function M.prepare(session)
+  local done, failed = session:forbid_writes()
+  if done then done, failed = session:set("row_security", "off") end
+  if not done then return nil, (errors.explain(failed)) end
+  return true
+end
+
+--- Returns the SQL that selects from a destination's table.
+---@param target connectors.postgres.target
+---@return string
+function M.from(target) return target.own end
+
+---@param session connectors.postgres.session
+---@param batch any
+---@param wanted myco.verify.table
+---@return myco.verify.reader?
+---@return string? message
+---@return string[]? missing The wanted columns that the table does not have.
+function M.open(session, batch, wanted)
+  local relation <const> = session:text((wanted.from:gsub("^only ", ""))) .. "::regclass"
+  local existing, message = ask(session, ("select attname from pg_attribute where attrelid = %s and attnum > 0")
+    :format(relation))
+  local primary
+  if existing then primary, message = ask(session, PRIMARY_KEY:format(relation)) end
+  if not primary then return nil, message end
+  local exists, missing, selected, is_selected = {}, {}, {}, {}
+  for _, row in ipairs(existing) do exists[row[1]] = true end
+  for i, name in ipairs(wanted.columns) do
+    if not exists[name] then missing[#missing + 1] = name end
+    selected[i], is_selected[name] = session:name(name), true
+  end
+  if missing[1] then return nil, nil, missing end
+  local order, is_key = {}, {}
+  for i, row in ipairs(primary) do
+    primary[i], order[i], is_key[row[1]] = row[1], session:name(row[1]), true
+    if not is_selected[row[1]] then selected[#selected + 1] = order[i] end
+  end
+  local rows
+  rows, message = columns.find(session, ("(select %s from %s) t"):format(table.concat(selected, ", "), wanted.from))
+  if not rows then return nil, message end
+  local kinds <const> = {}
+  for i, column in ipairs(rows.columns) do
+    column.key, kinds[i] = is_key[column.name], column.list and "json" or KINDS[column.type] or "other"
+  end
+  rows.from, rows.order = wanted.from, table.concat(order, ", ")
+  return setmetatable({
+    session = session, batch = batch, kinds = kinds, names = selected, relation = relation, primary = primary,
+    rows = rows, conditions = { wanted.filter and ("(%s)"):format(wanted.filter) },
+    decoder = native.load("postgres").changes(batch),
+  }, Reader)
+end
+
+-- Fills the batch. Returns the number of rows and the key of the last one.
+local function read(self, sql)
+  local session <const> = self.session
+  session:send(sql)
+  local kind <const>, value = session:answer(true)
+  if kind ~= "rows" then
+    session:rest()
+    return nil, (errors.explain(value or { message = "the database connection was closed" }))
+  end
+  local count <const>, key = self.decoder:hold(session.pq, self.rows, "", "", true)
+  session:rest()
+  self.batch:turn()
+  self.decoder:rows(self.batch)
+  return count, key
+end
+
+---@param condition string
+---@return integer? count
+---@return string? message
+function Reader:find(condition)
+  return read(self, ("select %s from %s where %s"):format(table.concat(self.names, ", "), self.rows.from,
+    table.concat({ ("(%s)"):format(condition), self.conditions[1] }, " and ")))
+end
+
+local function scan_by_key(self)
+  local last, limit = nil, 16
+  return function()
+    local conditions <const> = { self.conditions[1] }
+    if last then conditions[#conditions + 1] = pages.compare(self.session, self.rows.order, ">", last) end
+    local count <const>, key = read(self, pages.next(self.session, self.rows, conditions, limit, CHUNK_BYTES))
+    if not count then return nil, key end
+    last, limit = pages.order_key(self.rows.columns, self.primary, key), math.min(CHUNK_ROWS, 16 + count * 4)
+    return count > 0 and count
+  end
+end
+
+-- The table's size is read again at its end, because updated rows may have moved to new pages.
+local function scan_by_location(self)
+  local page, page_count, step, sizes_read = 0, 0, 1, 0
+  return function()
+    while page >= page_count do
+      if sizes_read == 2 then return false end
+      local rows <const>, message = ask(self.session, PAGE_COUNT:format(self.relation, self.relation))
+      if not rows then return nil, message end
+      page_count, sizes_read = math.tointeger(tonumber(rows[1][1])) or 0, sizes_read + 1
+    end
+    local last <const> = math.min(page + step, page_count)
+    local count <const>, message = self:find(("ctid >= '(%d,0)' and ctid < '(%d,0)'"):format(page, last))
+    if not count then return nil, message end
+    page, step = last, count < CHUNK_ROWS and math.min(CHUNK_PAGES, step * 2) or math.max(1, step // 2)
+    return count
+  end
+end
+
+function Reader:scan() return self.primary[1] and scan_by_key(self) or scan_by_location(self) end
+
+function Reader:equals(column, value)
+  local kind <const>, name <const> = self.kinds[column], self.names[column]
+  if kind == "number" then return value.type == "number" and ("%s = %s"):format(name, value.text) or nil end
+  if kind == "bytes" then return ("%s = decode('%s', 'hex')"):format(name, text.to_hex(value.text)) end
+  local is_valid <const> = (kind == "text" or kind == "padded") and value.type ~= "bytes" and not value.text:find "%z"
+    or kind == "uuid" and #value.text == 36 and value.text:find "^%x+%-%x%x%x%x%-%x%x%x%x%-%x%x%x%x%-%x+$"
+    or kind == "moment" and text.read_time(value.text:sub(1, 10) .. "T00:00:00Z")
+  return is_valid and ("%s = %s"):format(name, self.session:text(value.text)) or nil
+end
+
+return M

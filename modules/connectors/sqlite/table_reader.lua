@@ -1,0 +1,104 @@
+-- Reads an SQLite table for `mycorrizal workflow verify`. Each query is its own read-only transaction. The interface is
+-- described in mycorrizal/workflow/verify/table_comparison.lua.
+
+local sessions <const> = require "connectors.sqlite.session"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local CHUNK_BYTES <const>, CHUNK_ROWS <const>, LOOKUP_BYTES <const> = 1 << 20, 10000, 1 << 28
+
+local COLUMNS <const> = [[select c.name, c.pk, t.wr from pragma_table_xinfo(%s) c, pragma_table_list(%s) t
+  order by c.pk]]
+
+---@class connectors.sqlite.table_reader : myco.verify.reader
+---@field session connectors.sqlite.session
+---@field from string
+---@field order string[] The row ID, or the primary key of a table WITHOUT ROWID.
+local Reader <const> = {}
+Reader.__index = Reader
+
+---@param session connectors.sqlite.session
+---@param sql string
+---@return table? rows
+---@return string? message
+function M.ask(session, sql) return session:ask(sql) end
+
+--- Makes the session read-only.
+---@param session connectors.sqlite.session
+---@return table?
+---@return string? message
+function M.prepare(session) return session:ask "pragma query_only = on" end
+
+--- Returns the name of a destination's table, which open() quotes.
+---@param target myco.workflow.fit.target
+---@return string
+function M.from(target) return target.table end
+
+-- A column can hide each of the row ID's three names.
+local function name_of_row_id(exists)
+  for _, name in ipairs { "rowid", "_rowid_", "oid" } do
+    if not exists[name] then return name end
+  end
+end
+
+---@param session connectors.sqlite.session
+---@param batch any
+---@param wanted myco.verify.table
+---@return myco.verify.reader?
+---@return string? message
+---@return string[]? missing The wanted columns that the table does not have.
+function M.open(session, batch, wanted)
+  local rows <const>, message = session:ask(COLUMNS:format(sessions.text(wanted.from), sessions.text(wanted.from)))
+  if not rows then return nil, message end
+  local exists, missing, primary, names, kinds = {}, {}, {}, {}, {}
+  for _, row in ipairs(rows) do
+    exists[row[1]:lower()] = true
+    if row[2] > 0 then primary[#primary + 1] = sessions.name(row[1]) end
+  end
+  for i, name in ipairs(wanted.columns) do
+    if not exists[name:lower()] then missing[#missing + 1] = name end
+    names[i], kinds[i] = sessions.name(name), "other"
+  end
+  if missing[1] then return nil, nil, missing end
+  local order <const> = rows[1][3] == 1 and primary or { name_of_row_id(exists) }
+  if not order[1] then return nil, "its columns rowid, _rowid_ and oid hide the row ID" end
+  return setmetatable({
+    session = session, batch = batch, from = sessions.name(wanted.from), names = names, kinds = kinds, order = order,
+  }, Reader)
+end
+
+---@param condition string
+---@return integer? count
+---@return string? message
+function Reader:find(condition)
+  self.batch:turn()
+  local count <const>, message, is_cut = self.session:page(("select %s from %s where %s"):format(
+    table.concat(self.names, ", "), self.from, condition), LOOKUP_BYTES, self.batch, 0)
+  if count and is_cut then return nil, "the differing rows are too large to be read again" end
+  return count, message --[[@as string]]
+end
+
+function Reader:scan()
+  local order <const> = table.concat(self.order, ", ")
+  local condition = ""
+  return function()
+    self.batch:turn()
+    local count <const>, key = self.session:page(("select %s, %s from %s %s order by %s limit %d"):format(
+      table.concat(self.names, ", "), order, self.from, condition, order, CHUNK_ROWS), CHUNK_BYTES, self.batch,
+      #self.order)
+    if not count then return nil, key end
+    if count == 0 then return false end
+    condition = ("where (%s) > (%s)"):format(order, table.concat(key --[[@as string[] ]], ", "))
+    return count
+  end
+end
+
+-- Any column can hold a value as text, as a blob or as a number.
+function Reader:equals(column, value)
+  local blob <const> = ("x'%s'"):format(text.to_hex(value.text))
+  return ("%s in (%s, cast(%s as text)%s)"):format(self.names[column], blob, blob,
+    value.type == "number" and ", " .. value.text or "")
+end
+
+return M

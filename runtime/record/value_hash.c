@@ -1,0 +1,210 @@
+/* Hashes of column values. See value_hash.h. */
+#include "record/value_hash.h"
+
+#include <math.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "record/datetime.h"
+#include "record/float.h"
+#include "record/json.h"
+#include "record/json_string.h"
+
+/* Each class of values has its own seed, so that NULL differs from 'null', and 1 from "1". */
+enum seed { AS_NULL = 1, AS_TEXT, AS_NUMBER, AS_FLOAT, AS_MOMENT, AS_WORD, AS_LIST, AS_MAP };
+
+enum { EXPONENT_MAX = 100000000 };
+
+static uint64_t hash_bytes(enum seed seed, struct myco_slice text)
+{
+    return myco_hash_mix(seed, myco_hash(text.size ? text.data : "", text.size));
+}
+
+static bool is_digit(char byte)
+{
+    return byte >= '0' && byte <= '9';
+}
+
+static bool equals(struct myco_slice text, const char *word)
+{
+    return text.size == strlen(word) && memcmp(text.data, word, text.size) == 0;
+}
+
+/* ── Numbers ── */
+
+static bool read_exponent(const char *at, const char *end, int64_t *exponent)
+{
+    if (at == end) return true;
+    if (*at != 'e' && *at != 'E') return false;
+    bool is_negative = ++at < end && *at == '-';
+    if (at < end && (*at == '-' || *at == '+')) at++;
+    if (at == end) return false;
+    int64_t value = 0;
+    for (; at < end && is_digit(*at) && value < EXPONENT_MAX; at++) value = value * 10 + *at - '0';
+    *exponent += is_negative ? -value : value;
+    return at == end;
+}
+
+/* Hashes the sign, the significant digits and the exponent of a number of any length. */
+static bool hash_number(struct myco_slice text, struct myco_buf *digits, uint64_t *hash)
+{
+    if (text.size == 0) return false;
+    const char *at = text.data, *end = at + text.size;
+    bool is_negative = *at == '-', is_fraction = false;
+    int64_t exponent = 0;
+    at += is_negative;
+    if (at == end || !is_digit(*at) || !myco_buf_reserve(digits, text.size)) return false;
+    size_t count = 0;
+    for (; at < end && (is_digit(*at) || (*at == '.' && !is_fraction)); at++) {
+        if (*at == '.') {
+            is_fraction = true;
+            continue;
+        }
+        exponent -= is_fraction;
+        if (count > 0 || *at != '0') digits->data[count++] = (uint8_t)*at;
+    }
+    if (!read_exponent(at, end, &exponent)) return false;
+    for (; count > 0 && digits->data[count - 1] == '0'; count--) exponent++;
+    *hash = hash_bytes(AS_NUMBER, (struct myco_slice){digits->data, count});
+    if (count > 0) *hash = myco_hash_mix(*hash, (uint64_t)exponent * 2 + is_negative);
+    return true;
+}
+
+static uint64_t hash_float(struct myco_slice text, enum rec_hash_kind kind)
+{
+    double value = rec_float_read(text.data, text.size);
+    if (kind == REC_HASH_FLOAT32 && fabs(value) < 0x1.ffffffp127) value = (double)(float)value;
+    value += 0.0; /* Not every database stores the sign of a zero. */
+    return hash_bytes(AS_FLOAT, (struct myco_slice){&value, sizeof value});
+}
+
+/* ── Times ── */
+
+static struct myco_slice trim_fraction(struct myco_slice text)
+{
+    const char *bytes = text.data;
+    if (text.size == 0 || !memchr(bytes, '.', text.size)) return text;
+    while (bytes[text.size - 1] == '0') text.size--;
+    text.size -= bytes[text.size - 1] == '.';
+    return text;
+}
+
+static uint64_t hash_moment(struct myco_slice text)
+{
+    struct rec_moment moment;
+    if (text.size > 0 && rec_moment_read(&moment, text) && moment.date) {
+        int64_t second = moment.second - (moment.zone ? moment.offset : 0);
+        return myco_hash_mix(myco_hash_mix(AS_MOMENT, (uint64_t)second), moment.nano);
+    }
+    text = trim_fraction(text);
+    /* PostgreSQL tables store MySQL's zero date as -infinity. */
+    bool is_zero = equals(text, "0000-00-00") || equals(text, "0000-00-00 00:00:00");
+    return hash_bytes(AS_TEXT, is_zero ? myco_str("-infinity") : text);
+}
+
+/* ── JSON ── */
+
+/* Reads JSON that has been validated, which also limits its depth. */
+struct json_cursor {
+    const char *at;
+    struct myco_buf *scratch;
+};
+
+static char skip_separators(struct json_cursor *json)
+{
+    json->at += strspn(json->at, " \t\r\n,:");
+    return *json->at;
+}
+
+static uint64_t hash_json_string(struct json_cursor *json)
+{
+    const char *begin = ++json->at;
+    while (*json->at != '"') json->at += *json->at == '\\' ? 2 : 1;
+    struct myco_slice escaped = {begin, (size_t)(json->at++ - begin)};
+    if (!myco_buf_reserve(json->scratch, escaped.size + 1)) return 0;
+    size_t size = rec_unescape(json->scratch->data, escaped);
+    return hash_bytes(AS_TEXT, (struct myco_slice){json->scratch->data, size});
+}
+
+static uint64_t hash_json_value(struct json_cursor *json) /* NOLINT(misc-no-recursion) */
+{
+    char first = skip_separators(json);
+    uint64_t hash = 0;
+    if (first == '"') return hash_json_string(json);
+    if (first != '[' && first != '{') {
+        struct myco_slice word = {json->at, strcspn(json->at, " \t\r\n,]}")};
+        json->at += word.size;
+        return hash_number(word, json->scratch, &hash) ? hash : hash_bytes(AS_WORD, word);
+    }
+    json->at++;
+    while (skip_separators(json) != (first == '[' ? ']' : '}')) {
+        uint64_t item = hash_json_value(json);
+        if (first == '[')
+            hash = myco_hash_mix(hash, item);
+        else
+            hash += myco_hash_mix(item, hash_json_value(json));
+    }
+    json->at++;
+    return myco_hash_mix(first == '[' ? AS_LIST : AS_MAP, hash);
+}
+
+/* A JSON column has already been decoded, so an escaped cell is a JSON string. A text column holds
+ * either JSON or the content of a JSON string. */
+static uint64_t hash_json(
+    struct rec_batch *batch, const struct rec_cell *cell, struct myco_buf *scratch)
+{
+    struct myco_slice text = rec_value_bytes(batch, cell);
+    if (cell->flags & REC_ESCAPED || text.size == 0) return hash_bytes(AS_TEXT, text);
+    uint32_t size = (uint32_t)text.size;
+    uint8_t *copy = rec_batch_reserve(batch, size + REC_PAD);
+    if (!copy) return 0;
+    memcpy(copy, rec_value_bytes(batch, cell).data, size);
+    memset(copy + size, 0, REC_PAD);
+    uint32_t begin = rec_batch_made(batch, size + REC_PAD);
+    struct rec_json parser = {.batch = batch};
+    struct rec_cell ignored;
+    uint32_t end = rec_json_value(&parser, rec_json_space(&parser, begin), &ignored);
+    if (!end || rec_json_space(&parser, end) != begin + size)
+        return hash_bytes(AS_TEXT, (struct myco_slice){batch->data + begin, size});
+    struct json_cursor json = {(const char *)batch->data + begin, scratch};
+    return hash_json_value(&json);
+}
+
+/* ── Any value ── */
+
+struct myco_slice rec_value_bytes(struct rec_batch *batch, const struct rec_cell *cell)
+{
+    if (cell->type == REC_NULL) return myco_str("");
+    if (cell->type == REC_TRUE) return myco_str("true");
+    return cell->type == REC_FALSE ? myco_str("false") : rec_plain(batch, cell);
+}
+
+uint64_t rec_value_hash(struct rec_batch *batch, const struct rec_cell *cell,
+    enum rec_hash_kind kind, struct myco_buf *scratch)
+{
+    if (cell->type == REC_NULL) return AS_NULL;
+    if (kind == REC_HASH_JSON) return hash_json(batch, cell, scratch);
+    struct myco_slice text = rec_value_bytes(batch, cell);
+    uint64_t hash;
+    switch (kind) {
+    case REC_HASH_PADDED:
+        while (text.size > 0 && ((const char *)text.data)[text.size - 1] == ' ') text.size--;
+        break;
+    case REC_HASH_NUMBER:
+    case REC_HASH_BOOLEAN:
+        if (kind == REC_HASH_BOOLEAN || cell->type == REC_TRUE || cell->type == REC_FALSE) {
+            if (equals(text, "true")) text = myco_str("1");
+            if (equals(text, "false")) text = myco_str("0");
+        }
+        if (hash_number(text, scratch, &hash)) return hash;
+        break;
+    case REC_HASH_FLOAT32:
+    case REC_HASH_FLOAT64:
+        if (hash_number(text, scratch, &hash)) return hash_float(text, kind);
+        break;
+    case REC_HASH_MOMENT: return hash_moment(text);
+    case REC_HASH_TIME: text = trim_fraction(text); break;
+    default: break;
+    }
+    return hash_bytes(AS_TEXT, text);
+}

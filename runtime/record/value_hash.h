@@ -1,0 +1,27 @@
+/* Hashes of column values that do not depend on the database that stored them. */
+#ifndef MYCO_RECORD_VALUE_HASH_H
+#define MYCO_RECORD_VALUE_HASH_H
+
+#include "record/batch.h"
+
+/* What a column's values mean. A value that does not fit its kind is hashed as text. */
+enum rec_hash_kind {
+    REC_HASH_TEXT,    /* The bytes must be identical. */
+    REC_HASH_PADDED,  /* Trailing spaces are ignored. */
+    REC_HASH_NUMBER,  /* 1.50 equals 1.5, and true equals 1. */
+    REC_HASH_FLOAT32, /* The nearest float of this size is compared. */
+    REC_HASH_FLOAT64,
+    REC_HASH_BOOLEAN,
+    REC_HASH_MOMENT, /* A date or timestamp. Without a zone, it is in UTC. */
+    REC_HASH_TIME,   /* Trailing zeros of the fraction are ignored. */
+    REC_HASH_JSON    /* Whitespace, escapes and the order of an object's members are ignored. */
+};
+
+/* Returns the text of a value, borrowed until the batch changes. */
+struct myco_slice rec_value_bytes(struct rec_batch *batch, const struct rec_cell *cell);
+
+/* Sets `scratch->failed` or `batch->failed` if it runs out of memory. */
+uint64_t rec_value_hash(struct rec_batch *batch, const struct rec_cell *cell,
+    enum rec_hash_kind kind, struct myco_buf *scratch);
+
+#endif

@@ -4,6 +4,7 @@
 
 local contexts <const> = require "mycorrizal.workflow.engine.connector_context"
 local core <const> = require "mycorrizal.core"
+local databases <const> = require "mycorrizal.workflow.verify.databases"
 local stores <const> = require "mycorrizal.workflow.engine.state_store"
 
 local M <const> = {}
@@ -28,19 +29,34 @@ local function find_sharer(source, name, step)
   end
 end
 
+-- Returns a table of the destination that a foreign key would change, or false if there is none.
+local function find_cascade(plan, step, name)
+  if not databases.reader_of(step.kind).find_cascade then return false end
+  local destination <close>, message = databases.open_destination(plan, step)
+  if not destination then return nil, message end
+  local target <const>, why = destination:find_target(name)
+  if not target then return target, why end
+  return destination.reader.find_cascade(destination.session, target, step.options)
+end
+
+local function check_destination(plan, source, name, step)
+  if not databases.is_database(step) or not step.options.changes then return true end
+  local other, message = find_sharer(source, name, step), nil
+  if not other then other, message = find_cascade(plan, step, name) end
+  if other == nil then return nil, ("%s: %s"):format(step.name, message), "ENOTCONN" end
+  if not other then return true end
+  return nil, ("copying %s again would also remove or change the rows of %s in the destination %s. To copy all tables "
+    .. "again, restart the workflow with --from start"):format(name, other, step.name), "ENOTSUP"
+end
+
 local function check_in(plan, step, name)
-  local databases <const> = require "mycorrizal.workflow.verify.databases"
   local source <close>, message = databases.open_source(plan, step)
   if not source then return nil, message, "ENOTCONN" end
   local found <const>, why = databases.find_table(source.tables, name)
   if not found then return false, why end
   for _, destination in ipairs(contexts.linked(step)) do
-    local sharer <const> = databases.is_database(destination) and destination.options.changes
-      and find_sharer(source, found.name, destination)
-    if sharer then
-      return nil, ("copying %s again would also remove the rows of %s from the destination %s. To copy all tables "
-        .. "again, restart the workflow with --from start"):format(found.name, sharer, destination.name), "ENOTSUP"
-    end
+    local is_safe <const>, reason, code = check_destination(plan, source, found.name, destination)
+    if not is_safe then return nil, reason, code end
   end
   return { source = step.name, table = found.name }
 end

@@ -5,6 +5,7 @@ local columns <const> = require "connectors.postgres.columns"
 local errors <const> = require "connectors.postgres.errors"
 local native <const> = require "mycorrizal.native_module"
 local pages <const> = require "connectors.postgres.paging"
+local replica_role <const> = require "connectors.postgres.replica_role"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
@@ -26,6 +27,9 @@ local PRIMARY_KEY <const> = [[select a.attname from pg_index i,
 
 local PAGE_COUNT <const> = [[select max(pg_relation_size(oid)) / current_setting('block_size')::int
   from (select relid from pg_partition_tree(%s) union select %s) parts(oid)]]
+
+local CASCADES <const> = [[select conrelid::regclass from pg_constraint
+  where contype = 'f' and confrelid = %s::regclass and conrelid <> confrelid and confdeltype in ('c', 'n', 'd')]]
 
 ---@class connectors.postgres.table_reader : myco.verify.reader
 ---@field session connectors.postgres.session
@@ -60,6 +64,18 @@ end
 ---@param target connectors.postgres.target
 ---@return string
 function M.from(target) return target.own end
+
+--- Returns a table whose rows a foreign key would delete or change when `target` is emptied, or false if there is none.
+---@param session connectors.postgres.session
+---@param target connectors.postgres.target
+---@param options { triggers: boolean }
+---@return string|false|nil
+---@return string? message
+function M.find_cascade(session, target, options)
+  if replica_role.begin(session, options, function() end) ~= "" then return false end
+  local rows <const>, message = ask(session, CASCADES:format(session:text(target.sql)))
+  return rows and (rows[1] and rows[1][1] or false), message
+end
 
 ---@param session connectors.postgres.session
 ---@param batch any

@@ -2,7 +2,6 @@
 
 local contexts <const> = require "mycorrizal.workflow.engine.connector_context"
 local core <const> = require "mycorrizal.core"
-local dry_run <const> = require "mycorrizal.workflow.dry_run.run"
 local json <const> = require "mycorrizal.json"
 local module <const> = require "mycorrizal.module"
 local record <const> = require "mycorrizal.record"
@@ -37,7 +36,10 @@ local POSITIONS <const> = [[select home, workflow, edge, part, position from myc
 local Destination <const> = {}
 Destination.__index = Destination
 
-local function reader_of(engine) return module.load_file("connectors." .. engine, "table_reader") end
+--- Returns the table_reader.lua of a database's connector.
+---@param engine string
+---@return table
+function M.reader_of(engine) return module.load_file("connectors." .. engine, "table_reader") end
 
 local function context_of(plan, step)
   return {
@@ -56,7 +58,7 @@ end
 function M.open_source(plan, step)
   local source <const>, message = step.side.inspect(step.options, context_of(plan, step))
   if not source then return nil, ("%s: %s"):format(step.name, message) end
-  source.step, source.reader = step, reader_of(source.engine)
+  source.step, source.reader = step, M.reader_of(source.engine)
   setmetatable(source, { __close = function() source.session:close() end })
   local done <const>, why = source.reader.prepare(source.session)
   if done then return source end
@@ -104,7 +106,7 @@ function M.open_destination(plan, step)
   if not handle then return nil, message end
   options.create = false
   local self <const> = setmetatable({
-    step = step, session = handle.session, tables = handle.tables, reader = reader_of(step.kind),
+    step = step, session = handle.session, tables = handle.tables, reader = M.reader_of(step.kind),
     workflow = plan.name, engine = record.engine(),
   }, Destination)
   local done <const>, why = self.reader.prepare(self.session)
@@ -121,6 +123,7 @@ function Destination:__close() self.session:close() end
 ---@return any target
 ---@return string? message
 function Destination:find_target(name)
+  local dry_run <const> = require "mycorrizal.workflow.dry_run.run" -- It requires the engine, which requires this file.
   local batch <const> = assert(dry_run.take_given(self.engine, json.encode { _op = "truncate", _table = name } .. "\n"))
   local groups <const>, message = self.tables:take(batch)
   if groups then return groups[1].part.target end

@@ -2,6 +2,8 @@
 -- After each run that ends normally, both databases must have the same checksums. A workflow that stops must name the
 -- cause, and the test then follows the advice in the message.
 --
+-- Every statement of the application must succeed, also on tables without a key and on new tables.
+-- With an odd seed, the workflow has a pattern and an exclusion, and creates the destination tables.
 -- CHANGES_SEEDS=1-100 runs more seeds, with more rounds.
 
 local helper <const> = require "spec.support.helper"
@@ -13,8 +15,8 @@ local FIRST <const>, LAST <const> = (os.getenv("CHANGES_SEEDS") or "1-1"):match(
 local ROUNDS <const> = os.getenv("CHANGES_SEEDS") and 6 or 3
 local KILL_POINTS <const> = { "changes.piece", "postgres.committing", "postgres.committed", "workflow.written" }
 local DEFINITION <const> = [[return {
-  { "postgres-changes", url = %q, tables = { "t1", "t2", "t3" }, columns = %q, partitions = %q },
-  { "postgres", url = %q },
+  { "postgres-changes", url = %q, tables = %s, keyless = "alter", columns = %q, partitions = %q },
+  { "postgres", url = %q, create = %s },
 }]]
 
 describe("postgres-changes with random tables and statements", function()
@@ -27,7 +29,9 @@ describe("postgres-changes with random tables and statements", function()
   for seed = tonumber(FIRST), tonumber(LAST) do
     it(("keeps the destination equal, or stops with the reason (seed %d)"):format(seed), function()
       local from, to = server:database("from" .. seed), server:database("to" .. seed)
-      local tables, folder, history = random_tables.new(seed), helper.new_folder(), {}
+      local is_matched <const> = seed % 2 == 1
+      local listed <const> = is_matched and '"public.*", exclude = "scratch*"' or '{ "t1", "t2", "t3" }'
+      local tables, folder, history = random_tables.new(seed, is_matched), helper.new_folder(), {}
       local columns, partitions, process = "stop", "stop", nil
       finally(function()
         if process then process:kill("sigkill") end
@@ -44,12 +48,13 @@ describe("postgres-changes with random tables and statements", function()
       local function change(has_ddl)
         local sql = {}
         for i = 1, 20 do sql[i] = has_ddl and tables:random(8) == 1 and tables:ddl() or tables:dml() end
-        ask(table.concat(sql, "\nselect pg_sleep(0.005);"))
+        ask(table.concat(sql, "\nselect pg_sleep(0.005);") .. "update scratch1 set id = id + 1;")
       end
 
       -- Returns whether the run ended normally. `meanwhile` runs at the same time as the workflow.
       local function run(kill_point, meanwhile, ...)
-        local file = helper.write(folder .. "/copy.lua", DEFINITION:format(from.url, columns, partitions, to.url))
+        local file = helper.write(
+          folder .. "/copy.lua", DEFINITION:format(from.url, listed, columns, partitions, to.url, is_matched))
         process = helper.spawn {
           "env", "MYCO_DIE_AT=" .. (kill_point or "nowhere:1"), helper.build .. "/bin/mycorrizal", "workflow", "run",
           file, "--once", ...,
@@ -71,10 +76,11 @@ describe("postgres-changes with random tables and statements", function()
       local function assert_equal()
         repeat until run()
         assert.equal(from:ask(tables:checksums(true)), to:ask(tables:checksums(false)), table.concat(history, "\n"))
+        assert.equal("", to:ask "select to_regclass('scratch1')")
       end
 
-      ask(tables:create_source())
-      to:ask(tables:create_destination())
+      ask(tables:create_source() .. "create table scratch1 as select 1 as id;")
+      if not is_matched then to:ask(tables:create_destination()) end
       run("changes.piece:1")
       for round = 1, ROUNDS do
         run(("%s:%d"):format(tables:pick(KILL_POINTS), tables:random(6)), function() change(round > 1) end)

@@ -13,7 +13,7 @@ local TYPES <const> = {
   { name = "at", sql = "timestamptz", value = "'2026-01-01'::timestamptz + random() * interval '1 year'" },
   { name = "l", sql = "int[]", value = "array[(random() * 9)::int, null]" },
 }
-local KINDS <const> = { "plain", "composite", "partitioned", "inherited" }
+local KINDS <const> = { "plain", "keyless", "composite", "partitioned", "keyless partitioned", "inherited" }
 
 ---@class spec.random_table
 ---@field name string
@@ -23,6 +23,7 @@ local KINDS <const> = { "plain", "composite", "partitioned", "inherited" }
 
 ---@class spec.random_tables
 ---@field tables spec.random_table[]
+---@field is_matched boolean The workflow has a pattern, so tables may be created, and are followed by their names.
 ---@field private state integer
 local Tables <const> = {}
 Tables.__index = Tables
@@ -47,23 +48,31 @@ local function names_of(each)
   return names
 end
 
+local function add_table(self, kind)
+  local name = "t" .. #self.tables + 1
+  local each = { name = name, current = name, kind = kind, columns = {} }
+  for _, type in ipairs(TYPES) do
+    if type.name == "big" or self:random(2) == 1 then each.columns[type.name .. "1"] = type end
+  end
+  table.insert(self.tables, each)
+  return each
+end
+
 --- Creates the descriptions of three tables.
 ---@param seed integer
+---@param is_matched boolean
 ---@return spec.random_tables
-function M.new(seed)
-  local self = setmetatable({ state = seed, tables = {} }, Tables)
+function M.new(seed, is_matched)
+  local self = setmetatable({ state = seed, tables = {}, is_matched = is_matched }, Tables)
   local first = self:random(#KINDS)
-  for i = 1, 3 do
-    local each = { name = "t" .. i, current = "t" .. i, kind = KINDS[(first + i) % #KINDS + 1], columns = {} }
-    for _, type in ipairs(TYPES) do
-      if type.name == "big" or self:random(2) == 1 then each.columns[type.name .. "1"] = type end
-    end
-    self.tables[i] = each
-  end
+  for i = 1, 3 do add_table(self, KINDS[(first + i) % #KINDS + 1]) end
   return self
 end
 
-local function key_of(each) return each.kind == "composite" and "primary key (tenant, id)" or "primary key (id)" end
+local function key_of(each)
+  if each.kind:find "keyless" then return "check (true)" end
+  return each.kind == "composite" and "primary key (tenant, id)" or "primary key (id)"
+end
 
 local function insert(self, each, into, count, first)
   local names, values = names_of(each), {}
@@ -72,25 +81,29 @@ local function insert(self, each, into, count, first)
     :format(into, table.concat(names), first or self:random(2000) - 1000, table.concat(values), count - 1)
 end
 
+local function create_table(self, each)
+  local columns, name, is_partitioned = {}, each.current, each.kind:find "partitioned"
+  for i, column in ipairs(names_of(each)) do columns[i] = ("%s %s, "):format(column, each.columns[column].sql) end
+  local sql = { ("create table %s (id int, tenant int, %s%s) %s;"):format(
+    name, table.concat(columns), key_of(each), is_partitioned and "partition by range (id)" or "") }
+  if each.columns.big1 then table.insert(sql, ("alter table %s alter big1 set storage external;"):format(name)) end
+  if is_partitioned then
+    table.insert(sql, ([[create table %s_low partition of %s for values from (minvalue) to (0);
+      create table %s_high partition of %s for values from (0) to (maxvalue);]])
+      :format(each.name, name, each.name, name))
+  elseif each.kind == "inherited" then
+    table.insert(sql, ("create table %s_child (primary key (id)) inherits (%s);"):format(each.name, name))
+    table.insert(sql, insert(self, each, each.name .. "_child", 100))
+  end
+  table.insert(sql, insert(self, each, name, 600, -300))
+  return table.concat(sql, "\n")
+end
+
 --- Returns the SQL that creates and fills the source tables.
 ---@return string
 function Tables:create_source()
   local sql = { "create sequence high start 10000; create sequence low start 10000;" }
-  for _, each in ipairs(self.tables) do
-    local columns = {}
-    for i, name in ipairs(names_of(each)) do columns[i] = ("%s %s, "):format(name, each.columns[name].sql) end
-    table.insert(sql, ("create table %s (id int, tenant int, %s%s) %s; alter table %s alter big1 set storage external;")
-      :format(each.name, table.concat(columns), key_of(each),
-        each.kind == "partitioned" and "partition by range (id)" or "", each.name))
-    if each.kind == "partitioned" then
-      table.insert(sql, (([[create table T_low partition of T for values from (minvalue) to (0);
-        create table T_high partition of T for values from (0) to (maxvalue);]]):gsub("T", each.name)))
-    elseif each.kind == "inherited" then
-      table.insert(sql, (("create table T_child (primary key (id)) inherits (T);"):gsub("T", each.name)))
-      table.insert(sql, insert(self, each, each.name .. "_child", 100))
-    end
-    table.insert(sql, insert(self, each, each.name, 600, -300))
-  end
+  for _, each in ipairs(self.tables) do table.insert(sql, create_table(self, each)) end
   return table.concat(sql, "\n")
 end
 
@@ -120,6 +133,9 @@ function Tables:dml()
   end
   if choice <= 28 and column then
     return ("update %s set %s = %s %s;"):format(each.current, column, each.columns[column].value, some)
+  end
+  if choice <= 32 and each.kind:find "keyless" then
+    return ("insert into %s select * from %s %s limit 20;"):format(each.current, each.current, some)
   end
   local is_child = each.kind == "inherited" and self:random(2) == 1
   return insert(self, each, is_child and each.name .. "_child" or each.current, self:random(100))
@@ -154,14 +170,16 @@ end
 --- Returns random statements that change a table's definition.
 ---@return string
 function Tables:ddl()
-  local each, choice = self:pick(self.tables), self:random(10)
+  local each, choice = self:pick(self.tables), self:random(self.is_matched and 14 or 10)
+  if choice > 12 then return create_table(self, add_table(self, self:pick(KINDS))) end
+  if choice > 10 then return ("drop table %s cascade; %s"):format(each.current, create_table(self, each)) end
   if choice == 1 then return ("vacuum full %s;"):format(each.current) end
   if choice == 2 then
     local before = each.current
     each.current = before == each.name and each.name .. "_renamed" or each.name
     return ("alter table %s rename to %s;"):format(before, each.current)
   end
-  if choice <= 6 and each.kind == "partitioned" then return change_partition(self, each) end
+  if choice <= 6 and each.kind:find "partitioned" then return change_partition(self, each) end
   return change_column(self, each)
 end
 
@@ -173,7 +191,7 @@ function Tables:checksums(is_source)
   for _, each in ipairs(self.tables) do
     local columns = table.concat({ "id", "tenant", table.unpack(names_of(each)) }, ", ")
     local select = ("select '%s', count(*), sum(hashtextextended((%s)::text, 0)) from "):format(each.name, columns)
-    local name = is_source and each.current or each.name
+    local name = (is_source or self.is_matched) and each.current or each.name
     local from = each.kind == "inherited" and { "only " .. name, each.name .. "_child" } or { name }
     for _, source in ipairs(from) do sql[#sql + 1] = select .. source .. ";" end
   end

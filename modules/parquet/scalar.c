@@ -331,7 +331,7 @@ static bool parse_uuid(struct myco_slice text, __int128 *value)
     if (text.size != sizeof uuid_pattern - 1) return false;
     for (size_t i = 0; i < text.size; i++) {
         int letter = from[i] >= 'A' && from[i] <= 'F' ? from[i] | 0x20 : from[i];
-        const char *digit = memchr(hex_digits, letter, 16);
+        const char *digit = letter ? strchr(hex_digits, letter) : NULL;
         if (uuid_pattern[i] == '-' ? letter != '-' : !digit) return false;
         if (digit) bits = bits << 4 | (unsigned)(digit - hex_digits);
     }

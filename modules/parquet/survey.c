@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/mem.h"
 #include "scalar.h"
 
@@ -139,6 +140,7 @@ static void observe_members(
 
 static void observe(struct survey *survey, struct shape *shape, struct pq_value value, int depth)
 {
+    MYCO_ASSERT(shape);
     if (value.type == REC_NULL) return;
     shape->seen |= BIT(value.type);
     if (value.type == REC_LIST || value.type == REC_MAP) {
@@ -216,8 +218,10 @@ static bool choose(const struct shape *shape, struct pq_type *type)
 static int find_column(struct survey *survey, struct myco_slice name, uint32_t hint)
 {
     int index = pq_type_find(&survey->columns.fields, name, hint);
-    if (index >= 0 || survey->columns.fields.count == PQ_COLUMNS_MAX) return index;
-    return add_field(&survey->columns, name);
+    if (index < 0 && survey->columns.fields.count < PQ_COLUMNS_MAX)
+        index = add_field(&survey->columns, name);
+    MYCO_ASSERT(survey->columns.fields.children && survey->columns.children);
+    return index;
 }
 
 /* The latest declaration of a column applies. */

@@ -9,7 +9,7 @@
 #include "scalar.h"
 #include "survey.h"
 
-enum { CHUNK_BYTES = 4 << 20 };
+enum { CHUNK_BYTES = 4 << 20, DICTIONARIES_BYTES = 32 << 20 };
 
 struct writer {
     struct pq_spool *spool;
@@ -174,15 +174,26 @@ static void scan(void *info, void *chunk)
     duck.data_chunk_set_size(chunk, failure->code ? 0 : count);
 }
 
+static uint32_t count_leaves(const struct pq_type *type)
+{
+    uint32_t count = type->count == 0;
+    for (uint32_t i = 0; i < type->count; i++) count += count_leaves(&type->children[i]);
+    return count;
+}
+
 static bool copy_rows(struct writer *writer, int fd, struct pq_failure *failure)
 {
     struct duck_session session = {0};
     struct duck_result result = {0};
-    char sql[256];
+    /* DuckDB reserves a dictionary for each column, so the columns of a wide file get smaller ones. */
+    uint32_t leaves = count_leaves(&writer->root);
+    uint32_t dictionary = DICTIONARIES_BYTES / (leaves < 32 ? 32 : leaves);
+    char sql[320];
     snprintf(sql, sizeof sql,
         "COPY (SELECT * FROM spool()) TO '/proc/self/fd/%d' (FORMAT parquet, COMPRESSION snappy, "
-        "ROW_GROUP_SIZE_BYTES '32MiB', USE_TMP_FILE false)",
-        fd);
+        "ROW_GROUP_SIZE_BYTES '32MiB', STRING_DICTIONARY_PAGE_SIZE_LIMIT %u, "
+        "DICTIONARY_SIZE_LIMIT %u, USE_TMP_FILE false)",
+        fd, dictionary, dictionary / 64);
     if (duck_open(&session, failure)) {
         void *function = duck.create_table_function();
         duck.table_function_set_name(function, "spool");

@@ -2,6 +2,7 @@
 -- unnoticed. pyarrow writes the inputs and checks the outputs.
 
 local connector <const> = require "spec.support.connector"
+local dry_run <const> = require "spec.support.dry_run"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 local once <const> = require "spec.support.workflow_once"
@@ -127,6 +128,22 @@ describe("Parquet", function()
           "late": column(pa.int64(), None, -2**63), "huge": column(pa.json_(), None, "1e999"),
           "a\"'); --": column(pa.string(), None, "x"), "N_2": column(pa.int64(), None, 1),
         }), "out.parquet")]]
+    end)
+
+    it("stores thousands of fields within its memory limit", function()
+      local lines <const> = {}
+      for i = 1, 2100 do lines[i] = ('{"c%d":"v%d"}\n'):format(i, i) end
+      input("in.jsonl", table.concat(lines))
+      assert.matches("more than 2000 different fields", (select(2, once.succeed(folder, FROM_JSON))))
+      python [[
+        found = pq.read_table("out.parquet")
+        assert found.shape == (2100, 2001) and found["c2000"][1999].as_py() == "v2000"
+        assert found["_other"][2099].as_py() == '{"c2100":"v2100"}']]
+    end)
+
+    it("creates nothing in a dry run", function()
+      dry_run.expect(0, "", '{ "file", path = "out.parquet" }', folder)
+      python 'assert not glob.glob("*.parquet") + glob.glob(".*.part")'
     end)
 
     it("writes only `columns`, in their order, and never replaces a file", function()

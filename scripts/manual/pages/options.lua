@@ -24,6 +24,7 @@ local VARIABLES <const> = {
   { "HTTPS_PROXY", "Workflows, daemons", "Proxy for outgoing HTTPS requests." },
   { "LESS", "`pulse`", "Options for the pager `less`." },
   { "MYCO_DIE_AT", "Nodes, workflows", "For crash tests only: a named point at which the process kills itself." },
+  { "MYCORRIZAL_DUCKDB", "Workflows", "Path of `libduckdb.so`. See [Parquet](../parquet.md#installing-libduckdb)." },
   { "MYCORRIZAL_LUA", "Nodes, `pulse`", "Directory of the Lua layer. (default: its installed location)" },
   { "MYCORRIZAL_MODULE_PATH", "Nodes", "Colon-separated directories of your own modules and connectors." },
   { "MYCORRIZAL_MODULES", "Nodes", "Directory of the built-in C modules. (default: their installed location)" },
@@ -42,6 +43,7 @@ local VARIABLES <const> = {
   { "PULSE_TOKEN", "`pulse`, `mycorrizal workflow`", "Path of the file that contains the user's token." },
   { "PYTHONPATH", "Workflows", "Passed to the program of an `exec` step, with the Python helper appended." },
   { "TERM", "`pulse`", "The value `dumb` disables colours." },
+  { "TMPDIR", "Workflows", "Directory for temporary Parquet files. (default: `/tmp`)" },
   { "XDG_CONFIG_HOME", "`mycorrizal daemon install`", "Configuration directory of a per-user installation." },
   { "XDG_STATE_HOME", "`mycorrizal daemon install`", "Data directory of a per-user installation." },
 }

@@ -42,14 +42,16 @@ function parts.put(group)
   return { ("insert into %s (%s) values "):format(target.sql, each_column(group, nil, "N")), "(", ",", ")", tail }
 end
 
--- The values pass through a temporary table, so that they are compared in the types of their columns.
+-- The values pass through a temporary table, so that they are compared in the types of their columns. Its one
+-- row is replaced in place: InnoDB would retain deleted rows until the commit, and scan them for each comparison.
 local OLD_ROW <const> = "mycorrizal_old_row"
 
 --- The SQL that must run before a group that deletes by value.
 ---@param group myco.workflow.tables.group
 ---@return string
 function M.prepare_delete(group)
-  return ("drop temporary table if exists %s; create temporary table %s select %s from %s where false"):format(
+  return ([[drop temporary table if exists %s;
+    create temporary table %s (mycorrizal_row int default 1 primary key) select %s from %s where false]]):format(
     OLD_ROW, OLD_ROW, each_column(group, nil, "N"), group.part.target.sql)
 end
 
@@ -63,7 +65,7 @@ local function delete_by_value(group)
     conditions[i] = format:format(target.sql, name, OLD_ROW, name)
   end
   return {
-    ("delete from %s; insert into %s (%s) values "):format(OLD_ROW, OLD_ROW, each_column(group, nil, "N")),
+    ("replace into %s (%s) values "):format(OLD_ROW, each_column(group, nil, "N")),
     "(", ",", ")",
     ("; delete from %s where exists (select 1 from %s where %s) limit 1"):format(
       target.sql, OLD_ROW, table.concat(conditions, " and ")),

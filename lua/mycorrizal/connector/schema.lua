@@ -248,9 +248,8 @@ local function adapt(self, refused, unknown)
   end
   for _, refusal in ipairs(refused) do
     local done, message, code = false, nil, nil
-    if self.description and self.target.origin then
-      done, message, code = relax(self, refusal)
-    elseif refusal.wide then
+    if self.description and self.target.origin then done, message, code = relax(self, refusal) end
+    if done == false and refusal.wide then
       done, message, code = self.widen(self.target, refusal.column)
       if done then self.log("info", ("widened column %s of table %s"):format(refusal.column, self.target.table)) end
     end

@@ -169,6 +169,15 @@ describe("the SQL connectors", function()
         "no row has the record's previous values")
       assert.equal("2|1", database.ask "select * from pairs")
     end)
+
+    it("match a row without a key by the record's columns, and let it be missing during a copy, in " .. name, function()
+      local database <const> = databases[name]
+      database.ask "create table marks (a int, dropped int); insert into marks values (1, 1), (2, 2)"
+      local ran <const> = load('{"_op":"delete","_table":"marks","a":1}\n'
+        .. '{"_op":"delete","_table":"marks","a":9,"_copying":true}\n', database.step)
+      assert.equal(0, ran.status, ran.err)
+      assert.equal("2|2", database.ask "select * from marks")
+    end)
   end
 
   it("copy identity columns, and stop if one changes", function()

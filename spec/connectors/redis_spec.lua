@@ -42,7 +42,7 @@ describe("redis", function()
               lines[#lines + 1] = kind == "stream" and ("xadd %s * json '%s'"):format(name, record)
                 or ("rpush %s '%s'"):format(name, record)
             end
-            server:tell(table.concat(lines, "\n") .. "\n")
+            server:tell("multi\n" .. table.concat(lines, "\n") .. "\nexec\n")
           end,
         }
       end))
@@ -55,7 +55,7 @@ describe("redis", function()
         feed = function(first, last)
           local lines <const>, command <const> = {}, kind == "stream" and "xadd %s %d-0 a b\n" or "rpush %s %d\n"
           for id = first, last do lines[#lines + 1] = command:format(name, id) end
-          server:tell(table.concat(lines))
+          server:tell("multi\n" .. table.concat(lines) .. "exec\n")
         end,
       }
     end)
@@ -104,7 +104,7 @@ describe("redis", function()
     end)
     local lines, total <const> = {}, 20000
     for id = 1, total do lines[id] = ("rpush jobs '{\"id\":%d}'"):format(id) end
-    server:tell(table.concat(lines, "\n") .. "\n")
+    server:tell("multi\n" .. table.concat(lines, "\n") .. "\nexec\n")
     server:ask("config", "set", "appendfsync", "always") -- else it may forget its last second, and the workflow ends
     helper.write(folder .. "/jobs.lua", ([[return {
       { "redis", url = "%s", list = "jobs" },

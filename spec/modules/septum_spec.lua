@@ -64,6 +64,7 @@ describe("in this cluster", function()
         node = node, engine = record.engine(), positions = {}, stops = {}, batch_size = 65536, name = "w", step = "in",
         log = function() end,
       }))
+      assert.equal(0, assert(place.side.read(handle)):count()) -- the initial position
     end)
     after_each(function() place.side.close(handle) end)
 

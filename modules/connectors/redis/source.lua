@@ -7,8 +7,10 @@
 
 local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
 local clients <const> = require "mycorrizal.io.redis"
+local gaps <const> = require "mycorrizal.connector.gaps"
 local items <const> = require "mycorrizal.connector.record_encoding"
 local servers <const> = require "connectors.redis.connection"
+local stream <const> = require "connectors.redis.read_stream"
 
 local M <const> = {}
 
@@ -28,6 +30,7 @@ M.options = {
   },
   id = { type = "string", doc = "field in which to store the ID of the Redis stream entry, or the name of the Redis "
     .. "key" },
+  gaps = gaps.OPTION,
 }
 for name, option in pairs(servers.options) do M.options[name] = option end
 
@@ -39,6 +42,10 @@ for name, option in pairs(servers.options) do M.options[name] = option end
 ---@field private count integer records at once
 ---@field private at table the position
 ---@field private last string? of a stream, with context.once: where it ends
+---@field private is_new boolean? of a stream: the first position has not been returned yet
+---@field private is_unchecked boolean? of a stream: the server refuses XINFO
+---@field private added integer? of a stream: how many entries had been added at the last read
+---@field private skipped string? of a stream: the ID after which a gap was last accepted
 ---@field private taken string of a list: the key of what was taken
 ---@field private first integer and the number of the first of these, less one
 ---@field private floor integer? what is to be taken out there
@@ -47,72 +54,9 @@ for name, option in pairs(servers.options) do M.options[name] = option end
 ---@field private furthest table? of keys: where a destination is already; what it has since comes again
 ---@field private behind integer? what is still to come; nil: it does not know
 
--- "1735027200000-12" as two numbers.
-local function id_of(text)
-  local time, number = text:match "^(%d+)%-(%d+)$"
-  return tonumber(time), tonumber(number)
-end
-
 function M.before(a, b)
   if not a.id or not b.id then return (a.offset or 0) < (b.offset or 0) end
-  local first_time, first = id_of(a.id)
-  local second_time, second = id_of(b.id)
-  return first_time < second_time or first_time == second_time and first < second
-end
-
--- ── A stream ──
-
-local function begin_stream(self, client)
-  if self.at.id and not self.context.once then return true end
-  local newest, message, code = client:call("XREVRANGE", self.options.stream, "+", "-", "COUNT", 1)
-  if not newest then return nil, message, code end
-  local last <const> = newest[1] and newest[1][1] or "0-0"
-  self.last = self.context.once and last or nil
-  self.at.id = self.at.id or self.context.start == "now" and last or "0-0"
-  return true
-end
-
--- Where a batch has to end, since some destination is there already.
-local function stop_of(self)
-  local nearest = self.last and { id = self.last }
-  for _, stop in ipairs(self.context.stops[self.part] or {}) do
-    if M.before(self.at, stop) and (not nearest or M.before(stop, nearest)) then nearest = stop end
-  end
-  return nearest
-end
-
-local function fields_of(entry)
-  local fields = {}
-  for i = 1, #entry, 2 do fields[entry[i]] = entry[i + 1] end
-  return entry[1] == "json" and #entry == 2 and entry[2] or fields
-end
-
--- About so many entries follow a full page: as if they came as fast as these. Redis counts only what it gives.
-local function find_behind(self, client, entries)
-  if #entries < self.count then return 0 end
-  local newest <const> = client:call("XREVRANGE", self.options.stream, "+", "-", "COUNT", 1)
-  if not (newest and newest[1]) then return nil end -- what is wrong the next page tells
-  local first_ms <const>, last_ms <const>, last <const> = id_of(entries[1][1]), id_of(entries[#entries][1])
-  local newest_ms <const>, number <const> = id_of(newest[1][1])
-  if newest_ms == last_ms then return math.tointeger(number - last) end
-  return math.tointeger(math.max(1, #entries * ((newest_ms - last_ms) / (last_ms - first_ms + 1)) // 1))
-end
-
-local function read_stream(self, client)
-  local name <const>, stop = self.options.stream, stop_of(self)
-  if stop and not M.before(self.at, stop) then return false end
-  local ask <const> = stop and { "XRANGE", name, "(" .. self.at.id, stop.id, "COUNT", self.count }
-    or { "XREAD", "COUNT", self.count, "BLOCK", BLOCK * 1000, "STREAMS", name, self.at.id }
-  local entries, message, code = client:call(table.unpack(ask))
-  if entries == nil then return nil, message, code end
-  if entries and not stop then entries = entries[1][2] end
-  self.behind = find_behind(self, client, entries or {})
-  local lines = {}
-  for i, entry in ipairs(entries or {}) do
-    lines[i] = items.line(fields_of(entry[2]), self.options.id and { [self.options.id] = entry[1] })
-    self.at = { id = entry[1] }
-  end
-  return lines
+  return stream.precedes(a.id, b.id)
 end
 
 -- ── A list ──
@@ -216,7 +160,7 @@ local function read_keys(self, client)
   local lines = {}
   for i, key in ipairs(page[2]) do
     local value = values[i]
-    if types[i] == "hash" then value = fields_of(value) end
+    if types[i] == "hash" then value = stream.fields_of(value) end
     if value and (types[i] == "string" or types[i] == "hash") then
       lines[#lines + 1] = items.line(value, self.options.id and { [self.options.id] = key })
     end
@@ -228,7 +172,7 @@ end
 -- ── All of them ──
 
 local WAYS <const> = {
-  stream = { begin = begin_stream, read = read_stream },
+  stream = stream,
   list = { begin = begin_list, read = read_list },
   keys = { begin = function() return true end, read = read_keys },
 }
@@ -273,9 +217,10 @@ function M.read(self)
     lines, message, code = self.way.read(self, client)
     if lines == nil then return nil, message, code end
     if not lines then return nil end
-    if lines[1] then
+    if lines[1] or message then -- Without an error, `message` says that the position has to be stored.
       self.batch:turn()
       self.batch:seek(0, 0)
+      if not lines[1] then return self.batch, self.part, self.at end
       local done
       done, message, code = self.batch:fill(table.concat(lines, "\n") .. "\n")
       if done then done, message, code = self.parser:parse(self.batch, true) end

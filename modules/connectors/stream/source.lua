@@ -1,6 +1,7 @@
 -- Messages of a stream as records, in the order of each partition. The stream knows how far we are, as it does of its
 -- other readers: one that keeps what is unread keeps it for us, too.
 
+local gaps <const> = require "mycorrizal.connector.gaps"
 local inside <const> = require "mycorrizal.connector.cluster_data"
 local items <const> = require "mycorrizal.connector.record_encoding"
 local loop <const> = require "mycorrizal.io.loop"
@@ -12,11 +13,20 @@ local PAGE <const> = 1000
 local WAIT <const> = "10s"
 local LOOK_MS <const> = 1000 -- between two looks at how much there is
 
+---@class connectors.stream.part
+---@field number integer
+---@field at integer the next offset to read
+---@field time_ms integer? when the message before `at` was appended; it tells this stream from a recreated one
+---@field is_new boolean? no position is stored yet
+---@field ends integer?
+---@field page myco.kept[]
+---@field taken integer
+
 ---@class connectors.stream.source
 ---@field private stream myco.stream
 ---@field private options table
 ---@field private context table
----@field private parts { number: integer, at: integer, ends: integer?, page: myco.kept[], taken: integer }[]
+---@field private parts connectors.stream.part[]
 ---@field private found { last: integer }[] what the partitions held,
 ---@field private looked_ms number when it looked last
 ---@field private last integer the place of the one that was read last
@@ -35,17 +45,56 @@ M.options = {
   here = inside.HERE,
   subject = { type = "string", doc = "field in which to store the message's subject" },
   time = { type = "string", doc = "field in which to store the time at which the message was published" },
+  gaps = gaps.OPTION,
 }
 
--- Where a partition begins for us.
-local function find_start(context, part, found)
-  local position = context.positions[part]
-  if not position then return context.start == "now" and found.last + 1 or found.first end
-  if position.offset < found.first then
-    local sentence = "%d messages of partition %s were deleted before they were read"
-    context.log("warn", sentence:format(found.first - position.offset, part))
+local function replaced(self, part)
+  return gaps.replaced(("partition %d of the stream %s no longer has the messages that the workflow has read: the "
+    .. "stream was deleted and created again"):format(part.number, self.options.stream))
+end
+
+-- Checks that the partition, as `found` describes it, still has the next message to read.
+local function check_range(self, part, found)
+  if not found or part.at > found.last + 1 then return replaced(self, part) end
+  if part.at >= found.first then return true end
+  local done <const>, message, code = gaps.report(self.options, self.context,
+    ("%d messages of partition %d of the stream %s were deleted before they were read")
+      :format(found.first - part.at, part.number, self.options.stream))
+  if done then part.at, part.time_ms = found.first, nil end
+  return done, message, code
+end
+
+-- Checks that the last message read is still the same one, unless it has been deleted.
+local function check_identity(self, part)
+  if not part.time_ms then return true end
+  local page <const>, message, code = self.stream:read { partition = part.number, from = part.at - 1, count = 1 }
+  if not page then return nil, message, code end
+  local previous <const> = page[1]
+  if previous and previous.offset == part.at - 1 and previous.time_ms ~= part.time_ms then
+    return replaced(self, part)
   end
-  return math.max(position.offset, found.first)
+  return true
+end
+
+-- Returns the state of reading a partition, after checking the positions that the destinations have stored.
+local function open_part(self, found)
+  local context <const>, name <const> = self.context, tostring(found.partition)
+  local stops <const> = context.stops[name] or {}
+  local part <const> = {
+    number = found.partition, at = context.start == "now" and found.last + 1 or found.first, page = {}, taken = 0,
+    ends = context.once and found.last + 1 or nil, is_new = not context.positions[name] and not stops[1],
+  }
+  if context.positions[name] then
+    part.at, part.time_ms = context.positions[name].offset, context.positions[name].time_ms
+  end
+  local stored <const> = { part }
+  for i, stop in ipairs(stops) do stored[i + 1] = { number = part.number, at = stop.offset, time_ms = stop.time_ms } end
+  for _, each in ipairs(stored) do
+    local done, message, code = check_range(self, each, found)
+    if done then done, message, code = check_identity(self, each) end
+    if not done then return nil, message, code end
+  end
+  return part
 end
 
 function M.open(options, context)
@@ -54,18 +103,17 @@ function M.open(options, context)
   local found
   found, message, code = stream:look()
   if not found then return nil, message, code end
-  local parts = {}
-  for i, part in ipairs(found) do
-    parts[i] = {
-      number = part.partition, at = find_start(context, tostring(part.partition), part), page = {}, taken = 0,
-      ends = context.once and part.last + 1 or nil,
-    }
-  end
-  return {
-    stream = stream, options = options, context = context, parts = parts, last = 0, watching = {}, floors = {},
+  local self <const> = {
+    stream = stream, options = options, context = context, parts = {}, last = 0, watching = {}, floors = {},
     batch = context.engine:batch(), parser = assert(context.engine:parser "jsonl"),
     reader = ("workflow:%s:%s"):format(context.name, context.step), found = found, looked_ms = loop.now_ms(),
   }
+  if context.positions[tostring(#found)] then return replaced(self, { number = #found }) end
+  for i, each in ipairs(found) do
+    self.parts[i], message, code = open_part(self, each)
+    if not self.parts[i] then return nil, message, code end
+  end
+  return self
 end
 
 -- Reports the positions in `floors` to the stream. Those that cannot be reported stay there for the next attempt.
@@ -106,21 +154,49 @@ local function stop_of(self, part)
   return nearest
 end
 
+-- Checks that a page continues what was read before. An offset is also missing if only its message was dropped, which
+-- is no gap, so the partition's first offset decides.
+local function check_page(self, part, page)
+  if (page[1] and page[1].offset or page.next) ~= part.at then
+    local found, message, code = self.stream:look()
+    if not found then return nil, message, code end
+    found, message, code = check_range(self, part, found[part.number + 1])
+    if not found then return nil, message, code end
+  end
+  if not page[1] then return true end
+  return check_identity(self, part)
+end
+
 -- The next message of a partition; false: there is none now.
 local function next_message(self, part)
   if part.taken == #part.page then
     local page, message, code = self.stream:read { partition = part.number, from = part.at, count = PAGE }
-    if not page then return nil, message, code end
+    local done = page ~= nil
+    if page then done, message, code = check_page(self, part, page) end
+    if not (page and done) then return nil, message, code end
     part.page, part.taken = page, 0
-    if not page[1] then part.at = math.max(part.at, page.next) end
+    if not page[1] and page.next > part.at then part.at, part.time_ms = page.next, nil end
   end
   return part.page[part.taken + 1] or false
+end
+
+-- Destinations compare whole positions, and those of earlier releases have no `time_ms`.
+local function position_of(self, part, offset, time_ms)
+  for _, stop in ipairs(self.context.stops[tostring(part.number)] or {}) do
+    if stop.offset == offset then return stop end
+  end
+  return { offset = offset, time_ms = time_ms }
 end
 
 -- What is there of one partition, as far as a batch goes; false: nothing.
 -- The workflow reads again after an error, so an error must not leave `part.at` past a message that was not returned.
 local function read_part(self, part)
-  local lines, size, stop, from = {}, 0, stop_of(self, part), part.at
+  if part.is_new then -- Without a stored position, the next run could not detect a gap.
+    part.is_new = false
+    self.batch:turn()
+    return self.batch, { offset = part.at }
+  end
+  local lines, size, stop, from, from_ms, last = {}, 0, stop_of(self, part), part.at, part.time_ms, nil
   while part.at < stop and size < self.context.batch_size do
     local found, message, code = next_message(self, part)
     -- Messages that were already taken are returned first. If the error persists, the next read reports it.
@@ -128,14 +204,15 @@ local function read_part(self, part)
     if not found or found.offset >= stop then break end
     lines[#lines + 1] = items.line(found.data, more_of(self, found)) .. "\n"
     size, part.at, part.taken = size + #lines[#lines], found.offset + 1, part.taken + 1
+    part.time_ms, last = found.time_ms, found
   end
-  if not lines[1] then return false end
+  if not last then return false end
   self.batch:turn()
   self.batch:seek(0, 0)
   local done, message, code = self.batch:fill(table.concat(lines))
   if done then done, message, code = self.parser:parse(self.batch, true) end
-  if done then return self.batch end
-  part.at, part.page, part.taken = from, {}, 0
+  if done then return self.batch, position_of(self, part, last.offset + 1, last.time_ms) end
+  part.at, part.time_ms, part.page, part.taken = from, from_ms, {}, 0
   return nil, message, code
 end
 
@@ -163,25 +240,36 @@ local function look(self)
   if loop.now_ms() - self.looked_ms < LOOK_MS then return true end
   local found, message, code = self.stream:look()
   if not found then return nil, message, code end
+  for i, part in ipairs(self.parts) do
+    if not found[i] or part.at > found[i].last + 1 then return replaced(self, part) end
+  end
   self.found, self.looked_ms = found, loop.now_ms()
   return true
 end
 
-function M.read(self)
+local function read_any(self)
   while true do
     local done, why, kind = look(self)
     if not done then return nil, why, kind end
     for _ = 1, #self.parts do
       self.last = self.last % #self.parts + 1
       local part <const> = self.parts[self.last]
-      local batch, message, code = read_part(self, part)
-      if batch == nil then return nil, message, code end
-      if batch then return batch, tostring(part.number), { offset = part.at } end
+      local batch, position, code = read_part(self, part)
+      if batch == nil then return nil, position, code end
+      if batch then return batch, tostring(part.number), position end
     end
     if self.context.once then return nil end
     if next(self.floors) then self.telling = self.telling or task.start(tell, self) end
     wait(self)
   end
+end
+
+function M.read(self)
+  local batch <const>, part, position = read_any(self)
+  if not batch and position == "ECLOSED" and tostring(part):find("was deleted", 1, true) then
+    return gaps.replaced(("the stream %s was deleted while the workflow was reading it"):format(self.options.stream))
+  end
+  return batch, part, position
 end
 
 -- ── How far we are ──

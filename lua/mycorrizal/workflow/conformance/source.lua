@@ -53,7 +53,7 @@ function Runner:take()
     "read() must return the name of the input part (such as a file or partition) and a position, but did not")
   for row in batch:rows() do self.ids[#self.ids + 1] = math.tointeger(tonumber(row[self.place.id or "id"])) end
   for _, failure in ipairs(batch:failures()) do self.failures[#self.failures + 1] = failure end
-  self.first = self.first or batch:json()
+  if (self.first or "") == "" then self.first = batch:json() end
   self.marks[#self.marks + 1] = { part = part, to = common.stored(to), count = #self.ids }
   if self.side.settled then self.side.settled(self.handle, part, to) end
   return true

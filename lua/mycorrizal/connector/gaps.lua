@@ -1,0 +1,36 @@
+-- What a source does when messages were deleted before it could read them.
+
+local M <const> = {}
+
+M.OPTION = {
+  type = "string", choices = { "stop", "skip" }, default = "stop",
+  doc = "what to do if messages of the stream were deleted before they were read: stop the workflow, or log a warning "
+    .. "and continue with the oldest remaining message",
+}
+
+local RESTART <const> = "Use --from start to continue with the oldest remaining message, or --from now to read only "
+  .. "new messages"
+
+--- Reports a gap after which the stored position is still usable. Returns true if the source may continue.
+---@param options { gaps: string? }
+---@param context { log: fun(level: string, message: string) }
+---@param cause string
+---@return true?
+---@return string? message
+---@return string? code
+function M.report(options, context, cause)
+  if options.gaps == "skip" then
+    context.log("warn", cause)
+    return true
+  end
+  return nil, ('%s. %s. To accept such gaps always, set gaps = "skip"'):format(cause, RESTART), "ENOTSUP"
+end
+
+--- Returns the error for a stream that was replaced, so that the stored position has no meaning in it.
+---@param cause string
+---@return nil
+---@return string message
+---@return string code
+function M.replaced(cause) return nil, ("%s. %s"):format(cause, RESTART), "ENOTSUP" end
+
+return M

@@ -1,0 +1,202 @@
+-- Reads the entries of a Redis stream, and detects entries that were trimmed before they were read.
+--
+-- Entry IDs are not consecutive, so they cannot show a gap. A position therefore has the ID of the last entry read, and
+-- `count`: how many of the entries ever added to the stream are accounted for. Each read is followed by XINFO STREAM,
+-- which tells how many were added and how many remain. Redis 6.2 does not report the former; there, and in positions
+-- of earlier releases, `count` is nil.
+
+local clients <const> = require "mycorrizal.io.redis"
+local gaps <const> = require "mycorrizal.connector.gaps"
+local items <const> = require "mycorrizal.connector.record_encoding"
+
+local M <const> = {}
+
+local BLOCK_MS <const> = 5000
+local ORIGIN <const> = "0-0"
+
+---@class connectors.redis.stream_state
+---@field exists boolean
+---@field first string? ID of the oldest entry
+---@field last string the highest ID that was ever assigned
+---@field added integer? entries ever added
+---@field length integer
+
+-- Returns the two numbers of an ID such as "1735027200000-12".
+local function id_of(text)
+  local time, number = text:match "^(%d+)%-(%d+)$"
+  return tonumber(time), tonumber(number)
+end
+
+--- Returns whether one entry ID precedes another.
+---@param a string
+---@param b string
+---@return boolean
+function M.precedes(a, b)
+  local first_time, first = id_of(a)
+  local second_time, second = id_of(b)
+  return first_time < second_time or first_time == second_time and first < second
+end
+
+--- Converts the fields of an entry or a hash to a record: a table, or the JSON text of the only field `json`.
+---@param entry any[] alternating names and values
+---@return table|string
+function M.fields_of(entry)
+  local fields = {}
+  for i = 1, #entry, 2 do fields[entry[i]] = entry[i + 1] end
+  return entry[1] == "json" and #entry == 2 and entry[2] or fields
+end
+
+-- Interprets the reply to XINFO STREAM. Returns false if the user may not run that command.
+---@return connectors.redis.stream_state|false|nil
+---@return string? message
+---@return string? code
+local function state_of(self, reply)
+  local message <const>, code = clients.trouble(reply)
+  if not message then
+    local info <const> = M.fields_of(reply)
+    return {
+      exists = true, first = info["first-entry"] and info["first-entry"][1] or nil, last = info["last-generated-id"],
+      added = info["entries-added"], length = info["length"],
+    }
+  end
+  if message:find("no such key", 1, true) then return { exists = false, last = ORIGIN, added = 0, length = 0 } end
+  if not message:find("NOPERM", 1, true) then return nil, message, code end
+  if not self.is_unchecked then
+    self.context.log("warn", "cannot detect trimmed entries, because the Redis user may not run XINFO STREAM")
+  end
+  self.is_unchecked = true
+  return false
+end
+
+-- Checks that `entries` directly follow the current position. Returns the position's count, corrected for a gap that
+-- the options accept; false if the count is unknown.
+local function check(self, state, entries)
+  local name <const>, at <const> = self.options.stream, self.at
+  if state.exists and M.precedes(state.last, at.id) then
+    return gaps.replaced(("the Redis stream %s ends at ID %s, but the workflow has read up to %s: the stream was "
+      .. "recreated, or the server lost data"):format(name, state.last, at.id))
+  end
+  local count <const> = state.added and at.count
+  if state.first and not M.precedes(at.id, state.first) then return count or false end
+  -- Everything up to the position is gone. Entries of this page may have been trimmed since they were read.
+  local removed = state.added and state.added - state.length
+  for _, entry in ipairs(removed and entries or {}) do
+    if state.first and not M.precedes(entry[1], state.first) then break end
+    removed = removed - 1
+  end
+  local has_shrunk <const> = state.added and self.added and state.added < self.added
+  local cause
+  if count and removed > count then
+    cause = ("%d entries of the Redis stream %s were deleted before they were read"):format(removed - count, name)
+  elseif has_shrunk or at.id ~= ORIGIN and (not state.exists and count ~= 0 or count and removed < count) then
+    cause = ("the Redis stream %s was deleted, possibly with entries that had not been read"):format(name)
+  elseif not count and at.id ~= ORIGIN and state.last ~= at.id and self.skipped ~= at.id then
+    cause = ("the Redis stream %s was trimmed past the last entry read (%s), so unread entries may have been deleted")
+      :format(name, at.id)
+  end
+  if cause then
+    local done <const>, message, code = gaps.report(self.options, self.context, cause)
+    if not done then return nil, message, code end
+    self.skipped = at.id
+  end
+  return removed or false
+end
+
+local function newest_id(self, client)
+  local newest <const>, message, code = client:call("XREVRANGE", self.options.stream, "+", "-", "COUNT", 1)
+  if not newest then return nil, message, code end
+  return newest[1] and newest[1][1] or ORIGIN
+end
+
+--- Checks the stored position, or chooses the first one.
+---@param self table the source's handle
+---@param client myco.io.redis
+---@return true?
+---@return string? message
+---@return string? code
+function M.begin(self, client)
+  local replies, message, code = client:ask { { "XINFO", "STREAM", self.options.stream } }
+  if not replies then return nil, message, code end
+  local state, last
+  state, message, code = state_of(self, replies[1])
+  if state then last = state.last elseif state == false then last, message, code = newest_id(self, client) end
+  if not last then return nil, message, code end
+  local added <const> = state and state.added or nil
+  self.last, self.added = self.context.once and last or nil, added
+  if not self.at.id then
+    self.at = self.context.start == "now" and { id = last, count = added }
+      or { id = ORIGIN, count = state and added and added - state.length or nil }
+    self.is_new = not (self.context.stops[self.part] or {})[1]
+  elseif state then
+    local count
+    count, message, code = check(self, state, {})
+    if count == nil then return nil, message, code end
+    self.at = { id = self.at.id, count = self.at.id == last and added or count or nil }
+  end
+  return true
+end
+
+-- Returns the position at which the next batch must end, and whether a destination has stored it.
+local function stop_of(self)
+  local nearest
+  for _, stop in ipairs(self.context.stops[self.part] or {}) do
+    if M.precedes(self.at.id, stop.id) and (not nearest or M.precedes(stop.id, nearest.id)) then nearest = stop end
+  end
+  if nearest then return nearest, true end
+  return self.last and { id = self.last }, false
+end
+
+-- Without a count, the lag is an estimate: it assumes that the remaining entries arrived as fast as those of this page.
+local function lag_of(self, state, entries)
+  if #entries < self.count then return 0 end
+  if not state then return nil end
+  if state.added and self.at.count then return state.added - self.at.count end
+  local first_ms <const>, last_ms <const>, last <const> = id_of(entries[1][1]), id_of(entries[#entries][1])
+  local newest_ms <const>, number <const> = id_of(state.last)
+  if newest_ms == last_ms then return math.tointeger(number - last) end
+  return math.tointeger(math.max(1, #entries * ((newest_ms - last_ms) / (last_ms - first_ms + 1)) // 1))
+end
+
+--- Returns the next entries as JSON lines, or false at the end of the input. The second result is true if the new
+--- position must be stored even without entries.
+---@param self table the source's handle
+---@param client myco.io.redis
+---@return string[]|false|nil
+---@return string|boolean? message
+---@return string? code
+function M.read(self, client)
+  if self.is_new then -- Without a stored position, the next run could not detect a gap.
+    self.is_new = false
+    return {}, true
+  end
+  local name <const>, stop, is_stored = self.options.stream, stop_of(self)
+  if stop and not M.precedes(self.at.id, stop.id) then return false end
+  local replies, message, code = client:ask {
+    stop and { "XRANGE", name, "(" .. self.at.id, stop.id, "COUNT", self.count }
+      or { "XREAD", "COUNT", self.count, "BLOCK", BLOCK_MS, "STREAMS", name, self.at.id },
+    { "XINFO", "STREAM", name },
+  }
+  if replies then message, code = clients.trouble(replies[1]) end
+  if not replies or message then return nil, message, code end
+  local entries <const> = stop and replies[1] or replies[1] and replies[1][1][2] or {}
+  local state, count = nil, false
+  state, message, code = state_of(self, replies[2])
+  if state then count, message, code = check(self, state, entries) end
+  if state == nil or count == nil then return nil, message, code end
+  local lines <const> = {}
+  for i, entry in ipairs(entries) do
+    lines[i] = items.line(M.fields_of(entry[2]), self.options.id and { [self.options.id] = entry[1] })
+  end
+  local id = entries[1] and entries[#entries][1] or self.at.id
+  if stop and #entries < self.count then id = stop.id end -- The entry with that ID may have been deleted.
+  local has_stopped <const> = stop and id == stop.id
+  if has_stopped and is_stored then
+    self.at = stop
+  else
+    self.at = { id = id, count = state and id == state.last and state.added or count and count + #entries or nil }
+  end
+  self.behind, self.added = lag_of(self, state, entries), state and state.added or nil
+  return lines, has_stopped
+end
+
+return M

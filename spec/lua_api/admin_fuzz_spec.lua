@@ -64,7 +64,8 @@ describe("the admin port", function()
   end
 
   -- Sends one request after the other, and on a new connection when that one was closed; each(reply) sees the answers.
-  local function bombard(count, credential, each)
+  -- A request that meets a closed connection gets none, so this continues past `count` until is_enough() is true.
+  local function bombard(count, credential, each, is_enough)
     local connected, reader, known
     local function listen(from, frames)
       while true do
@@ -77,7 +78,8 @@ describe("the admin port", function()
         end
       end
     end
-    for id = 2, count do
+    for id = 2, 100 * count do
+      if id > count and is_enough() then break end
       if not connected or connected.intake.ended then
         if connected then connected:close() end
         connected, reader = assert(stream.connect(node.admin)), frame.reader()
@@ -107,7 +109,7 @@ describe("the admin port", function()
     bombard(600, nil, function(reply)
       answers = answers + 1
       assert(reply.error and not reply.done and not reply.document, "a stranger was answered")
-    end)
+    end, function() return answers > 100 end)
     assert.is_true(answers > 100, answers .. " answers")
     assert_unharmed()
   end)
@@ -118,7 +120,7 @@ describe("the admin port", function()
       if reply.code == "EDENIED" then refused = refused + 1 end
       if reply.name == "nobody" then known = known + 1 end
       assert(not reply.item and not reply.result and not reply.duty, "it was done")
-    end)
+    end, function() return refused > 100 end)
     assert.is_true(known > 0 and refused > 100, ("%d logins, %d refusals"):format(known, refused))
     assert_unharmed()
   end)

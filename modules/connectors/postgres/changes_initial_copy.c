@@ -90,21 +90,23 @@ static bool sees_all(const struct piece *piece, struct seen *seen)
 
 static void index_rows(struct piece *piece, uint32_t count)
 {
+    /* No change looks up the rows of a keyless table, or those of a plain query. */
+    bool is_searched = !piece->table->is_keyless && piece->table->head;
     uint32_t size = 16;
-    while (size < 2 * count) size *= 2;
+    while (is_searched && size < 2 * count) size *= 2;
     piece->mask = size - 1;
     piece->places = myco_alloc(size * sizeof *piece->places);
     piece->hashes = myco_alloc((count + 1) * sizeof *piece->hashes);
     for (uint32_t row = 0; row < count; row++) {
         uint64_t hash = 0;
-        for (uint32_t i = 0; i < piece->table->count; i++) {
+        for (uint32_t i = 0; is_searched && i < piece->table->count; i++) {
             if (!piece->table->columns[i].is_key) continue;
             const char *text = PQgetvalue(piece->rows, (int)row, (int)i);
             int length = PQgetlength(piece->rows, (int)row, (int)i);
             hash = myco_hash_mix(hash, myco_hash(text, (size_t)length));
         }
         piece->hashes[row] = hash | 1;
-        if (piece->table->is_keyless) continue; /* No change looks these rows up. */
+        if (!is_searched) continue;
         uint32_t place = (uint32_t)hash & piece->mask;
         while (piece->places[place]) place = (place + 1) & piece->mask;
         piece->places[place] = row + 1;
@@ -133,8 +135,8 @@ void piece_read(
 {
     for (uint32_t i = 0; i < piece->table->count; i++) {
         cells[i] = (struct rec_cell){.type = REC_NULL};
-        if (PQgetisnull(piece->rows, (int)row, (int)i)) continue;
         uint32_t size = (uint32_t)PQgetlength(piece->rows, (int)row, (int)i);
+        if (!size && PQgetisnull(piece->rows, (int)row, (int)i)) continue;
         cells[i].type = REC_STRING;
         cells[i].size = size;
         cells[i].at = rec_batch_text(batch, PQgetvalue(piece->rows, (int)row, (int)i), size);

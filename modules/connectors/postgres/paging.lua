@@ -8,8 +8,18 @@ local SIZED <const> = [[select %s from (
     from %s %s order by %s limit %d
   ) piece where coalesce(mycorrizal_before, 0) < %d order by %s]]
 
+-- A fixed number of rows, without those that are larger than expected. The server needs about half as long for this.
+local COUNTED <const> = "select %s from (select %s from %s %s order by %s limit %d) piece where %s <= %d order by %s"
+local ROW_SIZE_FACTOR <const> = 4
+
+-- Values of these types need not be measured.
+local FIXED_SIZES <const> = {
+  boolean = 1, smallint = 2, integer = 4, real = 4, date = 4, bigint = 8, ["double precision"] = 8, uuid = 16,
+  ["timestamp with time zone"] = 8, ["timestamp without time zone"] = 8,
+}
+
 ---@class connectors.postgres.pages what the rows are, as SQL
----@field columns { name: string }[]
+---@field columns { name: string, type: string? }[]
 ---@field from string a table, or what stands in its place
 ---@field order string the columns of the key
 
@@ -44,6 +54,21 @@ end
 
 local function clause(conditions) return conditions[1] and "where " .. table.concat(conditions, " and ") or "" end
 
+-- Returns the select list, and an expression for the size of a row.
+local function list_columns(session, pages)
+  local names, sizes, fixed = {}, {}, 0
+  for i, column in ipairs(pages.columns) do
+    names[i] = session:name(column.name)
+    if FIXED_SIZES[column.type] then
+      fixed = fixed + FIXED_SIZES[column.type]
+    else
+      sizes[#sizes + 1] = ("coalesce(pg_column_size(%s), 0)"):format(names[i])
+    end
+  end
+  sizes[#sizes + 1] = tostring(fixed)
+  return table.concat(names, ", "), table.concat(sizes, " + ")
+end
+
 --- The next rows: at most `most`, and about so many bytes.
 ---@param session connectors.postgres.session
 ---@param pages connectors.postgres.pages
@@ -52,14 +77,22 @@ local function clause(conditions) return conditions[1] and "where " .. table.con
 ---@param size integer
 ---@return string
 function M.next(session, pages, conditions, most, size)
-  local names, sizes, order = {}, {}, pages.order
-  for i, column in ipairs(pages.columns) do
-    names[i] = session:name(column.name)
-    sizes[i] = ("coalesce(pg_column_size(%s), 0)"):format(names[i])
-  end
-  local all = table.concat(names, ", ")
-  return SIZED:format(
-    all, all, table.concat(sizes, " + "), order, pages.from, clause(conditions), order, most, size, order)
+  local order <const>, all <const>, row_size = pages.order, list_columns(session, pages)
+  return SIZED:format(all, all, row_size, order, pages.from, clause(conditions), order, most, size, order)
+end
+
+--- Like next(), but cheaper, for a page that is expected to have `count` rows. A result with fewer rows may lack rows
+--- in the middle: discard it, and use next() instead.
+---@param session connectors.postgres.session
+---@param pages connectors.postgres.pages
+---@param conditions string[]
+---@param count integer
+---@param size integer
+---@return string
+function M.counted(session, pages, conditions, count, size)
+  local order <const>, all <const>, row_size = pages.order, list_columns(session, pages)
+  return COUNTED:format(
+    all, all, pages.from, clause(conditions), order, count, row_size, ROW_SIZE_FACTOR * size // count, order)
 end
 
 --- All rows that fit.

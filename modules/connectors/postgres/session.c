@@ -5,15 +5,18 @@
  *                                          └─ "copy": put …, put_end, flush … → take */
 #include <errno.h>
 #include <libpq-fe.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <time.h>
 
 #include "postgres.h"
 
 #define SESSION    "mycorrizal.postgres.session"
 #define KEYWORDS   64
 #define PIECE_SIZE (32 * 1024) /* libpq keeps twice that of each session */
+#define BURST_NS   2000000
 
 struct session {
     PGconn *conn;
@@ -132,11 +135,24 @@ static int flush(lua_State *L)
     return 1;
 }
 
-/* read(): takes what came. */
+static uint64_t now_ns(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
+}
+
+/* read(is_bulk): takes what came. The server sends a large result in pieces of 8 KiB, and a return to
+ * the event loop for each costs more than parsing it. With `is_bulk`, this therefore also takes the
+ * pieces that follow at once. */
 static int consume(lua_State *L)
 {
     struct session *session = check_session(L);
     if (!PQconsumeInput(session->conn)) return push_trouble(L, session);
+    struct pollfd input = {.fd = PQsocket(session->conn), .events = POLLIN};
+    uint64_t until = lua_toboolean(L, 2) ? now_ns() + BURST_NS : 0;
+    while (until && PQisBusy(session->conn) && now_ns() < until && poll(&input, 1, 1) > 0)
+        if (!PQconsumeInput(session->conn)) return push_trouble(L, session);
     lua_pushboolean(L, 1);
     return 1;
 }

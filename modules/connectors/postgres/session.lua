@@ -226,7 +226,7 @@ function Session:answer(keep)
       return kind, value
     end
     local can, message = wait(self, false)
-    if can then can, message = self.pq:read() end
+    if can then can, message = self.pq:read(keep) end
     if not can then return lose(self, message) end
   end
 end

@@ -13,6 +13,8 @@ local trouble <const> = require "connectors.postgres.errors"
 
 local BATCH_MAX <const> = 1 << 30
 local ROWS_FIRST <const>, ROWS_MOST <const> = 16, 50000
+local GUESSES <const> = 64 -- pages that are read by their number of rows, before one is measured again
+local GUESS_MIN <const> = 64 -- rows
 
 local OPTIONS <const> = {
   margin = {
@@ -39,6 +41,11 @@ local LOOK <const> = [[select (select max(%s) from %s)::text, pg_snapshot_xmin(n
 ---@field rows table? what is read: connectors.postgres.pages, and what the decoder is told
 ---@field names string[] of the key, in its order
 ---@field most integer rows that a page may have
+---@field guess integer? rows of the last page that was measured in bytes
+---@field guess_size integer? the batch size at that time
+---@field guesses integer pages that may still be read with `guess` rows
+---@field measured integer pages that were measured since the last wrong guess
+---@field pause integer pages to measure after a wrong guess
 ---@field grown myco.workflow.grown?
 
 -- ── What is read ──
@@ -138,32 +145,63 @@ end
 
 -- ── Reading ──
 
-local function select_sql(handle, from, stop, bound)
+local function conditions_of(handle, from, stop, bound)
   local session, found, where = handle.session, handle.rows, {}
   if handle.options.by then where[1] = session:name(handle.options.by) .. " is not null" end
   if from then where[#where + 1] = pages.compare(session, found.order, ">", from) end
   if stop then
     where[#where + 1] = stop.key and pages.compare(session, found.order, "<=", stop.key) or "false"
-    return pages.all(session, found, where)
+  elseif bound then
+    where[#where + 1] = ("%s <= %s"):format(session:name(handle.options.by), session:text(bound))
   end
-  if bound then where[#where + 1] = ("%s <= %s"):format(session:name(handle.options.by), session:text(bound)) end
-  return pages.next(session, found, where, handle.most, handle.context.batch_size)
+  return where
+end
+
+-- Runs a query, and leaves its rows in the session. Returns their number.
+local function fetch(session, sql)
+  session:send(sql)
+  local kind, value = session:answer(true)
+  if kind == "rows" then return value end
+  session:rest()
+  return nil, trouble.explain(value or { message = "the database connection was closed" })
+end
+
+-- Fetches the next page. One page that is measured in bytes tells how many rows the following pages may have. Each time
+-- that guess fails, more pages are measured before the next guess.
+local function fetch_next(handle, where)
+  local session <const>, size <const> = handle.session, handle.context.batch_size
+  if handle.guesses > 0 and size == handle.guess_size then
+    handle.guesses = handle.guesses - 1
+    local count <const>, message, code = fetch(session, pages.counted(session, handle.rows, where, handle.guess, size))
+    if count == handle.guess then handle.pause = 0 end
+    if not count or count == handle.guess then return count, message, code end
+    session:rest()
+    handle.pause = math.min(GUESSES, 2 * handle.pause + 1)
+    handle.measured = 0
+  end
+  local count <const>, message, code = fetch(session, pages.next(session, handle.rows, where, handle.most, size))
+  if not count then return nil, message, code end
+  local is_full <const> = count >= GUESS_MIN and (count < handle.most or count == ROWS_MOST)
+  handle.measured, handle.guess, handle.guess_size = handle.measured + 1, count, size
+  handle.guesses = is_full and handle.measured > handle.pause and GUESSES or 0
+  handle.most = math.min(ROWS_MOST, math.max(ROWS_FIRST, count * (count == handle.most and 4 or 2)))
+  return count
 end
 
 -- See myco.workflow.rows.database.
 local function read_page(handle, from, stop, bound)
-  local session = handle.session
-  session:send(select_sql(handle, from, stop, bound))
-  local kind, value = session:answer(true)
-  if kind ~= "rows" then
-    session:rest()
-    return nil, trouble.explain(value or { message = "the database connection was closed" })
+  local session <const>, where <const> = handle.session, conditions_of(handle, from, stop, bound)
+  local count, key, code
+  if stop then
+    count, key, code = fetch(session, pages.all(session, handle.rows, where))
+  else
+    count, key, code = fetch_next(handle, where)
   end
-  local count, key = handle.decoder:hold(session.pq, handle.rows, "", "", true)
+  if not count then return nil, key, code end
+  count, key = handle.decoder:hold(session.pq, handle.rows, "", "", true)
   session:rest()
   handle.batch:turn()
   handle.decoder:rows(handle.batch)
-  handle.most = math.min(ROWS_MOST, math.max(ROWS_FIRST, count * (count == handle.most and 4 or 2)))
   return count, pages.order_key(handle.rows.columns, handle.names, key)
 end
 
@@ -174,7 +212,10 @@ local function open(options, context)
   parameters, message, code = server.read(options, context)
   if not parameters then return nil, message, code end
   parameters.target_session_attrs = nil -- a copy will do
-  local handle = { options = options, context = context, parameters = parameters, most = ROWS_FIRST }
+  local handle = {
+    options = options, context = context, parameters = parameters, most = ROWS_FIRST, guesses = 0, measured = 0,
+    pause = 0,
+  }
   handle.batch = context.engine:batch(BATCH_MAX)
   handle.decoder = native.load("postgres").changes(handle.batch)
   handle.source, message, code = rows.new(options, context, handle.batch, {

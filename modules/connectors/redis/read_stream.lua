@@ -179,7 +179,8 @@ function M.read(self, client)
   if replies then message, code = clients.trouble(replies[1]) end
   if not replies or message then return nil, message, code end
   local entries <const> = stop and replies[1] or replies[1] and replies[1][1][2] or {}
-  local state, count = nil, false
+  local count = false
+  local state
   state, message, code = state_of(self, replies[2])
   if state then count, message, code = check(self, state, entries) end
   if state == nil or count == nil then return nil, message, code end

@@ -164,19 +164,37 @@ static void answer(struct ka_client *client, int64_t number)
     myco_buf_u64(&client->answer.items, (uint64_t)number);
 }
 
-/* The partitions of a topic; NULL: it has none, and the answer says why. */
-static const struct rd_kafka_metadata *find_topic(struct ka_client *client, rd_kafka_topic_t *topic)
+/* Returns the metadata of one topic, or of all topics if it is NULL. Returns NULL on an error. */
+static const struct rd_kafka_metadata *describe(struct ka_client *client, rd_kafka_topic_t *topic)
 {
     const struct rd_kafka_metadata *found = NULL;
     int64_t began_ms = now_ms();
     rd_kafka_resp_err_t code = 0;
     do {
-        code =
-            rd_kafka_metadata(client->handle, 0, topic, &found, attempt_ms(client, code, began_ms));
+        code = rd_kafka_metadata(
+            client->handle, !topic, topic, &found, attempt_ms(client, code, began_ms));
     } while (code && goes_on(client, code, began_ms));
     if (code && !client->answer.trouble.code) fail(client, code);
-    if (code) return NULL;
-    code = found->topic_cnt == 1 ? found->topics[0].err : RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART;
+    return code ? NULL : found;
+}
+
+static void list_topics(struct ka_client *client, struct myco_reader *words)
+{
+    const struct rd_kafka_metadata *found = describe(client, NULL);
+    (void)words;
+    client->answer.width = 0;
+    for (int i = 0; found && i < found->topic_cnt; i++)
+        myco_buf_str(&client->answer.items, found->topics[i].topic);
+    if (found) rd_kafka_metadata_destroy(found);
+}
+
+/* The partitions of a topic; NULL: it has none, and the answer says why. */
+static const struct rd_kafka_metadata *find_topic(struct ka_client *client, rd_kafka_topic_t *topic)
+{
+    const struct rd_kafka_metadata *found = describe(client, topic);
+    if (!found) return NULL;
+    rd_kafka_resp_err_t code =
+        found->topic_cnt == 1 ? found->topics[0].err : RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART;
     if (!code && found->topics[0].partition_cnt > 0) return found;
     fail(client, code ? code : RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART);
     rd_kafka_metadata_destroy(found);
@@ -527,6 +545,7 @@ static void finish(struct ka_client *client, struct myco_reader *words)
 static void work(struct worker *worker)
 {
     static void (*const ways[])(struct ka_client *, struct myco_reader *) = {[KA_LOOK] = look,
+        [KA_TOPICS] = list_topics,
         [KA_FIND] = find,
         [KA_START] = start,
         [KA_STOP] = stop,

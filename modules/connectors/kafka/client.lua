@@ -70,7 +70,7 @@ end
 --- Asks: the names are those of module.c, and so are the answers.
 ---@param what string
 ---@param ... any
----@return integer[][]?
+---@return any[]?
 ---@return string? message
 ---@return string? code
 function Client:ask(what, ...)

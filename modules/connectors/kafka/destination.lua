@@ -10,6 +10,7 @@ local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local kept <const> = require "mycorrizal.connector.positions"
 local positions <const> = require "connectors.kafka.positions"
+local routes <const> = require "connectors.kafka.routes"
 local servers <const> = require "connectors.kafka.connection_options"
 
 local M <const> = {}
@@ -19,8 +20,23 @@ local TOGETHER <const> = 1000000 -- bytes, which is the library's own limit
 
 M.batch = "512KiB"
 M.options = {
-  topic = { type = "string", required = true, doc = "topic to write the records to" },
-  key = { type = "string", doc = "field to use as the message key; messages with the same key stay in order" },
+  topic = {
+    type = "string", required = true,
+    doc = 'topic to write the records to; {_table} stands for the table of a change record, as in "shop.{_table}"',
+  },
+  key = {
+    type = "list",
+    doc = "field to use as the message key; messages with the same key stay in order. With as = 'debezium', a list of "
+      .. "fields is allowed (default: the table's primary key)",
+  },
+  as = {
+    type = "string", choices = { "json", "debezium" }, default = "json",
+    doc = "message format. 'json' writes each record as it is. 'debezium' writes changes in Debezium's JSON envelope",
+  },
+  schema = {
+    type = "boolean", default = true,
+    doc = "with as = 'debezium', wrap each key and value with its schema, which names the types of the columns",
+  },
   value = { type = "string", doc = "field to use as the message value (default: the whole record, as JSON)" },
   headers = { type = "string", doc = "field that contains a map of message headers" },
   create = { type = "boolean", default = false, doc = "create the topic if it does not exist" },
@@ -42,6 +58,9 @@ for name, option in pairs(servers.OPTIONS) do M.options[name] = option end
 ---@field private own string[] home, workflow, edge
 ---@field private client connectors.kafka.client?
 ---@field private parts table<string, table> positions, as they are there while nobody else writes
+---@field private routes table<string, connectors.kafka.route> by the value of the field `_table`
+---@field private schemas table<string, myco.table_schema>? the descriptions from which the routes were made
+---@field private found table<string, true> the topics that this client has found
 ---@field private is_known boolean? it has written who it is
 
 local function drop(self)
@@ -49,12 +68,21 @@ local function drop(self)
   self.client = nil
 end
 
+local function read_options(options, context)
+  if options.as == "debezium" and options.value then
+    return nil, 'the option `value` does not apply with as = "debezium"', "EINVAL"
+  elseif options.as ~= "debezium" and options.key and #options.key > 1 then
+    return nil, 'a key of several fields requires as = "debezium"', "EINVAL"
+  end
+  return servers.read(options, context)
+end
+
 function M.open(options, context)
-  local server <const>, message, code = servers.read(options, context)
+  local server <const>, message, code = read_options(options, context)
   if not server then return nil, message, code end
   local self <const> = {
     options = options, context = context, server = server, owner = kept.owner(context, options.home), parts = {},
-    own = { options.home or context.home or "", context.name, context.edge or context.step },
+    own = { options.home or context.home or "", context.name, context.edge or context.step }, routes = {},
   }
   self.settings = {
     ["transactional.id"] = "mycorrizal" .. positions.key(self.own), ["partitioner"] = "murmur2_random",
@@ -71,27 +99,33 @@ end
 
 local NO_TOPIC <const> = "the topic %s does not exist: create it, or set create = true"
 
-local function find_topic(self, client)
-  local name <const> = self.options.topic
+local function find_topic(self, client, name)
+  if self.found[name] then return true end
   local found, message, code = client:ask("look", name)
-  if found or code ~= "ENOTFOUND" then return found, message, code end
-  if not self.options.create then
-    return nil, NO_TOPIC:format(name), code
+  if code == "ENOTFOUND" then
+    if not self.options.create then return nil, NO_TOPIC:format(name), code end
+    -- A truncate has a place among the changes of all keys only if they share one partition.
+    found, message, code = client:ask("make", name, self.options.as == "debezium" and 1 or -1, {})
+    if found then found, message, code = client:find_new(name) end
   end
-  found, message, code = client:ask("make", name, -1, {})
   if not found then return nil, message, code end
-  return client:find_new(name)
+  self.found[name] = true
+  return true
 end
 
 M.unchecked = "the permission to write or create topics, or the size limit for messages"
 
 --- For a dry run: logs in and looks for the topic, without a transactional ID that would fence the running workflow.
 function M.would(options, context)
-  local server <const>, wrong = servers.read(options, context)
+  local server <const>, wrong = read_options(options, context)
   if not server then return nil, wrong end
   local client <const>, failure = clients.open(server, true, {})
   if not client then return nil, failure end
   local _ <close> = setmetatable({}, { __close = function() client:close() end })
+  if routes.is_template(options.topic) then
+    local listed <const>, message = client:ask "topics"
+    return listed and {}, message
+  end
   local found <const>, message, code = client:ask("look", options.topic)
   if found or code == "ENOTFOUND" and options.create then return {} end
   return nil, code == "ENOTFOUND" and NO_TOPIC:format(options.topic) or message
@@ -99,7 +133,12 @@ end
 
 -- From now on whoever had this id writes no more, and what it had under way is decided.
 local function begin(self, client)
-  local done, message, code = find_topic(self, client)
+  local done, message, code = true, nil, nil
+  self.found = {}
+  if not routes.is_template(self.options.topic) then
+    done, message, code = find_topic(self, client, self.options.topic)
+  end
+  self.routes = {} -- Their topics are looked up again.
   if done then done, message, code = positions.make(client, self.options.positions) end
   if done then done, message, code = client:ask "begin" end
   if not done then return nil, message, code end
@@ -170,14 +209,19 @@ end
 
 -- ── Records ──
 
--- The messages of a batch, and the records that are too large for one.
-local function draft(self, batch)
-  local failures <const> = {}
-  for i, refused in ipairs(self.client.handle:draft(batch, self.options, self.options.largest)) do
-    local sentence <const> = "the message has %d bytes, which exceeds the size limit in the `largest` option (%d bytes)"
-    failures[i] = { row = refused[1], reason = sentence:format(refused[2], self.options.largest) }
+-- Encodes the messages of a batch, and returns the records that cannot be sent.
+local function draft(self, batch, schemas)
+  if schemas ~= self.schemas then self.routes, self.schemas = {}, schemas end
+  local failures <const>, missing = self.client.handle:draft(batch, self.options, self.routes)
+  if not next(missing) then return failures end
+  for name in pairs(missing) do
+    local route, message, code = routes.new(self.options, self.context.name, name, schemas and schemas[name])
+    local done
+    if route then done, message, code = find_topic(self, self.client, route.topic) end
+    if not done then return nil, message, code end
+    self.routes[name] = route
   end
-  return failures
+  return (self.client.handle:draft(batch, self.options, self.routes))
 end
 
 function M.write(self, batch, at)
@@ -189,9 +233,18 @@ function M.write(self, batch, at)
     return false, "the workflow's saved position in Kafka has changed unexpectedly: another writer changed it, or the "
       .. "brokers lost data"
   end
-  local failures <const> = draft(self, batch)
+  local failures
+  failures, message, code = draft(self, batch, at.schemas)
+  if not failures then
+    drop(self) -- Its draft has a part of the batch.
+    return nil, message, code
+  end
+  if failures[1] and self.options.as == "debezium" then -- Later changes depend on this one.
+    drop(self)
+    return nil, "cannot write a change: " .. failures[1].reason, "EINVAL"
+  end
   if failures[1] then
-    done, message, code = at.keep(failures, self.options.key and { self.options.key })
+    done, message, code = at.keep(failures, self.options.key)
     if not done then return nil, message, code end
   end
   self.client.handle:add(self.options.positions, positions.key(self.own, at.part),

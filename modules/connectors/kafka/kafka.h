@@ -16,6 +16,7 @@
 
 enum ka_what { /* and what the question has behind it; texts as slices */
     KA_LOOK,   /* topic: each partition: its number, its first offset, the one behind its last */
+    KA_TOPICS, /* the names of all topics */
     KA_FIND,   /* topic, i64 ms: each partition: its number, the first offset since then */
     KA_START, /* topic, u32 count, each: u32 partition, u64 offset: begins to take messages from there */
     KA_STOP,  /* stops taking messages from all partitions */
@@ -39,7 +40,7 @@ struct ka_trouble {
 
 struct ka_answer {
     struct ka_trouble trouble;
-    unsigned width;        /* numbers of one item */
+    unsigned width;        /* numbers of one item; 0: each item is a slice */
     struct myco_buf items; /* u64 */
 };
 

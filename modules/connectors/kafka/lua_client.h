@@ -5,13 +5,17 @@
 #include <lauxlib.h>
 
 #include "connectors/kafka/kafka.h"
+#include "record/batch.h"
 
 #define KA_CLIENT "mycorrizal.kafka.client"
+/* The header in which a tombstone names its table. */
+#define KA_TABLE_HEADER "_table"
 
 struct ka_bound {
     struct ka_client *client;
-    struct myco_buf draft;   /* messages that are still to be sent */
-    struct myco_buf scratch; /* so that what raises leaks nothing */
+    struct myco_buf draft;                /* messages that are still to be sent */
+    struct myco_buf scratch;              /* so that what raises leaks nothing */
+    struct myco_buf key, old_key, schema; /* the same, for the parts of a message */
 };
 
 struct ka_bound *ka_check(lua_State *L);
@@ -21,6 +25,14 @@ int ka_push_trouble(lua_State *L, const struct ka_trouble *trouble);
 /* messages.c */
 int ka_peek(lua_State *L);
 int ka_read(lua_State *L);
+/* Returns a string that a table holds. It has no data if there is none. */
+struct myco_slice ka_option(lua_State *L, int table, const char *word);
+/* Returns the value of KA_TABLE_HEADER. It has no data if there is none. */
+struct myco_slice ka_table_header(const rd_kafka_message_t *message);
+/* Gives the batch's last record a timestamp, unless `ms` is negative. */
+void ka_put_time(struct rec_batch *batch, struct myco_slice name, int64_t ms);
+
+/* draft.c */
 int ka_draft(lua_State *L);
 int ka_add(lua_State *L);
 

@@ -21,6 +21,9 @@ static int close_client(lua_State *L)
     bound->client = NULL;
     myco_buf_free(&bound->draft);
     myco_buf_free(&bound->scratch);
+    myco_buf_free(&bound->key);
+    myco_buf_free(&bound->old_key);
+    myco_buf_free(&bound->schema);
     return 0;
 }
 
@@ -204,6 +207,13 @@ static int begin(lua_State *L)
     return 0;
 }
 
+static int topics(lua_State *L)
+{
+    struct myco_buf none = {0};
+    ka_ask(ka_check(L)->client, KA_TOPICS, &none);
+    return 0;
+}
+
 static int stop(lua_State *L)
 {
     struct myco_buf none = {0};
@@ -252,7 +262,12 @@ static int take(lua_State *L)
     struct myco_reader items = myco_reader(answer->items.data, answer->items.size);
     lua_newtable(L);
     for (lua_Integer count = 1; myco_read_left(&items) > 0; count++) {
-        lua_createtable(L, (int)answer->width, 0);
+        if (answer->width == 0) {
+            struct myco_slice name = myco_read_slice(&items);
+            lua_pushlstring(L, name.data, name.size);
+        } else {
+            lua_createtable(L, (int)answer->width, 0);
+        }
         for (unsigned i = 1; i <= answer->width; i++) {
             lua_pushinteger(L, (lua_Integer)myco_read_u64(&items));
             lua_rawseti(L, -2, i);
@@ -284,11 +299,12 @@ static int behind(lua_State *L) /* behind(place, offset) */
 int luaopen_kafka(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"event", copy_event}, {"arrived", copy_arrived},
-        {"look", look}, {"find", find}, {"start", start}, {"stop", stop}, {"peek", ka_peek},
-        {"nudge", nudge}, {"tell", tell}, {"make", make}, {"judge", judge}, {"begin", begin},
-        {"draft", ka_draft}, {"add", ka_add}, {"send", send_draft}, {"take", take},
-        {"read", ka_read}, {"trouble", say_trouble}, {"behind", behind}, {"finish", finish},
-        {"close", close_client}, {"__gc", close_client}, {"__close", close_client}, {NULL, NULL}};
+        {"look", look}, {"find", find}, {"start", start}, {"stop", stop}, {"topics", topics},
+        {"peek", ka_peek}, {"nudge", nudge}, {"tell", tell}, {"make", make}, {"judge", judge},
+        {"begin", begin}, {"draft", ka_draft}, {"add", ka_add}, {"send", send_draft},
+        {"take", take}, {"read", ka_read}, {"trouble", say_trouble}, {"behind", behind},
+        {"finish", finish}, {"close", close_client}, {"__gc", close_client},
+        {"__close", close_client}, {NULL, NULL}};
     luaL_newmetatable(L, KA_CLIENT);
     luaL_setfuncs(L, methods, 0);
     lua_pushvalue(L, -1);

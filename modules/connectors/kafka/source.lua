@@ -6,6 +6,7 @@ local gaps <const> = require "connectors.kafka.gaps"
 local loop <const> = require "mycorrizal.io.loop"
 local servers <const> = require "connectors.kafka.connection_options"
 local task <const> = require "mycorrizal.task"
+local topics <const> = require "connectors.kafka.topics"
 
 local M <const> = {}
 
@@ -19,7 +20,8 @@ local SETTINGS <const> = {
 
 M.options = {
   topic = {
-    type = "list", required = true, doc = 'topic to read, or a list of topics such as { "orders", "returns" }',
+    type = "list", required = true,
+    doc = 'topic to read, or a list of topics such as { "orders", "shop.*" }, in which * matches any characters',
   },
   key = { type = "string", doc = "field in which to store the message key, unless the message already has that field" },
   headers = { type = "string", doc = "field in which to store the message headers, as a map" },
@@ -28,9 +30,15 @@ M.options = {
   partition = { type = "string", doc = "field in which to store the partition number" },
   offset = { type = "string", doc = "field in which to store the message offset" },
   as = {
-    type = "string", choices = { "json", "text" }, default = "json",
+    type = "string", choices = { "json", "text", "debezium" }, default = "json",
     doc = "message format. 'json' parses each message into the record's fields; a message that is not JSON is stored "
-      .. "in the field `value`. 'text' stores every message in `value`",
+      .. "in the field `value`. 'text' stores every message in `value`. 'debezium' turns Debezium's JSON "
+      .. "envelope into change records",
+  },
+  invalid = {
+    type = "string", choices = { "stop", "keep" }, default = "stop",
+    doc = "what to do with a message that as = 'debezium' cannot turn into a change: 'stop' stops the workflow, and "
+      .. "'keep' stores the message as a failed record",
   },
   group = { type = "string", doc = "consumer group to commit offsets to, so that monitoring tools can show the lag" },
 }
@@ -45,6 +53,7 @@ for name, option in pairs(servers.OPTIONS) do M.options[name] = option end
 ---@field verified_ms number? when the broker last had that message
 ---@field ends integer? with context.once
 ---@field is_over boolean?
+---@field debezium table? the state of debezium_read.c
 ---@field needs_position boolean it starts at its end, and has no stored position
 
 ---@class connectors.kafka.source
@@ -56,6 +65,7 @@ for name, option in pairs(servers.OPTIONS) do M.options[name] = option end
 ---@field private gaps connectors.kafka.gaps
 ---@field private known table<string, connectors.kafka.part>
 ---@field private counts table<string, integer> the number of partitions of each topic
+---@field private topics string[] the topics that are being read
 ---@field private begins connectors.kafka.part[] whose position is to be stored before anything comes
 ---@field private last integer the one that was read last
 ---@field private late_ms number how long to wait for more that is there
@@ -90,6 +100,7 @@ local function new_part(self, topic, listed, count)
     ends = self.context.once and last or nil, is_over = self.context.once and at >= last,
     -- Without a stored position, messages that expire before the next start would go unnoticed.
     needs_position = not position and at == last,
+    debezium = self.options.as == "debezium" and { keeps_invalid = self.options.invalid == "keep" } or nil,
   }
 end
 
@@ -121,8 +132,10 @@ end
 
 local function find_all(self)
   self.looked_ms = loop.now_ms()
-  for _, topic in ipairs(self.options.topic) do
-    local done, message, code = find_parts(self, topic)
+  local done, message, code = topics.add(self.topics, self.options.topic, self.client)
+  if not done then return nil, message, code end
+  for _, topic in ipairs(self.topics) do
+    done, message, code = find_parts(self, topic)
     if not done then return nil, message, code end
   end
   return true
@@ -155,11 +168,15 @@ end
 -- ── Reading ──
 
 function M.open(options, context)
+  if options.key and options.as == "debezium" then
+    return nil, "the option `key` does not apply with as = \"debezium\": the record has the key's columns", "EINVAL"
+  end
   local server <const>, message, code = servers.read(options, context)
   if not server then return nil, message, code end
   local self <const> = {
     options = options, context = context, server = server, parts = {}, known = {}, begins = {}, last = 0, reached = {},
     batch = context.engine:batch(), late_ms = SOON_MS, counts = {}, gaps = gaps.new(server, context.log),
+    topics = {},
   }
   local done
   done, message, code = read_names(self)
@@ -186,6 +203,10 @@ local function stop_of(self, part)
 end
 
 local function explain(self, part, failed)
+  if failed.name == "_VALUE_DESERIALIZATION" then
+    return nil, ('%s, %s. Set invalid = "keep" to store such messages as failed records and continue')
+      :format(part.name, failed.message), "ENOTSUP"
+  end
   if failed.name ~= "_AUTO_OFFSET_RESET" then return nil, ("%s: %s"):format(part.name, failed.message), "EIO" end
   return nil, gaps.out_of_range(part, self.client:ask("look", part.topic) or {}), "ENOTSUP"
 end
@@ -210,7 +231,9 @@ local function read_part(self, place)
   batch:turn()
   batch:seek(0, 0)
   local stop <const> = stop_of(self, part)
-  local following, is_end, last = self.client.handle:read(place, batch, self.names, self.context.batch_size, stop)
+  if part.debezium then part.debezium.has_many_partitions = self.counts[part.topic] > 1 end
+  local following, is_end, last =
+    self.client.handle:read(place, batch, self.names, self.context.batch_size, stop, part.debezium)
   if not following then return explain(self, part, is_end) end
   if part.ends and (is_end or following >= part.ends) then part.is_over = true end
   if last then
@@ -293,7 +316,7 @@ function M.since(options, context, time_ms)
   if not self then return nil, message, code end
   local positions <const> = {}
   for _, part in ipairs(self.parts) do positions[part.name] = { offset = part.at } end
-  for _, topic in ipairs(options.topic) do
+  for _, topic in ipairs(self.topics) do
     local found
     found, message, code = self.client:ask("find", topic, time_ms)
     if not found then break end

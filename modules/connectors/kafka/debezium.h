@@ -1,0 +1,57 @@
+/* Change records in Debezium's JSON envelope, as Kafka Connect's JsonConverter writes it:
+ * https://debezium.io/documentation/reference/stable/connectors/postgresql.html#postgresql-events
+ *
+ *     {"schema":{…},"payload":{"before":…,"after":…,"source":{"schema":…,"table":…},"op":"u"}}
+ *
+ * The wrapper with the schema is optional. Without it, a message is only the payload. */
+#ifndef MYCO_CONNECTORS_KAFKA_DEBEZIUM_H
+#define MYCO_CONNECTORS_KAFKA_DEBEZIUM_H
+
+#include <string.h>
+
+#include "connectors/kafka/lua_client.h"
+#include "record/batch.h"
+
+/* The placeholder for a large value that an update did not change, and its base64 encoding. */
+#define DEBEZIUM_UNAVAILABLE        "__debezium_unavailable_value"
+#define DEBEZIUM_UNAVAILABLE_BASE64 "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ=="
+
+static inline bool ka_is_word(struct myco_slice text, const char *word)
+{
+    return text.size == strlen(word) && memcmp(text.data, word, text.size) == 0;
+}
+
+/* debezium_values.c */
+
+/* Returns a member of a map. Its type is REC_GONE if there is none. */
+struct rec_cell debezium_member(
+    const struct rec_batch *batch, struct rec_cell map, const char *name);
+/* Returns whether a value is this string. */
+bool debezium_is(const struct rec_batch *batch, struct rec_cell value, const char *word);
+/* Reads an integer, or a string that holds one, as the parameters of a schema do. */
+bool debezium_read_integer(const struct rec_batch *batch, struct rec_cell value, int64_t *number);
+/* Parses a JSON text that is in the batch. Returns false if it is invalid. */
+bool debezium_parse(struct rec_batch *batch, struct rec_cell text, struct rec_cell *value);
+/* Replaces a base64 string with its bytes. Returns false if it is invalid. */
+bool debezium_read_bytes(struct rec_batch *batch, struct rec_cell *value);
+bool debezium_is_unavailable(const struct rec_batch *batch, struct rec_cell value);
+/* Converts a value from the encoding that its schema names. Returns false if it is invalid. */
+bool debezium_decode(
+    struct rec_batch *batch, struct rec_cell schema, bool is_postgres, struct rec_cell *value);
+
+/* debezium_read.c */
+
+struct debezium_reader {
+    int64_t deleted; /* the hash of the previous message's key if that was a delete, or 0 */
+    bool has_many_partitions;
+    bool keeps_invalid; /* An invalid message becomes a failed record. */
+    char reason[KA_TEXT_MAX / 2];
+};
+
+enum debezium_result { DEBEZIUM_CHANGE, DEBEZIUM_NOTHING, DEBEZIUM_INVALID };
+
+/* Fills the batch's last row with the change in a message. */
+enum debezium_result debezium_read(struct debezium_reader *reader, struct rec_batch *batch,
+    const rd_kafka_message_t *message, struct myco_buf *scratch);
+
+#endif

@@ -1,0 +1,99 @@
+-- Decides how the records of each source table become messages: their topic, their key, and the constant parts of
+-- Debezium's envelope. draft.c and debezium_write.c read the result.
+
+local json <const> = require "mycorrizal.json"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
+
+local M <const> = {}
+
+local PLACEHOLDER <const> = "{_table}"
+local KINDS <const> = {
+  boolean = "boolean", integer = "integer", float = "float", bytes = "bytes", json = "json", array = "json",
+  uuid = "uuid", date = "date", time = "time", timestamp = "timestamp",
+}
+
+---@class connectors.kafka.route
+---@field name string the table's name in the field `_table`, or ""
+---@field topic string
+---@field key string[] the fields of the message key
+---@field kinds table<string, string>? the encoding of each field that the source has described
+---@field source string? the constant members of the envelope's `source`, as JSON
+---@field key_schema string? the JSON that follows the fields of the key's schema
+---@field before_schema string? the JSON that follows the fields of `before`
+---@field after_schema string? the JSON that follows the fields of `after`
+
+--- Returns whether the option `topic` names a topic for each table.
+---@param topic string
+---@return boolean
+function M.is_template(topic) return topic:find(PLACEHOLDER, 1, true) ~= nil end
+
+-- Characters that Kafka does not allow become their code, so that different tables get different topics.
+local function topic_of(template, name)
+  local valid <const> = name:gsub("[^A-Za-z0-9._-]", function(byte) return ("_%02x"):format(byte:byte()) end)
+  return (template:gsub(PLACEHOLDER, valid))
+end
+
+local function kind_of(column)
+  if column.zone then return column.type == "timestamp" and "zoned" or "string" end
+  if column.type == "integer" and column.unsigned and column.bits == 64 then return "string" end
+  return KINDS[column.type] or "string"
+end
+
+local function source_of(name, description, workflow)
+  local schema, table_name = name:match "^([^.]*)%.(.*)$"
+  if description and name == ("%s.%s"):format(description.schema, description.table) then
+    schema, table_name = description.schema, description.table
+  end
+  local is_mysql <const> = description and (description.engine == "mysql" or description.engine == "mariadb")
+  local members <const> = { '"connector":"mycorrizal"', '"name":' .. json.encode(workflow) }
+  if schema then members[3] = (is_mysql and '"db":' or '"schema":') .. json.encode(schema) end
+  if name ~= "" then members[#members + 1] = '"table":' .. json.encode(table_name or name) end
+  return table.concat(members, ",")
+end
+
+local function field(type, name) return ('{"type":"%s","optional":true,"field":"%s"}'):format(type, name) end
+
+local function add_schemas(route)
+  local source <const> = { field("int64", "ts_ms"), field("boolean", "copying") }
+  for _, name in ipairs { "connector", "name", "snapshot", "db", "schema", "table" } do
+    source[#source + 1] = field("string", name)
+  end
+  local row <const> = '],"optional":true,"name":"%s.Value","field":"%s"},'
+  route.key_schema = ('],"optional":false,"name":"%s.Key"}'):format(route.topic)
+  route.before_schema = row:format(route.topic, "before")
+  route.after_schema = row:format(route.topic, "after")
+    .. ('{"type":"struct","fields":[%s],"optional":false,"field":"source"},'):format(table.concat(source, ","))
+    .. '{"type":"string","optional":false,"field":"op"},' .. field("int64", "ts_ms")
+    .. ('],"optional":false,"name":"%s.Envelope"}'):format(route.topic)
+end
+
+--- Returns the route of a table's records.
+---@param options table the destination's
+---@param workflow string
+---@param name string the value of the field `_table`, or ""
+---@param description myco.table_schema?
+---@return connectors.kafka.route?
+---@return string? message
+---@return string? code
+function M.new(options, workflow, name, description)
+  if name == "" and M.is_template(options.topic) then
+    return nil, "a record has no _table field, but the option `topic` contains " .. PLACEHOLDER, "EINVAL"
+  end
+  local route <const> = { name = name, topic = topic_of(options.topic, name), key = options.key or {} }
+  if options.as ~= "debezium" then return route end
+  if not options.key and not description then
+    return nil, "the primary key is unknown, because the source does not describe its tables or a transform changes "
+      .. "the records: set the option `key`", "EINVAL"
+  end
+  for i, column in ipairs(not options.key and description and description.key or {}) do
+    route.key[i] = table_schema.field(column)
+  end
+  route.kinds, route.source = {}, source_of(name, description, workflow)
+  for _, column in ipairs(description and description.columns or {}) do
+    route.kinds[table_schema.field(column.name)] = kind_of(column)
+  end
+  if options.schema then add_schemas(route) end
+  return route
+end
+
+return M

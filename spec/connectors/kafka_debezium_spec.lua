@@ -1,0 +1,161 @@
+-- Changes through Kafka topics: in Debezium's envelope, and as plain records. spec/interop/kafka.lua runs Debezium
+-- itself.
+
+local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
+local kafka <const> = require "spec.support.kafka"
+local postgres <const> = require "spec.support.postgres"
+local uv <const> = require "luv"
+
+local TABLES <const> = [[
+  create table kinds (id bigint, tag bytea, price numeric, day date, at timestamp, zoned timestamptz, clock time,
+    doc jsonb, list int[], ratio float8, flag boolean, "_op" text, large text, primary key (id, tag));
+  alter table kinds alter large set storage external;
+  create table "no key" (n int, data bytea, price numeric); alter table "no key" replica identity full;
+  create table emptied (id int primary key)]]
+
+describe("changes in Kafka topics", function()
+  if kafka.why_not() then return pending(kafka.why_not()) end
+  local broker, folder, topic
+
+  before_each(function()
+    broker, folder, topic = kafka.start(), helper.new_folder(), ("changes-%x"):format(uv.hrtime())
+  end)
+  after_each(function() helper.remove(folder) end)
+
+  local function flow(definition) return broker:workflow((definition:gsub("TOPIC", topic)), folder) end
+
+  local function produce(lines, options)
+    helper.write(folder .. "/changes.jsonl", table.concat(lines, "\n") .. "\n")
+    return flow(([[return { { "file", path = "changes.jsonl" },
+      { "kafka", brokers = "BROKERS", home = "TOPIC", create = true, %s } }]]):format(options))()
+  end
+
+  local function consumer(options)
+    return flow(([[return { { "kafka", brokers = "BROKERS", topic = "TOPIC*", as = "debezium", %s }, { "stdout" } }]])
+      :format(options or ""))
+  end
+
+  it("copy a PostgreSQL database through a topic for each table", function()
+    if postgres.why_not() then return pending(postgres.why_not()) end
+    local source <const> = postgres.start()
+    finally(function() source:stop() end)
+    local copy <const> = source:database "copy"
+    source:ask(TABLES)
+    copy:ask(TABLES)
+    source:ask [[insert into kinds values (9007199254740993, '\x00ff', 1.10, '2026-12-24', '2026-12-24 18:30:00.123456',
+        '2026-12-24 18:30:00+01', '18:30:00.5', '{"a":"é\n"}', '{1,null}', 'NaN', true, 'truncate', repeat('x', 9000)),
+        (2, '', 'NaN', 'infinity', '-infinity', 'infinity', null, '"text"', '{}', 1e300, null, null, null);
+      insert into "no key" values (1, '\x01', 1.5), (1, '\x01', 1.5); insert into emptied values (1)]]
+    local send <const> = flow(([[return { { "postgres-changes", url = %q, tables = "public.*" }, { "kafka",
+      brokers = "BROKERS", topic = "TOPIC.{_table}", as = "debezium", create = true } }]]):format(source.url))
+    local apply <const> = flow(([[return { { "kafka", brokers = "BROKERS", topic = "TOPIC.*", as = "debezium" },
+      { "postgres", url = %q } }]]):format(copy.url))
+    local function compare()
+      assert.equal("", send())
+      for _, name in ipairs { "kinds", "no_20key", "emptied" } do broker:wait_for_markers(topic .. ".public." .. name) end
+      assert.equal("", apply())
+      local query <const> = [[select t::text from kinds t union all select t::text from "no key" t
+        union all select t::text from emptied t order by 1]]
+      assert.equal(source:ask(query), copy:ask(query))
+    end
+    compare()
+    source:ask [[update kinds set price = -0.000001 where id > 2; update kinds set tag = '\x07' where id = 2;
+      insert into kinds values (3, ''); delete from kinds where id = 3;
+      update "no key" set data = null where ctid = '(0,1)'; delete from "no key" where data is not null;
+      truncate emptied; insert into emptied values (2)]]
+    compare()
+  end)
+
+  it("have Debezium's operations, and a tombstone after a delete and for a changed key", function()
+    assert.equal("", produce({
+      '{"_op":"copy","_table":"shop.items","id":1,"n":1.50}',
+      '{"_op":"update","_table":"shop.items","_time":"2026-01-01T00:00:00.5Z","id":1,"_unchanged":["n"]}',
+      '{"_op":"update","_table":"shop.items","id":2,"n":3,"_old":{"id":1}}',
+      '{"_op":"delete","_table":"shop.items","id":2}',
+    }, 'topic = "TOPIC.{_table}", as = "debezium", key = "id", schema = false'))
+    broker:wait_for_markers(topic .. ".shop.items")
+    local found <const> = {}
+    for key, headers, value in broker:read(topic .. ".shop.items", "-f", "%k|%h|%s\n"):gmatch "(.-)|(.-)|(.-)\n" do
+      found[#found + 1] = ("%s %s %s"):format(key, headers, (value:gsub(',"source":%b{}(.*),"ts_ms":%d+', "%1")))
+    end
+    assert.same({
+      '{"id":1}  {"before":null,"after":{"id":1,"n":1.50},"op":"r"}',
+      '{"id":1}  {"before":null,"after":{"id":1,"n":"__debezium_unavailable_value"},"op":"u"}',
+      '{"id":1} __debezium.newkey={"id":2} {"before":{"id":1},"after":null,"op":"d"}', '{"id":1} _table=shop.items ',
+      '{"id":2} __debezium.oldkey={"id":1} {"before":null,"after":{"id":2,"n":3},"op":"c"}',
+      '{"id":2}  {"before":{"id":2},"after":null,"op":"d"}', '{"id":2} _table=shop.items ',
+    }, found)
+    assert.equal([[
+{"_op":"copy","_table":"shop.items","id":1,"n":1.50}
+{"_op":"update","_table":"shop.items","_time":"2026-01-01T00:00:00.500Z","id":1,"_unchanged":["n"]}
+{"_op":"delete","_table":"shop.items","id":1}
+{"_op":"insert","_table":"shop.items","id":2,"n":3}
+{"_op":"delete","_table":"shop.items","id":2}
+]], consumer()())
+  end)
+
+  it("are not written without a known key", function()
+    assert.matches("the primary key is unknown.*set the option `key`",
+      produce({ '{"_op":"insert","_table":"items","id":1}' }, 'topic = "TOPIC", as = "debezium"'))
+  end)
+
+  local function wrapped(columns)
+    local fields <const>, row <const> = {}, {}
+    for i, column in ipairs(columns) do
+      fields[i] = ('{"field":"c%d",%s}'):format(i, column[1])
+      row[i] = ('"c%d":%s'):format(i, column[2])
+    end
+    return ('{"schema":{"type":"struct","fields":[{"field":"after","fields":[%s]}]},"payload":{"op":"c","after":{%s}}}\n')
+      :format(table.concat(fields, ","), table.concat(row, ","))
+  end
+
+  it("are decoded as their schema specifies", function()
+    local decimal <const> = '"name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"%d"}'
+    local columns <const> = {
+      { decimal:format(2), '"/w=="', "-0.01" }, { decimal:format(0), '"gAA="', "-32768" },
+      { decimal:format(3), '"AA=="', "0.000" }, { decimal:format(-2), '"BQ=="', "500" },
+      { '"name":"io.debezium.data.VariableScaleDecimal"', '{"scale":1,"value":"AQAAAAAAAAAA"}', "1844674407370955161.6" },
+      { '"name":"io.debezium.time.Date"', "-1", '"1969-12-31"' },
+      { '"name":"io.debezium.time.MicroTimestamp"', "-1", '"1969-12-31T23:59:59.999999"' },
+      { '"name":"io.debezium.time.Timestamp"', "1500", '"1970-01-01T00:00:01.5"' },
+      { '"name":"io.debezium.time.MicroTime"', "-90000000000", '"-25:00:00"' },
+      { '"name":"io.debezium.data.Bits","parameters":{"length":"10"}', '"AQI="', "513" },
+      { '"name":"io.debezium.data.Json"', [["[1,\n2]"]], "[1, 2]" },
+      { '"type":"array","items":{"name":"io.debezium.time.Date"}', "[0,null]", '["1970-01-01",null]' },
+    }
+    local expected <const> = {}
+    for i, column in ipairs(columns) do expected[i] = ('"c%d":%s'):format(i, column[3]) end
+    broker:send(broker:topic(topic), wrapped(columns))
+    assert.equal(('{"_op":"insert",%s}\n'):format(table.concat(expected, ",")), consumer()())
+  end)
+
+  it("delete a row if compaction left only its tombstone", function()
+    broker:send(broker:topic(topic .. ".shop.items"), '{"id":7}|\n', "-K", "|", "-Z")
+    assert.same({ _op = "delete", _table = "shop.items", id = 7 }, json.decode(consumer()()))
+  end)
+
+  it("stop the source if they cannot be applied, unless invalid messages are kept", function()
+    broker:topic(topic, 2)
+    broker:send(topic, '{"op":"t","source":{"table":"items"}}\n{"op":"c"\n{"ts_ms":1}\n{"op":"c","after":null}\n'
+      .. wrapped { { '"type":"bytes"', '"?"' } } .. '{"op":"c","after":{"id":1}}\n', "-p", "0")
+    assert.matches('/0, offset 0: the table was truncated, but the topic has several partitions.*invalid = "keep"',
+      consumer()())
+    assert.matches("offset 0: the table was truncated.*offset 1: the message is not JSON.*offset 3: the change does "
+      .. 'not contain a row.*offset 4: the value of column c1.*"failed":4,.*"written":1}', consumer 'invalid = "keep"' ())
+  end)
+
+  it("keep their table as plain records, also in the tombstones of a delete and of a changed key", function()
+    assert.equal("", produce({
+      '{"_op":"insert","_table":"a","id":1}', '{"_op":"insert","_table":"b","id":1}',
+      '{"_op":"delete","_table":"a","id":1}', '{"_op":"update","_table":"b","id":2,"_old":{"id":1}}',
+    }, 'topic = "TOPIC", key = "id"'))
+    broker:wait_for_markers(topic)
+    assert.equal("1 36 \n1 36 \n1 -1 _table=a\n2 52 \n1 -1 _table=b\n", broker:read(topic, "-f", "%k %S %h\n"))
+    local function ask(sql) return helper.run_program({ "sqlite3", folder .. "/copy.db", sql }).out end
+    ask "create table a (id integer primary key); create table b (id integer primary key)"
+    assert.equal("", flow [[return { { "kafka", brokers = "BROKERS", topic = "TOPIC", key = "id" },
+      { "sqlite", path = "copy.db" } }]] ())
+    assert.equal("b|2\n", ask "select 'a', id from a union all select 'b', id from b")
+  end)
+end)

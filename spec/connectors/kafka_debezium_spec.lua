@@ -53,7 +53,9 @@ describe("changes in Kafka topics", function()
       { "postgres", url = %q } }]]):format(copy.url))
     local function compare()
       assert.equal("", send())
-      for _, name in ipairs { "kinds", "no_20key", "emptied" } do broker:wait_for_markers(topic .. ".public." .. name) end
+      for _, name in ipairs { "kinds", "no_20key", "emptied" } do
+        broker:wait_for_markers(topic .. ".public." .. name)
+      end
       assert.equal("", apply())
       local query <const> = [[select t::text from kinds t union all select t::text from "no key" t
         union all select t::text from emptied t order by 1]]
@@ -106,8 +108,8 @@ describe("changes in Kafka topics", function()
       fields[i] = ('{"field":"c%d",%s}'):format(i, column[1])
       row[i] = ('"c%d":%s'):format(i, column[2])
     end
-    return ('{"schema":{"type":"struct","fields":[{"field":"after","fields":[%s]}]},"payload":{"op":"c","after":{%s}}}\n')
-      :format(table.concat(fields, ","), table.concat(row, ","))
+    return ('{"schema":{"type":"struct","fields":[{"field":"after","fields":[%s]}]},'
+      .. '"payload":{"op":"c","after":{%s}}}\n'):format(table.concat(fields, ","), table.concat(row, ","))
   end
 
   it("are decoded as their schema specifies", function()
@@ -115,7 +117,8 @@ describe("changes in Kafka topics", function()
     local columns <const> = {
       { decimal:format(2), '"/w=="', "-0.01" }, { decimal:format(0), '"gAA="', "-32768" },
       { decimal:format(3), '"AA=="', "0.000" }, { decimal:format(-2), '"BQ=="', "500" },
-      { '"name":"io.debezium.data.VariableScaleDecimal"', '{"scale":1,"value":"AQAAAAAAAAAA"}', "1844674407370955161.6" },
+      { '"name":"io.debezium.data.VariableScaleDecimal"', '{"scale":1,"value":"AQAAAAAAAAAA"}',
+        "1844674407370955161.6" },
       { '"name":"io.debezium.time.Date"', "-1", '"1969-12-31"' },
       { '"name":"io.debezium.time.MicroTimestamp"', "-1", '"1969-12-31T23:59:59.999999"' },
       { '"name":"io.debezium.time.Timestamp"', "1500", '"1970-01-01T00:00:01.5"' },
@@ -142,7 +145,8 @@ describe("changes in Kafka topics", function()
     assert.matches('/0, offset 0: the table was truncated, but the topic has several partitions.*invalid = "keep"',
       consumer()())
     assert.matches("offset 0: the table was truncated.*offset 1: the message is not JSON.*offset 3: the change does "
-      .. 'not contain a row.*offset 4: the value of column c1.*"failed":4,.*"written":1}', consumer 'invalid = "keep"' ())
+      .. 'not contain a row.*offset 4: the value of column c1.*"failed":4,.*"written":1}',
+      consumer 'invalid = "keep"' ())
   end)
 
   it("keep their table as plain records, also in the tombstones of a delete and of a changed key", function()

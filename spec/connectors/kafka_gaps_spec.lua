@@ -17,6 +17,7 @@ end
 
 describe("gaps in a Kafka topic", function()
   if kafka.why_not() then return pending(kafka.why_not()) end
+  local slow <const> = kafka.slow(it)
   local broker, folder, topic, run
 
   before_each(function()
@@ -45,7 +46,7 @@ describe("gaps in a Kafka topic", function()
   end)
 
   for _, policy in ipairs { "delete", "compact" } do
-    it("reports a recreated topic that has a transaction marker at the offset, with policy " .. policy, function()
+    slow("reports a recreated topic that has a transaction marker at the offset, with policy " .. policy, function()
       broker:send(topic, lines("old", 3))
       assert.equal(lines("old", 3), run())
       broker:recreate(topic, 1, { ["cleanup.policy"] = policy })
@@ -57,7 +58,7 @@ describe("gaps in a Kafka topic", function()
     end)
   end
 
-  it("reports a topic that was recreated after --from now", function()
+  slow("reports a topic that was recreated after --from now", function()
     commit(lines("old", 2))
     assert.equal("", run("--from", "now", "--yes"))
     broker:recreate(topic)
@@ -73,7 +74,7 @@ describe("gaps in a Kafka topic", function()
     assert.matches("the number of partitions of .* fell from 2 to 1", run())
   end)
 
-  it("reports a topic that is recreated while the source is disconnected", function()
+  slow("reports a topic that is recreated while the source is disconnected", function()
     local relay <close> = broker:relay()
     local reader <const> =
       sources.new(require("connectors.kafka").source, { brokers = relay.brokers, topic = { topic } }, folder)

@@ -30,6 +30,7 @@ end
 describe("kafka", function()
   local broker
   if kafka.why_not() then return pending(kafka.why_not()) end
+  local slow <const> = kafka.slow(it)
   setup(function() broker = kafka.start() end)
 
   local function new_topic(partitions) return broker:topic(nil, partitions) end
@@ -158,7 +159,7 @@ describe("kafka", function()
     assert.equal('{"id":1}\n{"id":2}\n{"id":3}\n', broker:read(topic))
   end)
 
-  it("names the timeout when the broker aborts a slow transaction, and writes the batch again", function()
+  slow("names the timeout when the broker aborts a slow transaction, and writes the batch again", function()
     local topic <const>, relay <close> = new_topic(), broker:relay()
     local destination <const> = assert(open {
       brokers = relay.brokers, topic = topic, home = topic,
@@ -193,7 +194,7 @@ describe("kafka", function()
     assert.equal('{"id":1}\n', out)
   end)
 
-  it("compresses with each codec, and reads compressed messages", function()
+  slow("compresses with each codec, and reads compressed messages", function()
     local line <const> = ('{"text":"%s"}\n'):format(("x"):rep(2000))
     for number, codec in ipairs { "gzip", "snappy", "lz4", "zstd" } do
       local topic <const> = new_topic()

@@ -9,9 +9,9 @@ local uv <const> = require "luv"
 local TABLES <const> = [[
   create table plain (id int primary key, name text, flag boolean, large text);
   alter table plain alter large set storage external;
-  create table kinds (id numeric(6, 2) primary key, price numeric, data bytea, day date, at timestamp, short timestamp(3),
-    zoned timestamptz, clock time, span interval, doc jsonb, list int[], days date[], bits bit(10), name uuid,
-    ratio float8);
+  create table kinds (id numeric(6, 2) primary key, price numeric, data bytea, day date, at timestamp,
+    short timestamp(3), zoned timestamptz, clock time, span interval, doc jsonb, list int[], days date[],
+    bits bit(10), name uuid, ratio float8);
   create table loose (n int, day date); alter table loose replica identity full]]
 local ROWS <const> = [[
   insert into plain values (1, 'é"', true, repeat('x', 9000)), (2, null, false, null), (3, 'c', null, null);
@@ -44,7 +44,8 @@ describe("kafka", function()
     local converter <const> = "converter=org.apache.kafka.connect.json.JsonConverter"
     local argv <const> = { "scripts/kafka-server", "tool", "org.apache.kafka.connect.cli.ConnectStandalone" }
     table.insert(connectors, 1, {
-      "bootstrap.servers=" .. broker.brokers, "key." .. converter, "value." .. converter, "listeners=http://127.0.0.1:0",
+      "bootstrap.servers=" .. broker.brokers, "key." .. converter, "value." .. converter,
+      "listeners=http://127.0.0.1:0",
       ("offset.storage.file.filename=%s/offsets"):format(folder), "plugin.discovery=service_load",
       ("plugin.path=%s/build/debezium"):format(uv.cwd()),
     })
@@ -55,7 +56,8 @@ describe("kafka", function()
   end
 
   local function wait_until(what, condition)
-    if not pcall(helper.wait_until, what, 180, condition) then error(what .. " did not arrive: " .. worker.err) end
+    local done <const>, message = pcall(helper.wait_until, what, 180, condition)
+    if not done then error(("%s\n%s"):format(message, worker.err)) end
   end
 
   local function wait_for_message(topic, text)
@@ -116,9 +118,13 @@ describe("kafka", function()
       "name=sink", "connector.class=org.apache.kafka.connect.file.FileStreamSinkConnector", "topics.regex=own.*",
       "file=" .. path,
     } }
-    wait_until("all messages", function() return select(2, helper.read(path):gsub("\n", "")) == count end)
-    assert.matches("before=Struct{id=3},source=Struct{[^}]*table=plain[^}]*},op=d", helper.read(path))
-    assert.matches("price=123456789012345678901234567890.123", helper.read(path), 1, true)
+    local function received()
+      local file <close> = assert(io.open(path))
+      return file:read "a"
+    end
+    wait_until("all messages", function() return select(2, received():gsub("\n", "")) == count end)
+    assert.matches("before=Struct{id=3},source=Struct{[^}]*table=plain[^}]*},op=d", received())
+    assert.matches("price=123456789012345678901234567890.123", received(), 1, true)
   end)
 
   it("logs in with SCRAM if librdkafka is new enough", function()

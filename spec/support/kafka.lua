@@ -33,6 +33,12 @@ function M.why_not()
   return "Kafka is not installed: run scripts/setup"
 end
 
+--- Returns busted's `it` if the slow tests are to run, as in `scripts/interop kafka`, and otherwise a function that
+--- defines no test.
+---@param it function
+---@return function
+function M.slow(it) return uv.os_getenv "KAFKA_SLOW" and it or function() end end
+
 --- Returns the shared broker, and starts it on the first call.
 ---@return spec.kafka
 function M.start()

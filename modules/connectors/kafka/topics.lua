@@ -18,11 +18,12 @@ end
 ---@return string? message
 ---@return string? code
 function M.add(list, entries, client)
-  local known <const>, all, message, code = {}, nil, nil, nil
+  local known <const>, all = {}, nil
   for _, name in ipairs(list) do known[name] = true end
   for _, entry in ipairs(entries) do
     local is_pattern <const> = patterns.is_pattern(entry)
     if is_pattern and not all then
+      local message, code
       all, message, code = client:ask "topics"
       if not all then return nil, message, code end
     end

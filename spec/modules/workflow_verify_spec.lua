@@ -1,4 +1,5 @@
 -- `mycorrizal workflow verify` and `resync`, from PostgreSQL into real PostgreSQL, MariaDB and SQLite databases.
+-- The test under writes uses SQLite. With VERIFY_ENGINES=all, it runs for each destination.
 
 require "spec.support.connector" -- Makes the modules of connectors available to require().
 local helper <const> = require "spec.support.helper"
@@ -6,6 +7,8 @@ local json <const> = require "mycorrizal.json"
 local mysql <const> = require "spec.support.mysql"
 local postgres <const> = require "spec.support.postgres"
 local task <const> = require "mycorrizal.task"
+
+local IS_ALL <const> = os.getenv "VERIFY_ENGINES" == "all"
 
 local SOURCE <const> = [[
 create table typed (id int primary key, flag boolean, amount numeric(30,4), ratio real, wide double precision,
@@ -56,10 +59,10 @@ describe("syncing a database", function()
   local count = 0
 
   if postgres.why_not() or mysql.why_not() then return pending(postgres.why_not() or mysql.why_not()) end
-  setup(function() server, maria = postgres.start(), mysql.start() end)
+  setup(function() server, maria = postgres.start(), IS_ALL and mysql.start() end)
   teardown(function()
     server:stop()
-    maria:stop()
+    if maria then maria:stop() end
   end)
   before_each(function()
     count, folder, processes = count + 1, helper.new_folder(), {}
@@ -130,7 +133,7 @@ describe("syncing a database", function()
 
   local function counts(result) return { result.missing, result.extra, result.changed } end
 
-  for _, kind in ipairs { "postgres", "mysql", "sqlite" } do
+  for _, kind in ipairs(IS_ALL and { "postgres", "mysql", "sqlite" } or { "sqlite" }) do
     it(("reports exactly the planted differences in %s under writes, and resync repairs them"):format(kind), function()
       local ask <const> = define(kind)
       local workflow <const> = start "run"

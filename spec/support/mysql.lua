@@ -7,7 +7,10 @@ local uv <const> = require "luv"
 
 local M <const> = {}
 
+local MYSQL_PROGRAMS <const> = "build/mysql/bin"
+
 ---@class spec.mysql
+---@field launcher string[]? A command that sets the environment of scripts/mysql-server.
 ---@field url string of the database `mycorrizal`, by a user who needs no password
 ---@field port string
 ---@field folder string
@@ -40,9 +43,28 @@ function M.start()
   return setmetatable({ folder = folder, database = "mycorrizal" }, Mysql):start()
 end
 
+--- Returns the reason why a server of this engine cannot run here, or nil.
+---@param engine "mariadb"|"mysql"
+---@return string?
+function M.why_not_engine(engine)
+  local is_missing <const> = engine == "mysql" and not uv.fs_stat(MYSQL_PROGRAMS .. "/mysqld")
+  return M.why_not() or is_missing and "MySQL is not installed: run scripts/setup" or nil
+end
+
+--- Starts a server with a binary log.
+---@param engine "mariadb"|"mysql"
+---@param id integer? The server ID (default: 1).
+---@return spec.mysql
+function M.start_with_binlog(engine, id)
+  local folder = assert(uv.fs_mkdtemp("/tmp/myco-mysql-XXXXXX"))
+  local programs <const> = engine == "mysql" and uv.fs_realpath(MYSQL_PROGRAMS) or ""
+  local launcher <const> = { "env", "MYSQL_PROGRAMS=" .. programs, "MYSQL_BINLOG=" .. (id or 1) }
+  return setmetatable({ folder = folder, database = "mycorrizal", launcher = launcher }, Mysql):start()
+end
+
 --- Starts it again, at the same address.
 function Mysql:start()
-  local said = server("start", self.folder)
+  local said = server("start", self.folder, self.launcher)
   self.url, self.port = said:match("MYSQL_URL=(%S+)"), said:match("MYSQL_PORT=(%S+)")
   self.ca = said:match("MYSQL_CA=(%S+)")
   return self

@@ -76,4 +76,19 @@ function M.select(found, wanted)
   return table.concat(all, ", "), floats
 end
 
+--- Returns the condition for the rows after a key, or up to it: a >= 1 and (a > 1 or a = 1 and b > 'x'). The server
+--- uses an index only if the first column also has a condition of its own.
+---@param order string[] The key's expressions.
+---@param sign ">"|"<="
+---@param key string[] SQL literals.
+---@return string
+function M.compare(order, sign, key)
+  local last <const> = #order
+  local sql = ("%s %s %s"):format(order[last], sign, key[last])
+  for i = last - 1, 1, -1 do
+    sql = ("(%s %s %s or %s = %s and %s)"):format(order[i], sign:sub(1, 1), key[i], order[i], key[i], sql)
+  end
+  return last > 1 and ("%s %s= %s and %s"):format(order[1], sign:sub(1, 1), key[1], sql) or sql
+end
+
 return M

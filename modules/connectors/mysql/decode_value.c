@@ -99,12 +99,10 @@ static void write_json(struct rec_batch *batch, struct rec_cell *cell, struct my
     page_read_json(batch->data + begin, cell);
 }
 
-static void write_value(struct rec_batch *batch, struct rec_cell *cell,
-    const struct page_field *field, struct myco_reader *values)
+void my_read_text(
+    struct rec_batch *batch, struct rec_cell *cell, enum my_form form, struct myco_slice text)
 {
-    if (!myco_read_u8(values)) return;
-    struct myco_slice text = myco_read_slice(values);
-    switch ((enum my_form)field->form) {
+    switch (form) {
     case MY_AS_NUMBER: write_number(batch, cell, text); return;
     case MY_AS_FLOAT: write_float(batch, cell, text); return;
     case MY_AS_BITS: write_bits(batch, cell, text); return;
@@ -114,9 +112,16 @@ static void write_value(struct rec_batch *batch, struct rec_cell *cell,
     case MY_AS_DATE:
     case MY_AS_TIME:
     case MY_AS_DATETIME:
-    case MY_AS_TIMESTAMP: write_time(batch, cell, text, (enum my_form)field->form); return;
+    case MY_AS_TIMESTAMP: write_time(batch, cell, text, form); return;
     default: write_text(batch, cell, text);
     }
+}
+
+static void write_value(struct rec_batch *batch, struct rec_cell *cell,
+    const struct page_field *field, struct myco_reader *values)
+{
+    if (myco_read_u8(values))
+        my_read_text(batch, cell, (enum my_form)field->form, myco_read_slice(values));
 }
 
 /* ── As SQL ── */

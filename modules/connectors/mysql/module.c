@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "connectors/mysql/mysql.h"
+#include "connectors/mysql/binlog.h"
 #include "mycorrizal.h"
 
 #define SESSION "mycorrizal.mysql.session"
@@ -105,13 +105,23 @@ static int ask(lua_State *L)
     return 0;
 }
 
-/* page(sql, size) */
+/* page(sql, size, is_cursor) */
 static int ask_page(lua_State *L)
 {
     struct my_session *session = check(L);
     lua_Integer size = luaL_checkinteger(L, 3);
     struct myco_buf sql = copy_sql(L);
-    my_page(session, &sql, (size_t)size);
+    (lua_toboolean(L, 4) ? my_cursor : my_page)(session, &sql, (size_t)size);
+    return 0;
+}
+
+/* ask_events(command, size) */
+static int ask_events(lua_State *L)
+{
+    struct my_session *session = check(L);
+    lua_Integer size = luaL_checkinteger(L, 3);
+    struct myco_buf command = copy_sql(L);
+    my_events(session, &command, (size_t)size);
     return 0;
 }
 
@@ -219,6 +229,18 @@ static int take(lua_State *L)
     return 2;
 }
 
+/* take_events(): like take(), but returns the events in one string. */
+static int take_events(lua_State *L)
+{
+    const struct my_answer *answer = my_answer(check(L));
+    if (answer && answer->code) return push_error(L, answer);
+    if (answer)
+        lua_pushlstring(L, (const char *)answer->values.data, answer->values.size);
+    else
+        lua_pushboolean(L, 0);
+    return 1;
+}
+
 /* fill(batch, apart, floats), after a page */
 static int fill(lua_State *L)
 {
@@ -228,7 +250,7 @@ static int fill(lua_State *L)
     return my_fill(L, answer);
 }
 
-/* columns(): of a page: {{name =, float = whether it is one of 4 bytes, word = of a list}, …} */
+/* columns(): of a page: {{name =, float = whether it is one of 4 bytes, word = of a list, json =}, …} */
 static int list_columns(lua_State *L)
 {
     const struct my_answer *answer = my_answer(check(L));
@@ -238,7 +260,9 @@ static int list_columns(lua_State *L)
     lua_createtable(L, (int)answer->column_count, 0);
     for (uint32_t i = 0; i < answer->column_count; i++) {
         uint8_t form = myco_read_u8(&columns);
-        lua_createtable(L, 0, 3);
+        lua_createtable(L, 0, 4);
+        lua_pushboolean(L, form == MY_AS_JSON);
+        lua_setfield(L, -2, "json");
         lua_pushboolean(L, form == MY_AS_FLOAT);
         lua_setfield(L, -2, "float");
         lua_pushboolean(L, form == MY_AS_WORD);
@@ -261,8 +285,9 @@ int luaopen_mysql(lua_State *L)
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     static const luaL_Reg methods[] = {{"event", copy_event}, {"is_over", is_over}, {"ask", ask},
         {"write", write_rows}, {"page", ask_page}, {"fill", fill}, {"columns", list_columns},
-        {"take", take}, {"close", close_session}, {"__gc", close_session},
-        {"__close", close_session}, {NULL, NULL}};
+        {"take", take}, {"ask_events", ask_events}, {"take_events", take_events},
+        {"close", close_session}, {"__gc", close_session}, {"__close", close_session},
+        {NULL, NULL}};
     pthread_once(&once, begin_library);
     luaL_newmetatable(L, SESSION);
     luaL_setfuncs(L, methods, 0);
@@ -273,5 +298,6 @@ int luaopen_mysql(lua_State *L)
     lua_pushcfunction(L, connect_to);
     lua_setfield(L, -2, "connect");
     rows_open(L, &my_format);
+    binlog_open(L);
     return 1;
 }

@@ -74,12 +74,21 @@ int my_event(const struct my_session *session);
 void my_ask(struct my_session *session, struct myco_buf *sql);
 /* One query: as many of its rows as have about `size` bytes. */
 void my_page(struct my_session *session, struct myco_buf *sql, size_t size);
+/* Like my_page(), but keeps the rest of the result. A call with empty SQL reads its next page. */
+void my_cursor(struct my_session *session, struct myco_buf *sql, size_t size);
+/* Reads about `size` bytes of binary log events into the answer's `values`, each as a slice. The first
+ * call passes the command that requests the log, and later calls pass an empty one. Takes `command`. */
+void my_events(struct my_session *session, struct myco_buf *command, size_t size);
 /* Lent until the next request. NULL: not yet. */
 struct my_answer *my_answer(struct my_session *session);
 /* Whether the server has ended it, as far as we heard: it says nothing unasked but that. */
 bool my_is_over(const struct my_session *session);
 /* Ends what is under way. What was not committed did not happen. */
 void my_close(struct my_session *session);
+
+/* Sets a cell to a value that the server has printed. */
+void my_read_text(
+    struct rec_batch *batch, struct rec_cell *cell, enum my_form form, struct myco_slice text);
 
 /* fill(batch, apart, floats): the rows of the page as records, but for their last `apart` columns; `floats` says which
  * were floats of 4 bytes, {[3] = true}. Gives how many there are, a list of what the last one has in those columns, as SQL writes it, and whether there may be

@@ -13,13 +13,17 @@
 #define CONNECT_S   10   /* to reach the server */
 #define PATIENCE_MS 1000 /* for a thread that ends */
 
+enum request { REQUEST_SQL, REQUEST_PAGE, REQUEST_CURSOR, REQUEST_EVENTS };
+
 struct my_session {
     struct worker worker; /* first */
     struct my_server server;
     MYSQL *handle;
     int socket; /* under the worker's lock: others cut it off */
     struct myco_buf sql;
-    size_t page_size; /* 0: no page is asked for */
+    enum request request;
+    size_t page_size;
+    MYSQL_RES *cursor; /* A result with unread rows. */
     struct my_answer answer;
 };
 
@@ -147,9 +151,9 @@ static void note_columns(struct my_answer *answer, MYSQL_RES *rows)
 static void run_page(struct my_session *session)
 {
     struct my_answer *answer = &session->answer;
-    MYSQL_RES *rows = NULL;
-    if (!mysql_real_query(
-            session->handle, (const char *)session->sql.data, (unsigned long)session->sql.size))
+    MYSQL_RES *rows = session->cursor;
+    if (!rows && !mysql_real_query(session->handle, (const char *)session->sql.data,
+                     (unsigned long)session->sql.size))
         rows = mysql_use_result(session->handle);
     if (rows) note_columns(answer, rows);
     for (MYSQL_ROW row; rows && !answer->is_cut && (row = mysql_fetch_row(rows)) != NULL;) {
@@ -162,10 +166,54 @@ static void run_page(struct my_session *session)
         answer->is_cut = answer->values.size >= session->page_size;
     }
     if (mysql_errno(session->handle)) note(session);
-    mysql_free_result(rows); /* reads what is left: a query has a limit */
+    session->cursor = session->request == REQUEST_CURSOR && answer->is_cut ? rows : NULL;
+    if (!session->cursor) mysql_free_result(rows); /* reads what is left: a query has a limit */
     if (!answer->values.failed && !answer->columns.failed) return;
     answer->code = CR_OUT_OF_MEMORY;
     snprintf(answer->message, sizeof answer->message, "out of memory while reading a page of rows");
+}
+
+/* ── The binary log ── */
+
+/* Returns whether the next event may take long to arrive. The server sends whole transactions, so more
+ * follows immediately after a table map, rows or a GTID. */
+static bool may_pause(const struct my_session *session, uint8_t type)
+{
+    static const uint8_t continued[] = {19, 23, 24, 25, 29, 30, 31, 32, 33, 160, 162};
+    struct pollfd socket = {.fd = session->socket, .events = POLLIN};
+    return !memchr(continued, type, sizeof continued) && poll(&socket, 1, 0) == 0;
+}
+
+/* The library's own replication interface cannot request MySQL's GTIDs. */
+static void run_events(struct my_session *session)
+{
+    enum { TYPE_AT = 5 }; /* A packet has a status byte, and then the event. */
+    struct my_answer *answer = &session->answer;
+    MYSQL *handle = session->handle;
+    const uint8_t *command = session->sql.data;
+    if (session->sql.size && handle->methods->db_command(handle, command[0],
+                                 (const char *)command + 1, session->sql.size - 1, 1, NULL)) {
+        note(session);
+        return;
+    }
+    while (answer->values.size < session->page_size && !answer->values.failed) {
+        unsigned long size = mysql_net_read_packet(handle);
+        if (mysql_errno(handle)) {
+            note(session);
+            return;
+        }
+        const uint8_t *packet = handle->net.read_pos;
+        if (size <= TYPE_AT || packet[0] != 0) {
+            answer->code = CR_SERVER_LOST;
+            snprintf(answer->message, sizeof answer->message, "the server ended the binary log");
+            return;
+        }
+        myco_buf_slice(&answer->values, (struct myco_slice){packet + 1, size - 1});
+        if (may_pause(session, packet[TYPE_AT])) break;
+    }
+    if (!answer->values.failed) return;
+    answer->code = CR_OUT_OF_MEMORY;
+    snprintf(answer->message, sizeof answer->message, "out of memory while reading the binary log");
 }
 
 static void work(struct worker *worker)
@@ -178,16 +226,22 @@ static void work(struct worker *worker)
     *answer = (struct my_answer){.columns = answer->columns, .values = answer->values};
     if (!session->handle)
         connect_to(session);
-    else if (session->page_size)
-        run_page(session);
-    else
+    else if (session->request == REQUEST_SQL)
         run_sql(session);
+    else if (session->request == REQUEST_EVENTS)
+        run_events(session);
+    else
+        run_page(session);
 }
 
 static void end(struct worker *worker)
 {
     struct my_session *session = (struct my_session *)worker;
     mysql_free_result(session->answer.rows);
+    if (session->cursor) { /* Freeing it would otherwise read all its rows. */
+        shutdown(session->socket, SHUT_RDWR);
+        mysql_free_result(session->cursor);
+    }
     if (session->handle) mysql_close(session->handle);
 }
 
@@ -221,22 +275,34 @@ int my_event(const struct my_session *session)
     return session->worker.event;
 }
 
-static void ask(struct my_session *session, struct myco_buf *sql, size_t page_size)
+static void ask(
+    struct my_session *session, enum request request, struct myco_buf *sql, size_t page_size)
 {
     myco_buf_free(&session->sql);
     myco_buf_move(&session->sql, sql);
-    session->page_size = page_size;
+    session->request = request;
+    session->page_size = page_size ? page_size : 1;
     worker_ask(&session->worker);
 }
 
 void my_ask(struct my_session *session, struct myco_buf *sql)
 {
-    ask(session, sql, 0);
+    ask(session, REQUEST_SQL, sql, 0);
 }
 
 void my_page(struct my_session *session, struct myco_buf *sql, size_t size)
 {
-    ask(session, sql, size ? size : 1);
+    ask(session, REQUEST_PAGE, sql, size);
+}
+
+void my_cursor(struct my_session *session, struct myco_buf *sql, size_t size)
+{
+    ask(session, REQUEST_CURSOR, sql, size);
+}
+
+void my_events(struct my_session *session, struct myco_buf *command, size_t size)
+{
+    ask(session, REQUEST_EVENTS, command, size);
 }
 
 struct my_answer *my_answer(struct my_session *session)

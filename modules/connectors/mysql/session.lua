@@ -14,7 +14,7 @@ local M <const> = {}
 ---@field database string
 ---@field packet_max integer bytes that one statement may have
 ---@field handle any of the module in C
----@field private poll myco.io.poll
+---@field poll myco.io.poll
 ---@field private busy boolean? in the middle of a call
 ---@field private is_as_usual boolean
 local Session <const> = {}
@@ -139,9 +139,25 @@ function Session:page(sql, size, batch, apart, floats)
   return self.handle:fill(batch, apart, floats)
 end
 
+--- Reads one query's result in several pages. The session accepts no other call until the last page has been read.
+---@param sql string? The query, or nil for its next page.
+---@param size integer
+---@param batch any
+---@param floats table<integer, boolean>
+---@return integer? rows
+---@return any error
+---@return boolean? has_more
+function Session:cursor(sql, size, batch, floats)
+  if not enter(self) then return nil, CUT_OFF end
+  self.handle:page(sql or "", size, true)
+  local done, failed = answer(self)
+  if not done then return nil, failed end
+  return self.handle:fill(batch, 0, floats)
+end
+
 --- The columns that a query has.
 ---@param sql string
----@return { name: string, float: boolean, word: boolean }[]?
+---@return { name: string, float: boolean, word: boolean, json: boolean }[]?
 ---@return table? error
 function Session:columns(sql)
   if not enter(self) then return nil, CUT_OFF end

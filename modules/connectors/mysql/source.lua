@@ -112,23 +112,12 @@ end
 
 -- ── Reading ──
 
--- Rows behind a key, or up to it: a > 1 or a = 1 and b > 'x'. An index helps with the first column only when that is
--- said by itself.
-local function compare(order, sign, key)
-  local last <const> = #order
-  local sql = ("%s %s %s"):format(order[last], sign, key[last])
-  for i = last - 1, 1, -1 do
-    sql = ("(%s %s %s or %s = %s and %s)"):format(order[i], sign:sub(1, 1), key[i], order[i], key[i], sql)
-  end
-  return last > 1 and ("%s %s= %s and %s"):format(order[1], sign:sub(1, 1), key[1], sql) or sql
-end
-
 local function select_sql(handle, from, stop, bound)
   local found <const>, where <const> = handle.found, {}
   if handle.options.by then where[1] = found.order[1] .. " is not null" end
-  if from then where[#where + 1] = compare(found.order, ">", from) end
+  if from then where[#where + 1] = columns.compare(found.order, ">", from) end
   if stop then
-    where[#where + 1] = stop.key and compare(found.order, "<=", stop.key) or "false"
+    where[#where + 1] = stop.key and columns.compare(found.order, "<=", stop.key) or "false"
   elseif bound then
     where[#where + 1] = ("%s <= %s"):format(found.order[1], bound)
   end

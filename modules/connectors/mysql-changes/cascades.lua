@@ -1,0 +1,93 @@
+-- InnoDB does not log the rows that a foreign key's CASCADE or SET NULL changes, except in MySQL 9.6 and later. The
+-- source therefore watches the parent tables, whether they are selected or not, and copies the affected tables again.
+
+local catalog <const> = require "connectors.mysql-changes.catalog"
+local statements <const> = require "connectors.mysql-changes.statements"
+
+local M <const> = {}
+
+---@class connectors.binlog.foreign_key
+---@field child string?
+---@field columns table<string, true> The child's columns, in lower case.
+---@field parent connectors.binlog.name
+---@field referenced table<string, true>
+---@field on_delete "cascade"|"set"|nil
+---@field on_update "cascade"|"set"|nil
+
+local function overlaps(a, b)
+  for name in pairs(a) do
+    if b[name] then return true end
+  end
+  return false
+end
+
+--- Finds the cascading foreign keys that can change a selected table, and sets `handle.cascades`.
+---@param handle connectors.binlog.handle
+function M.find(handle)
+  local by_parent <const>, is_visited <const> = {}, {}
+  local function visit(child)
+    local name <const> = catalog.name_of(child)
+    if is_visited[name] then return end
+    is_visited[name] = true
+    local found <const> = handle.tables[name]
+    local definition <const> = found and found.definition or catalog.definition(handle.control, child)
+    for _, key in ipairs(statements.foreign_keys(definition or "", child.database)) do
+      if key.on_delete or key.on_update then
+        local parent <const> = catalog.name_of(key.parent)
+        key.child, by_parent[parent] = name, by_parent[parent] or {}
+        table.insert(by_parent[parent], key)
+        visit(key.parent)
+      end
+    end
+  end
+  for _, found in pairs(handle.server.logs_cascades and {} or handle.tables) do visit(found) end
+  handle.cascades = by_parent
+end
+
+--- Returns whether deletes in a table cascade, and the columns whose updates cascade.
+---@param handle connectors.binlog.handle
+---@param parent string
+---@return boolean
+---@return table<string, true>
+function M.triggers(handle, parent)
+  local on_delete, columns = false, {}
+  for _, key in ipairs(handle.cascades[parent] or {}) do
+    on_delete = on_delete or key.on_delete ~= nil
+    for name in pairs(key.on_update and key.referenced or {}) do columns[name] = true end
+  end
+  return on_delete, columns
+end
+
+local function changes_key(found, columns)
+  for _, name in ipairs(found.description.key) do
+    if columns[name:lower()] then return true end
+  end
+  return false
+end
+
+--- Returns the selected tables that a change of a parent may have changed, each with the kind of copy that it needs.
+---@param handle connectors.binlog.handle
+---@param parent string
+---@param is_delete boolean
+---@return table<string, connectors.binlog.copy_mode>
+function M.affected(handle, parent, is_delete)
+  local modes <const>, visited <const> = {}, { [true] = {}, [false] = {} }
+  local function visit(name, deletes, columns)
+    for _, key in ipairs(handle.cascades[name] or {}) do
+      local applies <const> = deletes and key.on_delete
+        or not deletes and key.on_update and overlaps(columns, key.referenced)
+      if applies and not visited[deletes][key] then
+        visited[deletes][key] = true
+        local removes <const>, found <const> = deletes and key.on_delete == "cascade", handle.tables[key.child]
+        if found then
+          modes[key.child] = (removes or changes_key(found, key.columns)) and "replace" or modes[key.child] or "refresh"
+        end
+        visit(key.child, removes, key.columns)
+      end
+    end
+  end
+  visit(parent, is_delete, (select(2, M.triggers(handle, parent))))
+  return modes
+end
+
+return M

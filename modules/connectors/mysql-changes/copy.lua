@@ -1,0 +1,319 @@
+-- Copies tables without locking them.
+--
+-- A table with a key is read in chunks, between the batches of the log. Each chunk's query sees at least the changes
+-- that have been delivered. It may also see later ones, but those follow with complete rows, so the result is the same.
+--
+-- A table without a key is read in one snapshot, at the exact place in the log that the snapshot reflects. MariaDB
+-- reports that place. In MySQL, it lies between the GTIDs before the snapshot and the end of the log after it, so the
+-- source uses a snapshot only if the table has no change in that range.
+
+local catalog <const> = require "connectors.mysql-changes.catalog"
+local columns <const> = require "connectors.mysql.columns"
+local core <const> = require "mycorrizal.core"
+local failure <const> = require "connectors.mysql-changes.failure"
+local gtid <const> = require "connectors.mysql-changes.gtid"
+local loop <const> = require "mycorrizal.io.loop"
+local positions <const> = require "connectors.mysql-changes.position"
+local registry <const> = require "connectors.mysql-changes.registry"
+local same <const> = require "mycorrizal.deep_equal"
+local servers <const> = require "connectors.mysql-changes.server"
+local sessions <const> = require "connectors.mysql.session"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local ROWS_FIRST <const>, ROWS_MOST <const> = 64, 50000
+local CASCADE_PAUSE_MS <const> = 5000 -- The minimum time between the copies of a table that cascades cause.
+local RETRY_MS <const>, REPORT_AFTER_MS <const> = 5, 10000
+local TABLE_CHANGED <const> = { [1049] = true, [1054] = true, [1146] = true, [1412] = true }
+
+---@class connectors.binlog.snapshot
+---@field session connectors.mysql.session
+---@field table connectors.binlog.table
+---@field visible connectors.binlog.gtids? Transactions that MySQL's snapshot contains, until the log has reached them.
+---@field is_exact boolean? The log has passed `visible`, so any further change of the table makes the snapshot useless.
+---@field is_reading boolean?
+
+-- The query returns finished records, followed by any `extra` expressions.
+local function select_sql(session, found, extra)
+  local fields <const>, floats <const> = { "'copy' as _op", session:text(found.name) .. " as _table" }, {}
+  for _, column in ipairs(found.columns) do
+    fields[#fields + 1] = ("%s as %s"):format(columns.expression(column),
+      sessions.name(table_schema.field(column.name)))
+    floats[#fields] = column.float
+  end
+  fields[#fields + 1] = extra
+  return ("select %s from %s as r"):format(table.concat(fields, ", "), found.sql), floats
+end
+
+--- Adds the first rows of a table to the batch, for a dry run.
+---@param handle connectors.binlog.handle
+---@param found connectors.binlog.table
+---@param count integer
+function M.sample(handle, found, count)
+  local sql <const>, floats <const> = select_sql(handle.control, found)
+  failure.check_server(handle.control:page(("%s limit %d"):format(sql, count), 1 << 20, handle.batch, 0, floats))
+end
+
+-- ── The list of copies ──
+
+local function is_due(handle, copy)
+  if copy.rows or not copy.is_cascade then return true end
+  if handle.context.once then return not handle.postponed[copy.name] end
+  return loop.now_ms() >= (handle.copied_ms[copy.name] or -CASCADE_PAUSE_MS) + CASCADE_PAUSE_MS
+end
+
+--- Returns the copy to work on, if any.
+---@param handle connectors.binlog.handle
+---@return connectors.binlog.copy?
+function M.next(handle)
+  for _, copy in ipairs(handle.copies) do
+    if is_due(handle, copy) then return copy end
+  end
+end
+
+local function finish(handle, copy)
+  positions.set_copy(handle.copies, copy.name, nil)
+  if copy.again then positions.schedule_cascade(handle.copies, copy.name, copy.again) end
+  handle.copied_ms[copy.name], handle.chunk_rows = loop.now_ms(), nil
+end
+
+local function empty(handle, copy)
+  handle.stream.decoder:truncate(handle.batch, copy.name)
+  positions.set_copy(handle.copies, copy.name, { name = copy.name, is_cascade = copy.is_cascade })
+end
+
+-- All truncates precede all rows, because several tables can share a destination table. Children come before parents.
+local function add_truncates(handle, current)
+  for i = #handle.copies, 1, -1 do
+    local copy <const> = handle.copies[i]
+    local is_early <const> = not copy.is_cascade and not handle.stops[1] and handle.tables[copy.name]
+    if copy.must_empty and (copy == current or is_early) then empty(handle, copy) end
+  end
+end
+
+local function note_rows(handle, copy, count, key, order)
+  core.fault "changes.piece"
+  handle.copied, handle.waiting = servers.executed(handle.control), nil
+  -- The decoder reports each cascade only once, and this copy needs to know of the next.
+  handle.stream.decoder:undefine()
+  positions.set_copy(handle.copies, copy.name, {
+    name = copy.name, rows = (copy.rows or 0) + count, key = key, order = order, is_cascade = copy.is_cascade,
+    again = copy.again,
+  })
+end
+
+local function wait(handle, name, reason)
+  local waiting <const> = handle.waiting or { since_ms = loop.now_ms() }
+  if not waiting.is_reported and loop.now_ms() - waiting.since_ms >= REPORT_AFTER_MS then
+    handle.context.log("info", ("the copy of %s is waiting for %s"):format(name, reason))
+    waiting.is_reported = true
+  end
+  handle.waiting = waiting
+  task.sleep((waiting.is_reported and 20 * RETRY_MS or RETRY_MS) / 1000)
+end
+
+-- Returns whether a query has read the table as the source knows it. Otherwise, its rows are discarded.
+local function is_unchanged(handle, found, count, failed)
+  if not count and not TABLE_CHANGED[failed.code] then failure.check_server(count, failed) end
+  if count and catalog.definition(handle.control, found) == found.definition then return true end
+  registry.reload(handle, found)
+  return false
+end
+
+-- Restores the list of copies after their truncates were discarded with the batch.
+local function undo(handle, copies)
+  handle.batch:turn()
+  handle.copies = copies
+end
+
+-- ── Tables with a key ──
+
+-- The server sends a transaction shortly before queries can see it.
+local function is_visible(handle)
+  if not handle.control.is_mariadb then
+    return gtid.contains(gtid.parse(servers.executed(handle.control)), handle.stream:gtids())
+  end
+  return servers.snapshot_location(handle.control) >= select(3, handle.stream.decoder:tell())
+end
+
+local function key_order(found)
+  local order <const> = {}
+  for i, name in ipairs(found.description.key) do
+    for n, column in ipairs(found.columns) do
+      local is_bit <const> = found.description.columns[n].native:find "^bit"
+      if column.name == name then order[i] = columns.expression(column, true) .. (is_bit and " + 0" or "") end
+    end
+  end
+  return order
+end
+
+-- Reads the next chunk, which ends at the key `last` at the latest. Returns whether it did, and whether more follow.
+local function read_chunk(handle, copy, found, last)
+  if not is_visible(handle) then return wait(handle, copy.name, "a transaction to finish its commit") end
+  local order <const>, where <const> = key_order(found), { "true" }
+  local order_sql <const>, limit <const> = table.concat(order, ", "), handle.chunk_rows or ROWS_FIRST
+  if copy.rows and copy.order ~= order_sql then return positions.schedule(handle.copies, copy.name, "replace") end
+  if copy.key then table.insert(where, columns.compare(order, ">", copy.key)) end
+  if last then table.insert(where, columns.compare(order, "<=", last)) end
+  local sql <const>, floats <const> = select_sql(handle.control, found, order_sql)
+  local before <const> = table.move(handle.copies, 1, #handle.copies, 1, {})
+  add_truncates(handle, copy)
+  local count, key, is_cut = handle.control:page(
+    ("%s where %s order by %s limit %d"):format(sql, table.concat(where, " and "), order_sql, limit),
+    handle.context.batch_size, handle.batch, #order, floats)
+  if not is_unchanged(handle, found, count, key) then return undo(handle, before) end
+  note_rows(handle, copy, count, count > 0 and key or copy.key, order_sql)
+  handle.chunk_rows = math.min(ROWS_MOST, math.max(ROWS_FIRST, is_cut and count + count // 8 or 8 * count))
+  return true, is_cut or count == limit
+end
+
+-- ── Tables without a key ──
+
+--- Ends the snapshot, if there is one for this table or if `name` is nil.
+---@param handle connectors.binlog.handle
+---@param name string?
+function M.discard_snapshot(handle, name)
+  local snapshot <const> = handle.snapshot
+  if not snapshot or name and snapshot.table.name ~= name then return end
+  snapshot.session:close()
+  handle.snapshot = nil
+end
+
+local function take_snapshot(handle, found)
+  if handle.waiting then wait(handle, found.name, "a moment without commits to it, because it has no primary key") end
+  handle.waiting = handle.waiting or { since_ms = loop.now_ms() }
+  local session <const>, server <const> = servers.connect(handle.address)
+  handle.snapshot = { session = session, table = found }
+  if server.id ~= handle.server.id then failure.raise("the address now leads to another server", "ENOTCONN") end
+  failure.ask(session, ("set wait_timeout = 86400, net_write_timeout = 86400, %s = 0; "
+    .. "set session transaction isolation level repeatable read")
+    :format(session.is_mariadb and "max_statement_time" or "max_execution_time"))
+  local start <const> = "start transaction with consistent snapshot"
+  if session.is_mariadb then
+    failure.ask(session, start)
+    handle.mark = servers.snapshot_location(session)
+    if handle.mark < select(3, handle.stream.decoder:tell()) then M.discard_snapshot(handle) end
+  else
+    handle.snapshot.visible = gtid.parse(failure.ask(session, "select @@global.gtid_executed; " .. start)[1][1])
+    handle.mark = servers.log_end(session)
+    M.follow_snapshot(handle)
+  end
+  handle.stream.decoder:undefine()
+end
+
+--- Compares the log's position with MySQL's snapshot. Call it after each transaction while `snapshot.visible` is set.
+---@param handle connectors.binlog.handle
+function M.follow_snapshot(handle)
+  local snapshot <const>, delivered <const> = handle.snapshot, handle.stream:gtids()
+  if not snapshot or not snapshot.visible then return end
+  if not gtid.contains(snapshot.visible, delivered) then return M.discard_snapshot(handle) end
+  if not gtid.contains(delivered, snapshot.visible) then return end
+  snapshot.visible, snapshot.is_exact = nil, true
+  handle.stream.decoder:undefine()
+end
+
+--- Adds the next rows of the snapshot to the batch. Returns false if the snapshot had to be discarded.
+---@param handle connectors.binlog.handle
+---@return boolean
+function M.read_snapshot(handle)
+  local snapshot <const> = assert(handle.snapshot)
+  local found <const>, is_first <const> = snapshot.table, not snapshot.is_reading
+  local copy <const> = assert(positions.find_copy(handle.copies, found.name))
+  local sql <const>, floats <const> = select_sql(snapshot.session, found)
+  local before <const> = table.move(handle.copies, 1, #handle.copies, 1, {})
+  if is_first then add_truncates(handle, copy) end
+  local count, failed, has_more = snapshot.session:cursor(
+    is_first and sql or nil, handle.context.batch_size, handle.batch, floats)
+  if is_first and not is_unchanged(handle, found, count, failed) then
+    undo(handle, before)
+    M.discard_snapshot(handle)
+    return false
+  end
+  note_rows(handle, copy, failure.check_server(count, failed))
+  snapshot.is_reading = true
+  if has_more then return true end
+  M.discard_snapshot(handle)
+  finish(handle, copy)
+  return true
+end
+
+-- ── Steps ──
+
+local function find_table(handle, name)
+  local known <const> = handle.registry.tables[name]
+  return handle.tables[name] or known and not known.is_deselected and registry.reload(handle, known)
+end
+
+--- Advances a copy. The batch must be empty, and the log must have been read up to `handle.mark`, which this function
+--- sets anew. Returns whether the batch is to be delivered.
+---@param handle connectors.binlog.handle
+---@param copy connectors.binlog.copy
+---@return boolean
+function M.advance(handle, copy)
+  local snapshot <const> = handle.snapshot
+  if snapshot and not snapshot.visible and snapshot.table == handle.tables[copy.name] then
+    return M.read_snapshot(handle)
+  end
+  M.discard_snapshot(handle)
+  local found <const> = find_table(handle, copy.name)
+  if not found then -- The log contains the statement that removed the table.
+    positions.set_copy(handle.copies, copy.name, nil)
+    handle.mark = servers.log_end(handle.control)
+    return false
+  end
+  if not found.description.key[1] then
+    if copy.rows then positions.schedule(handle.copies, copy.name, "replace") end
+    take_snapshot(handle, found)
+    return false
+  end
+  local has_read <const>, has_more <const> = read_chunk(handle, copy, found)
+  if has_read and not has_more then finish(handle, copy) end
+  if has_read then handle.mark = servers.log_end(handle.control) end
+  return has_read == true
+end
+
+-- Copies what the other destination has, or arranges for another copy if that is impossible.
+local function catch_up_table(handle, copy, goal)
+  local found <const> = find_table(handle, copy.name)
+  local is_behind <const> = found and not (goal and goal.must_empty)
+  if is_behind and (not found.description.key[1]
+      or goal and goal.rows and goal.order ~= table.concat(key_order(found), ", ")) then
+    registry.request(handle, { copy.name }, "replace")
+  elseif is_behind and copy.again and copy.again ~= (goal and goal.again) then
+    positions.schedule(handle.copies, copy.name, copy.again)
+    return false
+  elseif is_behind and (not goal or goal.key) then
+    local has_read <const>, has_more <const> = read_chunk(handle, copy, found, goal and goal.key)
+    if has_read and not has_more then positions.set_copy(handle.copies, copy.name, goal) end
+    return has_read == true
+  elseif is_behind and copy.must_empty then
+    empty(handle, copy)
+  end
+  positions.set_copy(handle.copies, copy.name, goal)
+  return handle.batch:count() > 0
+end
+
+--- Returns a copy that is in another state than in a stop's position, if any.
+---@param handle connectors.binlog.handle
+---@param stop connectors.binlog.position
+---@return connectors.binlog.copy?
+function M.find_difference(handle, stop)
+  local goals <const> = {}
+  for _, goal in ipairs(stop.copies or {}) do goals[goal.name] = goal end
+  for _, copy in ipairs(handle.copies) do
+    if not same(copy, goals[copy.name]) then return copy end
+  end
+end
+
+--- Advances a copy towards its state in a stop's position. Returns whether the batch is to be delivered.
+---@param handle connectors.binlog.handle
+---@param copy connectors.binlog.copy
+---@param stop connectors.binlog.position
+---@return boolean
+function M.catch_up(handle, copy, stop)
+  return catch_up_table(handle, copy, (positions.find_copy(stop.copies, copy.name)))
+end
+
+return M

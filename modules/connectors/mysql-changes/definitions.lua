@@ -1,0 +1,134 @@
+-- Tells the decoder how to treat the rows of a table. The layout comes from the log's own table map, because the
+-- catalog may have changed since. The catalog only adds the types that the map does not distinguish.
+
+local cascades <const> = require "connectors.mysql-changes.cascades"
+local catalog <const> = require "connectors.mysql-changes.catalog"
+local charsets <const> = require "connectors.mysql-changes.charsets"
+local failure <const> = require "connectors.mysql-changes.failure"
+local registry <const> = require "connectors.mysql-changes.registry"
+local table_map <const> = require "connectors.mysql-changes.table_map"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
+
+local M <const> = {}
+
+local BINARY <const> = 63
+local FIXED_SIZES <const> = { uuid = 16, inet6 = 16, inet4 = 4 }
+local INVALID <const> = "the binary log contains an invalid table map"
+
+--- Returns the table that a table map describes.
+---@param map string
+---@return connectors.binlog.name
+function M.table_of(map)
+  local database <const>, name <const> = table_map.names(map)
+  if not database then failure.gap(INVALID) end
+  return { database = database, table = name }
+end
+
+local function read_columns(handle, name, map)
+  local columns <const> = table_map.columns(map, handle.control.is_mariadb) or failure.gap(INVALID)
+  for _, column in ipairs(columns) do
+    if not column.name then
+      failure.gap(("the binary log has changes of %s without column names"):format(name),
+        "set binlog_row_metadata = 'FULL'")
+    elseif not column.kind then
+      failure.gap(("the binary log has the column %s of %s in a format that the source cannot read (type %d)"):format(
+        column.name, name, column.type), "change the column's type or run ALTER TABLE … FORCE")
+    end
+  end
+  return columns
+end
+
+local function complete_column(handle, name, column, native)
+  if column.kind == "text" and column.collation == BINARY then
+    local is_fixed <const> = column.length and FIXED_SIZES[native] == column.length
+    column.kind, column.size = is_fixed and native or "bytes", column.length
+  elseif column.kind == "double" then
+    column.scale = tonumber(native:match ",(%d+)%)$")
+  elseif column.collation and column.kind ~= "bytes" then
+    local charset <const> = charsets.find(handle, column.collation)
+    if not charset.encoding then
+      failure.gap(("the source cannot convert the character set %s of the column %s of %s"):format(
+        charset.name, column.name, name), "convert the column to utf8mb4")
+    end
+    column.encoding, column.characters = charset.encoding, charset.characters
+    if column.kind == "text" and native == "json" then column.kind = "json_text" end
+  end
+end
+
+-- The log also reports a unique index as the key of a table without a primary key. Records without a key have all
+-- previous values, so they suit any destination table.
+local function has_key(columns, found, known)
+  local expected, count = known.keys, 0
+  if found then
+    expected = {}
+    for _, name in ipairs(found.description.key) do expected[name:lower()] = true end
+  end
+  for _, column in ipairs(columns) do
+    if column.is_key and expected and not expected[column.name:lower()] then return false end
+    if column.is_key then count = count + 1 end
+  end
+  return count > 0 and (not found or count == #found.description.key)
+end
+
+-- The servers add columns for functional indexes and for long unique keys, which queries cannot read.
+local function is_internal(column, found)
+  if not column.name:find "^DB_ROW_HASH_%d+$" and not column.name:find "^!hidden!" then return false end
+  for _, each in ipairs(found and found.columns or {}) do
+    if each.name == column.name then return false end
+  end
+  return true
+end
+
+-- Returns false for a sequence, whose state MariaDB logs as rows.
+local function meet(handle, table_name, name)
+  if handle.registry.tables[name] then return true end
+  if handle.sequences[name] then return false end
+  handle.sequences[name] = registry.reload(handle, table_name) == false or nil
+  if handle.sequences[name] then return false end
+  registry.know(handle, table_name)
+  registry.request(handle, { name }, "refresh") -- Its creation was not in the log.
+  return true
+end
+
+local function define_records(handle, definition, known)
+  local name <const>, columns <const> = definition.name, definition.columns
+  local found <const> = handle.tables[name]
+  definition.is_keyless = not has_key(columns, found, known)
+  for _, column in ipairs(columns) do
+    complete_column(handle, name, column, known.types and known.types[column.name] or "")
+    column.field, column.is_hidden = table_schema.field(column.name), is_internal(column, found)
+    column.is_key = column.is_key or definition.is_keyless
+  end
+  -- Without a key, a change cannot be applied twice, so the copy alone delivers everything up to its snapshot.
+  definition.is_delivered = not (definition.is_keyless and registry.awaits_copy(handle, name))
+  definition.reports_change = handle.snapshot and handle.snapshot.table.name == name
+end
+
+-- If a referenced column is missing, it has been renamed since, and any update may concern it.
+local function define_cascades(definition, on_delete, referenced)
+  local missing = 0
+  for _ in pairs(referenced) do missing = missing + 1 end
+  definition.reports_delete, definition.reports_update = on_delete, missing > 0
+  for _, column in ipairs(definition.columns) do
+    column.is_referenced = referenced[column.name:lower()]
+    if column.is_referenced then missing = missing - 1 end
+  end
+  for _, column in ipairs(missing > 0 and definition.columns or {}) do column.is_referenced = true end
+end
+
+--- Returns the decoder's definition for a table map: see `struct binlog_table` in mysql/binlog.h.
+---@param handle connectors.binlog.handle
+---@param map string
+---@return table
+function M.define(handle, map)
+  local table_name <const> = M.table_of(map)
+  local name <const> = catalog.name_of(table_name)
+  local is_selected <const> = catalog.selects(handle, table_name) and meet(handle, table_name, name)
+  if not is_selected and not handle.cascades[name] then return {} end
+  local definition <const> = { name = name, columns = read_columns(handle, name, map) }
+  if is_selected then define_records(handle, definition, handle.registry.tables[name]) end
+  define_cascades(definition, cascades.triggers(handle, name))
+  return definition
+end
+
+return M

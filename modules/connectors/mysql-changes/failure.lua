@@ -1,0 +1,64 @@
+-- Error handling within this source. A failure at any depth discards the current batch, so the source's functions raise
+-- their failures, and its entry points turn them into the usual `nil, message, code`.
+
+local errors <const> = require "connectors.mysql.errors"
+
+local M <const> = {}
+
+local Failure <const> = {}
+
+local RESTART <const> = "run the workflow with --from start to empty the destination tables and copy them again, or "
+  .. "with --from now to skip the missing changes"
+
+--- Raises a failure.
+---@param message string
+---@param code string
+function M.raise(message, code) error(setmetatable({ message = message, code = code }, Failure)) end
+
+--- Raises a failure that stops the workflow because the source cannot deliver all changes.
+---@param cause string
+---@param remedy string? What to do before the restart.
+function M.gap(cause, remedy)
+  M.raise(("%s. To continue, %s%s"):format(cause, remedy and remedy .. ", and then " or "", RESTART), "EINVAL")
+end
+
+--- Returns the value of a call that returns `nil, message, code` if it fails.
+---@generic T
+---@param value T?
+---@param message any
+---@param code any
+---@return T
+function M.check(value, message, code)
+  if not value then M.raise(message, code) end
+  return value
+end
+
+--- Returns the value of a session's call.
+---@generic T
+---@param value T?
+---@param failed any
+---@return T
+function M.check_server(value, failed)
+  if not value then M.raise(errors.explain(failed)) end
+  return value
+end
+
+--- Runs SQL, and returns its rows.
+---@param session connectors.mysql.session
+---@param sql string
+---@return string[][]
+function M.ask(session, sql) return M.check_server(session:ask(sql)) end
+
+local function results(is_ok, first, ...)
+  if is_ok then return first, ... end
+  if getmetatable(first) ~= Failure then error(first, 0) end
+  return nil, first.message, first.code
+end
+
+--- Calls a function, and returns its results or its failure. Other errors propagate.
+---@param fn function
+---@param ... any
+---@return any ...
+function M.catch(fn, ...) return results(pcall(fn, ...)) end
+
+return M

@@ -1,0 +1,112 @@
+-- Sets of global transaction IDs (GTIDs).
+--
+--     MySQL     3e11fa47-71ca-11e1-9e33-c80aa9429562:1-5:8,3e11fa47-71ca-11e1-9e33-c80aa9429562:tag:1
+--     MariaDB   0-1-57,2-1-3      The last transaction of each domain, which stands for all earlier ones too.
+
+local M <const> = {}
+
+--- A set maps each source of transactions (a UUID with its tag, or a domain) to ordered ranges { first, last }.
+---@alias connectors.binlog.gtids table<string, { server: integer?, [integer]: integer[] }>
+
+local function add_range(set, source, first, last)
+  local ranges <const> = set[source] or {}
+  local at = #ranges + 1
+  while at > 1 and ranges[at - 1][2] + 1 >= first do at = at - 1 end
+  while ranges[at] and ranges[at][1] <= last + 1 do
+    local joined <const> = table.remove(ranges, at)
+    first, last = math.min(first, joined[1]), math.max(last, joined[2])
+  end
+  table.insert(ranges, at, { first, last })
+  set[source] = ranges
+end
+
+local function sorted_sources(set)
+  local sources <const> = {}
+  for source in pairs(set) do sources[#sources + 1] = source end
+  table.sort(sources)
+  return sources
+end
+
+---@param text string
+---@return connectors.binlog.gtids
+function M.parse(text)
+  local set <const> = {}
+  for entry in text:gmatch "[^,%s]+" do
+    local domain, server, sequence = entry:match "^(%d+)%-(%d+)%-(%d+)$"
+    if domain then set[domain] = { server = tonumber(server), { 1, tonumber(sequence) } } end
+    local uuid <const> = entry:match "^[^:]*"
+    local source = uuid
+    for piece in entry:gmatch ":([^:]+)" do
+      local first, last = piece:match "^(%d+)%-?(%d*)$"
+      if first then
+        add_range(set, source, tonumber(first), tonumber(last) or tonumber(first))
+      else
+        source = ("%s:%s"):format(uuid, piece)
+      end
+    end
+  end
+  return set
+end
+
+---@param set connectors.binlog.gtids
+---@return string
+function M.format(set)
+  local entries <const> = {}
+  for i, source in ipairs(sorted_sources(set)) do
+    local ranges <const>, pieces <const> = set[source], { source }
+    for n, range in ipairs(ranges) do
+      pieces[n + 1] = range[1] == range[2] and tostring(range[1]) or ("%d-%d"):format(range[1], range[2])
+    end
+    entries[i] = ranges.server and ("%s-%d-%d"):format(source, ranges.server, ranges[1][2]) or table.concat(pieces, ":")
+  end
+  return table.concat(entries, ",")
+end
+
+--- Adds consecutive transactions, as the decoder reports them.
+---@param set connectors.binlog.gtids
+---@param bytes string A domain, or a UUID followed by its tag.
+---@param first integer
+---@param last integer
+---@param server integer
+function M.add(set, bytes, first, last, server)
+  if #bytes == 4 then
+    set[tostring((("<I4"):unpack(bytes)))] = { server = server, { 1, last } }
+    return
+  end
+  local uuid <const> = ("%08x-%04x-%04x-%04x-%012x"):format((">I4I2I2I2I6"):unpack(bytes))
+  add_range(set, #bytes > 16 and ("%s:%s"):format(uuid, bytes:sub(17)) or uuid, first, last)
+end
+
+--- Returns whether a set contains all transactions of another one.
+---@param set connectors.binlog.gtids
+---@param other connectors.binlog.gtids
+---@return boolean
+function M.contains(set, other)
+  for source, ranges in pairs(other) do
+    local own <const>, at = set[source] or {}, 1
+    for _, range in ipairs(ranges) do
+      while own[at] and own[at][2] < range[2] do at = at + 1 end
+      if not own[at] or own[at][1] > range[1] then return false end
+    end
+  end
+  return true
+end
+
+--- Encodes a MySQL set for the command COM_BINLOG_DUMP_GTID. Only MySQL 8.3 and later know the format with tags.
+---@param set connectors.binlog.gtids
+---@return string
+function M.encode(set)
+  local sources <const> = sorted_sources(set)
+  local has_tags <const> = table.concat(sources):find ":" ~= nil
+  local pieces <const> = { has_tags and ("<BI6B"):pack(1, #sources, 1) or ("<I8"):pack(#sources) }
+  for _, source in ipairs(sources) do
+    local uuid, tag = source:match "^([^:]*):?(.*)$"
+    pieces[#pieces + 1] = uuid:gsub("%-?(%x%x)", function(digits) return string.char(tonumber(digits, 16)) end)
+    if has_tags then pieces[#pieces + 1] = string.char(2 * #tag) .. tag end
+    pieces[#pieces + 1] = ("<I8"):pack(#set[source])
+    for _, range in ipairs(set[source]) do pieces[#pieces + 1] = ("<i8i8"):pack(range[1], range[2] + 1) end
+  end
+  return table.concat(pieces)
+end
+
+return M

@@ -1,0 +1,156 @@
+-- Reads the changes of MySQL and MariaDB tables from the row-based binary log, after copying their existing rows.
+-- reader.lua has the main loop. The decoder is in mysql/binlog*.c.
+
+local addresses <const> = require "connectors.mysql.connection_options"
+local copy <const> = require "connectors.mysql-changes.copy"
+local failure <const> = require "connectors.mysql-changes.failure"
+local gtid <const> = require "connectors.mysql-changes.gtid"
+local loop <const> = require "mycorrizal.io.loop"
+local patterns <const> = require "mycorrizal.connector.table_patterns"
+local positions <const> = require "connectors.mysql-changes.position"
+local reader <const> = require "connectors.mysql-changes.reader"
+local servers <const> = require "connectors.mysql-changes.server"
+local setup <const> = require "connectors.mysql-changes.setup"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
+
+local BATCH_MAX <const> = 1 << 30
+local SAMPLE_ROWS <const> = 100 -- The rows of each table that a dry run shows.
+
+local OPTIONS <const> = {
+  tables = {
+    type = "list", required = true,
+    doc = 'names or patterns of the tables to capture, such as { "orders", "shop.items" } or "shop.*"',
+  },
+  exclude = patterns.EXCLUDE_OPTION,
+  copy = { type = "boolean", default = true, doc = "copy the existing rows before reading changes" },
+}
+for name, option in pairs(addresses.OPTIONS) do OPTIONS[name] = option end
+
+---@class connectors.binlog.handle
+---@field options table
+---@field context table
+---@field address connectors.mysql.server
+---@field batch any
+---@field control connectors.mysql.session The session for queries. It is nil while the source is disconnected.
+---@field server connectors.binlog.server
+---@field stream connectors.binlog.stream It is nil while the source is disconnected.
+---@field registry connectors.binlog.registry
+---@field is_unsaved boolean? The registry has changed since it was stored.
+---@field tables table<string, connectors.binlog.table> The selected tables that exist now.
+---@field sequences table<string, true> Selected names that belong to MariaDB sequences.
+---@field cascades table<string, connectors.binlog.foreign_key[]> The unlogged foreign key actions, by parent table.
+---@field charsets table<integer|string, connectors.binlog.charset> By collation and by name.
+---@field schemas table<string, myco.table_schema>?
+---@field at connectors.binlog.position The position after the last batch.
+---@field stops connectors.binlog.position[] The positions of the destinations that are ahead, in order.
+---@field copies connectors.binlog.copy[] This and the next three fields become part of the next position.
+---@field requests integer
+---@field prepared string[]
+---@field copied string?
+---@field mark integer? The location up to which the log is read before the next step of a copy.
+---@field snapshot connectors.binlog.snapshot?
+---@field chunk_rows integer? The row limit of the next chunk.
+---@field waiting { since_ms: number, is_reported: boolean? }? The current copy cannot proceed yet.
+---@field copied_ms table<string, number> When each table's last copy finished.
+---@field is_past_end boolean? The log has been read as far as it extended at the start.
+---@field postponed table<string, true> Tables with later cascades, which a run with --once leaves to the next run.
+---@field warned table<string, true>
+---@field given_ms number When the last batch was returned.
+---@field given_schemas table? The descriptions at that time.
+---@field has_changes boolean? Records were delivered since the AUTO_INCREMENT values were read.
+---@field counted_ms number When they were read.
+---@field is_reading boolean? A call of read() has not returned a batch, so the stream may be ahead of `at`.
+---@field is_finished boolean?
+---@field samples connectors.binlog.table[]? The tables that a dry run has yet to show.
+
+-- Calls `prepare` with a connected handle, and closes the handle if that fails or is cancelled.
+local function with_handle(options, context, prepare)
+  failure.check(patterns.check(options))
+  local handle <const> = {
+    options = options, context = context, address = failure.check(addresses.read(options, context)), tables = {},
+    sequences = {}, cascades = {}, charsets = {}, stops = {}, copies = {}, copied_ms = {}, postponed = {}, warned = {},
+    given_ms = loop.now_ms(), counted_ms = loop.now_ms(),
+  }
+  local result
+  local _ <close> = setmetatable({}, { __close = function()
+    if not result then setup.disconnect(handle) end
+  end })
+  setup.connect(handle)
+  servers.check_settings(handle.control, handle.server)
+  result = prepare(handle)
+  return result
+end
+
+local function open(handle)
+  handle.batch = handle.context.engine:batch(BATCH_MAX)
+  if handle.context.dry then handle.samples = setup.find_tables(handle, true) else setup.prepare(handle) end
+  return handle
+end
+
+local function read_sample(handle)
+  local found <const> = table.remove(handle.samples, 1)
+  if not found then return nil end
+  handle.batch:turn()
+  handle.schemas = table_schema.with(handle.schemas, found.name, found.description)
+  copy.sample(handle, found, SAMPLE_ROWS)
+  return handle.batch, setup.PART, {}
+end
+
+local function read(handle)
+  if handle.samples then return read_sample(handle) end
+  if handle.is_reading then setup.disconnect(handle) end
+  handle.is_reading = true
+  local batch, part, position = reader.read(handle)
+  handle.is_reading = false
+  return batch, part, position
+end
+
+-- Describes the tables for `mycorrizal workflow verify`, which runs in another process.
+local function inspect(handle)
+  local tables <const> = {}
+  for i, found in ipairs(setup.find_tables(handle, true)) do
+    local columns <const> = {}
+    for n, column in ipairs(found.columns) do columns[n] = column.name end
+    tables[i] = { name = found.name, from = found.sql, columns = columns, keys = found.description.key }
+  end
+  return {
+    engine = "mysql", session = handle.control, tables = tables,
+    mark = function(session) return failure.catch(servers.executed, session) end,
+    has_passed = function(stored, mark)
+      return stored[setup.PART] ~= nil and gtid.contains(gtid.parse(stored[setup.PART].gtid), gtid.parse(mark))
+    end,
+    is_copying = function(stored, name)
+      local position <const> = stored[setup.PART]
+      if not position then return handle.options.copy end
+      return positions.find_copy(position.copies, name) ~= nil
+    end,
+  }
+end
+
+local function list_copies(handle)
+  local list <const> = {}
+  for i, each in ipairs(handle.copies) do
+    local found <const> = handle.tables[each.name]
+    list[i] = { table = each.name, rows = each.rows or 0, estimate = found and found.estimate }
+  end
+  return list
+end
+
+return {
+  name = "mysql-changes", title = "MySQL changes (CDC)", native = "mysql",
+  kind = "source",
+  tells_changes = true,
+  connection = "mysql",
+  doc = "Reads inserts, updates and deletes from MySQL and MariaDB tables as they are committed (change data capture).",
+  options = OPTIONS,
+  remembers = true,
+  resyncs = true,
+  forgets = "the source addresses the binary log by GTID, not by time",
+  before = positions.is_before,
+  open = function(options, context) return failure.catch(with_handle, options, context, open) end,
+  read = function(handle) return failure.catch(read, handle) end,
+  close = setup.disconnect,
+  inspect = function(options, context) return failure.catch(with_handle, options, context, inspect) end,
+  schemas = function(handle) return handle.schemas end,
+  copies = list_copies,
+}

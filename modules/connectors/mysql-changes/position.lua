@@ -1,0 +1,109 @@
+-- The source's position, which covers both the log and the unfinished copies. A batch can therefore schedule a copy
+-- atomically with the change that makes the copy necessary.
+
+local M <const> = {}
+
+---@class connectors.binlog.position
+---@field offset integer Counts the batches.
+---@field steps integer[]? Orders the batches of a destination that catches up with another: see M.number.
+---@field gtid string The transactions that have been delivered.
+---@field events integer? The number of delivered events of the next transaction.
+---@field copied string? The transactions that copied rows may reflect, while `gtid` does not contain them.
+---@field server string The server that `events`, `file` and `file_time` refer to.
+---@field file integer? The number of the current log file.
+---@field file_time integer? Its creation time, which reveals a log that was reset.
+---@field requests integer The number of the last request that `copies` reflects: see registry.lua.
+---@field copies connectors.binlog.copy[]?
+---@field prepared string[]? The IDs of XA transactions that were prepared without changes to the selected tables.
+
+--- "refresh" overwrites the rows in the destinations. "replace" begins with a truncate record.
+---@alias connectors.binlog.copy_mode "refresh"|"replace"
+
+---@class connectors.binlog.copy An unfinished copy of a table. Positions share these values, so they are immutable.
+---@field name string
+---@field must_empty boolean? The truncate record has not been delivered yet.
+---@field rows integer? The number of rows delivered, or nil if the copy has not begun.
+---@field key string[]? The last row's key, as SQL literals.
+---@field order string? The columns of that key.
+---@field is_cascade boolean? A foreign key's action caused the copy.
+---@field again connectors.binlog.copy_mode? A cascade occurred during the copy, so another copy follows.
+
+--- Returns whether one position precedes another.
+---@param a connectors.binlog.position
+---@param b connectors.binlog.position
+---@return boolean
+function M.is_before(a, b)
+  if a.offset ~= b.offset then return a.offset < b.offset end
+  local own <const>, other <const> = a.steps or {}, b.steps or {}
+  for i = 1, math.max(#own, #other) do
+    if own[i] ~= other[i] and (own[i] or 0) ~= (other[i] or 0) then return (own[i] or 0) < (other[i] or 0) end
+  end
+  return false
+end
+
+--- Numbers a position so that it follows `previous` and precedes `stop`. A second run can need more batches than the
+--- first to reach a stop, so `steps` extends the offset like the digits of a fraction.
+---@param position table
+---@param previous connectors.binlog.position
+---@param stop connectors.binlog.position?
+function M.number(position, previous, stop)
+  position.offset = previous.offset + 1
+  if not stop or M.is_before(position, stop) then return end
+  local steps <const> = table.move(previous.steps or { 0 }, 1, #(previous.steps or { 0 }), 1, {})
+  position.offset, position.steps, steps[#steps] = previous.offset, steps, steps[#steps] + 1
+  while not M.is_before(position, stop) do
+    steps[#steps] = steps[#steps] - 1
+    steps[#steps + 1] = 1
+  end
+end
+
+--- Returns a table's entry in a list of copies, and its index.
+---@param copies connectors.binlog.copy[]?
+---@param name string
+---@return connectors.binlog.copy?
+---@return integer?
+function M.find_copy(copies, name)
+  for i, copy in ipairs(copies or {}) do
+    if copy.name == name then return copy, i end
+  end
+end
+
+--- Replaces, appends or removes a table's entry in a list of copies.
+---@param copies connectors.binlog.copy[]
+---@param name string
+---@param copy connectors.binlog.copy?
+function M.set_copy(copies, name, copy)
+  local _, index = M.find_copy(copies, name)
+  if copy then
+    copies[index or #copies + 1] = copy
+  elseif index then
+    table.remove(copies, index)
+  end
+end
+
+--- Schedules a copy from the table's first row.
+---@param copies connectors.binlog.copy[]
+---@param name string
+---@param mode connectors.binlog.copy_mode
+function M.schedule(copies, name, mode)
+  local old <const> = M.find_copy(copies, name) or {}
+  M.set_copy(copies, name, { name = name, must_empty = mode == "replace" or old.again == "replace" or old.must_empty })
+end
+
+--- Schedules a copy after a cascade. A running copy finishes first, because frequent cascades would otherwise starve
+--- it.
+---@param copies connectors.binlog.copy[]
+---@param name string
+---@param mode connectors.binlog.copy_mode
+function M.schedule_cascade(copies, name, mode)
+  local copy <const> = {}
+  for field, value in pairs(M.find_copy(copies, name) or { name = name, is_cascade = true }) do copy[field] = value end
+  if copy.rows then
+    copy.again = copy.again == "replace" and "replace" or mode
+  else
+    copy.must_empty = copy.must_empty or mode == "replace" or nil
+  end
+  M.set_copy(copies, name, copy)
+end
+
+return M

@@ -1,0 +1,230 @@
+-- Produces the batches: it reads the log, and advances a copy whenever the log has been read up to `handle.mark`.
+
+local catalog <const> = require "connectors.mysql-changes.catalog"
+local copy <const> = require "connectors.mysql-changes.copy"
+local definitions <const> = require "connectors.mysql-changes.definitions"
+local failure <const> = require "connectors.mysql-changes.failure"
+local gtid <const> = require "connectors.mysql-changes.gtid"
+local loop <const> = require "mycorrizal.io.loop"
+local positions <const> = require "connectors.mysql-changes.position"
+local registry <const> = require "connectors.mysql-changes.registry"
+local schema_changes <const> = require "connectors.mysql-changes.schema_changes"
+local servers <const> = require "connectors.mysql-changes.server"
+local setup <const> = require "connectors.mysql-changes.setup"
+
+local M <const> = {}
+
+local WAIT_MS <const> = 500
+local QUIET_MS <const> = 5000 -- The interval at which the position advances past the changes of other tables.
+local COUNTERS_MS <const> = 10000
+
+-- The cause and the remedy for each event that the decoder cannot pass.
+local UNREADABLE <const> = {
+  corrupt = { "the binary log contains an invalid event" },
+  unknown = { "the binary log contains an event of the unknown type %s" },
+  incident = { "the server has reported that changes are missing from its binary log" },
+  no_gtid = { "the binary log contains a transaction without a GTID", "set gtid_mode = 'ON'" },
+  compressed = {
+    "the binary log contains compressed events",
+    "turn off binlog_transaction_compression (MySQL) or log_bin_compress (MariaDB) in all sessions",
+  },
+  partial_row = {
+    "the binary log has changes of %s that lack columns", "make sure that all sessions use binlog_row_image = 'FULL'",
+  },
+  partial_json = {
+    "the binary log has partial JSON updates of %s", "make sure that all sessions use binlog_row_value_options = ''",
+  },
+  xa = {
+    "an XA transaction changed %s, and the source cannot hold changes back until they are committed",
+    "stop using XA transactions for the table or exclude it",
+  },
+}
+
+local function copy_of(list) return list[1] and table.move(list, 1, #list, 1, {}) or nil end
+
+local function name_in(map) return catalog.name_of(definitions.table_of(map)) end
+
+local function deliver(handle, position)
+  registry.save(handle)
+  handle.at, handle.given_ms, handle.given_schemas = position, loop.now_ms(), handle.schemas
+  return handle.batch, setup.PART, position
+end
+
+local function give(handle)
+  local delivered <const>, at <const> = handle.stream:gtids(), handle.at
+  local events <const>, _, location <const>, file_time <const> = handle.stream.decoder:tell()
+  if handle.copied and gtid.contains(delivered, gtid.parse(handle.copied)) then handle.copied = nil end
+  local position <const> = {
+    gtid = gtid.format(delivered), events = events > 0 and events or nil, copied = handle.copied,
+    server = handle.server.id, requests = handle.requests, copies = copy_of(handle.copies),
+    prepared = copy_of(handle.prepared),
+  }
+  if file_time > 0 then
+    position.file, position.file_time = location >> servers.FILE_SHIFT, file_time
+  elseif at.server == position.server then
+    position.file, position.file_time = at.file, at.file_time
+  end
+  handle.has_changes = handle.has_changes or handle.batch:count() > 0
+  positions.number(position, at, handle.stops[1])
+  return deliver(handle, position)
+end
+
+local function has_news(handle)
+  local at <const> = handle.at
+  return handle.schemas ~= handle.given_schemas or gtid.format(handle.stream:gtids()) ~= at.gtid
+    or #handle.copies ~= #(at.copies or {}) or handle.requests ~= at.requests
+end
+
+local function read_counters(handle)
+  setup.connect(handle)
+  catalog.read_counters(handle)
+  handle.has_changes, handle.counted_ms = false, loop.now_ms()
+end
+
+-- ── Destinations that are ahead ──
+
+local function has_reached(handle, stop)
+  local delivered <const>, goal <const> = handle.stream:gtids(), gtid.parse(stop.gtid)
+  if not gtid.contains(delivered, goal) then return false end
+  return stop.server ~= handle.server.id or handle.stream.decoder:tell() >= (stop.events or 0)
+    or not gtid.contains(goal, delivered)
+end
+
+-- The log has reached a stop. The copies must reach it too, before a batch can end there.
+local function approach(handle, stop)
+  local behind <const> = copy.find_difference(handle, stop)
+  if behind then
+    setup.connect(handle)
+    if handle.batch:count() > 0 or copy.catch_up(handle, behind, stop) then return give(handle) end
+    return nil
+  end
+  registry.save(handle)
+  table.remove(handle.stops, 1)
+  handle.copies, handle.prepared = copy_of(stop.copies or {}) or {}, copy_of(stop.prepared or {}) or {}
+  handle.copied = handle.copied or stop.copied
+  handle.stream.decoder:undefine()
+  return deliver(handle, stop)
+end
+
+-- ── The decoder's results ──
+
+-- Each function returns true if the batch is to be delivered.
+local RESULTS <const> = {}
+
+function RESULTS.full() return true end
+
+function RESULTS.step(handle)
+  handle.stream:gtids()
+  copy.follow_snapshot(handle)
+end
+
+function RESULTS.empty(handle)
+  local _, is_open = handle.stream.decoder:tell()
+  if handle.stream:receive(0) then return false end
+  if not is_open and handle.batch:count() > 0 then return true end
+  if not is_open and not handle.mark and not handle.stops[1] then
+    local is_quiet <const> = loop.now_ms() - handle.given_ms >= QUIET_MS
+    if (is_quiet or handle.schemas ~= handle.given_schemas) and has_news(handle) then return true end
+  end
+  handle.stream:receive(WAIT_MS)
+end
+
+function RESULTS.mark(handle)
+  if handle.batch:count() > 0 then return true end
+  handle.is_past_end = true
+  local next_copy <const> = copy.next(handle)
+  if next_copy then
+    setup.connect(handle)
+    return copy.advance(handle, next_copy)
+  end
+  copy.discard_snapshot(handle)
+  if not handle.context.once then
+    handle.mark = nil
+    return false
+  end
+  if handle.has_changes then read_counters(handle) end
+  handle.is_finished = not has_news(handle)
+  return not handle.is_finished
+end
+
+-- After a reset, the log can have other transactions with the same GTIDs.
+function RESULTS.file(handle)
+  local _, _, location, file_time = handle.stream.decoder:tell()
+  local at <const>, file <const> = handle.at, location >> servers.FILE_SHIFT
+  if at.server == handle.server.id and at.file
+    and (file < at.file or file == at.file and file_time ~= at.file_time) then
+    failure.gap("the server's binary log is not the one that the workflow has read: it was reset, or the server was "
+      .. "replaced")
+  end
+end
+
+function RESULTS.statement(handle, sql, database, variables)
+  if handle.batch:count() > 0 then return true end -- The statement may stop the workflow.
+  setup.connect(handle)
+  schema_changes.apply(handle, sql, database, variables)
+  handle.stream.decoder:accept()
+  copy.follow_snapshot(handle)
+end
+
+function RESULTS.table(handle, map)
+  setup.connect(handle)
+  local definition <const>, message, code = failure.catch(definitions.define, handle, map)
+  if not definition and code == "EINVAL" and handle.batch:count() > 0 then return true end
+  handle.stream.decoder:define(handle.batch, failure.check(definition, message, code))
+end
+
+function RESULTS.changed(handle, map)
+  if handle.snapshot and handle.snapshot.is_exact then copy.discard_snapshot(handle, name_in(map)) end
+end
+
+function RESULTS.deleted(handle, map) schema_changes.cascade(handle, name_in(map), true) end
+
+function RESULTS.updated(handle, map) schema_changes.cascade(handle, name_in(map), false) end
+
+local function stop_at(handle, result, detail)
+  if result ~= "corrupt" and handle.batch:count() > 0 then return true end -- An invalid event may have added rows.
+  local cause <const> = UNREADABLE[result][1]:format(type(detail) == "string" and name_in(detail) or detail)
+  failure.gap(("%s (after '%s')"):format(cause, gtid.format(handle.stream:gtids())), UNREADABLE[result][2])
+end
+
+local function take(handle)
+  local stop <const>, snapshot <const> = handle.stops[1], handle.snapshot
+  if not handle.mark and not stop and copy.next(handle) then
+    setup.connect(handle)
+    handle.mark = servers.log_end(handle.control)
+  end
+  local result, detail, database, variables = handle.stream.decoder:take(handle.batch, handle.context.batch_size,
+    not stop and handle.mark or nil, stop ~= nil or snapshot ~= nil and snapshot.visible ~= nil)
+  if UNREADABLE[result] then return stop_at(handle, result, detail) end
+  return RESULTS[result](handle, detail, database, variables)
+end
+
+--- Returns the next batch, its part and its position, or nil at the end of a run with --once.
+---@param handle connectors.binlog.handle
+---@return any batch
+---@return string? part
+---@return connectors.binlog.position? position
+function M.read(handle)
+  handle.batch:turn()
+  if not handle.stream then setup.start_stream(handle) end
+  if handle.snapshot and handle.snapshot.is_reading then
+    setup.connect(handle)
+    copy.read_snapshot(handle)
+    return give(handle)
+  end
+  handle.is_finished = false
+  while not handle.is_finished do
+    if handle.has_changes and loop.now_ms() - handle.counted_ms >= COUNTERS_MS then read_counters(handle) end
+    registry.apply_requests(handle)
+    local stop <const> = handle.stops[1]
+    if stop and has_reached(handle, stop) then
+      local batch, part, position = approach(handle, stop)
+      if batch then return batch, part, position end
+    elseif take(handle) then
+      return give(handle)
+    end
+  end
+  return nil
+end
+
+return M

@@ -1,0 +1,117 @@
+-- What the source remembers beside its positions: the tables that it has seen, and requests for copies that do not come
+-- from the log. The registry can be ahead of a position, so its facts about tables only accumulate.
+
+local cascades <const> = require "connectors.mysql-changes.cascades"
+local catalog <const> = require "connectors.mysql-changes.catalog"
+local failure <const> = require "connectors.mysql-changes.failure"
+local positions <const> = require "connectors.mysql-changes.position"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
+
+local M <const> = {}
+
+---@class connectors.binlog.registry
+---@field start connectors.binlog.position? The first position, until the destinations have stored one.
+---@field tables table<string, connectors.binlog.known>
+---@field requests { number: integer, names: string[], mode: connectors.binlog.copy_mode }[]
+---@field last_request integer
+
+---@class connectors.binlog.known: connectors.binlog.name
+---@field keys table<string, true>? The columns that have been in its primary key, in lower case.
+---@field types table<string, string>? The SQL types that the log does not reveal, by column.
+---@field was_dropped boolean? The destinations may have rows of an earlier table with this name.
+---@field lost_column boolean? The destinations may have values of a column that was dropped or renamed.
+---@field is_deselected boolean? The options stopped selecting the table, so the destinations have missed changes.
+
+--- Sets a fact. save() stores it.
+---@param handle connectors.binlog.handle
+---@param facts table A table within the registry.
+---@param name string
+---@param value any
+function M.set(handle, facts, name, value)
+  if facts[name] ~= value then facts[name], handle.is_unsaved = value, true end
+end
+
+--- Stores the registry if it has changed. This must precede each batch.
+---@param handle connectors.binlog.handle
+function M.save(handle)
+  if handle.is_unsaved then failure.check(handle.context.remember(handle.registry)) end
+  handle.is_unsaved = false
+end
+
+--- Returns a table's entry, which it adds if necessary.
+---@param handle connectors.binlog.handle
+---@param name connectors.binlog.name
+---@return connectors.binlog.known
+function M.know(handle, name)
+  local tables <const>, full_name <const> = handle.registry.tables, catalog.name_of(name)
+  M.set(handle, tables, full_name, tables[full_name] or { database = name.database, table = name.table })
+  return tables[full_name]
+end
+
+--- Adds a table's current definition.
+---@param handle connectors.binlog.handle
+---@param found connectors.binlog.table
+function M.add(handle, found)
+  local known <const> = M.know(handle, found)
+  known.keys, known.types = known.keys or {}, known.types or {}
+  for _, name in ipairs(found.description.key) do M.set(handle, known.keys, name:lower(), true) end
+  for _, column in ipairs(found.description.columns) do
+    local native <const> = column.native or ""
+    M.set(handle, known.types, column.name, native:match "^json$" or native:match "^uuid$" or native:match "^inet%d$"
+      or native:match "^double%(%d+,%d+%)")
+  end
+  handle.tables[found.name] = found
+  handle.schemas = table_schema.with(handle.schemas, found.name, found.description)
+end
+
+--- Reads a selected table's definition again. Returns what catalog.read() returns.
+---@param handle connectors.binlog.handle
+---@param name connectors.binlog.name
+---@return connectors.binlog.table|false|nil
+function M.reload(handle, name)
+  local found <const> = catalog.read(handle, name)
+  if found then M.add(handle, found) else handle.tables[catalog.name_of(name)] = nil end
+  cascades.find(handle)
+  handle.stream.decoder:undefine()
+  return found
+end
+
+--- Requests copies of tables.
+---@param handle connectors.binlog.handle
+---@param names string[]
+---@param mode connectors.binlog.copy_mode
+function M.request(handle, names, mode)
+  if not names[1] then return end
+  local registry <const> = handle.registry
+  M.set(handle, registry, "last_request", registry.last_request + 1)
+  table.insert(registry.requests, { number = registry.last_request, names = names, mode = mode })
+end
+
+--- Moves the new requests into `handle.copies`. A destination that catches up gets only those that the other one had.
+---@param handle connectors.binlog.handle
+function M.apply_requests(handle)
+  local last <const> = handle.stops[1] and handle.stops[1].requests or handle.registry.last_request
+  if last <= handle.requests then return end
+  for _, request in ipairs(handle.registry.requests) do
+    if request.number > handle.requests and request.number <= last then
+      for _, name in ipairs(request.names) do positions.schedule(handle.copies, name, request.mode) end
+    end
+  end
+  handle.requests = last
+  handle.stream.decoder:undefine()
+end
+
+--- Returns whether a copy of a table is unfinished or requested.
+---@param handle connectors.binlog.handle
+---@param name string
+---@return boolean
+function M.awaits_copy(handle, name)
+  for _, request in ipairs(handle.registry.requests) do
+    for _, requested in ipairs(request.number > handle.requests and request.names or {}) do
+      if requested == name then return true end
+    end
+  end
+  return positions.find_copy(handle.copies, name) ~= nil
+end
+
+return M

@@ -1,0 +1,212 @@
+-- Acts on the events that change rows without containing them: DDL, rollbacks and cascades.
+
+local cascades <const> = require "connectors.mysql-changes.cascades"
+local catalog <const> = require "connectors.mysql-changes.catalog"
+local charsets <const> = require "connectors.mysql-changes.charsets"
+local copy <const> = require "connectors.mysql-changes.copy"
+local definitions <const> = require "connectors.mysql-changes.definitions"
+local failure <const> = require "connectors.mysql-changes.failure"
+local positions <const> = require "connectors.mysql-changes.position"
+local registry <const> = require "connectors.mysql-changes.registry"
+local statements <const> = require "connectors.mysql-changes.statements"
+
+local M <const> = {}
+
+local PREPARED_MAX <const> = 64
+local PARSED_MAX <const> = 1 << 20 -- Only statements that insert rows are longer.
+
+local function warn_once(handle, text)
+  if not handle.warned[text] then handle.context.log("warn", text) end
+  handle.warned[text] = true
+end
+
+local function can_copy(handle, name, reason)
+  if handle.options.copy or positions.find_copy(handle.copies, name) then return true end
+  warn_once(handle, ("the destinations may differ from %s, because %s and copy = false is set. To copy the table, run "
+    .. "`mycorrizal workflow resync`"):format(name, reason))
+  return false
+end
+
+local function copy_again(handle, name, mode, reason)
+  if not can_copy(handle, name, reason) then return end
+  handle.context.log("info", ("copying %s again, because %s"):format(name, reason))
+  local found <const> = handle.tables[name]
+  positions.schedule(handle.copies, name, found and found.description.key[1] and mode or "replace")
+end
+
+--- Schedules copies of the tables that a delete or an update in a parent table may have changed.
+---@param handle connectors.binlog.handle
+---@param parent string
+---@param is_delete boolean
+function M.cascade(handle, parent, is_delete)
+  for name, mode in pairs(cascades.affected(handle, parent, is_delete)) do
+    local reason <const> = ("the server does not log the rows that foreign keys change after %s in %s"):format(
+      is_delete and "a delete" or "an update", parent)
+    if can_copy(handle, name, reason) then
+      warn_once(handle, ("%s is copied again whenever necessary, because %s"):format(name, reason))
+      local old <const> = positions.find_copy(handle.copies, name)
+      if handle.is_past_end and (not old or old.rows and not old.again) then handle.postponed[name] = true end
+      positions.schedule_cascade(handle.copies, name, handle.tables[name].description.key[1] and mode or "replace")
+      copy.discard_snapshot(handle, name)
+      if not old then handle.stream.decoder:undefine() end
+    end
+  end
+end
+
+-- ── Selected tables ──
+
+local function any_in(names, set)
+  for _, name in ipairs(names or {}) do
+    if set[name] then return true end
+  end
+  return false
+end
+
+local TABLE_ACTIONS <const> = {}
+
+function TABLE_ACTIONS.truncate(handle, _, name) handle.stream.decoder:truncate(handle.batch, name, true) end
+
+function TABLE_ACTIONS.drop(handle, _, name, known)
+  if not known then return end
+  handle.context.log("warn", ("%s was dropped or renamed; its rows remain in the destinations"):format(name))
+  registry.set(handle, known, "was_dropped", true)
+  positions.set_copy(handle.copies, name, nil)
+end
+
+-- The log has all rows of a new table, so it needs no copy.
+function TABLE_ACTIONS.create(handle, action, name, known)
+  if action.may_exist then
+    if known and known.was_dropped then positions.schedule(handle.copies, name, "replace") end
+    return
+  end
+  local pending <const> = positions.find_copy(handle.copies, name)
+  if known and known.was_dropped or pending and (pending.rows or pending.must_empty) then
+    handle.stream.decoder:truncate(handle.batch, name, true)
+  end
+  positions.set_copy(handle.copies, name, nil)
+end
+
+function TABLE_ACTIONS.arrive(handle, _, name, known)
+  handle.context.log("info", ("copying %s, because another table was renamed to it or exchanged with it"):format(name))
+  positions.schedule(handle.copies, name, known and "replace" or "refresh")
+end
+
+function TABLE_ACTIONS.alter(handle, action, name, known)
+  if not known then return positions.schedule(handle.copies, name, "refresh") end
+  local keys <const> = known.keys or {}
+  if action.replaces or any_in(action.changed, keys) or any_in(action.dropped, keys) then
+    copy_again(handle, name, "replace", "a statement may have changed its rows or its key")
+  elseif action.fills or action.changed[1] or action.adds and known.lost_column
+    or action.dropped[1] and not (handle.tables[name] and handle.tables[name].description.key[1]) then
+    copy_again(handle, name, "refresh", "ALTER TABLE may have changed its values")
+  end
+  if action.dropped and action.dropped[1] then registry.set(handle, known, "lost_column", true) end
+end
+
+local function change_table(handle, action)
+  local name <const> = catalog.name_of(action)
+  if catalog.selects(handle, action) then
+    local known <const> = handle.registry.tables[name]
+    copy.discard_snapshot(handle, name)
+    handle.sequences[name] = nil
+    if action.op == "drop" and not known then return end
+    if registry.reload(handle, action) ~= false or known then
+      registry.know(handle, action)
+      TABLE_ACTIONS[action.op](handle, action, name, known)
+    end
+  elseif handle.cascades[name] then
+    cascades.find(handle)
+  end
+  -- The catalog has a parent's new name and keys, so the source may have missed cascades before this statement.
+  if handle.cascades[name] and (action.op == "arrive" or action.replaces) then
+    M.cascade(handle, name, true)
+    M.cascade(handle, name, false)
+  end
+end
+
+-- ── Other statements ──
+
+local function selected_tables(handle)
+  local names <const> = {}
+  for name, known in pairs(handle.registry.tables) do
+    if not known.is_deselected then names[#names + 1] = name end
+  end
+  table.sort(names)
+  return names
+end
+
+local ACTIONS <const> = {}
+
+function ACTIONS.drop_database(handle, action)
+  for _, name in ipairs(selected_tables(handle)) do
+    local known <const> = handle.registry.tables[name]
+    if known.database == action.database then
+      change_table(handle, { op = "drop", database = known.database, table = known.table })
+    end
+  end
+end
+
+function ACTIONS.write(handle, action)
+  local is_relevant = false
+  for _, known in pairs(handle.registry.tables) do
+    is_relevant = is_relevant or known.database == action.database and not known.is_deselected
+  end
+  for _, keys in pairs(handle.cascades) do is_relevant = is_relevant or keys[1].parent.database == action.database end
+  if not is_relevant then return end
+  failure.gap(("the binary log has a statement that changed rows in the database %s, instead of the rows themselves")
+    :format(action.database), "make sure that all sessions use binlog_format = 'ROW'")
+end
+
+-- The log retains rows that were rolled back if the transaction also changed a non-transactional or temporary table.
+function ACTIONS.rollback(handle)
+  for _, map in ipairs(handle.stream.decoder:changed()) do
+    local name <const> = catalog.name_of(definitions.table_of(map))
+    if handle.tables[name] then
+      copy.discard_snapshot(handle, name)
+      copy_again(handle, name, "replace", "the binary log contains changes that were rolled back")
+    end
+  end
+end
+
+-- The decoder stops at the rows of selected tables in an XA transaction, so one that gets this far has none.
+function ACTIONS.xa_end(handle, action)
+  table.insert(handle.prepared, action.xid)
+  if #handle.prepared > PREPARED_MAX then table.remove(handle.prepared, 1) end
+end
+
+function ACTIONS.xa_rollback(handle, action)
+  for i, xid in ipairs(handle.prepared) do
+    if xid == action.xid then return table.remove(handle.prepared, i) end
+  end
+end
+
+function ACTIONS.xa_commit(handle, action)
+  if ACTIONS.xa_rollback(handle, action) then return end
+  for _, name in ipairs(selected_tables(handle)) do
+    copy.discard_snapshot(handle, name)
+    copy_again(handle, name, "replace", "an XA transaction with unknown changes was committed")
+  end
+end
+
+--- Applies a statement of the log.
+---@param handle connectors.binlog.handle
+---@param sql string
+---@param database string
+---@param variables string
+function M.apply(handle, sql, database, variables)
+  local settings <const> = statements.settings(variables)
+  sql = charsets.convert(handle, sql:sub(1, PARSED_MAX), settings.collation)
+  for _, action in ipairs(statements.parse(sql, database, settings)) do
+    if handle.server.folds_case then
+      action.database, action.table = action.database and action.database:lower(), action.table and action.table:lower()
+    end
+    if TABLE_ACTIONS[action.op] then
+      change_table(handle, action)
+    elseif ACTIONS[action.op] then
+      ACTIONS[action.op](handle, action)
+    end
+  end
+  handle.stream.decoder:undefine()
+end
+
+return M

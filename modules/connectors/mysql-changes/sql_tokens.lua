@@ -1,0 +1,114 @@
+-- Splits SQL into tokens, and provides a cursor over them.
+
+local M <const> = {}
+
+---@class connectors.binlog.token
+---@field word string? An unquoted word in lower case, or a punctuation character.
+---@field name string? The token as an identifier.
+
+---@class connectors.binlog.tokens
+---@field at integer
+---@field [integer] connectors.binlog.token
+local Tokens <const> = {}
+Tokens.__index = Tokens
+
+-- Returns the index of the closing quote.
+local function find_closing(sql, from, quote, has_escapes)
+  local special <const> = has_escapes and ("[\\%s]"):format(quote) or quote
+  local at = sql:find(special, from + 1)
+  while at and (sql:sub(at, at) == "\\" or sql:sub(at + 1, at + 1) == quote) do at = sql:find(special, at + 2) end
+  return at or #sql + 1
+end
+
+-- The content of /*!50100 … */ is SQL. The server removes the ! from such comments if it did not run them.
+local function skip_comment(sql, at)
+  local after <const> = sql:match("^/%*M?!%d*()", at) or sql:match("^%*/()", at) or sql:match("^/%*.-%*/()", at)
+  return after or sql:match("^#[^\n]*()", at) or sql:match("^%-%-%f[%s\0][^\n]*()", at)
+end
+
+---@param sql string
+---@param mode { ansi_quotes: boolean?, no_backslash_escapes: boolean? }
+---@return connectors.binlog.tokens
+function M.split(sql, mode)
+  local tokens <const> = setmetatable({ at = 1 }, Tokens)
+  local at = sql:find "%S"
+  while at do
+    local first <const>, word <const> = sql:sub(at, at), sql:match("^[%w_$\128-\255]+", at)
+    local after = not word and skip_comment(sql, at)
+    if word then
+      tokens[#tokens + 1], after = { word = word:lower(), name = word }, at + #word
+    elseif first == "`" or first == '"' or first == "'" then
+      local is_name <const> = first == "`" or first == '"' and mode.ansi_quotes
+      local closing <const> = find_closing(sql, at, first, not is_name and not mode.no_backslash_escapes)
+      tokens[#tokens + 1] = { name = is_name and sql:sub(at + 1, closing - 1):gsub(first .. first, first) or nil }
+      after = closing + 1
+    elseif not after then
+      tokens[#tokens + 1], after = { word = first }, at + 1
+    end
+    at = sql:find("%S", after)
+  end
+  return tokens
+end
+
+--- Returns the current word, without moving past it.
+---@return string?
+function Tokens:peek() return self[self.at] and self[self.at].word end
+
+--- Moves past these words, if all of them follow.
+---@param ... string
+---@return boolean
+function Tokens:accept(...)
+  for i, word in ipairs { ... } do
+    local token <const> = self[self.at + i - 1]
+    if not token or token.word ~= word then return false end
+  end
+  self.at = self.at + select("#", ...)
+  return true
+end
+
+--- Moves past the next occurrence of these words. Stays in place if there is none.
+---@param ... string
+---@return boolean
+function Tokens:find(...)
+  local from <const> = self.at
+  for at = from, #self do
+    self.at = at
+    if self:accept(...) then return true end
+  end
+  self.at = from
+  return false
+end
+
+--- Moves past the current token, and returns it as an identifier.
+---@return string
+function Tokens:name()
+  self.at = self.at + 1
+  return self[self.at - 1] and self[self.at - 1].name or ""
+end
+
+--- Reads the name of a table, with an optional database.
+---@param database string The default.
+---@return { database: string, table: string }
+function Tokens:table(database)
+  local first <const> = self:name()
+  if self:accept "." then return { database = first, table = self:name() } end
+  return { database = database, table = first }
+end
+
+--- Splits the remaining tokens at the commas outside parentheses. An unmatched `)` ends the list.
+---@return connectors.binlog.tokens[]
+function Tokens:clauses()
+  local clauses <const>, depth = { setmetatable({ at = 1 }, Tokens) }, 0
+  while self[self.at] and depth >= 0 do
+    local token <const> = self[self.at]
+    depth, self.at = depth + (token.word == "(" and 1 or token.word == ")" and -1 or 0), self.at + 1
+    if depth == 0 and token.word == "," then
+      clauses[#clauses + 1] = setmetatable({ at = 1 }, Tokens)
+    elseif depth >= 0 then
+      table.insert(clauses[#clauses], token)
+    end
+  end
+  return clauses
+end
+
+return M

@@ -1,0 +1,270 @@
+-- Determines what a statement in the binary log does to the rows of tables. An ALTER TABLE clause that this parser does
+-- not know is assumed to change any row.
+
+local sql_tokens <const> = require "connectors.mysql-changes.sql_tokens"
+
+local M <const> = {}
+
+---@alias connectors.binlog.op "create"|"drop"|"arrive"|"truncate"|"alter"|"drop_database"|"write"|"rollback"
+---|"xa_end"|"xa_commit"|"xa_rollback"
+
+---@class connectors.binlog.action
+---@field op connectors.binlog.op
+--- "arrive": a table with rows gets this name. "write": a statement may have changed rows in this database.
+---@field database string?
+---@field table string?
+---@field may_exist boolean? CREATE TABLE IF NOT EXISTS, which is also logged if it has no effect.
+---@field replaces boolean? Rows may have been added or removed, or their keys may have changed.
+---@field fills boolean? Existing rows have a value in a new column.
+---@field adds boolean? Existing rows have NULL in a new column.
+---@field changed string[]? Columns with a new name or type, in lower case.
+---@field dropped string[]?
+---@field xid string?
+
+local function set_of(words)
+  local set <const> = {}
+  for word in words:gmatch "%S+" do set[word] = true end
+  return set
+end
+
+local WRITES <const> = set_of "insert update delete replace load select with do call ("
+local INDEXES <const> = set_of "index key unique fulltext spatial check constraint foreign"
+local HARMLESS <const> = set_of [[algorithm lock force comment auto_increment disable enable alter row_format
+  key_block_size stats_persistent stats_auto_recalc stats_sample_pages default character charset collate order analyze
+  optimize rebuild check]]
+local FILLING <const> = set_of "not default as auto_increment serial timestamp"
+local ANSI_QUOTES <const>, NO_BACKSLASH_ESCAPES <const> = 1 << 2, 1 << 20
+
+local function action(op, name)
+  name.op = op
+  return name
+end
+
+local function has_word(clause, word)
+  for _, token in ipairs(clause) do
+    if token.word == word then return true end
+  end
+  return false
+end
+
+-- ── ALTER TABLE ──
+
+local function read_added(clause, alter)
+  if has_word(clause, "primary") or clause:peek() == "system" then
+    alter.replaces = true
+  elseif not INDEXES[clause:peek()] and clause:peek() ~= "partition" then
+    clause:accept "column"
+    clause:accept("if", "not", "exists")
+    alter.adds, alter.fills = true, alter.fills or clause:peek() == "("
+    alter.replaces = alter.replaces or has_word(clause, "key")
+    for i = clause.at + 1, #clause do
+      local word <const> = clause[i].word
+      local is_null <const> = word == "default" and clause[i + 1] and clause[i + 1].word == "null"
+      if FILLING[word] and not is_null then alter.fills = true end
+    end
+  end
+end
+
+local function read_column(clause)
+  clause:accept "column"
+  clause:accept("if", "exists")
+  return clause:name():lower()
+end
+
+local function read_dropped(clause, alter)
+  local word <const> = clause:peek()
+  if word == "index" or word == "key" or word == "check" then
+    clause:name()
+    alter.replaces = alter.replaces or read_column(clause) == "primary"
+  elseif word == "foreign" or word == "constraint" then -- Earlier cascades of a foreign key can no longer be detected.
+    alter.replaces = true
+  elseif word == "primary" or word == "partition" or word == "system" then
+    alter.replaces = true
+  else
+    table.insert(alter.dropped, read_column(clause))
+  end
+end
+
+local function read_clause(clause, alter, actions, database)
+  if clause:accept "add" then
+    read_added(clause, alter)
+  elseif clause:accept "drop" then
+    read_dropped(clause, alter)
+  elseif clause:accept "modify" or clause:accept "change" or clause:accept("rename", "column") then
+    local is_modify <const>, name <const> = clause[1].word == "modify", read_column(clause)
+    clause:accept "to"
+    table.insert(alter.changed, name)
+    if not is_modify and clause:name():lower() ~= name then table.insert(alter.dropped, name) end
+    alter.replaces = alter.replaces or has_word(clause, "key")
+  elseif clause:accept "rename" then
+    if clause:peek() == "index" or clause:peek() == "key" then return end
+    local _ = clause:accept "to" or clause:accept "as" or clause:accept "="
+    table.insert(actions, { op = "drop", database = alter.database, table = alter.table })
+    table.insert(actions, action("arrive", clause:table(database)))
+  elseif clause:accept "engine" then
+    clause:accept "="
+    alter.replaces = alter.replaces or clause:name():lower() ~= "innodb"
+  elseif clause[1] and not HARMLESS[clause:peek()] then
+    alter.replaces = true
+    local is_consumed <const> = clause:accept("convert", "table")
+    if is_consumed or clause:find "table" then -- A partition is exchanged with a table, or converted.
+      table.insert(actions, action(is_consumed and "drop" or "arrive", clause:table(database)))
+    end
+  end
+end
+
+local function read_alter(tokens, database)
+  tokens:accept "online"
+  local ignores <const> = tokens:accept "ignore" -- It deletes the rows that violate a new constraint.
+  if not tokens:accept "table" then return {} end
+  tokens:accept("if", "exists")
+  local alter <const> = action("alter", tokens:table(database))
+  local actions <const> = { alter }
+  alter.replaces, alter.changed, alter.dropped = ignores, {}, {}
+  for _, clause in ipairs(tokens:clauses()) do read_clause(clause, alter, actions, database) end
+  return actions
+end
+
+-- ── Other statements ──
+
+local function read_write(tokens, database)
+  local actions <const>, is_listed <const> = { { op = "write", database = database } }, {}
+  for i, token in ipairs(tokens) do
+    if token.name and tokens[i + 1] and tokens[i + 1].word == "." and not is_listed[token.name] then
+      actions[#actions + 1], is_listed[token.name] = { op = "write", database = token.name }, true
+    end
+  end
+  return actions
+end
+
+local function read_create(tokens, database)
+  local replaces <const> = tokens:accept("or", "replace")
+  if replaces and (tokens:accept "database" or tokens:accept "schema") then
+    return { { op = "drop_database", database = tokens:name() } }
+  end
+  if not tokens:accept "table" then return {} end
+  local may_exist <const> = tokens:accept("if", "not", "exists")
+  local create <const> = action("create", tokens:table(database))
+  create.may_exist = may_exist
+  if has_word(tokens, "select") then create.op = "arrive" end -- The row format logs the rows instead of the query.
+  if not replaces then return { create } end
+  return { { op = "drop", database = create.database, table = create.table }, create }
+end
+
+local function read_drop(tokens, database)
+  if tokens:accept "database" or tokens:accept "schema" then
+    tokens:accept("if", "exists")
+    return { { op = "drop_database", database = tokens:name() } }
+  end
+  if tokens:accept "index" then
+    if read_column(tokens) ~= "primary" or not tokens:find "on" then return {} end
+    local alter <const> = action("alter", tokens:table(database))
+    alter.replaces = true
+    return { alter }
+  end
+  local actions <const> = {}
+  if not (tokens:accept "table" or tokens:accept "tables") then return actions end
+  tokens:accept("if", "exists")
+  for i, clause in ipairs(tokens:clauses()) do actions[i] = action("drop", clause:table(database)) end
+  return actions
+end
+
+local function read_rename(tokens, database)
+  local actions <const> = {}
+  if not (tokens:accept "table" or tokens:accept "tables") then return actions end
+  tokens:accept("if", "exists")
+  for _, clause in ipairs(tokens:clauses()) do
+    table.insert(actions, action("drop", clause:table(database)))
+    clause:find "to"
+    table.insert(actions, action("arrive", clause:table(database)))
+  end
+  return actions
+end
+
+local function read_repair(tokens, database)
+  local actions <const> = {}
+  if not (tokens:find "table" or tokens:find "tables") then return actions end
+  for i, clause in ipairs(tokens:clauses()) do
+    actions[i] = action("alter", clause:table(database))
+    actions[i].replaces = true
+  end
+  return actions
+end
+
+local function read_truncate(tokens, database)
+  tokens:accept "table"
+  return { action("truncate", tokens:table(database)) }
+end
+
+local READERS <const> = {
+  alter = read_alter, create = read_create, drop = read_drop, rename = read_rename, repair = read_repair,
+  truncate = read_truncate, rollback = function() return { { op = "rollback" } } end,
+}
+
+--- Returns the session's settings from the status variables of a statement's event. They come first, in this order.
+---@param variables string
+---@return { ansi_quotes: boolean?, no_backslash_escapes: boolean?, collation: integer? }
+function M.settings(variables)
+  local settings <const> = {}
+  local at = variables:match "^\0....()" or 1
+  local mode <const> = variables:match("^\1(........)", at)
+  if mode then
+    local bits <const> = ("<i8"):unpack(mode)
+    settings.ansi_quotes, settings.no_backslash_escapes = bits & ANSI_QUOTES ~= 0, bits & NO_BACKSLASH_ESCAPES ~= 0
+    at = at + 9
+  end
+  local catalog_size <const> = variables:match("^\6(.)", at)
+  if catalog_size then at = at + 2 + catalog_size:byte() end
+  local collation <const> = variables:match("^\4(..)", variables:match("^\3....()", at) or at)
+  settings.collation = collation and ("<I2"):unpack(collation)
+  return settings
+end
+
+--- Returns what a statement does, in order.
+---@param sql string
+---@param database string The session's default database.
+---@param settings { ansi_quotes: boolean?, no_backslash_escapes: boolean? }
+---@return connectors.binlog.action[]
+function M.parse(sql, database, settings)
+  local verb, xid = sql:match "^XA (%u+) (.*)$"
+  if verb then return { { op = "xa_" .. verb:lower(), xid = xid } } end
+  local tokens <const> = sql_tokens.split(sql, settings)
+  if tokens:accept("set", "statement") then tokens:find "for" end
+  verb = tokens:peek()
+  if WRITES[verb] then return read_write(tokens, database) end
+  tokens:name()
+  return READERS[verb] and READERS[verb](tokens, database) or {}
+end
+
+--- Returns the foreign keys in the output of SHOW CREATE TABLE.
+---@param sql string
+---@param database string
+---@return connectors.binlog.foreign_key[]
+function M.foreign_keys(sql, database)
+  local function read_names(tokens)
+    local names <const> = {}
+    tokens:find "("
+    for _, clause in ipairs(tokens:clauses()) do names[clause:name():lower()] = true end
+    return names
+  end
+  local keys <const> = {}
+  if not sql:find "FOREIGN KEY" then return keys end
+  local tokens <const> = sql_tokens.split(sql, {})
+  tokens:find "("
+  for _, clause in ipairs(tokens:clauses()) do
+    if clause:find("foreign", "key") then
+      local key <const> = { columns = read_names(clause) }
+      clause:accept "references"
+      key.parent = clause:table(database)
+      key.referenced = read_names(clause)
+      while clause:find "on" do
+        local event <const> = "on_" .. clause:name():lower()
+        key[event] = (clause:peek() == "cascade" or clause:peek() == "set") and clause:peek() or nil
+      end
+      keys[#keys + 1] = key
+    end
+  end
+  return keys
+end
+
+return M

@@ -1,0 +1,95 @@
+-- A connection that receives the binary log as a replica does, and the decoder of its events (mysql/binlog_module.c).
+-- The connection reads at most one buffer of events ahead of the decoder.
+
+local failure <const> = require "connectors.mysql-changes.failure"
+local gtid <const> = require "connectors.mysql-changes.gtid"
+local native <const> = require "mycorrizal.native_module"
+local servers <const> = require "connectors.mysql-changes.server"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local BUFFER_SIZE <const> = 256 << 10
+local COM_BINLOG_DUMP <const>, COM_BINLOG_DUMP_GTID <const>, THROUGH_GTID <const> = 0x12, 0x1e, 4
+local CANNOT_READ_LOG <const> = 1236
+
+-- The heartbeat, in nanoseconds, reports the end of an idle log. The server must wait while a destination is down.
+local SETTINGS <const> = [[set @master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE',
+  @master_heartbeat_period = 250000000, @source_heartbeat_period = 250000000, net_write_timeout = 86400]]
+local MARIADB_SETTINGS <const> = ", @mariadb_slave_capability = 4, @slave_gtid_strict_mode = 1, @slave_connect_state = "
+
+---@class connectors.binlog.decoder
+---@field feed fun(self, events: string) Replaces the input, after take() has returned "empty".
+---@field take fun(self, batch: any, size: integer, mark: integer?, is_stepping: boolean?): string, any, string, string
+--- Returns the name of an `enum binlog_result`, then a table map, or a statement with its database and variables.
+---@field accept fun(self) Moves past the statement that take() has returned.
+---@field define fun(self, batch: any, definition: table) Answers the result "table", and retains the definition.
+---@field undefine fun(self) Makes take() request the definition of each table again.
+---@field runs fun(self): table[] Removes the GTIDs of the finished transactions: { source, first, last, server }.
+---@field tell fun(self): integer, boolean, integer, integer Returns the number of events that were read of the current
+--- transaction, whether there is one, the location, and the creation time of the log file.
+---@field changed fun(self): string[] Returns the table maps of the current transaction.
+---@field truncate fun(self, batch: any, name: string, has_time: boolean?) Adds a truncate record.
+---@field close fun(self)
+
+---@class connectors.binlog.stream
+---@field decoder connectors.binlog.decoder
+---@field server connectors.binlog.server
+---@field private session connectors.mysql.session
+---@field private set connectors.binlog.gtids
+local Stream <const> = {}
+Stream.__index = Stream
+
+--- Connects to the server. The caller then calls start().
+---@param address connectors.mysql.server
+---@return connectors.binlog.stream
+function M.connect(address)
+  local session <const>, server <const> = servers.connect(address)
+  return setmetatable({ session = session, server = server }, Stream)
+end
+
+--- Requests the transactions that are not in a set.
+---@param set string
+---@param skipped integer The number of events of the first transaction that have been delivered.
+function Stream:start(set, skipped)
+  local session <const> = self.session
+  local replica_id <const> = math.random(1 << 30, (1 << 31) - 1) -- The server disconnects a replica with the same ID.
+  self.set, self.decoder = gtid.parse(set), native.load("mysql").binlog(skipped)
+  failure.ask(session, session.is_mariadb and SETTINGS .. MARIADB_SETTINGS .. session:text(set) or SETTINGS)
+  session.handle:ask_events(session.is_mariadb and ("<BI4I2I4"):pack(COM_BINLOG_DUMP, 4, 0, replica_id)
+    or ("<BI2I4s4I8s4"):pack(COM_BINLOG_DUMP_GTID, THROUGH_GTID, replica_id, "", 4, gtid.encode(self.set)), BUFFER_SIZE)
+end
+
+--- Passes the next events to the decoder. Returns false if none arrive in time.
+---@param wait_ms integer
+---@return boolean
+function Stream:receive(wait_ms)
+  local connection <const> = self.session.handle
+  local events, failed = connection:take_events()
+  if events then task.yield() end
+  if events == false and wait_ms > 0 and self.session.poll:wait(wait_ms) then
+    events, failed = connection:take_events()
+  end
+  if events == false then return false end
+  if not events and failed.code == CANNOT_READ_LOG then
+    failure.gap(("the server cannot send the changes after '%s': its binary log was purged or reset, or it is a "
+      .. "different server. The server reported: %s"):format(gtid.format(self:gtids()), failed.message:gsub("%.$", "")))
+  end
+  self.decoder:feed(failure.check_server(events, failed))
+  connection:ask_events("", BUFFER_SIZE)
+  return true
+end
+
+--- Returns the transactions that have been read completely. The set changes with later calls.
+---@return connectors.binlog.gtids
+function Stream:gtids()
+  for _, run in ipairs(self.decoder:runs()) do gtid.add(self.set, table.unpack(run)) end
+  return self.set
+end
+
+function Stream:close()
+  self.session:close()
+  if self.decoder then self.decoder:close() end
+end
+
+return M

@@ -1,0 +1,177 @@
+-- Parses a table map event, which describes the columns of the rows that follow it. With binlog_row_metadata = FULL, it
+-- has the names, keys and character sets that the table had at that time.
+
+local M <const> = {}
+
+---@class connectors.binlog.column See `struct binlog_column` in mysql/binlog.h.
+---@field name string?
+---@field kind string? nil for a type that the source cannot decode.
+---@field type integer
+---@field prefix integer?
+---@field size integer?
+---@field precision integer?
+---@field scale integer?
+---@field length integer? The size of a CHAR or BINARY column, in bytes.
+---@field collation integer?
+---@field labels string[]?
+---@field is_unsigned boolean?
+---@field is_key boolean?
+
+local INTEGER_SIZES <const> = { [1] = 1, [2] = 2, [9] = 3, [3] = 4, [8] = 8 }
+local TEMPORAL <const> = { [17] = { "timestamp", 4 }, [18] = { "datetime", 5 }, [19] = { "time", 3 } }
+local FLOAT <const>, DOUBLE <const>, DATE <const>, YEAR <const>, VARCHAR <const>, BIT <const> = 4, 5, 10, 13, 15, 16
+local VECTOR <const>, JSON <const>, DECIMAL <const>, ENUM <const>, SET <const> = 242, 245, 246, 247, 248
+local BLOB <const>, STRING <const>, GEOMETRY <const> = 252, 254, 255
+local COMPRESSED_BLOB <const>, COMPRESSED_VARCHAR <const> = 140, 141
+local PREFIXED <const> = { [BLOB] = "text", [VECTOR] = "text", [JSON] = "json", [GEOMETRY] = "bytes" }
+local NUMERIC <const> = { integer = true, float = true, double = true, decimal = true, year = true }
+local LONG_NUMBERS <const> = { [252] = "<I2", [253] = "<I3", [254] = "<i8" }
+
+local Reader <const> = {}
+Reader.__index = Reader
+
+local function reader(bytes) return setmetatable({ bytes = bytes, at = 1 }, Reader) end
+
+function Reader:read(format)
+  local value
+  value, self.at = format:unpack(self.bytes, self.at)
+  return value
+end
+
+function Reader:number()
+  local first <const> = self:read "B"
+  return LONG_NUMBERS[first] and self:read(LONG_NUMBERS[first]) or first
+end
+
+function Reader:string() return self:read("c" .. self:number()) end
+
+function Reader:has_more() return self.at <= #self.bytes end
+
+local function decimal_size(digits) return digits // 9 * 4 + (digits % 9 + 1) // 2 end
+
+-- The first byte is the real type. Two of its bits, inverted, extend the length in the second byte.
+local function read_string_type(metadata)
+  local first <const>, second <const> = metadata:read "B", metadata:read "B"
+  if first == ENUM or first == SET then return { kind = first == ENUM and "enum" or "set", size = second } end
+  local length <const> = (~first & 0x30) << 4 | second
+  return { kind = "text", prefix = length > 255 and 2 or 1, length = length }
+end
+
+local function read_type(type, metadata)
+  if INTEGER_SIZES[type] then return { kind = "integer", size = INTEGER_SIZES[type] } end
+  if PREFIXED[type] then return { kind = PREFIXED[type], prefix = metadata:read "B" } end
+  if type == FLOAT then return { kind = "float", size = metadata:read "B" } end
+  if type == DOUBLE then return { kind = "double", size = metadata:read "B" } end
+  if type == DATE then return { kind = "date", size = 3 } end
+  if type == YEAR then return { kind = "year", size = 1 } end
+  if type == VARCHAR then return { kind = "text", prefix = metadata:read "<I2" > 255 and 2 or 1 } end
+  if type == STRING then return read_string_type(metadata) end
+  if type == BIT then return { kind = "bit", size = (metadata:read "B" + 7) // 8 + metadata:read "B" } end
+  if type == DECIMAL then
+    local precision <const>, scale <const> = metadata:read "B", metadata:read "B"
+    local size <const> = decimal_size(precision - scale) + decimal_size(scale)
+    return { kind = "decimal", size = size, precision = precision, scale = scale }
+  end
+  if TEMPORAL[type] then
+    local scale <const> = metadata:read "B"
+    return { kind = TEMPORAL[type][1], size = TEMPORAL[type][2] + (scale + 1) // 2, scale = scale }
+  end
+  if type == COMPRESSED_BLOB or type == COMPRESSED_VARCHAR then
+    metadata:read(type == COMPRESSED_BLOB and "B" or "I2")
+  end
+  return {}
+end
+
+local function read_signs(field, columns)
+  for i, column in ipairs(columns) do
+    column.is_unsigned = field.bytes:byte((i + 7) // 8) << (i - 1) % 8 & 0x80 ~= 0
+  end
+end
+
+local function read_default_collation(field, columns)
+  local default <const> = field:number()
+  for _, column in ipairs(columns) do column.collation = default end
+  while field:has_more() do
+    local column <const> = columns[field:number() + 1]
+    column.collation = field:number()
+  end
+end
+
+local function read_collations(field, columns)
+  for _, column in ipairs(columns) do column.collation = field:number() end
+end
+
+local function read_names(field, columns)
+  for _, column in ipairs(columns) do column.name = field:string() end
+end
+
+local function read_labels(field, columns)
+  for _, column in ipairs(columns) do
+    column.labels = {}
+    for i = 1, field:number() do column.labels[i] = field:string() end
+  end
+end
+
+local function read_key(field, columns)
+  while field:has_more() do columns[field:number() + 1].is_key = true end
+end
+
+local function read_key_with_prefixes(field, columns)
+  while field:has_more() do
+    columns[field:number() + 1].is_key = true
+    field:number()
+  end
+end
+
+-- Each field of the optional metadata describes one group of columns.
+local FIELDS <const> = {
+  [1] = { read_signs, "numeric" }, [2] = { read_default_collation, "text" }, [3] = { read_collations, "text" },
+  [4] = { read_names, "all" }, [5] = { read_labels, "set" }, [6] = { read_labels, "enum" }, [8] = { read_key, "all" },
+  [9] = { read_key_with_prefixes, "all" }, [10] = { read_default_collation, "labelled" },
+  [11] = { read_collations, "labelled" },
+}
+
+local function read_columns(map, is_mariadb)
+  local event <const> = reader(map)
+  event:read "s1x"
+  event:read "s1x"
+  local types <const> = event:string()
+  local metadata <const> = reader(event:string())
+  local groups <const> = { all = {}, numeric = {}, text = {}, set = {}, enum = {}, labelled = {} }
+  for i = 1, #types do
+    local column <const> = read_type(types:byte(i), metadata)
+    column.type, groups.all[i] = types:byte(i), column
+    local is_text <const> = column.type == COMPRESSED_BLOB or column.type == COMPRESSED_VARCHAR
+      or is_mariadb and column.type == GEOMETRY
+    local group <const> = groups[NUMERIC[column.kind] and "numeric" or is_text and "text" or column.kind]
+    if group then table.insert(group, column) end
+    if column.kind == "enum" or column.kind == "set" then table.insert(groups.labelled, column) end
+  end
+  event:read("c" .. (#types + 7) // 8) -- Which columns are nullable.
+  while event:has_more() do
+    local field <const> = FIELDS[event:read "B"]
+    local bytes <const> = event:string()
+    if field then field[1](reader(bytes), groups[field[2]]) end
+  end
+  return groups.all
+end
+
+--- Returns the names of the database and the table, or nil if the event is invalid.
+---@param map string
+---@return string?
+---@return string
+function M.names(map)
+  local is_valid, database, name = pcall(string.unpack, "s1xs1x", map)
+  return is_valid and database or nil, name
+end
+
+--- Returns the columns, or nil if the event is invalid.
+---@param map string
+---@param is_mariadb boolean
+---@return connectors.binlog.column[]?
+function M.columns(map, is_mariadb)
+  local is_valid, columns = pcall(read_columns, map, is_mariadb)
+  return is_valid and columns or nil
+end
+
+return M

@@ -1,0 +1,175 @@
+/* Decodes the binary log of MySQL and MariaDB into change records.
+ *
+ * The decoder follows transactions and converts rows. It hands the rare events that need the
+ * server's catalog, such as DDL and the first rows of a table, to the source in mysql-changes/. */
+#ifndef MYCO_CONNECTORS_MYSQL_BINLOG_H
+#define MYCO_CONNECTORS_MYSQL_BINLOG_H
+
+#include "connectors/mysql/mysql.h"
+#include "connectors/sql/result_page.h"
+
+/* ── Values ── */
+
+enum binlog_kind {
+    BINLOG_INTEGER,
+    BINLOG_FLOAT,
+    BINLOG_DOUBLE,
+    BINLOG_DECIMAL,
+    BINLOG_BIT,
+    BINLOG_YEAR,
+    BINLOG_DATE,
+    BINLOG_TIME,
+    BINLOG_DATETIME,
+    BINLOG_TIMESTAMP,
+    BINLOG_TEXT,
+    BINLOG_BYTES,
+    BINLOG_JSON_TEXT,
+    BINLOG_JSON,
+    BINLOG_ENUM,
+    BINLOG_SET,
+    BINLOG_UUID,
+    BINLOG_INET6,
+    BINLOG_INET4,
+    BINLOG_KIND_COUNT
+};
+
+enum binlog_encoding { BINLOG_UTF8, BINLOG_MAPPED, BINLOG_UTF16, BINLOG_UTF16LE, BINLOG_UTF32 };
+
+enum { BINLOG_ANY_SCALE = 255, BINLOG_LEAD_BYTE = 0xffff };
+
+struct binlog_column {
+    uint8_t kind, encoding;
+    uint8_t prefix;           /* The size of the length before a value, or 0 for a fixed size. */
+    uint8_t size;             /* The fixed size, or the size to which bytes are padded. */
+    uint8_t precision, scale; /* `scale` is also the number of fractional digits of a time. */
+    bool is_unsigned, is_key;
+    bool is_hidden;     /* Records omit the column. */
+    bool is_referenced; /* A foreign key cascades when the value changes. */
+    /* For BINLOG_MAPPED: a 16-bit code point for each byte, then for each pair of bytes. */
+    struct myco_slice characters;
+    struct myco_slice *labels; /* Of an enum or a set, in the column's encoding. */
+    uint32_t label_count;
+};
+
+/* Read an unsigned integer of up to 8 bytes. */
+uint64_t binlog_little_endian(struct myco_reader *reader, size_t size);
+uint64_t binlog_big_endian(struct myco_reader *reader, size_t size);
+
+/* These functions append a value as the server prints it, and return false if it is invalid. */
+bool binlog_print_double(struct myco_buf *out, double value);
+bool binlog_print_decimal(
+    struct myco_buf *out, struct myco_slice value, unsigned precision, unsigned scale);
+bool binlog_print_json(struct myco_buf *out, struct myco_slice value);
+
+/* Sets a cell to the value that a query would give. Returns false if the value is invalid. */
+bool binlog_read_value(struct rec_batch *batch, struct rec_cell *cell,
+    const struct binlog_column *column, struct myco_slice value, struct myco_buf *scratch);
+
+/* ── Rows ── */
+
+enum { BINLOG_HEAD = 3 }; /* Records begin with _op, _table and _time. */
+enum binlog_op { BINLOG_INSERT, BINLOG_UPDATE, BINLOG_DELETE };
+
+struct binlog_table {
+    struct myco_slice name;
+    bool is_delivered; /* Changes become records. */
+    bool is_keyless;   /* All columns are marked as key columns. */
+    /* The decoder reports the next such change, and then clears the flag. */
+    bool reports_change, reports_delete, reports_update;
+    uint32_t column_count, field_count, key_field_count;
+    struct binlog_column *columns;
+    struct page_field *fields, *key_fields; /* The `form` of a column's field is its index. */
+    struct myco_slice *before, *after;      /* The current row. A NULL has no data. */
+};
+
+struct binlog_rows {
+    struct myco_reader images; /* first */
+    struct binlog_table *table;
+    enum binlog_op op;
+    uint64_t time; /* The commit time, in microseconds since 1970. */
+    struct myco_buf *scratch;
+    /* private */
+    const struct myco_slice *values;
+    struct rec_cell head[BINLOG_HEAD];
+};
+
+/* Adds the rows of an event to the batch. Returns false if the event is invalid. */
+bool binlog_add_rows(struct binlog_rows *rows, struct rec_batch *batch);
+/* Returns whether the updates in an event change a referenced column, or are invalid. */
+bool binlog_changes_reference(struct binlog_rows rows);
+/* Adds a truncate record. It has no _time if `time` is 0. */
+void binlog_add_truncate(struct rec_batch *batch, struct myco_slice name, uint64_t time);
+
+/* ── Events ── */
+
+enum binlog_result {
+    BINLOG_CONTINUE,
+    BINLOG_EMPTY,     /* The input is used up. */
+    BINLOG_FULL,      /* The batch is full. */
+    BINLOG_MARK,      /* The decoder has reached `mark`, and is between two transactions. */
+    BINLOG_STEP,      /* The position has advanced: see `is_stepping` and `runs`. */
+    BINLOG_FILE,      /* A log file begins. */
+    BINLOG_STATEMENT, /* `detail` is a statement. Call binlog_accept() to continue. */
+    BINLOG_TABLE,     /* `current` needs a definition. */
+    BINLOG_CHANGED,   /* These three report a change of `current`. */
+    BINLOG_DELETED,
+    BINLOG_UPDATED,
+    BINLOG_CORRUPT, /* The decoder cannot continue after this result, or the following ones. */
+    BINLOG_UNKNOWN,
+    BINLOG_COMPRESSED,
+    BINLOG_PARTIAL_ROW,
+    BINLOG_PARTIAL_JSON,
+    BINLOG_XA,
+    BINLOG_NO_GTID,
+    BINLOG_INCIDENT
+};
+
+enum { BINLOG_SOURCE_MAX = 48, BINLOG_RUNS_MAX = 64, BINLOG_FILE_SHIFT = 36 };
+
+/* Consecutive GTIDs. The source is a UUID and a tag in MySQL, and a domain in MariaDB. */
+struct binlog_run {
+    uint8_t source[BINLOG_SOURCE_MAX], source_size;
+    uint32_t server; /* MariaDB only. */
+    uint64_t first, last;
+};
+
+struct binlog_slot {
+    uint64_t id;
+    uint64_t transaction;       /* The latest one that changed the table. */
+    struct myco_buf map;        /* The table map event, after the ID and the flags. */
+    struct binlog_table *table; /* Borrowed. NULL until the table is defined. */
+};
+
+struct binlog {
+    struct myco_reader input; /* Events, each as a slice. Borrowed. */
+    bool has_checksums, is_stepping;
+    uint64_t location, mark; /* A file's number << BINLOG_FILE_SHIFT, plus an offset. */
+    uint32_t file_time;      /* When the server created the current file. */
+
+    bool is_open, is_standalone, is_xa; /* These describe the current transaction. */
+    struct binlog_run gtid;
+    uint64_t transaction, time;
+    uint64_t events, skipped; /* Its statements and row events: so far, and in an earlier run. */
+
+    struct binlog_run runs[BINLOG_RUNS_MAX]; /* Finished transactions. The caller removes them. */
+    uint32_t run_count;
+    struct binlog_slot *slots, *current;
+    uint32_t slot_count;
+    struct {
+        uint8_t type;
+        struct myco_slice variables, database, text;
+        bool ends_transaction;
+    } detail;
+    struct myco_buf scratch;
+};
+
+/* Decodes events until the caller has something to do. Never returns BINLOG_CONTINUE. */
+enum binlog_result binlog_take(struct binlog *log, struct rec_batch *batch, size_t batch_size);
+/* Moves past the statement that binlog_take() has returned. */
+void binlog_accept(struct binlog *log);
+void binlog_free(struct binlog *log);
+
+/* Sets the field `binlog` of the table on the stack. */
+void binlog_open(lua_State *L);
+
+#endif

@@ -1,0 +1,429 @@
+/* Follows the events of the binary log. A transaction is a GTID event, followed by either one
+ * statement, or by table maps and rows up to a commit. */
+#include <string.h>
+#include <zlib.h>
+
+#include "base/mem.h"
+#include "connectors/mysql/binlog.h"
+
+enum event_type {
+    QUERY = 2,
+    STOP = 3,
+    ROTATE = 4,
+    INTVAR = 5,
+    APPEND_BLOCK = 9,
+    DELETE_FILE = 11,
+    RAND = 13,
+    USER_VAR = 14,
+    FORMAT_DESCRIPTION = 15,
+    XID = 16,
+    BEGIN_LOAD_QUERY = 17,
+    EXECUTE_LOAD_QUERY = 18,
+    TABLE_MAP = 19,
+    WRITE_ROWS_V1 = 23,
+    UPDATE_ROWS_V1 = 24,
+    DELETE_ROWS_V1 = 25,
+    INCIDENT = 26,
+    HEARTBEAT = 27,
+    ROWS_QUERY = 29,
+    WRITE_ROWS = 30,
+    UPDATE_ROWS = 31,
+    DELETE_ROWS = 32,
+    GTID = 33,
+    ANONYMOUS_GTID = 34,
+    PREVIOUS_GTIDS = 35,
+    TRANSACTION_CONTEXT = 36,
+    VIEW_CHANGE = 37,
+    XA_PREPARE = 38,
+    PARTIAL_UPDATE_ROWS = 39,
+    TRANSACTION_PAYLOAD = 40,
+    TAGGED_GTID = 42,
+    MARIADB_ANNOTATE_ROWS = 160,
+    MARIADB_CHECKPOINT = 161,
+    MARIADB_GTID = 162,
+    MARIADB_GTID_LIST = 163,
+    MARIADB_START_ENCRYPTION = 164,
+    MARIADB_FIRST_COMPRESSED = 165,
+    MARIADB_LAST_COMPRESSED = 171
+};
+
+enum { HEADER_SIZE = 19, CHECKSUM_SIZE = 4, UUID_SIZE = 16, SLOTS_KEPT = 512 };
+enum { EVENT_IGNORABLE = 0x80, ROWS_WITHOUT_FOREIGN_KEYS = 2 };
+enum { MARIADB_STANDALONE = 1, MARIADB_PREPARED_XA = 64 };
+
+struct event {
+    uint32_t time, server, end;
+    uint16_t flags;
+    uint8_t type;
+    struct myco_reader body;
+};
+
+static bool parse_event(const struct binlog *log, struct myco_slice bytes, struct event *event)
+{
+    struct myco_reader in = myco_reader(bytes.data, bytes.size);
+    event->time = (uint32_t)binlog_little_endian(&in, 4);
+    event->type = myco_read_u8(&in);
+    event->server = (uint32_t)binlog_little_endian(&in, 4);
+    uint64_t size = binlog_little_endian(&in, 4);
+    event->end = (uint32_t)binlog_little_endian(&in, 4);
+    event->flags = (uint16_t)binlog_little_endian(&in, 2);
+    event->body = in;
+    if (in.bad || size != bytes.size) return false;
+    if (!log->has_checksums || event->type == FORMAT_DESCRIPTION) return true;
+    if (size < HEADER_SIZE + CHECKSUM_SIZE) return false;
+    event->body.end -= CHECKSUM_SIZE;
+    in.at = event->body.end;
+    return binlog_little_endian(&in, CHECKSUM_SIZE) == crc32_z(0, bytes.data, size - CHECKSUM_SIZE);
+}
+
+/* ── Transactions ── */
+
+static void forget_tables(struct binlog *log)
+{
+    for (uint32_t i = 0; i < log->slot_count; i++) myco_buf_free(&log->slots[i].map);
+    log->slot_count = 0;
+    log->current = NULL;
+}
+
+/* The trailing 1 bits of the first byte count the bytes that follow. */
+static uint64_t read_varint(struct myco_reader *in)
+{
+    unsigned first = myco_read_u8(in), more = 0;
+    while (more < 8 && first >> more & 1) more++;
+    uint64_t rest = binlog_little_endian(in, more);
+    return more == 8 ? rest : rest << (7 - more) | first >> (more + 1);
+}
+
+/* After a version, a size and a field number, the event has numbered fields. */
+static void read_tagged_gtid(struct myco_reader *in, struct binlog_run *gtid)
+{
+    for (int i = 0; i < 3; i++) read_varint(in);
+    if (read_varint(in) != 0) in->bad = true;
+    read_varint(in); /* flags */
+    if (read_varint(in) != 1) in->bad = true;
+    for (int i = 0; i < UUID_SIZE; i++) gtid->source[i] = (uint8_t)read_varint(in);
+    if (read_varint(in) != 2) in->bad = true;
+    gtid->first = read_varint(in) >> 1; /* The lowest bit is the sign. */
+    if (read_varint(in) != 3) in->bad = true;
+    struct myco_slice tag = myco_read_bytes(in, read_varint(in));
+    if (tag.size > BINLOG_SOURCE_MAX - UUID_SIZE) in->bad = true;
+    if (in->bad) return;
+    if (tag.size) memcpy(gtid->source + UUID_SIZE, tag.data, tag.size);
+    gtid->source_size = (uint8_t)(UUID_SIZE + tag.size);
+}
+
+static void read_source(struct myco_reader *in, struct binlog_run *gtid, uint8_t size)
+{
+    for (gtid->source_size = 0; gtid->source_size < size;)
+        gtid->source[gtid->source_size++] = myco_read_u8(in);
+}
+
+static enum binlog_result begin_transaction(struct binlog *log, struct event *event)
+{
+    enum { LOGICAL_CLOCK_SIZE = 17, COMMIT_TIME_SIZE = 7 };
+    struct myco_reader *in = &event->body;
+    struct binlog_run gtid = {0};
+    if (log->is_open) return BINLOG_CORRUPT;
+    log->time = (uint64_t)event->time * 1000000;
+    log->is_standalone = true;
+    log->is_xa = false;
+    if (event->type == MARIADB_GTID) {
+        gtid.server = event->server;
+        gtid.first = binlog_little_endian(in, 8);
+        read_source(in, &gtid, 4);
+        uint8_t flags = myco_read_u8(in);
+        log->is_standalone = flags & MARIADB_STANDALONE;
+        log->is_xa = flags & MARIADB_PREPARED_XA;
+    } else if (event->type == TAGGED_GTID) {
+        read_tagged_gtid(in, &gtid);
+    } else {
+        myco_read_u8(in); /* flags */
+        read_source(in, &gtid, UUID_SIZE);
+        gtid.first = binlog_little_endian(in, 8);
+        if (myco_read_left(in) >= LOGICAL_CLOCK_SIZE + COMMIT_TIME_SIZE) {
+            myco_read_bytes(in, LOGICAL_CLOCK_SIZE);
+            log->time = binlog_little_endian(in, COMMIT_TIME_SIZE) & ~(UINT64_C(1) << 55);
+        }
+    }
+    if (in->bad) return BINLOG_CORRUPT;
+    gtid.last = gtid.first;
+    log->gtid = gtid;
+    log->is_open = true;
+    log->transaction++;
+    if (log->slot_count > SLOTS_KEPT) forget_tables(log);
+    return BINLOG_CONTINUE;
+}
+
+static enum binlog_result end_transaction(struct binlog *log)
+{
+    if (!log->is_open || log->events < log->skipped) return BINLOG_CORRUPT;
+    const struct binlog_run *gtid = &log->gtid;
+    struct binlog_run *run = log->run_count ? &log->runs[log->run_count - 1] : NULL;
+    if (run && run->last + 1 == gtid->first && run->server == gtid->server &&
+        memcmp(run->source, gtid->source, sizeof run->source) == 0)
+        run->last++;
+    else
+        log->runs[log->run_count++] = *gtid;
+    log->is_open = false;
+    log->events = log->skipped = 0;
+    return log->is_stepping ? BINLOG_STEP : BINLOG_CONTINUE;
+}
+
+static enum binlog_result count_event(struct binlog *log)
+{
+    log->events++;
+    return log->is_stepping ? BINLOG_STEP : BINLOG_CONTINUE;
+}
+
+static bool starts_with(struct myco_slice text, const char *prefix)
+{
+    return text.size >= strlen(prefix) && memcmp(text.data, prefix, strlen(prefix)) == 0;
+}
+
+static bool equals(struct myco_slice text, const char *word)
+{
+    return text.size == strlen(word) && starts_with(text, word);
+}
+
+static enum binlog_result read_statement(struct binlog *log, struct event *event)
+{
+    struct myco_reader *in = &event->body;
+    myco_read_bytes(in, 8); /* the thread and the duration */
+    size_t database_size = myco_read_u8(in);
+    myco_read_bytes(in, 2); /* the error code */
+    size_t variables_size = binlog_little_endian(in, 2);
+    if (event->type == EXECUTE_LOAD_QUERY) myco_read_bytes(in, 13);
+    log->detail.variables = myco_read_bytes(in, variables_size);
+    log->detail.database = myco_read_bytes(in, database_size);
+    myco_read_u8(in);
+    struct myco_slice text = log->detail.text = myco_read_bytes(in, myco_read_left(in));
+    if (in->bad) return BINLOG_CORRUPT;
+    if (!log->is_open) return BINLOG_NO_GTID;
+    if (equals(text, "COMMIT")) return end_transaction(log);
+    if (starts_with(text, "SAVEPOINT ")) return BINLOG_CONTINUE;
+    if (equals(text, "BEGIN") || starts_with(text, "XA START ")) {
+        log->is_standalone = false;
+        log->is_xa = !equals(text, "BEGIN");
+        return BINLOG_CONTINUE;
+    }
+    log->detail.ends_transaction = log->is_standalone || equals(text, "ROLLBACK");
+    if (log->events >= log->skipped) return BINLOG_STATEMENT;
+    return log->detail.ends_transaction ? BINLOG_CORRUPT : count_event(log);
+}
+
+/* ── Tables and rows ── */
+
+static struct binlog_slot *find_slot(struct binlog *log, uint64_t id)
+{
+    if (log->current && log->current->id == id) return log->current;
+    for (uint32_t i = 0; i < log->slot_count; i++)
+        if (log->slots[i].id == id) return &log->slots[i];
+    return NULL;
+}
+
+static enum binlog_result read_table_map(struct binlog *log, struct myco_reader *in)
+{
+    uint64_t id = binlog_little_endian(in, 6);
+    myco_read_bytes(in, 2); /* flags */
+    struct myco_slice map = myco_read_bytes(in, myco_read_left(in));
+    if (in->bad || map.size == 0) return BINLOG_CORRUPT;
+    struct binlog_slot *slot = find_slot(log, id);
+    if (!slot) {
+        log->slots = myco_realloc(log->slots, (log->slot_count + 1) * sizeof *log->slots);
+        slot = &log->slots[log->slot_count++];
+        *slot = (struct binlog_slot){.id = id};
+    }
+    log->current = slot;
+    slot->transaction = log->transaction;
+    if (slot->map.size == map.size && memcmp(slot->map.data, map.data, map.size) == 0)
+        return BINLOG_CONTINUE;
+    slot->table = NULL;
+    myco_buf_clear(&slot->map);
+    myco_buf_bytes(&slot->map, map.data, map.size);
+    return slot->map.failed ? BINLOG_CORRUPT : BINLOG_CONTINUE;
+}
+
+static bool has_all_columns(struct myco_reader *in, uint32_t count)
+{
+    const uint8_t *bitmap = myco_read_bytes(in, (count + 7) / 8).data;
+    for (uint32_t i = 0; i < count && !in->bad; i++)
+        if (!(bitmap[i / 8] >> i % 8 & 1)) return false;
+    return true;
+}
+
+/* Moves to the first row image. */
+static enum binlog_result read_rows_header(
+    struct myco_reader *in, uint8_t type, enum binlog_op op, const struct binlog_table *table)
+{
+    enum { TWO_BYTES_FOLLOW = 252 };
+    if (type == PARTIAL_UPDATE_ROWS) return BINLOG_PARTIAL_JSON;
+    if (type >= WRITE_ROWS) myco_read_bytes(in, binlog_little_endian(in, 2) - 2); /* extra data */
+    uint64_t count = myco_read_u8(in);
+    if (count == TWO_BYTES_FOLLOW) count = binlog_little_endian(in, 2);
+    if (count == 0 || count != table->column_count) return BINLOG_CORRUPT;
+    for (int i = 0; i < (op == BINLOG_UPDATE ? 2 : 1); i++)
+        if (!has_all_columns(in, table->column_count)) return BINLOG_PARTIAL_ROW;
+    return in->bad ? BINLOG_CORRUPT : BINLOG_CONTINUE;
+}
+
+static enum binlog_result read_rows(
+    struct binlog *log, struct event *event, enum binlog_op op, struct rec_batch *batch)
+{
+    struct myco_reader *in = &event->body;
+    if (!log->is_open) return BINLOG_NO_GTID;
+    if (log->events < log->skipped) return count_event(log);
+    log->current = find_slot(log, binlog_little_endian(in, 6));
+    bool may_cascade = !(binlog_little_endian(in, 2) & ROWS_WITHOUT_FOREIGN_KEYS);
+    if (in->bad || !log->current) return BINLOG_CORRUPT;
+    struct binlog_table *table = log->current->table;
+    if (!table) return BINLOG_TABLE;
+    bool reports_delete = may_cascade && op == BINLOG_DELETE && table->reports_delete;
+    bool reports_update = may_cascade && op == BINLOG_UPDATE && table->reports_update;
+    if (log->is_xa && table->column_count) return BINLOG_XA;
+    if (table->reports_change) {
+        table->reports_change = false;
+        return BINLOG_CHANGED;
+    }
+    if (reports_delete) {
+        table->reports_delete = false;
+        return BINLOG_DELETED;
+    }
+    if (!table->is_delivered && !reports_update) return count_event(log);
+    enum binlog_result result = read_rows_header(in, event->type, op, table);
+    if (result != BINLOG_CONTINUE) return result;
+    struct binlog_rows rows = {
+        .images = *in, .table = table, .op = op, .time = log->time, .scratch = &log->scratch};
+    if (reports_update && binlog_changes_reference(rows)) {
+        table->reports_update = false;
+        return BINLOG_UPDATED;
+    }
+    if (table->is_delivered && !binlog_add_rows(&rows, batch)) return BINLOG_CORRUPT;
+    return count_event(log);
+}
+
+/* ── Files ── */
+
+/* A file's name ends with a dot and its number. */
+static enum binlog_result read_rotate(struct binlog *log, struct myco_reader *in)
+{
+    uint64_t number = 0;
+    myco_read_bytes(in, 8); /* the offset, which is at the start of the file */
+    while (!in->bad && myco_read_left(in)) {
+        uint8_t digit = (uint8_t)(myco_read_u8(in) - '0');
+        number = digit < 10 ? number * 10 + digit : 0;
+    }
+    if (number != log->location >> BINLOG_FILE_SHIFT) {
+        log->location = number << BINLOG_FILE_SHIFT;
+        log->file_time = 0;
+    }
+    return in->bad ? BINLOG_CORRUPT : BINLOG_CONTINUE;
+}
+
+/* The event ends with the checksum algorithm and a checksum. */
+static enum binlog_result read_format(struct binlog *log, const struct event *event)
+{
+    if (myco_read_left(&event->body) <= CHECKSUM_SIZE) return BINLOG_CORRUPT;
+    log->has_checksums = event->body.end[-CHECKSUM_SIZE - 1] == 1;
+    log->file_time = event->time;
+    return BINLOG_FILE;
+}
+
+/* ── Any event ── */
+
+static enum binlog_result read_event(
+    struct binlog *log, struct event *event, struct rec_batch *batch)
+{
+    switch (event->type) {
+    case GTID:
+    case TAGGED_GTID:
+    case MARIADB_GTID: return begin_transaction(log, event);
+    case XID:
+    case XA_PREPARE: return end_transaction(log);
+    case QUERY:
+    case EXECUTE_LOAD_QUERY: return read_statement(log, event);
+    case TABLE_MAP: return read_table_map(log, &event->body);
+    case WRITE_ROWS_V1:
+    case WRITE_ROWS: return read_rows(log, event, BINLOG_INSERT, batch);
+    case UPDATE_ROWS_V1:
+    case UPDATE_ROWS:
+    case PARTIAL_UPDATE_ROWS: return read_rows(log, event, BINLOG_UPDATE, batch);
+    case DELETE_ROWS_V1:
+    case DELETE_ROWS: return read_rows(log, event, BINLOG_DELETE, batch);
+    case ROTATE: return read_rotate(log, &event->body);
+    case FORMAT_DESCRIPTION: return read_format(log, event);
+    case ANONYMOUS_GTID: return BINLOG_NO_GTID;
+    case INCIDENT: return BINLOG_INCIDENT;
+    case TRANSACTION_PAYLOAD: return BINLOG_COMPRESSED;
+    case STOP:
+    case INTVAR:
+    case APPEND_BLOCK:
+    case DELETE_FILE:
+    case RAND:
+    case USER_VAR:
+    case BEGIN_LOAD_QUERY:
+    case HEARTBEAT:
+    case ROWS_QUERY:
+    case PREVIOUS_GTIDS:
+    case TRANSACTION_CONTEXT:
+    case VIEW_CHANGE:
+    case MARIADB_ANNOTATE_ROWS:
+    case MARIADB_CHECKPOINT:
+    case MARIADB_GTID_LIST:
+    case MARIADB_START_ENCRYPTION: return BINLOG_CONTINUE;
+    default: break;
+    }
+    if (event->type >= MARIADB_FIRST_COMPRESSED && event->type <= MARIADB_LAST_COMPRESSED)
+        return BINLOG_COMPRESSED;
+    return event->flags & EVENT_IGNORABLE ? BINLOG_CONTINUE : BINLOG_UNKNOWN;
+}
+
+static void pass_event(struct binlog *log, const struct event *event)
+{
+    myco_read_slice(&log->input);
+    uint64_t end = log->location >> BINLOG_FILE_SHIFT << BINLOG_FILE_SHIFT | event->end;
+    if (event->type != ROTATE && end > log->location) log->location = end;
+}
+
+static bool peek_event(const struct binlog *log, struct event *event)
+{
+    struct myco_reader input = log->input;
+    struct myco_slice bytes = myco_read_slice(&input);
+    return !input.bad && parse_event(log, bytes, event);
+}
+
+enum binlog_result binlog_take(struct binlog *log, struct rec_batch *batch, size_t batch_size)
+{
+    for (;;) {
+        if (log->run_count == BINLOG_RUNS_MAX) return BINLOG_STEP;
+        if (log->mark && log->location >= log->mark && !log->is_open) return BINLOG_MARK;
+        if (!myco_read_left(&log->input)) return BINLOG_EMPTY;
+        struct event event;
+        if (!peek_event(log, &event)) return BINLOG_CORRUPT;
+        bool is_full = batch->failed || batch->size + (size_t)batch->cell_count >= batch_size;
+        if (is_full && batch->row_count && event.type != XID) return BINLOG_FULL;
+        log->detail.type = event.type;
+        enum binlog_result result = read_event(log, &event, batch);
+        if (result == BINLOG_CONTINUE || result == BINLOG_STEP || result == BINLOG_FILE)
+            pass_event(log, &event);
+        if (result != BINLOG_CONTINUE) return result;
+    }
+}
+
+void binlog_accept(struct binlog *log)
+{
+    struct event event;
+    if (log->run_count == BINLOG_RUNS_MAX || !peek_event(log, &event)) return;
+    pass_event(log, &event);
+    if (log->detail.ends_transaction)
+        end_transaction(log);
+    else
+        count_event(log);
+}
+
+void binlog_free(struct binlog *log)
+{
+    forget_tables(log);
+    myco_free(log->slots);
+    myco_buf_free(&log->scratch);
+    *log = (struct binlog){0};
+}

@@ -1,0 +1,147 @@
+/* Converts the row images of an event into change records:
+ *
+ *     {"_op":"update","_table":"shop.orders","_time":"…","id":8,"cents":900,"_old":{"id":7}} */
+#include <string.h>
+
+#include "connectors/mysql/binlog.h"
+#include "record/datetime.h"
+#include "record/json_string.h"
+#include "record/writer.h"
+
+/* An image has a bitmap of its NULLs, and then the other values. */
+static bool split_image(
+    struct myco_reader *in, const struct binlog_table *table, struct myco_slice *values)
+{
+    const uint8_t *nulls = myco_read_bytes(in, (table->column_count + 7) / 8).data;
+    for (uint32_t i = 0; i < table->column_count && !in->bad; i++) {
+        const struct binlog_column *column = &table->columns[i];
+        values[i] = (struct myco_slice){0};
+        if (nulls[i / 8] >> i % 8 & 1) continue;
+        size_t size = column->prefix ? binlog_little_endian(in, column->prefix) : column->size;
+        values[i] = (struct myco_slice){in->at, size};
+        myco_read_bytes(in, size);
+    }
+    return !in->bad;
+}
+
+static bool split_row(struct binlog_rows *rows)
+{
+    const struct binlog_table *table = rows->table;
+    return (rows->op == BINLOG_INSERT || split_image(&rows->images, table, table->before)) &&
+           (rows->op == BINLOG_DELETE || split_image(&rows->images, table, table->after));
+}
+
+static bool has_changed(const struct binlog_table *table, uint32_t column)
+{
+    struct myco_slice before = table->before[column], after = table->after[column];
+    if (!before.data || !after.data) return before.data != after.data;
+    return before.size != after.size || memcmp(before.data, after.data, after.size) != 0;
+}
+
+bool binlog_changes_reference(struct binlog_rows rows)
+{
+    while (myco_read_left(&rows.images)) {
+        if (!split_row(&rows)) return true;
+        for (uint32_t i = 0; i < rows.table->column_count; i++)
+            if (rows.table->columns[i].is_referenced && has_changed(rows.table, i)) return true;
+    }
+    return false;
+}
+
+static void set_time(struct rec_batch *batch, struct rec_cell *cell, uint64_t time)
+{
+    char text[REC_MOMENT_TEXT_MAX];
+    struct rec_moment moment = {.second = (int64_t)(time / 1000000),
+        .nano = (uint32_t)(time % 1000000) * 1000,
+        .digits = 6,
+        .date = true,
+        .time = true,
+        .zone = true};
+    size_t size = rec_moment_write(&moment, text);
+    rec_set_text(batch, cell, REC_TIMESTAMP, (struct myco_slice){text, size});
+}
+
+/* The form of a field of the head is its index minus BINLOG_HEAD. */
+static void write_field(struct rec_batch *batch, struct rec_cell *cell,
+    const struct page_field *field, struct myco_reader *images)
+{
+    struct binlog_rows *rows = (struct binlog_rows *)images;
+    if (field->form < 0) {
+        const struct rec_cell *shared = &rows->head[field->form + BINLOG_HEAD];
+        cell->type = shared->type, cell->at = shared->at, cell->size = shared->size;
+        return;
+    }
+    struct myco_slice value = rows->values[field->form];
+    const struct binlog_column *column = &rows->table->columns[field->form];
+    if (value.data && !binlog_read_value(batch, cell, column, value, rows->scratch))
+        images->bad = true;
+}
+
+static bool has_moved(const struct binlog_table *table)
+{
+    for (uint32_t i = BINLOG_HEAD; i < table->key_field_count; i++)
+        if (has_changed(table, (uint32_t)table->key_fields[i].form)) return true;
+    return false;
+}
+
+/* Adds the previous key to the latest record. */
+static void add_old(struct binlog_rows *rows, struct rec_batch *batch)
+{
+    const struct binlog_table *table = rows->table;
+    struct myco_buf json = {0};
+    rows->values = table->before;
+    myco_buf_u8(&json, '{');
+    for (uint32_t i = BINLOG_HEAD; i < table->key_field_count; i++) {
+        const struct page_field *field = &table->key_fields[i];
+        struct rec_cell value = {.type = REC_NULL, .flags = REC_MADE};
+        write_field(batch, &value, field, &rows->images);
+        if (value.type == REC_NULL || batch->failed) continue;
+        if (json.size > 1) myco_buf_u8(&json, ',');
+        myco_buf_u8(&json, '"');
+        rec_escape(&json, field->name);
+        myco_buf_bytes(&json, "\":", 2);
+        rec_write_json_value(&json, batch, &value);
+    }
+    myco_buf_u8(&json, '}');
+    struct rec_row *row = &batch->rows[batch->row_count - 1];
+    struct rec_cell *cell = json.failed ? NULL : rec_field_name(batch, row, myco_str("_old"));
+    if (cell)
+        rec_set_text(batch, cell, REC_MAP, myco_buf_as_slice(&json));
+    else
+        batch->failed = true;
+    myco_buf_free(&json);
+}
+
+bool binlog_add_rows(struct binlog_rows *rows, struct rec_batch *batch)
+{
+    static const char *const words[] = {"insert", "update", "delete"};
+    const struct binlog_table *table = rows->table;
+    rec_set_text(batch, &rows->head[0], REC_STRING, myco_str(words[rows->op]));
+    rec_set_text(batch, &rows->head[1], REC_STRING, table->name);
+    set_time(batch, &rows->head[2], rows->time);
+    while (!batch->failed && myco_read_left(&rows->images) && split_row(rows)) {
+        if (rows->op == BINLOG_DELETE) {
+            rows->values = table->before;
+            page_add_row(
+                batch, table->key_fields, table->key_field_count, write_field, &rows->images);
+            continue;
+        }
+        rows->values = table->after;
+        page_add_row(batch, table->fields, table->field_count, write_field, &rows->images);
+        if (rows->op == BINLOG_UPDATE && !batch->failed && (table->is_keyless || has_moved(table)))
+            add_old(rows, batch);
+    }
+    return !rows->images.bad;
+}
+
+void binlog_add_truncate(struct rec_batch *batch, struct myco_slice name, uint64_t time)
+{
+    struct page_field fields[BINLOG_HEAD] = {{.name = myco_str("_op"), .form = -3},
+        {.name = myco_str("_table"), .form = -2}, {.name = myco_str("_time"), .form = -1}};
+    struct binlog_rows rows = {0};
+    rec_set_text(batch, &rows.head[0], REC_STRING, myco_str("truncate"));
+    rec_set_text(batch, &rows.head[1], REC_STRING, name);
+    set_time(batch, &rows.head[2], time);
+    page_learn(fields, BINLOG_HEAD, batch->keys);
+    page_add_row(batch, fields, time ? BINLOG_HEAD : BINLOG_HEAD - 1, write_field, &rows.images);
+}

@@ -1,0 +1,173 @@
+-- Drives the mysql-changes source as a workflow does, and applies its records to tables in memory.
+
+package.path = package.path:find("./modules/?.lua", 1, true) and package.path
+  or "./modules/?.lua;./modules/?/init.lua;" .. package.path
+
+local json <const> = require "mycorrizal.json"
+local mysql <const> = require "spec.support.mysql"
+local record <const> = require "mycorrizal.record"
+
+local M <const> = {}
+
+--- Returns a value as it is after being stored.
+function M.stored(value) return json.decode(json.encode(value)) end
+
+--- Defines a group of tests for MariaDB and one for MySQL. `define` receives a function that returns the server.
+---@param busted { describe: function, pending: function, setup: function, teardown: function }
+---@param title string
+---@param define fun(server: (fun(): spec.mysql), engine: string)
+function M.each_engine(busted, title, define)
+  for _, engine in ipairs { "mariadb", "mysql" } do
+    busted.describe(("%s (%s)"):format(title, engine), function()
+      local why_not <const>, server = mysql.why_not_engine(engine), nil
+      if why_not then return busted.pending(why_not) end
+      busted.setup(function() server = mysql.start_with_binlog(engine) end)
+      busted.teardown(function() server:stop() end)
+      define(function() return server end, engine)
+    end)
+  end
+end
+
+-- ── A replica in memory ──
+
+---@class spec.mysql_replica
+---@field tables table<string, table[]> The rows of each table.
+local Replica <const> = {}
+Replica.__index = Replica
+
+---@return spec.mysql_replica
+function M.replica() return setmetatable({ tables = {} }, Replica) end
+
+local function text_of(value)
+  return (type(value) == "string" or type(value) == "number") and tostring(value) or "NULL"
+end
+
+local function remove_row(rows, wanted, columns)
+  for i, row in ipairs(rows) do
+    local is_equal = true
+    for _, name in ipairs(columns) do is_equal = is_equal and text_of(row[name]) == text_of(wanted[name]) end
+    if is_equal then return table.remove(rows, i) end
+  end
+end
+
+--- Applies change records. A table whose description has a key is keyed by its column `id`.
+---@param lines string[]
+---@param schemas table<string, myco.table_schema>
+function Replica:apply(lines, schemas)
+  for _, line in ipairs(lines) do
+    local change <const> = json.decode(line)
+    local rows <const>, columns <const> = self.tables[change._table] or {}, {}
+    local is_keyless <const> = schemas[change._table] and not schemas[change._table].key[1]
+    for name in pairs(change) do
+      if is_keyless and name:sub(1, 1) ~= "_" or name == "id" then columns[#columns + 1] = name end
+    end
+    if change._old then remove_row(rows, change._old, columns) end
+    if change._op == "delete" or not is_keyless then remove_row(rows, change, columns) end
+    if change._op ~= "delete" then rows[#rows + 1] = change end
+    self.tables[change._table] = change._op ~= "truncate" and rows or {}
+  end
+end
+
+--- Returns the sorted rows of a table on the server, and those of the replica.
+---@param server spec.mysql
+---@param name string
+---@return string[] expected
+---@return string[] found
+function Replica:compare(server, name)
+  local expected <const>, found <const>, columns <const> = {}, {}, {}
+  local output <const> = server:ask(("show columns from %s; select '-'; select * from %s"):format(name, name))
+  local header, body = output:match "^(.-)\n%-\n?(.*)$"
+  for column in header:gmatch "([^|\n]+)[^\n]*" do columns[#columns + 1] = column end
+  for line in body:gmatch "[^\n]+" do expected[#expected + 1] = line end
+  for i, row in ipairs(self.tables["mycorrizal." .. name] or {}) do
+    local values <const> = {}
+    for n, column in ipairs(columns) do values[n] = text_of(row[column]) end
+    found[i] = table.concat(values, "|")
+  end
+  table.sort(expected)
+  table.sort(found)
+  return expected, found
+end
+
+-- ── The source ──
+
+---@class spec.mysql_changes
+---@field side table The connector.
+---@field options table
+---@field context table
+---@field log string[]
+---@field replica spec.mysql_replica? Receives the records.
+---@field handle any
+local Source <const> = {}
+Source.__index = Source
+
+--- Returns a source for all tables of the server's database.
+---@param server spec.mysql
+---@param options table?
+---@return spec.mysql_changes
+function M.new(server, options)
+  local self <const> = setmetatable({
+    side = require "connectors.mysql-changes", log = {},
+    options = { url = server.url, tables = { "mycorrizal.*" }, copy = true, patience = 60, tls = "off" },
+  }, Source)
+  for name, value in pairs(options or {}) do self.options[name] = value end
+  self.context = {
+    engine = record.engine(), name = "changes", once = true, base = ".", batch_size = 1 << 16, positions = {},
+      stops = {},
+    log = function(level, text) self.log[#self.log + 1] = ("%s: %s"):format(level, text) end,
+    remember = function(place)
+      self.context.place = M.stored(place)
+      return true
+    end,
+  }
+  return self
+end
+
+---@return true?
+---@return string? message
+---@return string? code
+function Source:open()
+  local message, code
+  self.handle, message, code = self.side.open(self.options, self.context)
+  self.context.start, self.context.resync = nil, nil
+  return self.handle and true, message, code
+end
+
+--- Delivers the next batch, and returns its records without `_time`. Returns nil at the end.
+---@return string[]?
+---@return any message_or_position
+---@return string? code
+function Source:take()
+  local batch, part, to = self.side.read(self.handle)
+  if not batch then return nil, part, to end
+  local lines <const> = {}
+  for line in batch:json():gmatch "[^\n]+" do lines[#lines + 1] = line:gsub(',"_time":"[^"]*"', "", 1) end
+  self.context.positions[part] = M.stored(to)
+  if self.replica then self.replica:apply(lines, self.side.schemas(self.handle) or {}) end
+  return lines, self.context.positions[part]
+end
+
+--- Reads to the end and closes the source, which it opens first if necessary.
+---@return string[]?
+---@return string? message
+---@return string? code
+function Source:run()
+  local all <const> = {}
+  local lines, message, code = self.handle
+  if not lines then lines, message, code = self:open() end
+  while lines do
+    lines, message, code = self:take()
+    table.move(lines or {}, 1, #(lines or {}), #all + 1, all)
+  end
+  self:close()
+  if message then return nil, message, code end
+  return all
+end
+
+function Source:close()
+  if self.handle then self.side.close(self.handle) end
+  self.handle = nil
+end
+Source.__close = Source.close
+
+return M

@@ -397,11 +397,4 @@ function batch:drop(row) end
 ---@param reason string Why the record failed.
 function batch:fail(row, reason) end
 
---- Returns an object that finds the rows in which two tables differ, for `mycorrizal workflow verify`.
----@param kinds string[] How the values of each column are compared, such as "text", "number" or "json".
----@param keys integer[] The numbers of the key columns.
----@param memory integer The memory limit for the keys of differing rows, in bytes.
----@return any
-function record.comparison(kinds, keys, memory) end
-
 return record

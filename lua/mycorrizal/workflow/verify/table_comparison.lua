@@ -2,7 +2,7 @@
 
 local failure <const> = require "mycorrizal.workflow.verify.failure"
 local recheck <const> = require "mycorrizal.workflow.verify.recheck"
-local record <const> = require "mycorrizal.record"
+local record <const> = require "mycorrizal.record" --[[@as any]] -- comparison() is not part of the public API.
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}

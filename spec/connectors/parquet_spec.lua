@@ -208,6 +208,7 @@ describe("Parquet", function()
       assert.not_equal(0, ran.status)
       assert.matches("Parquet needs the library libduckdb .*micromamba create", ran.err)
     end
+    dry_run.expect(1, "Parquet needs the library", '{ "file", path = "out.parquet" }')
     uv.os_unsetenv "MYCORRIZAL_DUCKDB"
     assert.equal(3, count_lines((once.succeed(folder, TO_STDOUT))))
   end)

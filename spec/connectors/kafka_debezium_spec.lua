@@ -97,6 +97,17 @@ describe("changes in Kafka topics", function()
 ]], consumer()())
   end)
 
+  it("stop a SQL destination if a changed key has lost a large value", function()
+    assert.equal("", produce({
+      '{"_op":"insert","_table":"items","id":1,"large":"x"}',
+      '{"_op":"update","_table":"items","id":2,"_old":{"id":1},"_unchanged":["large"]}',
+    }, 'topic = "TOPIC", as = "debezium", key = "id"'))
+    broker:wait_for_markers(topic)
+    helper.run_program { "sqlite3", folder .. "/copy.db", "create table items (id integer primary key, large text)" }
+    assert.matches("^failed: .*lacks", flow [[return {
+      { "kafka", brokers = "BROKERS", topic = "TOPIC", as = "debezium" }, { "sqlite", path = "copy.db" } }]] ())
+  end)
+
   it("are not written without a known key", function()
     assert.matches("the primary key is unknown.*set the option `key`",
       produce({ '{"_op":"insert","_table":"items","id":1}' }, 'topic = "TOPIC", as = "debezium"'))

@@ -29,11 +29,11 @@ static const struct {
     [TIME] = {"time", NAMED("time.IsoTime")},
     [TIMESTAMP] = {"timestamp", NAMED("time.IsoTimestamp")}};
 
-/* Where a struct's JSON goes. The fields of its schema are optional. */
+/* Where a struct's JSON goes. */
 struct output {
-    struct myco_buf *values, *schema;
+    struct myco_buf *values;
     uint32_t count;
-    bool is_key;
+    bool has_schema; /* The schemas of its fields go to bound->schema. */
 };
 
 static void append(struct myco_buf *out, const char *text)
@@ -128,11 +128,12 @@ static void write_field(
     if (to->count) myco_buf_u8(to->values, ',');
     append_string(to->values, column);
     myco_buf_u8(to->values, ':');
-    if (to->schema) {
-        myco_buf_printf(to->schema, "%s{%s,\"optional\":true,\"field\":", to->count ? "," : "",
-            kinds[kind].schema);
-        append_string(to->schema, column);
-        myco_buf_u8(to->schema, '}');
+    if (to->has_schema) {
+        struct myco_buf *schema = &draft->bound->schema;
+        myco_buf_printf(
+            schema, "%s{%s,\"optional\":true,\"field\":", to->count ? "," : "", kinds[kind].schema);
+        append_string(schema, column);
+        myco_buf_u8(schema, '}');
     }
     write_value(draft, to->values, kind, value);
     to->count++;
@@ -225,7 +226,7 @@ static struct myco_slice write_key(
 {
     myco_buf_clear(out);
     myco_buf_clear(&draft->bound->schema);
-    write_key_row(draft, (struct output){.values = out, .schema = &draft->bound->schema}, version);
+    write_key_row(draft, (struct output){.values = out, .has_schema = true}, version);
     return wrap(draft, out, true);
 }
 
@@ -250,10 +251,10 @@ static void write_source(struct ka_draft *draft, struct myco_buf *out, char op)
 static struct myco_slice write_envelope(struct ka_draft *draft, char op, bool is_moved)
 {
     struct myco_buf *out = &draft->bound->scratch;
-    struct output to = {.values = out, .schema = &draft->bound->schema};
+    struct output to = {.values = out, .has_schema = true};
     bool has_old = ka_draft_field(draft, myco_str("_old")).type == REC_MAP;
     myco_buf_clear(out);
-    myco_buf_clear(to.schema);
+    myco_buf_clear(&draft->bound->schema);
     append(out, "{\"before\":");
     if (op == 'd' && is_moved)
         write_key_row(draft, to, PREVIOUS);

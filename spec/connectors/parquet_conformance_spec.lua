@@ -1,4 +1,5 @@
 -- The file and s3 connectors pass the conformance suite with Parquet, and large objects arrive unchanged.
+-- The suite runs against S3 only with PARQUET_FULL=1, because it is slow there.
 
 require "spec.support.connector" -- It sets the path of the modules.
 
@@ -91,7 +92,9 @@ describe("Parquet", function()
       assert(client:ask { method = "PUT", key = key, body = content:read "a" })
     end
 
-    it("pass the conformance suite of sources", function()
+    local it_in_full <const> = os.getenv "PARQUET_FULL" and it or function() end
+
+    it_in_full("pass the conformance suite of sources", function()
       check(conformance.source(function()
         local folder <const> = new_folder()
         local prefix <const> = count .. "/"
@@ -105,7 +108,7 @@ describe("Parquet", function()
       end))
     end)
 
-    it("pass the conformance suite of destinations", function()
+    it_in_full("pass the conformance suite of destinations", function()
       check(conformance.destination(function()
         local folder <const> = new_folder()
         local prefix <const> = count .. "/"

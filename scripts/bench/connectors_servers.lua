@@ -133,7 +133,7 @@ local function of_redis()
   }
 end
 
--- Of the broker, which is the specs' own, nothing is counted.
+-- The broker's CPU time is not counted.
 local function of_kafka()
   local broker <const>, path <const> = kafka.start(), kit.input("topic.jsonl", COUNT, RECORD)
   local store <const>, topic, number = {}, nil, 0

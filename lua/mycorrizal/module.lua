@@ -18,6 +18,8 @@ local M <const> = {}
 ---@field doc string A short description.
 ---@field options table<string, { type: "string"|"number"|"integer"|"boolean", default: any, doc: string }>?
 --- The options, by name.
+---@field check (fun(options: table): true?, string?)? Validates the options before the node starts. If it returns nil
+--- and a message, the node does not start.
 ---@field start fun(node: myco.node, options: table, state: any): table?, string?, string? Starts the module, and
 --- returns a handle that has a stop() method. When a script is reloaded, the value that the old version's stop()
 --- returns is passed to the new version's start() as the argument `state`.
@@ -127,7 +129,7 @@ end
 -- ── Checking ──
 
 local TYPES <const> = { string = true, number = true, integer = true, boolean = true }
-local FIELDS <const> = { name = true, doc = true, options = true, start = true, file = true }
+local FIELDS <const> = { name = true, doc = true, options = true, check = true, start = true, file = true }
 
 local function fits(wanted, value)
   if wanted == "integer" then return math.type(value) == "integer" end
@@ -155,7 +157,7 @@ local function check_module(module, name)
   if type(module) ~= "table" then return "the module's file does not return a table" end
   for field in pairs(module) do
     if not FIELDS[field] then
-      return ("unknown field '%s' (known: name, doc, options, start)"):format(tostring(field))
+      return ("unknown field '%s' (known: name, doc, options, check, start)"):format(tostring(field))
     end
   end
   if module.name ~= name then
@@ -163,6 +165,7 @@ local function check_module(module, name)
   end
   if not is_text(module.doc) then return "the field 'doc' is missing" end
   if type(module.start) ~= "function" then return "the function 'start' is missing" end
+  if module.check and type(module.check) ~= "function" then return "the field 'check' must be a function" end
   if type(module.options or {}) ~= "table" then return "the module's field 'options' must be a table" end
   for option, described in pairs(module.options or {}) do
     local wrong = check_described(option, described)
@@ -271,6 +274,11 @@ function M.settle(module, given)
         module.name, name, described.type, math.type(value) or type(value)), "EINVAL"
     end
     options[name] = value
+  end
+  if not module.check then return options end
+  local ran, valid, message = pcall(module.check, options)
+  if not ran or not valid then
+    return nil, ("module %s: %s"):format(module.name, ran and (message or "invalid options") or valid), "EINVAL"
   end
   return options
 end

@@ -20,6 +20,8 @@ local OF_FAMILY <const> = {
 -- The commands whose categories do not follow from their family.
 local OF_COMMAND <const> = {
   acl = { "admin", "dangerous" }, config = { "admin", "dangerous" }, module = { "admin", "dangerous" },
+  latency = { "admin", "dangerous" }, monitor = { "admin", "dangerous" }, role = { "admin", "dangerous" },
+  sentinel = { "admin", "dangerous" }, slowlog = { "admin", "dangerous" },
   info = { "dangerous" }, dbsize = { "keyspace" }, keys = { "keyspace", "dangerous" },
   flushall = { "keyspace", "dangerous" }, flushdb = { "keyspace", "dangerous" },
   sort = { "set", "sortedset", "list", "dangerous" }, sort_ro = { "set", "sortedset", "list", "dangerous" },

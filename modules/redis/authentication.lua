@@ -2,6 +2,7 @@
 
 local core <const> = require "mycorrizal.core"
 local protocol_rights <const> = require "mycorrizal.access.protocol_rights"
+local reply <const> = require "redis.reply"
 
 local M <const> = {}
 
@@ -46,6 +47,8 @@ function Who:refresh()
       self.server:user(client.id, client.user, client.since, rights_of_user(self, client.user, since))
       if code == "EDENIED" then self.server:kill(client.id) end -- the user was removed, or has a new credential
     end
+    local monitor <const> = client.monitors and self.server:clients(client.id)
+    if monitor and not self:may_observe(monitor) then self.server:kill(client.id) end
   end
 end
 
@@ -70,6 +73,8 @@ function Who:login(id, name, secret)
   self:refresh() -- the cached permissions may be older than the user
   local since <const> = self.node.access:since(found)
   self.server:user(id, found, since or 0, rights_of_user(self, found, since))
+  local monitor <const> = client and client.monitors and self.server:clients(id)
+  if monitor and not self:may_observe(monitor) then self.server:kill(id) end
   return true
 end
 
@@ -80,6 +85,24 @@ end
 function Who:may(client, method)
   local since <const> = client.since ~= 0 and client.since or nil
   return self.node.access:may({ name = client.user, since = since, from = "redis" }, "hypha", method, "clients") ~= nil
+end
+
+--- Returns an error reply unless the client may manage this server.
+---@param client table
+---@param command string
+---@return string?
+function Who:refuse_manager(client, command)
+  if self:may(client, "manage") then return nil end
+  return reply.error(("NOPERM %s requires the permission hypha:manage:clients"):format(command))
+end
+
+--- Returns whether a client may see the commands of other clients, which contain their data.
+---@param client table
+---@return boolean
+function Who:may_observe(client)
+  local since <const> = client.since ~= 0 and client.since or nil
+  local reads <const>, _, listens <const> = rights_of(self, { name = client.user, since = since, from = "redis" })
+  return self:may(client, "manage") and listens and reads == (1 << #self.septa) - 1
 end
 
 ---@param node myco.node

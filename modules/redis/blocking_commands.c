@@ -5,7 +5,10 @@
  * failover, and nothing is taken for a client that is gone.
  *
  * Of those that would take the same element only the first in line is asked, and when it leaves the
- * next one: they are served in their order, and a push costs two questions however many wait. */
+ * next one: they are served in their order, and a push costs two questions however many wait.
+ * The primary keeps the order between nodes, by tickets: core/redis/blocked_clients.h. */
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/hash.h"
@@ -15,6 +18,37 @@
 #define RIVALS_MAX 8 /* kinds of them that are told apart in one line; the others are all asked */
 
 static void ask(struct redis_connection *connection);
+
+/* ── Tickets ── */
+
+/* Appends `name NODE TICKET` and the blocking command, as one command. */
+static void wrap(struct redis_connection *connection, const char *name, struct myco_buf *out)
+{
+    const struct myco_buf *command = &connection->wait.command;
+    struct myco_reader in = myco_reader(command->data, command->size);
+    const uint64_t numbers[] = {connection->server->self, connection->ticket};
+    char text[24];
+    int64_t count = 0;
+    redis_read_head(&in, '*', &count);
+    myco_resp_array(out, (size_t)count + 3);
+    myco_resp_bytes(out, myco_str(name));
+    for (size_t i = 0; i < 2; i++) {
+        snprintf(text, sizeof text, "%" PRId64, (int64_t)numbers[i]);
+        myco_resp_bytes(out, myco_str(text));
+    }
+    myco_buf_bytes(out, in.at, myco_read_left(&in));
+}
+
+/* If the request is lost, the primary drops the ticket when nobody claims its turn. */
+void redis_wait_release(struct redis_connection *connection)
+{
+    struct redis_server *server = connection->server;
+    struct myco_septum *septum = server->databases[connection->database].septum;
+    if (connection->unawait.size && !connection->unawait.failed && septum)
+        server->calls->run(septum, myco_buf_as_slice(&connection->unawait), MYCO_REDIS_READS,
+            server->options.timeout_ms, NULL, NULL);
+    myco_buf_free(&connection->unawait);
+}
 
 /* ── lines ── */
 
@@ -86,6 +120,7 @@ void redis_wait_forget(struct redis_connection *connection)
 
 static void finish(struct redis_connection *connection, bool left_some)
 {
+    redis_wait_release(connection);
     leave(connection, left_some);
     redis_done(connection);
 }
@@ -159,7 +194,14 @@ static void on_reply(const struct myco_result *result, void *data)
     struct redis_connection *connection = data;
     struct redis_wait *wait = &connection->wait;
     if (!redis_answered(connection)) return;
+    if (!result->status && begins(result->value, "-ERR unknown command 'awaiting'")) {
+        wait->is_plain = true;
+        ask(connection);
+        return;
+    }
     if (result->status || !is_none(wait, result->value)) {
+        if (!result->status && !begins(result->value, "-")) /* The primary dropped the ticket. */
+            myco_buf_free(&connection->unawait);
         redis_reply(connection, result, 1);
         finish(connection, true);
         return;
@@ -178,9 +220,13 @@ static void on_reply(const struct myco_result *result, void *data)
 static void ask(struct redis_connection *connection)
 {
     struct redis_wait *wait = &connection->wait;
+    struct myco_buf wrapped = {0};
     wait->is_stale = false;
-    redis_ask(connection, connection->database, true, myco_buf_as_slice(&wait->command),
+    if (connection->unawait.size && !wait->is_plain) wrap(connection, "awaiting", &wrapped);
+    redis_ask(connection, connection->database, true,
+        myco_buf_as_slice(wrapped.size && !wrapped.failed ? &wrapped : &wait->command),
         redis_names[wait->name].flags & REDIS_WRITE ? 0 : MYCO_REDIS_READS, ask, on_reply);
+    myco_buf_free(&wrapped);
 }
 
 /* ── XREAD … $ ── is what comes behind the last entry of now, however often it is asked */
@@ -307,6 +353,8 @@ void redis_wait_start(struct redis_connection *connection, enum redis_command co
         has_last |= !wait->rivals && is_last(arguments[count - 1 - i]);
     }
     if (has_room) {
+        connection->ticket = ++connection->server->next_ticket;
+        if (!is_of_streams(command)) wrap(connection, "unawait", &connection->unawait);
         (has_last ? ask_ids : ask)(connection);
         return;
     }

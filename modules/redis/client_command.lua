@@ -2,6 +2,7 @@
 
 local loop <const> = require "mycorrizal.io.loop"
 local reply <const> = require "redis.reply"
+local subcommands <const> = require "redis.subcommands"
 local tracking <const> = require "redis.tracking"
 
 local OK <const> = reply.text "OK"
@@ -10,13 +11,14 @@ local clients <const> = {
   caching = tracking.caching, getredir = tracking.getredir, tracking = tracking.set, trackinginfo = tracking.info,
 }
 
-local function is_name(text) return not text:find "[^!-~]" and #text < 64 end
+local function is_name(text) return not text:find "[^!-~]" end
 
 local function is_listening(client) return client.channels + client.patterns + client.shards > 0 end
 
 local function line_of(client)
-  local flags <const> = (client.queued and "x" or "") .. (client.waits and "b" or "")
+  local flags <const> = (client.queued and "x" or "") .. ((client.waits or client.paused) and "b" or "")
     .. (is_listening(client) and "P" or "") .. (client.tracking ~= "off" and "t" or "")
+    .. (client.monitors and "O" or "") .. ("e"):rep(client.no_evict) .. ("T"):rep(client.no_touch)
   return ("id=%d addr=%s name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d watch=%d qbuf=%d "
     .. "omem=%d cmd=%s user=%s resp=%d lib-name=%s lib-ver=%s"):format(client.id, client.address, client.name,
     client.age, client.idle, flags == "" and "N" or flags, client.database, client.channels, client.patterns,
@@ -119,6 +121,42 @@ function clients.unblock(self, client, id, how)
     return reply.error "NOPERM unblocking another user's client requires the permission hypha:manage:clients"
   end
   return reply.integer(self.server:unblock(number, word == "error") and 1 or 0)
+end
+
+-- ── Modes ──
+
+local function wrong_arguments(name)
+  return reply.error(("ERR wrong number of arguments for 'client|%s' command"):format(name))
+end
+
+for _, name in ipairs { "no-evict", "no-touch", "reply" } do
+  clients[name] = function(self, client, given, more)
+    if not given or more then return wrong_arguments(name) end
+    local word <const> = given:lower()
+    if word ~= "on" and word ~= "off" and (name ~= "reply" or word ~= "skip") then
+      return reply.error "ERR syntax error"
+    end
+    self.server:mode(client.id, ("%s %s"):format(name, word))
+    return name == "reply" and word ~= "on" and "" or OK
+  end
+end
+
+function clients.pause(self, client, timeout, mode, more)
+  if not timeout or more then return wrong_arguments "pause" end
+  local ms <const>, word <const> = subcommands.integer(timeout), (mode or "all"):lower()
+  if word ~= "all" and word ~= "write" then return reply.error "ERR CLIENT PAUSE mode must be WRITE or ALL" end
+  if not ms then return reply.error "ERR timeout is not an integer or out of range" end
+  if ms < 0 then return reply.error "ERR timeout is negative" end
+  local refusal <const> = self.who:refuse_manager(client, "CLIENT PAUSE")
+  if not refusal then self.server:pause(word, ms) end
+  return refusal or OK
+end
+
+function clients.unpause(self, client, more)
+  if more then return wrong_arguments "unpause" end
+  local refusal <const> = self.who:refuse_manager(client, "CLIENT UNPAUSE")
+  if not refusal then self.server:pause "none" end
+  return refusal or OK
 end
 
 return clients

@@ -33,13 +33,17 @@ void redis_buffer_take(struct redis_server *server, struct myco_buf *buf)
 void redis_connection_free(struct redis_connection *connection)
 {
     struct redis_server *server = connection->server;
+    redis_wait_release(connection);
+    myco_free(connection->name);
+    myco_free(connection->library);
+    myco_free(connection->library_version);
+    myco_buf_free(&connection->timed);
     myco_buf_free(&connection->in);
     myco_buf_free(&connection->out);
     myco_buf_free(&connection->sending);
     myco_buf_free(&connection->cipher);
     myco_buf_free(&connection->pushes);
-    myco_buf_free(&connection->queue.commands);
-    myco_buf_free(&connection->queue.watched);
+    redis_queue_clear(&connection->queue);
     myco_buf_free(&connection->walk.keys);
     myco_buf_free(&connection->walk.pattern);
     myco_resp_reader_free(&connection->reader);
@@ -64,6 +68,7 @@ void redis_connection_close(struct redis_connection *connection)
     myco_list_remove(&connection->due_link);
     myco_list_remove(&connection->unsent_link);
     myco_map_del(&connection->server->by_id, connection->id);
+    myco_map_del(&connection->server->monitors, connection->id);
     redis_wait_forget(connection);
     redis_pubsub_forget(connection);
     redis_tracking_stop(connection);
@@ -109,6 +114,11 @@ void redis_connection_send(struct redis_connection *connection)
         redis_connection_close(connection);
         return;
     }
+    if (connection->is_muted) {
+        redis_replies_discard(connection);
+        connection->unmuted_size = 0;
+    }
+    connection->server->counts.bytes_out += out->size;
     if (connection->session && out->size) {
         bool sent = door_session_send(connection->session, myco_buf_as_slice(out), cipher);
         myco_buf_free(out);
@@ -173,6 +183,7 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *room)
         redis_buffer_take(connection->server, &connection->in);
         myco_buf_bytes(&connection->in, bytes.data, bytes.size);
     }
+    connection->server->counts.bytes_in += bytes.size;
     connection->is_heard = true;
     if (connection->in.failed)
         redis_connection_close(connection);
@@ -187,7 +198,7 @@ void redis_connection_read(struct redis_connection *connection)
     if (uv_is_closing((uv_handle_t *)socket)) return;
     bool reads = connection->end == REDIS_OPEN && !connection->has_ended &&
                  connection->out.size < connection->server->options.unread_max &&
-                 (!connection->busy || connection->in.size < AHEAD_MAX);
+                 (connection->in.size < AHEAD_MAX || !(connection->busy || connection->is_paused));
     if (reads == connection->reading) return;
     connection->reading = reads;
     if (reads)

@@ -7,6 +7,11 @@ local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
+--- Returns the options with which a database's septum is created.
+---@param given string the module's option `septum`
+---@return string
+function M.septum_options(given) return given:find "%f[%w]hyphae=" and given or given .. " hyphae=1" end
+
 --- Opens a database, and tells the server. A septum of several hyphae can't be one: what is to be atomic has to lie
 --- together.
 ---@param self redis.server
@@ -16,17 +21,19 @@ function M.open(self, database, makes)
   local name <const> = self.septa[database + 1]
   local is_there <const>, reason <const>, code <const> = self.node:inspect("septa/" .. name)
   if code == "EUNAVAILABLE" and not makes then return self.server:opened(database, nil, reason) end
-  if not is_there and not makes then return self.server:opened(database, nil, "", true) end
-  local septum, message = self.node.mycel:septum(name, not is_there and self.options.septum .. " hyphae=1" or nil)
+  if not is_there and not makes then return self.server:opened(database, nil, "", "absent") end
+  local options <const> = not is_there and M.septum_options(self.options.septum) or nil
+  local septum, message, failure = self.node.mycel:septum(name, options)
   for _, option in ipairs(is_there and is_there.options or {}) do
     if option.option == "hyphae" and tostring(option.value) ~= "1" then
-      septum, message = nil, ("the septum %s has hyphae=%s, but a Redis database requires hyphae=1 (a "
-        .. "single shard)"):format(name, option.value)
+      failure, septum, message = "EINVAL", nil, ("the septum %s has hyphae=%s, but a Redis database requires "
+        .. "hyphae=1 (a single shard)"):format(name, option.value)
     elseif option.option == "stream" and option.value == "yes" then
-      septum, message = nil, ("%s is a stream, so it cannot be used as a Redis database"):format(name)
+      failure, septum, message = "EINVAL", nil,
+        ("%s is a stream, so it cannot be used as a Redis database"):format(name)
     end
   end
-  if not septum then return self.server:opened(database, nil, message) end
+  if not septum then return self.server:opened(database, nil, message, failure == "EINVAL" and "invalid" or nil) end
   self.server:opened(database, core.septum_pointer(septum.handle))
 end
 

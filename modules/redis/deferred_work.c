@@ -81,28 +81,41 @@ void redis_send_soon(struct redis_connection *connection)
 
 /* ── what a client did not ask for ── */
 
-struct myco_buf *redis_push(struct redis_connection *connection, const char *word, size_t count)
+/* Returns whether `out` may end in the middle of a reply, or be cut. */
+static bool holds_pushes(const struct redis_connection *connection)
+{
+    return connection->large_reply || connection->is_muted || connection->queue.is_replying;
+}
+
+struct myco_buf *redis_push_buffer(struct redis_connection *connection)
 {
     struct myco_buf *out =
-        connection->asked || connection->large_reply ? &connection->pushes : &connection->out;
+        connection->asked || holds_pushes(connection) ? &connection->pushes : &connection->out;
     size_t unread = connection->out.size + connection->pushes.size;
     if (unread > connection->server->options.unread_max && !(connection->due & REDIS_DUE_CLOSE)) {
         connection->server->counts.slow++;
         redis_later(connection, REDIS_DUE_CLOSE);
     }
     if (connection->due & REDIS_DUE_CLOSE || connection->end != REDIS_OPEN) return NULL;
+    if (!connection->asked) redis_later(connection, REDIS_DUE_TALK);
+    return out;
+}
+
+struct myco_buf *redis_push(struct redis_connection *connection, const char *word, size_t count)
+{
+    struct myco_buf *out = redis_push_buffer(connection);
+    if (!out) return NULL;
     size_t at = out->size;
     myco_resp_array(out, 1 + count);
     if (connection->version == 3 && !out->failed) out->data[at] = '>';
     myco_resp_bytes(out, myco_str(word));
-    if (!connection->asked) redis_later(connection, REDIS_DUE_TALK);
     return out;
 }
 
 void redis_pushes_release(struct redis_connection *connection)
 {
     struct myco_buf *pushes = &connection->pushes;
-    if (!pushes->size && !pushes->failed) return;
+    if ((!pushes->size && !pushes->failed) || holds_pushes(connection)) return;
     myco_buf_bytes(&connection->out, pushes->data, pushes->size);
     connection->out.failed |= pushes->failed;
     myco_buf_free(pushes);

@@ -29,8 +29,10 @@ static const char *read_get(const char *at, const char *end, struct myco_slice *
 static bool is_plain(struct redis_connection *connection)
 {
     size_t replied = connection->out.size;
-    if (connection->queue.open || connection->tracking.mode ||
-        connection->server->options.is_cluster || redis_listens(connection))
+    if (connection->queue.open || connection->tracking.mode || connection->no_touch ||
+        connection->is_muted || connection->server->options.is_cluster ||
+        connection->server->pause == REDIS_PAUSES_ALL || connection->server->monitors.count ||
+        !connection->server->diagnostics.slow_us || redis_listens(connection))
         return false;
     bool may = redis_may(connection, REDIS_DO_get, connection->server->needs[REDIS_DO_get]);
     connection->out.size = replied;

@@ -1,17 +1,19 @@
 -- INFO and CONFIG GET: what clients look at before they begin. Some go by the version, or wait for loading:0.
 
 local databases <const> = require "redis.databases"
+local health <const> = require "redis.health"
 local loop <const> = require "mycorrizal.io.loop"
 local mycorrizal <const> = require "mycorrizal"
 local reply <const> = require "redis.reply"
+local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
-M.VERSION = "7.2.4" -- whose commands and replies these are
-
 local SECTIONS <const> = {
-  "server", "clients", "memory", "persistence", "stats", "replication", "cluster", "keyspace",
+  "server", "clients", "memory", "persistence", "stats", "replication", "cpu", "commandstats", "cluster", "keyspace",
 }
+local TITLES <const> = { cpu = "CPU" }
+local COUNTERS <const> = { "keyspace_hits", "keyspace_misses", "expired_keys", "evicted_keys" }
 
 -- The options of the septum of a database; none while nobody used that.
 local function options_of(self, database)
@@ -30,20 +32,54 @@ local function policy_of(self)
   return POLICIES[options.eviction] or "allkeys-lfu"
 end
 
--- How many keys are in a database; nil: nobody used it here.
-local function count_keys(self, database)
-  return tonumber(databases.ask(self, database, "DBSIZE"):match "^:(%d+)")
+-- Asks the primary of a database. Returns nil if the database does not exist or is unavailable.
+local function read_database(self, database)
+  local replied = databases.ask(self, database, "keystats")
+  if replied == "" then -- No client has used it through this node.
+    databases.open(self, database, false)
+    replied = databases.ask(self, database, "keystats")
+  end
+  if replied:find "^%-ERR unknown command" then replied = databases.ask(self, database, "dbsize") end -- older release
+  if not replied:find "^[*:]" then return nil end
+  local numbers = {}
+  for digits in replied:gmatch ":(%d+)" do numbers[#numbers + 1] = math.tointeger(tonumber(digits)) end
+  local stats = { keys = numbers[1], expires = numbers[2] or 0, average_ttl = numbers[3] or 0 }
+  for i, name in ipairs(COUNTERS) do stats[name] = numbers[3 + i] or 0 end
+  return stats
+end
+
+-- The statistics of the databases, by number. They are read once for each INFO, concurrently.
+local function databases_of(self, request)
+  if request.databases then return request.databases end
+  local found, readers = {}, {}
+  for database = 0, request.problem and -1 or #self.septa - 1 do
+    if not self.doors or self.server:place(database) == self.id then
+      readers[#readers + 1] = task.spawn(function() found[database] = read_database(self, database) end)
+    end
+  end
+  for _, reader in ipairs(readers) do reader:join() end
+  request.databases = found
+  return found
+end
+
+local function human(bytes)
+  if bytes < 1024 then return bytes .. "B" end
+  local value, unit = bytes / 1024, 1
+  while value >= 1024 and unit < 5 do value, unit = value / 1024, unit + 1 end
+  return ("%.2f%s"):format(value, ("KMGTP"):sub(unit, unit))
 end
 
 local facts <const> = {}
 
 ---@param self redis.server
 function facts.server(self)
+  local uptime <const> = (loop.now_ms() - self.since_ms) // 1000 | 0
   return {
-    { "redis_version", M.VERSION }, { "redis_mode", self.doors and "cluster" or "standalone" },
+    { "redis_version", self.native.version }, { "redis_mode", self.doors and "cluster" or "standalone" },
     { "mycorrizal_version", mycorrizal.version },
     { "node", self.node.name }, { "arch_bits", 64 }, { "tcp_port", self.address:match "%d+$" },
-    { "uptime_in_seconds", (loop.now_ms() - self.since_ms) // 1000 | 0 },
+    { "uptime_in_seconds", uptime }, { "uptime_in_days", uptime // 86400 }, { "run_id", self.run_id },
+    { "process_id", self.native.process_id }, { "os", "Linux" }, { "server_time_usec", loop.wall_ms() * 1000 // 1 | 0 },
   }
 end
 
@@ -51,8 +87,8 @@ end
 function facts.clients(self)
   local counts <const> = self.server:counts()
   return {
-    { "connected_clients", counts.open }, { "blocked_clients", counts.waiting },
-    { "maxclients", counts.most },
+    { "connected_clients", counts.open }, { "blocked_clients", counts.waiting }, { "maxclients", counts.most },
+    { "pubsub_clients", counts.subscribers }, { "tracking_clients", counts.tracking },
   }
 end
 
@@ -66,44 +102,117 @@ end
 ---@param self redis.server
 function facts.memory(self)
   local metrics <const> = metrics_of(self)
+  local used <const>, limit <const> = metrics.mycorrizal_memory_used_bytes, metrics.mycorrizal_memory_limit_bytes
+  local resident <const> = loop.memory()
+  self.peak_bytes = math.max(self.peak_bytes or 0, used) -- of the values that INFO has seen
   return {
-    { "used_memory", metrics.mycorrizal_memory_used_bytes }, { "used_memory_rss", loop.memory() },
-    { "used_memory_dataset", metrics.mycorrizal_data_bytes }, { "maxmemory", metrics.mycorrizal_memory_limit_bytes },
-    { "maxmemory_policy", policy_of(self) },
+    { "used_memory", used }, { "used_memory_human", human(used) },
+    { "used_memory_rss", resident }, { "used_memory_rss_human", human(resident) },
+    { "used_memory_peak", self.peak_bytes }, { "used_memory_peak_human", human(self.peak_bytes) },
+    { "used_memory_dataset", metrics.mycorrizal_data_bytes }, { "maxmemory", limit },
+    { "maxmemory_human", human(limit) }, { "maxmemory_policy", policy_of(self) },
+    { "mem_fragmentation_ratio", ("%.2f"):format(resident / math.max(used, 1)) },
   }
 end
 
-function facts.persistence() return { { "loading", 0 } } end
+function facts.persistence(self, request)
+  return {
+    { "loading", request.problem and 1 or 0 }, { "aof_enabled", options_of(self, 0).kind == "cache" and 0 or 1 },
+    { "rdb_bgsave_in_progress", 0 }, { "aof_rewrite_in_progress", 0 },
+  }
+end
+
+-- Averaged since the previous sample. INFO takes at most one sample per second.
+local function commands_per_second(self, commands)
+  local now_ms <const> = loop.now_ms()
+  local sample <const> = self.sample or { ms = self.since_ms, commands = 0 }
+  if now_ms - sample.ms < 1000 and sample.rate then return sample.rate end
+  local rate <const> = (commands - sample.commands) * 1000 // math.max(now_ms - sample.ms, 1) // 1 | 0
+  self.sample = { ms = now_ms, commands = commands, rate = rate }
+  return rate
+end
+
+-- The primaries count. A counter that is below its value at CONFIG RESETSTAT comes from a new primary.
+local function sum_counter(self, all, name)
+  local sum = 0
+  for database, stats in pairs(all) do
+    local baseline <const> = self.baselines and self.baselines[database]
+    if baseline and baseline[name] > stats[name] then baseline[name] = 0 end
+    sum = sum + stats[name] - (baseline and baseline[name] or 0)
+  end
+  return sum
+end
 
 ---@param self redis.server
-function facts.stats(self)
+function facts.stats(self, request)
+  local all <const> = databases_of(self, request)
   local counts <const> = self.server:counts()
-  return {
+  local lines <const> = {
     { "total_connections_received", counts.connections }, { "total_commands_processed", counts.commands },
+    { "instantaneous_ops_per_sec", commands_per_second(self, counts.commands) },
+    { "total_net_input_bytes", counts.bytes_in }, { "total_net_output_bytes", counts.bytes_out },
     { "rejected_connections", counts.refused }, { "pubsub_channels", counts.channels },
-    { "pubsub_patterns", counts.patterns }, { "tracking_total_keys", counts.cached },
+    { "pubsub_patterns", counts.patterns }, { "pubsubshard_channels", counts.shards },
+    { "tracking_total_keys", counts.cached },
     { "client_output_buffer_limit_disconnections", counts.slow }, { "total_gatherings", counts.gathered },
   }
+  for _, name in ipairs(COUNTERS) do lines[#lines + 1] = { name, sum_counter(self, all, name) } end
+  return lines
 end
 
-function facts.replication() return { { "role", "master" }, { "connected_slaves", 0 } } end
+function facts.replication(_, request)
+  if not request.problem then return { { "role", "master" }, { "connected_slaves", 0 } } end
+  return { { "role", "slave" }, { "master_link_status", "down" }, { "connected_slaves", 0 } }
+end
+
+---@param self redis.server
+function facts.cpu(self)
+  local system <const>, user <const> = self.native.cpu_seconds()
+  return { { "used_cpu_sys", ("%.6f"):format(system) }, { "used_cpu_user", ("%.6f"):format(user) } }
+end
+
+---@param self redis.server
+function facts.commandstats(self)
+  local lines = {}
+  for i, stats in ipairs(self.server:command_stats()) do
+    lines[i] = {
+      "cmdstat_" .. stats.name,
+      ("calls=%d,usec=%d,usec_per_call=%.2f"):format(stats.calls, stats.total_us, stats.total_us / stats.calls),
+    }
+  end
+  return lines
+end
 
 ---@param self redis.server
 function facts.cluster(self) return { { "cluster_enabled", self.doors and 1 or 0 } } end
 
 ---@param self redis.server
-function facts.keyspace(self)
-  local lines, counts = {}, {}
-  for database = 0, #self.septa - 1 do
+function facts.keyspace(self, request)
+  local lines, sums = {}, {}
+  for database, stats in pairs(databases_of(self, request)) do
     local shown <const> = self.doors and 0 or database
-    local is_own <const> = not self.doors or self.server:place(database) == self.id
-    counts[shown] = (counts[shown] or 0) + (is_own and count_keys(self, database) or 0)
+    local sum <const> = sums[shown] or { keys = 0, expires = 0, ttl = 0.0 }
+    sum.keys, sum.expires = sum.keys + stats.keys, sum.expires + stats.expires
+    sums[shown], sum.ttl = sum, sum.ttl + (stats.average_ttl + 0.0) * stats.expires
   end
-  for database = 0, #counts do
-    local count <const> = counts[database]
-    if count > 0 then lines[#lines + 1] = { "db" .. database, ("keys=%d"):format(count) } end
+  for database = 0, #self.septa - 1 do
+    local sum <const> = sums[database]
+    if sum and sum.keys > 0 then
+      lines[#lines + 1] = {
+        "db" .. database,
+        ("keys=%d,expires=%d,avg_ttl=%.0f"):format(sum.keys, sum.expires, sum.ttl / math.max(sum.expires, 1)),
+      }
+    end
   end
   return lines
+end
+
+--- Runs CONFIG RESETSTAT.
+---@param self redis.server
+function M.reset(self)
+  self.baselines = databases_of(self, {})
+  self.sample, self.peak_bytes = { ms = loop.now_ms(), commands = 0 }, nil
+  self.server:reset "statistics"
 end
 
 --- Answers INFO with these sections; none: all.
@@ -113,12 +222,13 @@ end
 function M.info(self, wanted)
   local is_wanted, lines = {}, {}
   for _, name in ipairs(wanted) do is_wanted[name:lower()] = true end
-  local all <const> = not next(is_wanted) or is_wanted.all or is_wanted.default or is_wanted.everything
+  local is_default <const> = not next(is_wanted) or is_wanted.default
+  local request <const> = { problem = health.problem(self) }
   for _, name in ipairs(SECTIONS) do
-    if all or is_wanted[name] then
+    if is_wanted.all or is_wanted.everything or is_wanted[name] or is_default and name ~= "commandstats" then
       if lines[1] then lines[#lines + 1] = "" end
-      lines[#lines + 1] = ("# %s%s"):format(name:sub(1, 1):upper(), name:sub(2))
-      for _, fact in ipairs(facts[name](self)) do lines[#lines + 1] = ("%s:%s"):format(fact[1], fact[2]) end
+      lines[#lines + 1] = "# " .. (TITLES[name] or name:sub(1, 1):upper() .. name:sub(2))
+      for _, fact in ipairs(facts[name](self, request)) do lines[#lines + 1] = ("%s:%s"):format(fact[1], fact[2]) end
     end
   end
   lines[#lines + 1] = ""
@@ -128,13 +238,16 @@ end
 -- By the names that Redis has for it.
 local function settings(self)
   local host <const>, port <const> = self.address:match "^%[?(.-)%]?:(%d+)$"
-  return {
+  local all <const> = {
     { "appendonly", options_of(self, 0).kind == "cache" and "no" or "yes" }, { "bind", host },
     { "databases", self.doors and 1 or #self.septa },
     { "maxclients", self.server:counts().most }, { "maxmemory", metrics_of(self).mycorrizal_memory_limit_bytes },
     { "maxmemory-policy", policy_of(self) }, { "notify-keyspace-events", self.events }, { "port", port },
     { "proto-max-bulk-len", self.value_max }, { "save", "" }, { "timeout", 0 },
   }
+  for name, value in pairs(self.settings) do all[#all + 1] = { name, value } end
+  table.sort(all, function(a, b) return a[1] < b[1] end)
+  return all
 end
 
 --- Answers CONFIG GET; what there is not is not in it.

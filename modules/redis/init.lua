@@ -4,10 +4,12 @@ local cluster <const> = require "redis.cluster"
 local commands <const> = require "redis.server_commands"
 local core <const> = require "mycorrizal.core"
 local databases <const> = require "redis.databases"
+local diagnostics <const> = require "redis.diagnostics"
 local events <const> = require "redis.keyspace_events"
 local loop <const> = require "mycorrizal.io.loop"
 local native <const> = require "mycorrizal.native_module"
 local reply <const> = require "redis.reply"
+local sentinel <const> = require "redis.sentinel"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local who <const> = require "redis.authentication"
@@ -31,6 +33,16 @@ local VALUE_MAX <const> = 8 * 1024 * 1024
 ---@field doors table<integer, redis.door>? only where it speaks as a cluster: of all nodes, by their ids
 ---@field id integer? of this node, there
 ---@field advertised string? the address of this one, there
+---@field timeout_ms integer
+---@field run_id string
+---@field is_closed boolean?
+---@field settings table<string, integer> see diagnostics.lua
+---@field sentinel_address string?
+---@field listeners table<string, table>? the last known listener of each node, by the node's name
+---@field unhealthy_until_ms number? see health.lua
+---@field baselines table? the databases' counters at CONFIG RESETSTAT
+---@field sample table? for the rate of commands in INFO
+---@field peak_bytes integer?
 
 -- "shop,sessions" or "redis*": the septa of databases 0, 1, …
 local function read_databases(list)
@@ -60,11 +72,47 @@ local function read_limits(options)
   return limits
 end
 
+local function check_addresses(options)
+  for _, name in ipairs { "listen", "cluster_listen", "sentinel_address" } do
+    local port <const> = tonumber(options[name]:match "^.+:(%d+)$")
+    if (options[name] ~= "" or name == "listen") and (not port or port > 65535) then
+      return ("option %s must be HOST:PORT, but is '%s'"):format(name, options[name])
+    end
+  end
+  if options.cluster_listen == "" then return nil end
+  local address <const> = options.advertise ~= "" and options.advertise or options.cluster_listen
+  if not address:find ":%d+$" or address:find "^0%.0%.0%.0:" or address:find "^%[::%]:" then
+    return
+      ("option 'advertise': Redis Cluster clients cannot connect to '%s': set a reachable HOST:PORT"):format(address)
+  end
+end
+
+-- Runs before the node starts.
+local function check(options)
+  local septa <const>, message = read_databases(options.databases)
+  if not septa then return nil, message end
+  for _, name in ipairs(septa) do
+    local wrong <const> = core.redis_check_septum(name, "hyphae=1")
+    if wrong then return nil, ("option 'databases': '%s': %s"):format(name, wrong) end
+  end
+  local wrong_septum <const> = core.redis_check_septum(septa[1], databases.septum_options(options.septum))
+  if wrong_septum then return nil, "option 'septum': " .. wrong_septum end
+  local limits <const>, wrong_limit = read_limits(options)
+  if not limits then return nil, wrong_limit end
+  local classes <const>, wrong_classes = events.read(options.events)
+  if not classes then return nil, "option events: " .. wrong_classes end
+  if options.shards < 1 or options.shards > DATABASES_MAX then return nil, "option 'shards' must be from 1 to 64" end
+  if not options.sentinel_name:find "^%S+$" then return nil, "option 'sentinel_name' must be one word" end
+  local wrong_address <const> = check_addresses(options)
+  return not wrong_address or nil, wrong_address
+end
+
 -- ── What the module in C asks ──
 
 local function run(self, id, name, ...)
   local client <const> = self.server:clients(id)
-  if client then self.server:answer(id, commands[name:lower()](self, client, ...)) end
+  local replies <const> = client and commands[name:lower()](self, client, ...)
+  if client and not self.is_closed then self.server:answer(id, replies) end
 end
 
 -- A command that raises is a fault of ours: it is reported, and its client goes on.
@@ -80,16 +128,14 @@ end
 -- Listens, and returns the server with what ends it.
 local function open_door(node, options, limits, listen, septa)
   local host <const>, port <const> = options[listen]:match "^%[?(.-)%]?:(%d+)$"
-  if not host then
-    return nil, ("option %s must be HOST:PORT, but is '%s'"):format(listen, options[listen]), "EINVAL"
-  end
   local module <const>, missing, missing_code = native.load "redis"
   if not module then return nil, missing, missing_code end
   local calls <const>, ours, handle = core.redis_calls(node.handle)
   if not calls then return nil, ours end
   local self = {
     node = node, options = options, native = module, names = module.names(), septa = septa,
-    since_ms = loop.now_ms(), value_max = VALUE_MAX,
+    since_ms = loop.now_ms(), value_max = VALUE_MAX, timeout_ms = limits.timeout, settings = {},
+    run_id = ("%s%024x"):format(node.id, loop.wall_ms() // 1 | 0),
   }
   local is_cluster <const> = listen == "cluster_listen"
   local function given(name) return options[name] ~= "" and options[name] or nil end
@@ -107,7 +153,8 @@ local function open_door(node, options, limits, listen, septa)
   if not self.server then return nil, message, code end
   for i, name in ipairs(septa) do self.server:database(i - 1, name) end
   self.address, self.who, self.events = self.server:address(), who.new(node, self.server, septa, self.names), ""
-  local leave <const> = is_cluster and cluster.start(self)
+  diagnostics.configure(self, {})
+  local leave <const> = (is_cluster and cluster or sentinel).start(self)
   assert(events.choose(self, options.events))
   local stop_watching <const> = node.access.revocation:watch(function() self.who:refresh() end)
   local most <const> = self.server:counts().most
@@ -118,7 +165,8 @@ local function open_door(node, options, limits, listen, septa)
     given "certificate" and "rediss" or "redis", self.address))
   return self, function()
     stop_watching()
-    if leave then leave() end
+    leave()
+    self.is_closed = true
     task.await(function(callback)
       on_closed = callback
       self.server:close()
@@ -130,12 +178,6 @@ end
 -- The septa of the cluster's door; false: there is none.
 local function read_shards(node, options)
   if options.cluster_listen == "" then return false end
-  if options.shards < 1 or options.shards > DATABASES_MAX then return nil, "option 'shards' must be from 1 to 64" end
-  local address <const> = options.advertise ~= "" and options.advertise or options.cluster_listen
-  if not address:find ":%d+$" or address:find "^0%.0%.0%.0:" or address:find "^%[::%]:" then
-    return nil,
-      ("option 'advertise': Redis Cluster clients cannot connect to '%s': set a reachable HOST:PORT"):format(address)
-  end
   return cluster.septa(node, options.shards)
 end
 
@@ -154,6 +196,13 @@ return {
     advertise = {
       type = "string", default = "",
       doc = "HOST:PORT that is advertised to Redis Cluster clients. If empty, the cluster_listen address is used.",
+    },
+    sentinel_name = {
+      type = "string", default = "mymaster", doc = "Master name that Sentinel clients must ask for.",
+    },
+    sentinel_address = {
+      type = "string", default = "",
+      doc = "HOST:PORT of this node that is reported to Sentinel clients. If empty, the listen address is used.",
     },
     shards = {
       type = "integer", default = 16,
@@ -204,13 +253,10 @@ return {
     },
   },
 
+  check = check,
+
   start = function(node, options)
-    local septa, message, code = read_databases(options.databases)
-    if not septa then return nil, message, code end
-    local limits <const>, wrong, why = read_limits(options)
-    if not limits then return nil, wrong, why end
-    local classes <const>, no_classes = events.read(options.events)
-    if not classes then return nil, "option events: " .. no_classes, "EINVAL" end
+    local septa <const>, limits <const> = assert(read_databases(options.databases)), assert(read_limits(options))
     assert(node:ready "1h")
     local shards <const>, no_shards = read_shards(node, options)
     if shards == nil then return nil, no_shards, "EINVAL" end

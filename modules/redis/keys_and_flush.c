@@ -132,6 +132,8 @@ void redis_walk_start(struct redis_connection *connection, enum redis_command co
             redis_names[command].name, keys ? "read" : "write to");
         return;
     }
+    if (connection->queue.is_replying) /* The transaction has flushed its own database. */
+        wanted &= ~(UINT64_C(1) << connection->queue.target);
     *walk = (struct redis_walk){.command = command, .databases = wanted};
     if (keys) myco_buf_bytes(&walk->pattern, arguments[1].data, arguments[1].size);
     connection->busy = true;

@@ -7,10 +7,10 @@
 #include "base/mem.h"
 #include "core/redis/glob.h"
 #include "http/listeners.h"
-#include "redis/server.h"
+#include "redis/lua_server.h"
 
 #define SERVER        "mycorrizal.redis.server"
-#define ARGUMENTS_MAX 4096 /* of commands that Lua answers */
+#define ARGUMENTS_MAX 65536 /* of commands that Lua answers */
 
 MYCO_API int luaopen_redis(lua_State *L);
 
@@ -23,7 +23,7 @@ struct holder {
     int on_command, on_open, on_closed, on_trouble; /* references */
 };
 
-static struct redis_server *check_server(lua_State *L)
+struct redis_server *redis_check_server(lua_State *L)
 {
     struct holder **holder = luaL_checkudata(L, 1, SERVER);
     struct redis_server *server = *holder ? (*holder)->server : NULL;
@@ -210,7 +210,7 @@ static int forget_server(lua_State *L)
 
 static int push_address(lua_State *L)
 {
-    lua_pushstring(L, check_server(L)->address);
+    lua_pushstring(L, redis_check_server(L)->address);
     return 1;
 }
 
@@ -227,25 +227,27 @@ static unsigned check_database(lua_State *L, const struct redis_server *server)
 /* database(number, name of its septum) */
 static int name_database(lua_State *L)
 {
-    struct redis_server *server = check_server(L);
+    struct redis_server *server = redis_check_server(L);
     unsigned number = check_database(L, server);
     snprintf(server->databases[number].name, REDIS_SEPTUM_SIZE, "%s", luaL_checkstring(L, 3));
     return 0;
 }
 
-/* opened(database, septum or nil, message, is_absent) */
+/* opened(database, septum or nil, message, "unavailable", "absent" or "invalid") */
 static int note_opened(lua_State *L)
 {
-    struct redis_server *server = check_server(L);
+    static const char *const names[] = {"unavailable", "absent", "invalid", NULL};
+    static const int statuses[] = {MYCO_EUNAVAILABLE, MYCO_ENOTFOUND, MYCO_EINVAL};
+    struct redis_server *server = redis_check_server(L);
     redis_server_opened(server, check_database(L, server), lua_touserdata(L, 3),
-        lua_toboolean(L, 5) ? MYCO_ENOTFOUND : MYCO_EUNAVAILABLE, luaL_optstring(L, 4, ""));
+        statuses[luaL_checkoption(L, 5, "unavailable", names)], luaL_optstring(L, 4, ""));
     return 0;
 }
 
 /* place(database): the node at whose door it is, and how many replicas it has */
 static int push_place(lua_State *L)
 {
-    struct redis_server *server = check_server(L);
+    struct redis_server *server = redis_check_server(L);
     unsigned database = check_database(L, server);
     lua_pushinteger(L, (lua_Integer)redis_owner_of(server, database));
     lua_pushinteger(L, redis_place_of(server, database).replicas);
@@ -255,7 +257,7 @@ static int push_place(lua_State *L)
 /* doors { [id of a node] = { address = }, … } */
 static int set_doors(lua_State *L)
 {
-    struct redis_server *server = check_server(L);
+    struct redis_server *server = redis_check_server(L);
     luaL_checktype(L, 2, LUA_TTABLE);
     redis_doors_clear(server);
     for (lua_pushnil(L); lua_next(L, 2); lua_pop(L, 2)) {
@@ -285,7 +287,7 @@ static void judge_listener(struct redis_connection *connection)
 /* needs(command, reads, writes, listens, tells) */
 static int set_needs(lua_State *L)
 {
-    struct redis_server *server = check_server(L);
+    struct redis_server *server = redis_check_server(L);
     enum redis_command command = redis_find_command(myco_str(luaL_checkstring(L, 2)));
     if (command == REDIS_COMMAND_COUNT) return luaL_argerror(L, 2, "unknown command");
     server->needs[command] =
@@ -297,7 +299,7 @@ static int set_needs(lua_State *L)
 /* strangers(secured, rights…) */
 static int set_strangers(lua_State *L)
 {
-    struct redis_server *server = check_server(L);
+    struct redis_server *server = redis_check_server(L);
     server->secured = lua_toboolean(L, 2);
     server->strangers = check_rights(L, 3);
     MYCO_LIST_EACH (link, &server->connections)
@@ -308,7 +310,7 @@ static int set_strangers(lua_State *L)
 /* events(classes): true, or nil and why not */
 static int choose_events(lua_State *L)
 {
-    struct redis_server *server = check_server(L);
+    struct redis_server *server = redis_check_server(L);
     int rc = redis_events_choose(server, luaL_checkstring(L, 2));
     lua_pushboolean(L, rc == 0);
     lua_pushstring(L, server->calls->strerror(rc));
@@ -320,14 +322,14 @@ static int choose_events(lua_State *L)
 /* NULL: it is gone. */
 static struct redis_connection *find_connection(lua_State *L)
 {
-    return redis_server_find(check_server(L), (uint64_t)luaL_checkinteger(L, 2));
+    return redis_server_find(redis_check_server(L), (uint64_t)luaL_checkinteger(L, 2));
 }
 
 /* answer(id, replies) */
 static int answer(lua_State *L)
 {
     struct myco_slice replies;
-    struct redis_server *server = check_server(L);
+    struct redis_server *server = redis_check_server(L);
     replies.data = luaL_checklstring(L, 3, &replies.size);
     redis_answer(server, (uint64_t)luaL_checkinteger(L, 2), replies);
     return 0;
@@ -363,8 +365,9 @@ static int set_name(lua_State *L)
     int which = luaL_checkoption(L, 3, NULL, names);
     const char *text = luaL_checkstring(L, 4);
     if (!connection) return 0;
-    char *places[] = {connection->name, connection->library, connection->library_version};
-    snprintf(places[which], REDIS_TEXT_MAX, "%s", text);
+    char **places[] = {&connection->name, &connection->library, &connection->library_version};
+    myco_free(*places[which]);
+    *places[which] = myco_strdup(text);
     return 0;
 }
 
@@ -436,7 +439,7 @@ static void set_field(lua_State *L, const char *name, uint64_t number)
 
 static void set_text(lua_State *L, const char *name, const char *text)
 {
-    lua_pushstring(L, text);
+    lua_pushstring(L, text ? text : "");
     lua_setfield(L, -2, name);
 }
 
@@ -460,6 +463,10 @@ static void push_connection(lua_State *L, const struct redis_connection *connect
     set_field(L, "redirect", connection->tracking.redirect);
     set_field(L, "reads", redis_rights_of(connection)->reads);
     set_field(L, "writes", redis_rights_of(connection)->writes);
+    set_field(L, "no_touch", connection->no_touch);
+    set_field(L, "no_evict", connection->no_evict);
+    if (myco_map_get(&connection->server->monitors, connection->id)) set_field(L, "monitors", 1);
+    if (connection->is_paused) set_field(L, "paused", 1);
     set_text(L, "tracking", modes[connection->tracking.mode]);
     if (connection->wait.has_waited) set_text(L, "waits", redis_names[connection->wait.name].name);
     set_text(L, "address", connection->address);
@@ -475,7 +482,7 @@ static void push_connection(lua_State *L, const struct redis_connection *connect
 /* clients(id or nil): a list; or the one with this id, nil: it is gone */
 static int push_clients(lua_State *L)
 {
-    const struct redis_server *server = check_server(L);
+    const struct redis_server *server = redis_check_server(L);
     lua_Integer count = 0;
     if (!lua_isnoneornil(L, 2)) {
         struct redis_connection *connection = find_connection(L);
@@ -496,7 +503,7 @@ static int push_clients(lua_State *L)
 /* counts(): { node =, most =, connections =, open =, refused =, commands =, slow =, gathered =, waiting =, channels =, patterns =, cached = } */
 static int push_counts(lua_State *L)
 {
-    const struct redis_server *server = check_server(L);
+    const struct redis_server *server = redis_check_server(L);
     lua_createtable(L, 0, 4);
     set_field(L, "connections", server->counts.connections);
     set_field(L, "open", server->connection_count);
@@ -504,12 +511,24 @@ static int push_counts(lua_State *L)
     set_field(L, "commands", server->counts.commands);
     set_field(L, "node", server->self);
     set_field(L, "most", server->options.connections_max);
+    set_field(L, "bytes_in", server->counts.bytes_in);
+    set_field(L, "bytes_out", server->counts.bytes_out);
+    set_field(L, "shards", server->lines[REDIS_SHARD].count);
     set_field(L, "slow", server->counts.slow);
     set_field(L, "gathered", server->counts.gathered);
     set_field(L, "channels", server->lines[REDIS_CHANNEL].count);
     set_field(L, "patterns", server->lines[REDIS_PATTERN].count);
     set_field(L, "cached", server->lines[REDIS_CACHED].count);
-    size_t waiting = 0;
+    size_t waiting = 0, subscribers = 0, tracking = 0;
+    for (const struct myco_list *at = server->connections.next; at != &server->connections;
+         at = at->next) {
+        const struct redis_connection *connection =
+            MYCO_CONTAINER(at, struct redis_connection, link);
+        subscribers += redis_listens(connection);
+        tracking += connection->tracking.mode != REDIS_TRACKS_NOTHING;
+    }
+    set_field(L, "subscribers", subscribers);
+    set_field(L, "tracking", tracking);
     for (const struct myco_list *at = server->waiting.next; at != &server->waiting; at = at->next)
         waiting++;
     set_field(L, "waiting", waiting);
@@ -557,7 +576,7 @@ static void on_replies(const struct myco_result *result, void *data)
  * gets them. Of a database that is not open: "". */
 static int ask(lua_State *L)
 {
-    struct redis_server *server = check_server(L);
+    struct redis_server *server = redis_check_server(L);
     unsigned database = check_database(L, server);
     struct myco_slice commands;
     commands.data = luaL_checklstring(L, 3, &commands.size);
@@ -655,13 +674,17 @@ int luaopen_redis(lua_State *L)
         {"kill", kill_connection}, {"clients", push_clients}, {"counts", push_counts}, {"ask", ask},
         {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {{"open", open_server}, {"names", push_names},
-        {"keys", push_keys}, {"slot", push_slot}, {"fits", fits}, {NULL, NULL}};
+        {"keys", push_keys}, {"slot", push_slot}, {"fits", fits},
+        {"cpu_seconds", redis_push_cpu_seconds}, {NULL, NULL}};
     http_listeners_share(L);
     luaL_newmetatable(L, SERVER);
     luaL_setfuncs(L, methods, 0);
+    luaL_setfuncs(L, redis_operation_methods, 0);
     lua_pushvalue(L, -1);
     lua_setfield(L, -2, "__index");
     lua_pop(L, 1);
     luaL_newlib(L, functions);
+    set_text(L, "version", REDIS_VERSION);
+    set_field(L, "process_id", (uint64_t)uv_os_getpid());
     return 1;
 }

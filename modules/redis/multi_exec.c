@@ -1,6 +1,9 @@
 /* Transactions: what comes between MULTI and EXEC is kept here, and runs at the primary as one. Of
  * what is watched the versions are kept here, too, and go along: so the primary knows nothing of it
- * before. */
+ * before.
+ *
+ * Commands about the connection or the server run on this node, after the primary has run the
+ * others. Their replies are then inserted into the primary's reply. */
 #include <string.h>
 
 #include "redis/server.h"
@@ -9,7 +12,66 @@ void redis_queue_clear(struct redis_queue *queue)
 {
     myco_buf_free(&queue->commands);
     myco_buf_free(&queue->watched);
+    myco_buf_free(&queue->local);
+    myco_buf_free(&queue->replies);
     *queue = (struct redis_queue){0};
+}
+
+/* Ends a transaction whose commands did not run, which undoes a queued SELECT. */
+static void abandon(struct redis_connection *connection)
+{
+    if (connection->queue.local_count && !connection->server->options.is_cluster)
+        connection->database = connection->queue.first_database;
+    redis_queue_clear(&connection->queue);
+}
+
+/* ── Commands for this node ── */
+
+static void start_reply(struct redis_connection *connection, struct myco_slice replies)
+{
+    struct redis_queue *queue = &connection->queue;
+    myco_buf_bytes(&queue->replies, replies.data, replies.size);
+    connection->out.failed |= queue->replies.failed;
+    myco_resp_array(&connection->out, queue->reply_count);
+    if (!connection->server->options.is_cluster) connection->database = queue->first_database;
+    queue->open = false;
+    queue->is_replying = connection->has_modes = true;
+}
+
+static struct myco_slice take_replies(struct redis_queue *queue, uint32_t count)
+{
+    if (!count || queue->replies.failed) return myco_str("");
+    struct myco_slice rest = {
+        queue->replies.data + queue->reply_at, queue->replies.size - queue->reply_at};
+    struct myco_slice taken = myco_resp_take_replies(&rest, count);
+    queue->reply_at += taken.size;
+    queue->replied += count;
+    return taken;
+}
+
+void redis_queue_continue_reply(struct redis_connection *connection)
+{
+    struct redis_queue *queue = &connection->queue;
+    struct myco_reader in =
+        myco_reader(queue->local.data + queue->local_at, queue->local.size - queue->local_at);
+    bool is_last = !myco_read_left(&in);
+    uint32_t position = is_last ? queue->count : myco_read_u32(&in);
+    struct myco_slice replies = take_replies(queue, position - queue->replied);
+    myco_buf_bytes(&connection->out, replies.data, replies.size);
+    if (is_last) {
+        redis_queue_clear(queue);
+        return;
+    }
+    struct myco_slice bytes = myco_read_slice(&in);
+    struct redis_commands command = redis_commands(bytes);
+    queue->local_at = queue->local.size - myco_read_left(&in);
+    if (redis_commands_next(&command)) {
+        if (command.name == REDIS_DO_flushall) take_replies(queue, 1); /* of its FLUSHDB */
+        redis_run_locally(connection, command.name, command.arguments, command.count, bytes);
+    } else {
+        connection->out.failed = true; /* out of memory */
+    }
+    redis_commands_free(&command);
 }
 
 /* ── EXEC ── */
@@ -18,8 +80,15 @@ static void on_executed(const struct myco_result *result, void *data)
 {
     struct redis_connection *connection = data;
     if (!redis_answered(connection)) return;
-    redis_reply(connection, result, 1);
-    redis_queue_clear(&connection->queue);
+    struct myco_reader in = myco_reader(result->value.data, result->value.size);
+    int64_t count;
+    if (connection->queue.local_count && !result->status && redis_read_head(&in, '*', &count) &&
+        count >= 0) {
+        start_reply(connection, myco_bytes(in.at, myco_read_left(&in)));
+    } else {
+        redis_reply(connection, result, 1);
+        abandon(connection);
+    }
     redis_done(connection);
 }
 
@@ -46,11 +115,15 @@ static void prepend_watched(struct redis_queue *queue)
 static void execute(struct redis_connection *connection)
 {
     struct redis_queue *queue = &connection->queue;
-    bool elsewhere = queue->watched_count && queue->database != connection->database;
     if (!queue->open) {
         myco_resp_error(&connection->out, "ERR EXEC without MULTI");
         return;
     }
+    if (queue->local_count && !connection->server->options.is_cluster) {
+        unsigned fallback = queue->watched_count ? queue->database : connection->database;
+        connection->database = queue->count ? queue->target : fallback;
+    }
+    bool elsewhere = queue->watched_count && queue->database != connection->database;
     prepend_watched(queue);
     if (queue->spoiled)
         myco_resp_error(
@@ -60,16 +133,19 @@ static void execute(struct redis_connection *connection)
     else if (elsewhere)
         myco_resp_error(&connection->out,
             "EXECABORT the watched keys are in a different database from the transaction");
-    else if (queue->commands.failed)
+    else if (queue->commands.failed || queue->local.failed)
         myco_resp_error(&connection->out, "OOM not enough memory to queue the transaction");
-    else if (!queue->count && !queue->watched_count)
+    else if (!queue->reply_count && !queue->watched_count)
         myco_resp_array(&connection->out, 0);
-    else {
+    else if (!queue->count && !queue->watched_count) {
+        start_reply(connection, myco_str(""));
+        return;
+    } else {
         queue->open = false; /* what comes next is not queued */
         send_queue(connection);
         return;
     }
-    redis_queue_clear(queue);
+    abandon(connection);
 }
 
 /* ── WATCH ── */
@@ -129,25 +205,87 @@ static void watch(
 
 /* ── what is said of them ── */
 
-static void keep(
-    struct redis_connection *connection, enum redis_command command, struct myco_slice bytes)
+static bool runs_here(enum redis_command command)
+{
+    return command >= REDIS_FIRST_TALK || command == REDIS_DO_info || command == REDIS_DO_select ||
+           command == REDIS_DO_pubsub;
+}
+
+/* Returns why a command cannot be queued, or NULL. */
+static const char *find_obstacle(const struct redis_connection *connection,
+    enum redis_command command, const struct myco_slice *arguments, uint32_t count)
+{
+    const struct redis_queue *queue = &connection->queue;
+    bool is_cluster = connection->server->options.is_cluster,
+         flushes = command == REDIS_DO_flushall;
+    unsigned database_count = connection->server->options.database_count;
+    bool changes_protocol = command == REDIS_DO_auth || command == REDIS_DO_hello ||
+                            command == REDIS_DO_monitor ||
+                            (command == REDIS_DO_client && redis_is_word(arguments[1], "reply")) ||
+                            (runs_here(command) && strstr(redis_names[command].name, "subscribe"));
+    if (changes_protocol || redis_is_of_node(connection, command) || (flushes && is_cluster))
+        return "in transactions";
+    if (flushes && count > 1 &&
+        (count > 2 ||
+            (!redis_is_word(arguments[1], "async") && !redis_is_word(arguments[1], "sync"))))
+        return "with these arguments";
+    if (flushes && ~redis_rights_of(connection)->writes << (64 - database_count))
+        return "without permission to write to all databases";
+    if (runs_here(command) && !flushes) return NULL;
+    if (!is_cluster && queue->count && queue->target != connection->database)
+        return "here, because a transaction can use only one database";
+    if (queue->changes_scripts && redis_names[command].flags & REDIS_NO_SCRIPT &&
+        command != REDIS_DO_eval && command != REDIS_DO_eval_ro && command != REDIS_DO_unwatch)
+        return "after SCRIPT or FUNCTION in a transaction: send that command before MULTI";
+    return NULL;
+}
+
+static void keep_local(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, struct myco_slice bytes)
 {
     struct redis_queue *queue = &connection->queue;
-    if (command >= REDIS_FIRST_TALK || redis_is_of_node(connection, command)) {
-        const char *name = command < REDIS_COMMAND_COUNT ? redis_names[command].name : "it";
-        myco_resp_error(&connection->out, "ERR '%s' is not allowed in transactions", name);
+    const struct redis_options *options = &connection->server->options;
+    int64_t database;
+    myco_buf_u32(&queue->local, queue->count);
+    myco_buf_slice(&queue->local, bytes);
+    queue->local_count++;
+    if (command == REDIS_DO_script || command == REDIS_DO_function)
+        queue->changes_scripts |=
+            !redis_is_word(arguments[1], "exists") && !redis_is_word(arguments[1], "list");
+    if (command == REDIS_DO_select && !options->is_cluster &&
+        myco_resp_number(arguments[1], &database) && database >= 0 &&
+        database < options->database_count)
+        connection->database = (unsigned)database; /* for the commands that follow */
+}
+
+static void keep(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count, struct myco_slice bytes)
+{
+    struct redis_queue *queue = &connection->queue;
+    const char *obstacle = find_obstacle(connection, command, arguments, count);
+    if (obstacle) {
+        myco_resp_error(
+            &connection->out, "ERR '%s' is not allowed %s", redis_names[command].name, obstacle);
         queue->spoiled = true;
         return;
     }
-    if (queue->commands.size + bytes.size > REDIS_COMMAND_MAX) {
+    if (queue->commands.size + queue->local.size + bytes.size > REDIS_COMMAND_MAX) {
         myco_resp_error(&connection->out, "ERR the transaction exceeds the limit of 12 MiB");
         queue->spoiled = true;
         return;
     }
+    queue->reply_count++;
+    queue->needs |= redis_needs(connection->server, command, arguments, count);
+    myco_resp_text(&connection->out, "QUEUED");
+    if (runs_here(command)) {
+        keep_local(connection, command, arguments, bytes);
+        if (command != REDIS_DO_flushall) return;
+        bytes = myco_str("*1\r\n$7\r\nflushdb\r\n"); /* This database is flushed atomically. */
+    }
     myco_buf_bytes(&queue->commands, bytes.data, bytes.size);
     queue->count++;
+    queue->target = connection->database;
     queue->writes |= (redis_names[command].flags & REDIS_WRITE) != 0;
-    myco_resp_text(&connection->out, "QUEUED");
 }
 
 static void begin(struct redis_connection *connection)
@@ -160,6 +298,7 @@ static void begin(struct redis_connection *connection)
     queue->open = true;
     queue->spoiled = queue->writes = queue->has_slot = false;
     queue->count = queue->needs = 0;
+    queue->first_database = connection->database;
     myco_resp_text(&connection->out, "OK");
 }
 
@@ -175,15 +314,14 @@ bool redis_queue_take(struct redis_connection *connection, enum redis_command co
     } else if (command == REDIS_DO_discard && !queue->open) {
         myco_resp_error(&connection->out, "ERR DISCARD without MULTI");
     } else if (command == REDIS_DO_discard || (command == REDIS_DO_unwatch && !queue->open)) {
-        redis_queue_clear(queue);
+        abandon(connection);
         myco_resp_text(&connection->out, "OK");
     } else if (command == REDIS_DO_watch && queue->open) {
         myco_resp_error(&connection->out, "ERR WATCH inside MULTI is not allowed");
     } else if (command == REDIS_DO_watch) {
         watch(connection, arguments, count);
     } else if (queue->open && !ends) {
-        queue->needs |= redis_needs(connection->server, command, arguments, count);
-        keep(connection, command, bytes);
+        keep(connection, command, arguments, count, bytes);
     } else {
         return false;
     }

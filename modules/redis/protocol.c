@@ -23,10 +23,14 @@ static void ask_now(struct redis_connection *connection, struct myco_septum *sep
         redis_tracking_note(
             connection, connection->asked_database, commands, flags & MYCO_REDIS_ATOMIC);
     if (!redis_rights_of(connection)->tells) flags |= MYCO_REDIS_MUTE;
-    flags |= MYCO_REDIS_PIECES |
-             MYCO_REDIS_DATABASE(server->options.is_cluster ? 0 : connection->asked_database);
+    if (!redis_rights_of(connection)->listens) flags |= MYCO_REDIS_NO_PUBSUB;
+    if (connection->no_touch) flags |= MYCO_REDIS_NO_TOUCH;
+    if (!connection->queue.local_count) flags |= MYCO_REDIS_PIECES;
+    flags |= MYCO_REDIS_DATABASE(server->options.is_cluster ? 0 : connection->asked_database);
     if (connection->version == 3) flags |= MYCO_REDIS_VERSION_3;
+    connection->run_ns = 0;
     if (is_for_bundle && redis_bundle_add(connection, septum, flags)) return;
+    if (connection->at) connection->run_ns = uv_hrtime();
     int rc = server->calls->run(
         septum, commands, flags, server->options.timeout_ms, connection->answered, connection);
     if (rc == 0) return;
@@ -69,6 +73,7 @@ bool redis_answered(struct redis_connection *connection)
 void redis_done(struct redis_connection *connection)
 {
     connection->busy = connection->large_reply != 0;
+    if (connection->timed.size) redis_timing_end(connection);
     if (!connection->busy) redis_pushes_release(connection);
     if (!connection->talking) redis_talk(connection);
 }
@@ -91,6 +96,9 @@ static void on_replies(const struct myco_result *result, void *data)
     size_t done = result->status ? connection->at : result->count;
     struct myco_slice run = {connection->in.data, connection->at};
     redis_reply(connection, result, result->status ? redis_count_commands(run) : 0);
+    if (done && !result->status)
+        redis_note_duration(connection, connection->last, myco_bytes(run.data, done),
+            connection->run_ns ? uv_hrtime() - connection->run_ns : connection->server->bundle_ns);
     drop(connection, done);
     connection->at -= done;
     redis_done(connection);
@@ -205,7 +213,12 @@ static void reset(struct redis_connection *connection)
     connection->version = 2;
     connection->database = 0;
     connection->is_known = false;
-    connection->user[0] = connection->name[0] = 0;
+    connection->no_touch = connection->no_evict = false;
+    connection->user[0] = 0;
+    myco_free(connection->name);
+    connection->name = NULL;
+    myco_map_del(&connection->server->monitors, connection->id);
+    redis_replies_set(connection, REDIS_REPLIES_ON);
     myco_resp_text(&connection->out, "RESET");
 }
 
@@ -221,7 +234,11 @@ void redis_answer(struct redis_server *server, uint64_t id, struct myco_slice re
 {
     struct redis_connection *connection = redis_server_find(server, id);
     if (!connection || !connection->busy || connection->asked) return;
-    myco_buf_bytes(&connection->out, replies.data, replies.size);
+    static const char unknown[] = "-ERR outcome unknown"; /* script_storage.lua; see replies.c */
+    if (replies.size >= sizeof unknown - 1 && !memcmp(replies.data, unknown, sizeof unknown - 1))
+        redis_connection_end(connection);
+    else
+        myco_buf_bytes(&connection->out, replies.data, replies.size);
     redis_done(connection);
 }
 
@@ -245,8 +262,7 @@ static void refuse_unknown(
     myco_buf_free(&text);
 }
 
-/* A command that is there, whose client may run it, and that is none for a run. */
-static void answer(struct redis_connection *connection, enum redis_command command,
+void redis_run_locally(struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count, struct myco_slice bytes)
 {
     if (redis_names[command].flags & REDIS_WAITS) {
@@ -255,7 +271,12 @@ static void answer(struct redis_connection *connection, enum redis_command comma
     }
     if (redis_pubsub_take(connection, command, arguments, count)) return;
     switch (command) {
-    case REDIS_DO_ping: ping(connection, arguments, count); break;
+    case REDIS_DO_ping:
+        if (uv_now(connection->server->loop) < connection->server->healthy_until_ms)
+            ping(connection, arguments, count);
+        else
+            ask_lua(connection, arguments, count);
+        break;
     case REDIS_DO_echo: myco_resp_bytes(&connection->out, arguments[1]); break;
     case REDIS_DO_select: choose(connection, arguments[1]); break;
     case REDIS_DO_reset: reset(connection); break;
@@ -337,6 +358,7 @@ static void note_commands(
 {
     connection->last = command;
     connection->commands += count;
+    connection->server->diagnostics.commands[command].calls += count;
     connection->server->counts.commands += count;
 }
 
@@ -368,6 +390,16 @@ static void add_to_run(struct redis_connection *connection, enum redis_command c
     myco_resp_next(&connection->reader);
 }
 
+static void take_alone(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count)
+{
+    struct myco_slice bytes = {connection->in.data, connection->reader.at};
+    redis_timing_start(connection, command, bytes);
+    if (!redis_queue_take(connection, command, arguments, count, bytes))
+        redis_run_locally(connection, command, arguments, count, bytes);
+    if (connection->timed.size && !connection->busy) redis_timing_end(connection);
+}
+
 /* A whole command stands at `at`. */
 static enum step take_command(struct redis_connection *connection)
 {
@@ -387,6 +419,7 @@ static enum step take_command(struct redis_connection *connection)
         connection->queue.spoiled = true;
         if (arguments && arguments != few) myco_free(arguments);
         drop_command(connection);
+        note_commands(connection, REDIS_COMMAND_COUNT, 1);
         return GO_ON;
     }
     enum step step = GO_ON;
@@ -394,6 +427,9 @@ static enum step take_command(struct redis_connection *connection)
     bool runs = is_for_run(connection, command, arguments, reader->count);
     if (!runs && connection->at) {
         step = SEND_RUN; /* replies are in order */
+    } else if (connection->server->pause && redis_pause_holds(connection, command)) {
+        connection->is_paused = !connection->at;
+        step = connection->at ? SEND_RUN : STOP;
     } else if (!connection->is_free &&
                (command == REDIS_DO_publish || command == REDIS_DO_spublish)) {
         redis_later(connection, REDIS_DUE_TALK);
@@ -401,16 +437,16 @@ static enum step take_command(struct redis_connection *connection)
     } else {
         size_t replied = connection->out.size;
         command = judge(connection, command, arguments, reader->count);
+        if (connection->server->monitors.count && command != REDIS_COMMAND_COUNT)
+            redis_monitors_feed(connection, command, arguments, reader->count);
         if (command == REDIS_COMMAND_COUNT && connection->at) {
             connection->out.size = replied; /* … also this one: it is judged again then */
             step = SEND_RUN;
         } else if (runs && command != REDIS_COMMAND_COUNT) {
             add_to_run(connection, command);
         } else {
-            struct myco_slice bytes = {connection->in.data, reader->at};
-            if (command != REDIS_COMMAND_COUNT &&
-                !redis_queue_take(connection, command, arguments, reader->count, bytes))
-                answer(connection, command, arguments, reader->count, bytes);
+            if (command != REDIS_COMMAND_COUNT)
+                take_alone(connection, command, arguments, reader->count);
             drop_command(connection);
         }
         if (step == GO_ON) note_commands(connection, command, 1);
@@ -510,12 +546,26 @@ static bool may_go_on(const struct redis_connection *connection)
            connection->out.size < connection->server->options.unread_max;
 }
 
+/* Returns whether the next command can be taken now. */
+static bool review_modes(struct redis_connection *connection)
+{
+    if (connection->queue.is_replying)
+        redis_queue_continue_reply(connection);
+    else if (redis_replies_review(connection))
+        return true;
+    else
+        send_run(connection);
+    return false;
+}
+
 void redis_talk(struct redis_connection *connection)
 {
     if (connection->talking) return;
     connection->talking = true;
     connection->last_ms = uv_now(connection->server->loop);
-    while (may_go_on(connection) && connection->in.size) {
+    while (may_go_on(connection)) {
+        if (connection->has_modes && !review_modes(connection)) continue;
+        if (!connection->in.size) break;
         if (take_gets(connection)) continue;
         set_limits(connection);
         enum step step = take(connection);

@@ -2,10 +2,8 @@
  * once for each channel that its clients listen to, and to all channels while they have patterns. */
 #include "core/redis/channels.h"
 #include "core/redis/glob.h"
+#include "core/redis/subscriber_counts.h"
 #include "redis/server.h"
-
-#define SUBSCRIPTIONS_MAX 65536               /* of one client and kind */
-#define NAME_SIZE_MAX     ((size_t)64 * 1024) /* of a channel or pattern that is listened to */
 
 static const struct words {
     const char *begins, *ends, *message;
@@ -45,6 +43,12 @@ void redis_deliver(struct redis_server *server, struct myco_slice channel,
     struct redis_line *line = redis_line_find(server, REDIS_CHANNEL, 0, channel);
     if (line) deliver(line, channel, message, UINT64_C(1) << database);
     deliver_by_patterns(server, channel, message, UINT64_C(1) << database);
+}
+
+void redis_notify(struct redis_server *server, struct myco_slice channel, struct myco_slice message)
+{
+    struct redis_line *line = redis_line_find(server, REDIS_CHANNEL, 0, channel);
+    if (line) deliver(line, channel, message, 0);
 }
 
 /* false: somebody else published on the subject. */
@@ -133,21 +137,21 @@ static void subscribe(struct redis_connection *connection, enum redis_kind kind,
     const struct myco_slice *names, uint32_t count)
 {
     struct redis_server *server = connection->server;
-    bool fits = connection->places[kind].count + count <= SUBSCRIPTIONS_MAX;
-    for (uint32_t i = 0; i < count; i++) fits &= names[i].size <= NAME_SIZE_MAX;
-    if (!fits) {
-        myco_resp_error(&connection->out,
-            "ERR subscription limit exceeded: a client can have %d subscriptions of each kind, "
-            "with names of up to 64 KiB",
-            SUBSCRIPTIONS_MAX);
+    for (uint32_t i = 0; i < count; i++) {
+        if (names[i].size <= REDIS_CHANNEL_SIZE_MAX) continue;
+        myco_resp_error(&connection->out, "ERR the name of a channel or pattern exceeds 64 KiB");
         return;
     }
     connection->busy = connection->asked = true;
     for (uint32_t i = 0; i < count; i++) {
         struct redis_place *place = redis_line_join(connection, kind, 0, names[i]);
         int rc = place ? hear(place->line) : MYCO_ENOMEM;
+        if (!rc) rc = redis_announce(place->line);
         if (rc && place) redis_line_leave(place);
-        if (rc) myco_resp_error(&connection->pushes, "ERR %s", server->calls->strerror(rc));
+        if (rc)
+            myco_resp_error(&connection->pushes, "ERR cannot subscribe: %s",
+                rc == MYCO_EFULL ? "this node has reached its limit of channels and patterns"
+                                 : server->calls->strerror(rc));
         if (rc) break;
         confirm(connection, words[kind].begins, &names[i], count_of(connection, kind));
     }
@@ -196,22 +200,7 @@ static void on_published(const struct myco_result *result, void *data)
     redis_done(connection);
 }
 
-/* Clients here that will hear it; *subs: how often the node does for them. */
-static int64_t listeners_of(
-    struct redis_server *server, enum redis_kind kind, struct myco_slice channel, size_t *subs)
-{
-    const struct redis_line *line = redis_line_find(server, kind, 0, channel);
-    size_t count = line ? line->count : 0;
-    *subs = line != NULL;
-    if (kind == REDIS_SHARD) return (int64_t)count;
-    *subs += server->all_channels != NULL;
-    MYCO_LIST_EACH (item, &server->lines[REDIS_PATTERN].all)
-        if (redis_glob_fits(REDIS_LINE(item)->name, channel)) count += REDIS_LINE(item)->count;
-    return (int64_t)count;
-}
-
-/* The reply: clients here that hear it, and one for each other node that it went to. Where there is
- * no room for it the client waits, so that its messages stay in their order. */
+/* If there is no room for the message, the client waits, so that its messages stay in order. */
 static void publish(struct redis_connection *connection, enum redis_kind kind,
     struct myco_slice channel, struct myco_slice message)
 {
@@ -219,16 +208,14 @@ static void publish(struct redis_connection *connection, enum redis_kind kind,
     struct myco_buf data = {0};
     struct myco_err err = {0};
     char subject[REDIS_SUBJECT_SIZE];
-    size_t receivers = 0, subs;
     myco_buf_slice(&data, channel);
     myco_buf_bytes(&data, message.data, message.size);
     struct myco_msg msg = {.subject = redis_subject_of(channel, kind == REDIS_SHARD, subject),
         .data = myco_buf_as_slice(&data)};
-    connection->listeners = listeners_of(server, kind, channel, &subs);
+    connection->listeners =
+        (int64_t)server->calls->receivers(server->node, channel, kind == REDIS_SHARD);
     connection->busy = connection->asked = true; /* what it hears itself comes behind the reply */
-    int rc = data.failed ? MYCO_ENOMEM
-                         : server->calls->publish_now(server->node, &msg, &receivers, &err);
-    if (receivers > subs) connection->listeners += (int64_t)(receivers - subs);
+    int rc = data.failed ? MYCO_ENOMEM : server->calls->publish_now(server->node, &msg, NULL, &err);
     bool waits = rc == MYCO_EBUSY;
     if (waits)
         rc = server->calls->publish_async(
@@ -240,53 +227,17 @@ static void publish(struct redis_connection *connection, enum redis_kind kind,
 
 /* ── PUBSUB ── */
 
-static void list_channels(
-    struct redis_connection *connection, enum redis_kind kind, const struct myco_slice *pattern)
+static void on_described(const struct myco_result *result, void *connection)
 {
-    struct myco_buf names = {0};
-    size_t count = 0;
-    MYCO_LIST_EACH (item, &connection->server->lines[kind].all) {
-        if (pattern && !redis_glob_fits(*pattern, REDIS_LINE(item)->name)) continue;
-        myco_resp_bytes(&names, REDIS_LINE(item)->name);
-        count++;
-    }
-    myco_resp_array(&connection->out, count);
-    myco_buf_bytes(&connection->out, names.data, names.size);
-    connection->out.failed |= names.failed;
-    myco_buf_free(&names);
-}
-
-static void count_listeners(struct redis_connection *connection, enum redis_kind kind,
-    const struct myco_slice *channels, uint32_t count)
-{
-    myco_resp_array(&connection->out, 2 * (size_t)count);
-    for (uint32_t i = 0; i < count; i++) {
-        const struct redis_line *line = redis_line_find(connection->server, kind, 0, channels[i]);
-        myco_resp_bytes(&connection->out, channels[i]);
-        myco_resp_integer(&connection->out, line ? (int64_t)line->count : 0);
-    }
+    redis_reply(connection, result, 1);
 }
 
 static void describe(
     struct redis_connection *connection, const struct myco_slice *arguments, uint32_t count)
 {
-    struct myco_slice what = arguments[1];
-    const struct myco_slice *pattern = count == 3 ? &arguments[2] : NULL;
-    if (redis_is_word(what, "channels") && count <= 3)
-        list_channels(connection, REDIS_CHANNEL, pattern);
-    else if (redis_is_word(what, "shardchannels") && count <= 3)
-        list_channels(connection, REDIS_SHARD, pattern);
-    else if (redis_is_word(what, "numsub"))
-        count_listeners(connection, REDIS_CHANNEL, arguments + 2, count - 2);
-    else if (redis_is_word(what, "shardnumsub"))
-        count_listeners(connection, REDIS_SHARD, arguments + 2, count - 2);
-    else if (redis_is_word(what, "numpat") && count == 2)
-        myco_resp_integer(
-            &connection->out, (int64_t)connection->server->lines[REDIS_PATTERN].count);
-    else
-        myco_resp_error(&connection->out,
-            "ERR unknown subcommand or wrong number of arguments: PUBSUB "
-            "supports CHANNELS, NUMPAT, NUMSUB, SHARDCHANNELS and SHARDNUMSUB");
+    const struct redis_server *server = connection->server;
+    int rc = server->calls->pubsub(server->node, arguments, count, on_described, connection);
+    if (rc) myco_resp_error(&connection->out, "ERR %s", server->calls->strerror(rc));
 }
 
 bool redis_pubsub_take(struct redis_connection *connection, enum redis_command command,

@@ -3,8 +3,6 @@
 
 #include <string.h>
 
-#define OUTCOME_UNKNOWN "outcome unknown"
-
 /* LOADING is what clients try again: so it is only said of what certainly did not happen. */
 static const char *code_of(int status)
 {
@@ -40,15 +38,13 @@ void redis_reply(
     }
     if (result->status == MYCO_ECLOSED) /* the node does, or its septum was deleted */
         redis_database_forget(connection->server, connection->asked_database);
-    /* Clients match on this prefix. The error code's default message already has it. */
-    bool lacks_prefix = result->status == MYCO_EUNKNOWN &&
-                        strncmp(message, OUTCOME_UNKNOWN, strlen(OUTCOME_UNKNOWN)) != 0;
-    while (count--) {
-        if (lacks_prefix)
-            myco_resp_error(&connection->out, "ERR " OUTCOME_UNKNOWN ": %s", message);
-        else
-            myco_resp_error(&connection->out, "%s %s", code_of(result->status), message);
+    /* Clients take an error reply to mean that the command failed. A closed connection is how
+     * Redis itself leaves an outcome open, so they already handle it. */
+    if (result->status == MYCO_EUNKNOWN) {
+        redis_connection_end(connection);
+        return;
     }
+    while (count--) myco_resp_error(&connection->out, "%s %s", code_of(result->status), message);
 }
 
 bool redis_read_head(struct myco_reader *in, char sign, int64_t *number)

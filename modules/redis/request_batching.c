@@ -14,6 +14,7 @@ struct redis_bundle {
     unsigned flags;
     unsigned count, command_count;
     size_t size;
+    uint64_t sent_ns;
     struct redis_connection *members[MEMBERS_MAX]; /* their runs lie in their `in` */
 };
 
@@ -30,6 +31,7 @@ static void on_replies(const struct myco_result *result, void *data)
     struct redis_bundle *bundle = data;
     struct myco_slice replies = result->value;
     size_t done = result->count;
+    uint64_t took_ns = uv_hrtime() - bundle->sent_ns;
     for (unsigned i = 0; i < bundle->count; i++) {
         struct redis_connection *member = bundle->members[i];
         struct myco_result own = *result;
@@ -39,6 +41,7 @@ static void on_replies(const struct myco_result *result, void *data)
                            : redis_count_commands(myco_bytes(member->in.data, own.count));
         if (!result->status) own.value = myco_resp_take_replies(&replies, count);
         done -= own.count;
+        member->server->bundle_ns = took_ns;
         member->answered(&own, member);
     }
     myco_free(bundle);
@@ -56,6 +59,7 @@ static void send_one(struct redis_server *server, struct redis_bundle *bundle)
         struct myco_slice run = run_of(bundle->members[i]);
         myco_buf_bytes(&commands, run.data, run.size);
     }
+    bundle->sent_ns = uv_hrtime();
     if (!rc)
         rc = server->calls->run(bundle->septum, myco_buf_as_slice(&commands), flags,
             server->options.timeout_ms, on_replies, bundle);

@@ -3,6 +3,7 @@
 local functions <const> = require "redis.functions"
 local reply <const> = require "redis.reply"
 local shelves <const> = require "redis.script_storage"
+local subcommands <const> = require "redis.subcommands"
 
 local OK <const> = reply.text "OK"
 local NO_SCRIPT <const> = reply.error "NOSCRIPT No matching script."
@@ -62,7 +63,7 @@ end
 
 return {
   commands = {
-    script = shelves.command("script", {
+    script = subcommands.command("script", {
       debug = { min = 1, max = 1, answer = debug, doc = " NO: Do nothing. Script debugging is not supported." },
       exists = { min = 1, answer = exists, doc = " <sha1> [<sha1> ...]: Report whether each script is cached." },
       flush = { answer = flush, doc = " [ASYNC|SYNC]: Remove all scripts from the cache." },
@@ -70,6 +71,6 @@ return {
       load = { min = 1, max = 1, answer = load, doc = " <script>: Cache a script for EVALSHA and return its SHA1." },
       show = { min = 1, max = 1, answer = show, doc = " <sha1>: Return the source of a script." },
     }),
-    ["function"] = shelves.command("function", functions),
+    ["function"] = subcommands.command("function", functions),
   },
 }

@@ -26,6 +26,8 @@ void redis_server_drop(struct redis_server *server)
     redis_doors_clear(server);
     while (server->spare_count) myco_buf_free(&server->spares[--server->spare_count]);
     myco_map_free(&server->by_id);
+    myco_map_free(&server->monitors);
+    redis_slow_log_trim(&server->diagnostics, 0);
     myco_map_free(&server->lines_by_hash);
     myco_free(server);
     if (events.closed) events.closed(events.data);
@@ -135,14 +137,16 @@ struct redis_server *redis_server_open(struct myco *node, uv_loop_t *loop,
     myco_list_init(&server->bundles);
     redis_rolls_init(server->lines);
     for (unsigned i = 0; i < REDIS_DATABASES_MAX; i++) server->databases[i].server = server;
-    server->handle_count = 6;
+    server->handle_count = 7;
+    server->diagnostics.slow_us = server->diagnostics.spike_us = UINT64_MAX;
     uv_tcp_init(loop, &server->socket);
     uv_timer_init(loop, &server->look);
     uv_timer_init(loop, &server->patience);
     uv_idle_init(loop, &server->turn);
     uv_check_init(loop, &server->sends);
     uv_prepare_init(loop, &server->lull);
-    server->sends.data = server->lull.data = server;
+    uv_timer_init(loop, &server->pause_timer);
+    server->pause_timer.data = server->sends.data = server->lull.data = server;
     server->socket.data = server->look.data = server->patience.data = server->turn.data = server;
     if (listen_at(server, &address, err) == 0) return server;
     server->events.closed = NULL;
@@ -159,6 +163,7 @@ void redis_server_close(struct redis_server *server)
     for (unsigned i = 0; i < server->options.database_count; i++) redis_database_forget(server, i);
     redis_events_choose(server, "");
     uv_close((uv_handle_t *)&server->patience, on_closed);
+    uv_close((uv_handle_t *)&server->pause_timer, on_closed);
     uv_close((uv_handle_t *)&server->look, on_closed);
     uv_close((uv_handle_t *)&server->lull, on_closed);
     uv_close((uv_handle_t *)&server->sends, on_closed);

@@ -20,11 +20,12 @@
 #include "core/redis/command_table.h"
 #include "listener/tls.h"
 #include "redis/batch_delay.h"
+#include "redis/diagnostics.h"
 #include "redis/subscriber_lists.h"
 
 #define REDIS_DATABASES_MAX 64
 #define REDIS_COMMAND_MAX   (12u * 1024 * 1024) /* bytes of all arguments of one command */
-#define REDIS_TEXT_MAX      64                  /* names of connections, users, libraries */
+#define REDIS_TEXT_MAX      64                  /* names of users */
 #define REDIS_SEPTUM_SIZE   128
 
 /* A database: a septum, once somebody needed it. */
@@ -74,7 +75,11 @@ struct redis_counts {
     uint64_t connections, refused, commands; /* refused: one too many */
     uint64_t slow;                           /* closed, since they did not take their messages */
     uint64_t gathered;                       /* times that it slept for more commands */
+    uint64_t bytes_in, bytes_out;
 };
+
+enum redis_pause { REDIS_PAUSES_NOTHING, REDIS_PAUSES_WRITES, REDIS_PAUSES_ALL };
+enum redis_replies { REDIS_REPLIES_ON, REDIS_REPLIES_OFF, REDIS_REPLIES_SKIP };
 
 #define REDIS_SPARES_MAX 64
 
@@ -113,6 +118,14 @@ struct redis_server {
     bool serves_all;               /* also who comes from another machine, while nobody has to */
     bool closing;
     struct redis_counts counts;
+    enum redis_pause pause;
+    uint64_t paused_until_ms;
+    uv_timer_t pause_timer;
+    uint64_t healthy_until_ms; /* Afterwards, PING runs the health check in health.lua again. */
+    uint64_t next_ticket;      /* of blocked clients */
+    uint64_t bundle_ns;        /* the duration of the bundle that is being answered */
+    struct myco_map monitors;  /* connections, by ID */
+    struct redis_diagnostics diagnostics;
     struct myco_buf spares[REDIS_SPARES_MAX];
     unsigned spare_count;
     char read[64 * 1024]; /* of whichever socket is being read */
@@ -131,6 +144,16 @@ struct redis_queue {
     unsigned database;       /* of what is watched */
     struct myco_buf watched; /* keys and versions, as arguments of one command */
     uint32_t watched_count;
+    unsigned first_database, target; /* selected at MULTI; of the commands for the primary */
+    bool changes_scripts;
+    /* The commands that this node runs itself once the primary has replied. Each is stored as the
+     * number of the primary's commands before it, and a slice. */
+    struct myco_buf local;
+    uint32_t local_count, reply_count; /* reply_count: of all queued commands */
+    bool is_replying;                  /* The reply of EXEC is being assembled. */
+    struct myco_buf replies;           /* of the primary */
+    size_t local_at, reply_at;         /* offsets in `local` and `replies` */
+    uint32_t replied;                  /* how many of the primary's replies were used */
 };
 
 /* A command that takes many runs: keys_and_flush.c. */
@@ -155,6 +178,7 @@ struct redis_wait {
     bool is_parked;    /* and nothing of it is under way */
     bool is_stale;     /* a key has changed since it was asked */
     bool is_over, is_unblocked;
+    bool is_plain;       /* The primary runs an earlier release, which does not queue clients. */
     bool outwaits_types; /* a key that gets another type is as none */
 };
 
@@ -215,8 +239,20 @@ struct redis_connection {
     struct redis_rights rights;
     bool is_known; /* it said who it is */
     uint64_t user_since;
-    char user[REDIS_TEXT_MAX], name[REDIS_TEXT_MAX], library[REDIS_TEXT_MAX],
-        library_version[REDIS_TEXT_MAX];
+    char user[REDIS_TEXT_MAX];
+    char *name, *library, *library_version; /* owned; NULL: not set */
+    bool no_touch, no_evict, is_paused;
+    bool has_modes; /* CLIENT REPLY or the reply of EXEC needs attention between commands. */
+    enum redis_replies replies;
+    bool is_muted; /* Everything in `out` beyond `unmuted_size` is discarded. */
+    size_t unmuted_size;
+    uint64_t muted_at;     /* the value of `commands` when the connection was muted */
+    uint64_t run_ns;       /* when its run was sent alone; 0: it is in a bundle */
+    struct myco_buf timed; /* the command that is being timed outside of a run */
+    enum redis_command timed_command;
+    uint64_t timed_ns;
+    uint64_t ticket;         /* of its blocking command: core/redis/blocked_clients.h */
+    struct myco_buf unawait; /* removes the ticket from the primary's queues */
     char address[64];
     enum redis_command last;
     uint64_t commands;
@@ -285,6 +321,21 @@ bool redis_may(struct redis_connection *connection, enum redis_command command, 
 unsigned redis_needs(const struct redis_server *server, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count);
 
+/* Runs a command on this node. Its arity and permissions were checked. */
+void redis_run_locally(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count, struct myco_slice bytes);
+
+/* ── client_modes.c ── */
+
+void redis_pause(struct redis_server *server, enum redis_pause pause, uint64_t ms);
+void redis_unpause(struct redis_server *server);
+/* During a pause, returns whether the command must wait. */
+bool redis_pause_holds(const struct redis_connection *connection, enum redis_command command);
+void redis_replies_set(struct redis_connection *connection, enum redis_replies mode);
+void redis_replies_discard(struct redis_connection *connection); /* if it is muted */
+/* Updates the muting between two commands. Returns false if the run must be sent first. */
+bool redis_replies_review(struct redis_connection *connection);
+
 /* ── request_batching.c ── */
 
 /* Its run goes with those of others once all sockets were read, and `answered` hears of it. false:
@@ -334,6 +385,8 @@ void redis_send_soon(struct redis_connection *connection); /* once all sockets w
 /* Begins what a client did not ask for, with a word; `count` replies are to follow it in what is
  * returned. NULL: it hears nothing any more. */
 struct myco_buf *redis_push(struct redis_connection *connection, const char *word, size_t count);
+/* Returns the buffer for data that the client did not request, or NULL as above. */
+struct myco_buf *redis_push_buffer(struct redis_connection *connection);
 void redis_pushes_release(struct redis_connection *connection); /* nothing is under way now */
 
 /* ── multi_exec.c ── transactions */
@@ -342,6 +395,8 @@ void redis_pushes_release(struct redis_connection *connection); /* nothing is un
 bool redis_queue_take(struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count, struct myco_slice bytes);
 void redis_queue_clear(struct redis_queue *queue); /* also what is watched */
+/* Appends the next part of the reply of EXEC. The connection may be busy afterwards. */
+void redis_queue_continue_reply(struct redis_connection *connection);
 
 /* ── keys_and_flush.c ── KEYS, FLUSHDB, FLUSHALL */
 
@@ -392,6 +447,8 @@ bool redis_wait_end(struct redis_connection *connection, bool as_error);
 /* Makes a blocked command check its permissions again, and fail if it has lost one. */
 void redis_wait_review(struct redis_connection *connection);
 void redis_wait_forget(struct redis_connection *connection); /* the client is gone */
+/* Returns the connection's ticket to the primary. No request may be in flight. */
+void redis_wait_release(struct redis_connection *connection);
 void redis_waits_changed(struct redis_server *server, unsigned database, struct myco_slice key);
 void redis_waits_missed(struct redis_server *server, unsigned database); /* any may have changed */
 
@@ -417,6 +474,15 @@ void redis_pubsub_forget(struct redis_connection *connection);
 /* To the clients here that listen, and that may read the database. */
 void redis_deliver(struct redis_server *server, struct myco_slice channel,
     struct myco_slice message, unsigned database);
+
+/* Sends a message only to this listener's subscribers of exactly that channel. */
+void redis_notify(
+    struct redis_server *server, struct myco_slice channel, struct myco_slice message);
+
+/* ── announcements.c ── */
+
+/* Informs the cluster of the number of subscribers in the line of a channel or pattern. */
+int redis_announce(struct redis_line *line);
 
 /* ── keyspace_events.c ── */
 

@@ -5,17 +5,21 @@ local categories <const> = require "redis.acl_categories"
 local clients <const> = require "redis.client_command"
 local cluster <const> = require "redis.cluster"
 local describe <const> = require "redis.command_info"
-local events <const> = require "redis.keyspace_events"
+local diagnostics <const> = require "redis.diagnostics"
 local facts <const> = require "redis.info_and_config"
+local health <const> = require "redis.health"
 local loop <const> = require "mycorrizal.io.loop"
 local reply <const> = require "redis.reply"
 local scripts <const> = require "redis.scripts"
+local sentinel <const> = require "redis.sentinel"
+local settings <const> = require "redis.config_command"
 
 local OK <const> = reply.text "OK"
 
 local M <const> = {}
-for name, command in pairs(cluster.commands) do M[name] = command end
-for name, command in pairs(scripts.commands) do M[name] = command end
+for _, part in ipairs { cluster, diagnostics, health, scripts, sentinel, settings } do
+  for name, command in pairs(part.commands) do M[name] = command end
+end
 
 local function unknown(command, what)
   return reply.error(("ERR unknown subcommand '%s' of %s"):format(what:sub(1, 64), command))
@@ -64,7 +68,7 @@ function M.hello(self, client, version, ...)
   if refused then return refused end
   self.server:protocol(client.id, protocol)
   return reply.map(protocol, {
-    reply.bytes "server", reply.bytes "redis", reply.bytes "version", reply.bytes(facts.VERSION),
+    reply.bytes "server", reply.bytes "redis", reply.bytes "version", reply.bytes(self.native.version),
     reply.bytes "proto", reply.integer(protocol), reply.bytes "id", reply.integer(client.id),
     reply.bytes "mode", reply.bytes(self.doors and "cluster" or "standalone"),
     reply.bytes "role", reply.bytes "master", reply.bytes "modules", reply.array {},
@@ -79,19 +83,6 @@ end
 -- ── What there is ──
 
 function M.info(self, _, ...) return reply.bytes(facts.info(self, { ... })) end
-
-function M.config(self, client, what, ...)
-  if what:lower() == "get" and ... then return facts.config(self, client.protocol, { ... }) end
-  if what:lower() ~= "set" then return unknown("CONFIG", what) end
-  local name <const>, value <const>, more <const> = ...
-  if not value or more or name:lower() ~= "notify-keyspace-events" then
-    return reply.error("ERR CONFIG SET supports only notify-keyspace-events: change other settings in the node's "
-      .. "configuration")
-  end
-  if client.writes == 0 then return reply.error "NOPERM CONFIG SET requires permission to write to a database" end
-  local done <const>, message = events.choose(self, value)
-  return done and OK or reply.error("ERR " .. message)
-end
 
 function M.command(self, client, what, ...)
   return describe.answer(self, client.protocol, what and what:lower(), ...)

@@ -100,7 +100,11 @@ void redis_line_leave(struct redis_place *place)
     place->connection->places[line->kind].count--;
     line->server->place_bytes[line->kind] -= sizeof *place + sizeof *line + line->name.size;
     myco_free(place);
-    if (!--line->count) line_free(line);
+    line->count--;
+    /* The new announcement replaces the old one, so it fails only while the node is closing. */
+    if (line->kind == REDIS_CHANNEL || line->kind == REDIS_PATTERN || line->kind == REDIS_SHARD)
+        redis_announce(line);
+    if (!line->count) line_free(line);
 }
 
 void redis_lines_leave(struct redis_connection *connection, enum redis_kind kind)

@@ -30,7 +30,8 @@ struct redis_line {
     struct myco_list places;
     size_t count;
     struct redis_server *server;
-    struct myco_sub *sub; /* of a channel; ends with the line */
+    struct myco_sub *sub;                         /* of a channel; ends with the line */
+    struct myco_sub *announcement, **name_pieces; /* announcements.c */
     enum redis_kind kind;
     unsigned database; /* of keys; else 0 */
     struct myco_slice name;

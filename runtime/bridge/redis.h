@@ -33,6 +33,9 @@ struct myco_redis_calls {
     size_t (*peek)(struct myco_septum *septum, const struct myco_slice *keys, size_t count,
         struct myco_slice *values);
     bool (*deleted)(const struct myco_septum *septum);
+    size_t (*receivers)(struct myco *node, struct myco_slice channel, bool is_shard);
+    int (*pubsub)(struct myco *node, const struct myco_slice *arguments, size_t count,
+        myco_result_cb cb, void *data);
 };
 
 #endif

@@ -41,9 +41,16 @@ extern "C" {
  * order. */
 #define MYCO_REDIS_FETCH 64u
 
+/* Flag for myco_redis(): reading a key does not count as an access for eviction and idle timeouts.
+ * The TOUCH command still counts. */
+#define MYCO_REDIS_NO_TOUCH 128u
+
 /* Flag for myco_redis(): the database number (0 to 254) that the client uses for this septum. The
  * DB option of the COPY command needs this number. */
 #define MYCO_REDIS_DATABASE(number) (((number) + 1u) << 8)
+
+/* Flag for myco_redis(): reject PUBSUB, also inside scripts. */
+#define MYCO_REDIS_NO_PUBSUB (1u << 17)
 
 /* Runs RESP-encoded Redis commands in order on the primary of a single-shard septum (hyphae=1).
  * `result->value` contains the RESP replies. `result->count` is the number of bytes at the start of
@@ -79,6 +86,18 @@ struct myco_redis_place {
  * event-loop thread. If you call it on another thread, or if the septum was deleted, all fields of
  * the result are 0. */
 MYCO_API struct myco_redis_place myco_redis_place(struct myco_septum *septum);
+
+/* Returns how many Redis clients of all connected nodes would receive a PUBLISH on `channel`, or an
+ * SPUBLISH if `is_shard` is true. Call it on the event-loop thread. On another thread, it returns
+ * 0. */
+MYCO_API size_t myco_redis_receivers(struct myco *node, struct myco_slice channel, bool is_shard);
+
+/* Runs the Redis command PUBSUB for all connected nodes. `arguments` begins with the command's
+ * name. The callback receives the RESP reply in `result->value` before this function
+ * returns, unless the function returns an error. Fails with MYCO_EINVAL if there is no subcommand.
+ * Call this function only on the event-loop thread. On any other thread, it fails with MYCO_EBUSY. */
+MYCO_API int myco_redis_pubsub(struct myco *node, const struct myco_slice *arguments, size_t count,
+    myco_result_cb cb, void *data);
 
 #ifdef __cplusplus
 }

@@ -108,7 +108,7 @@ await withQueue("many", async (queue) => {
 // What the primary did not answer is done again: an id makes that harmless. A job that was taken so stalls, and one
 // that was ended so counts as an attempt that failed.
 await withQueue("failover", async (queue, events, work) => {
-  const expected = (error) => assert.match(error.message, /outcome unknown|^LOADING|lock/i);
+  const expected = (error) => assert.match(error.message, /^LOADING|lock/i);
   const insist = (ask) => ask().catch((error) => (expected(error), insist(ask)));
   const done = new Set();
   const options = { concurrency: 4, lockDuration: 1000, stalledInterval: 500, maxStalledCount: 9, runRetryDelay: 50 };

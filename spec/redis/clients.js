@@ -88,7 +88,8 @@ async function useSessions() {
 
 let goesOn = true;
 
-// A command that waits for a new primary is answered, or its client hears that nobody knows whether it happened.
+// A command that waits for a new primary is answered, or its connection is closed because the outcome is unknown.
+// ioredis then sends the command again, and node-redis reports an error.
 async function count(name, increment) {
   let sum = 0;
   let unknown = 0;
@@ -97,7 +98,7 @@ async function count(name, increment) {
       sum = await increment();
       say(`${name} counted ${sum}`);
     } catch (error) {
-      assert.match(error.message, /^ERR outcome unknown: (?!outcome unknown)/);
+      assert.match(error.message, /^Socket closed unexpectedly|ECONNRESET/);
       unknown++;
     }
   }
@@ -111,6 +112,7 @@ await useSessions();
 
 const first = new Redis({ host: "127.0.0.1", port });
 const second = createClient({ socket: { host: "127.0.0.1", port } });
+second.on("error", (error) => assert.match(error.message, /^Socket closed unexpectedly|ECONNRESET/));
 await second.connect();
 const counting = [count("ioredis", () => first.incr("first")), count("redis", () => second.incr("second"))];
 process.stdin.resume();

@@ -9,6 +9,7 @@ local M <const> = {}
 ---@field folder string
 ---@field port string
 ---@field url string
+---@field private server string?
 ---@field private process table?
 local Redis <const> = {}
 Redis.__index = Redis
@@ -55,9 +56,19 @@ function M.start(...)
   return self
 end
 
+--- Starts Valkey, which scripts/tools/valkey installs.
+---@return spec.redis
+function M.start_valkey()
+  local self = setmetatable({ folder = helper.new_folder(), port = tostring(clusters.free_ports(1)[1]) }, Redis)
+  self.url, self.arguments, self.server = "redis://127.0.0.1:" .. self.port, {}, "build/valkey/bin/valkey-server"
+  self:go_on()
+  return self
+end
+
 --- Starts it again, with what is on its disk.
 function Redis:go_on()
-  self.process = helper.spawn(with(program "redis-server", "--port", self.port, "--bind", "127.0.0.1", "--dir",
+  local server <const> = self.server and { self.server } or program "redis-server"
+  self.process = helper.spawn(with(server, "--port", self.port, "--bind", "127.0.0.1", "--dir",
     self.folder, "--appendonly", "yes", "--save", "", table.unpack(self.arguments)))
   helper.wait_until("redis", 60, function() return self:ask("ping") == "PONG" end)
 end

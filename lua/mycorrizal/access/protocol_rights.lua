@@ -7,8 +7,10 @@ local M <const> = {}
 -- ── Redis ── "mycel" is checked on the septum of the selected database, and "cytoplasm" on the name _redis.
 
 local REDIS <const> = {
-  [""] = [[acl asking auth client cluster command config discard echo exec hello info module multi ping punsubscribe
-    quit readonly readwrite reset select sunsubscribe time unsubscribe unwatch wait]],
+  -- modules/redis checks hypha:manage:clients for the subcommands that affect or expose other clients.
+  [""] = [[acl asking auth client cluster command config discard echo exec hello info latency module monitor multi ping
+    punsubscribe quit readonly readwrite reset role select sentinel slowlog sunsubscribe time unsubscribe unwatch
+    wait]],
   ["cytoplasm:read"] = "psubscribe pubsub ssubscribe subscribe",
   ["cytoplasm:write"] = "publish spublish",
   ["mycel:read"] = [[bitcount bitfield_ro bitpos dbsize eval_ro evalsha_ro exists expiretime fcall_ro function geodist

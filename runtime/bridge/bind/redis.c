@@ -2,12 +2,13 @@
 #include "bridge/redis.h"
 
 #include "bridge/bind/bind.h"
+#include "consensus/state/state.h"
 #include "mycorrizal_uv.h"
 
 static const struct myco_redis_calls calls = {sizeof calls, myco_redis, myco_strerror, myco_errname,
     myco_watch_keys, myco_unwatch, myco_publish_now, myco_publish_async, myco_subscribe_with,
     myco_unsubscribe, myco_flush_async, myco_redis_place, myco_id, myco_redis_peek,
-    myco_septum_deleted};
+    myco_septum_deleted, myco_redis_receivers, myco_redis_pubsub};
 
 /* redis_calls(node): struct myco_redis_calls *, the loop on which they may be called, struct myco * */
 static int redis_calls(lua_State *L)
@@ -54,5 +55,22 @@ static int redis_run(lua_State *L)
         L, myco_redis(septum, commands, flags, timeout_ms, on_replies, call), call);
 }
 
-const luaL_Reg myco__bind_redis[] = {{"redis_calls", redis_calls},
-    {"septum_pointer", septum_pointer}, {"redis_run", redis_run}, {NULL, NULL}};
+/* redis_check_septum(name, options): why such a septum cannot be a database; nothing if it can */
+static int redis_check_septum(lua_State *L)
+{
+    struct myco_septum_options options;
+    struct myco_err err = {0};
+    if (!myco__state_name_ok(luaL_checkstring(L, 1)))
+        lua_pushliteral(L, "the name must be 1 to 63 printable characters without spaces");
+    else if (myco_septum_options_parse(&options, luaL_checkstring(L, 2), &err))
+        lua_pushstring(L, err.message);
+    else if (options.stream || options.hyphae != 1)
+        lua_pushliteral(L, "a Redis database requires hyphae=1, and cannot be a stream");
+    else
+        return 0;
+    return 1;
+}
+
+const luaL_Reg myco__bind_redis[] = {{"redis_check_septum", redis_check_septum},
+    {"redis_calls", redis_calls}, {"septum_pointer", septum_pointer}, {"redis_run", redis_run},
+    {NULL, NULL}};

@@ -1,6 +1,6 @@
 /* BLPOP and its kin, as a primary runs them: they don't wait. When there is nothing the reply is
- * none, and the node of the client asks again once a key has changed (modules/redis/blocking_commands.c). So a
- * primary keeps nothing for who waits, and a client that is gone takes nothing. */
+ * none, and the node of the client asks again once a key has changed
+ * (modules/redis/blocking_commands.c). blocked_clients.c decides whose turn it is. */
 #include "core/redis/containers.h"
 #include "core/redis/work_budget.h"
 

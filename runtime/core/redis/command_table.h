@@ -141,7 +141,8 @@ enum redis_flag {
         "Stops watching all keys")
 
 #define REDIS_AT_PRIMARY(X)                                                                        \
-    REDIS_COMMANDS(X) REDIS_CONTAINERS(X) REDIS_WAITING(X) REDIS_INSIDE(X) REDIS_SCRIPTS(X)
+    REDIS_COMMANDS(X)                                                                              \
+    REDIS_CONTAINERS(X) REDIS_WAITING(X) REDIS_INSIDE(X) REDIS_SCRIPTS(X) REDIS_SERVER_STATE(X)
 
 enum redis_command {
 #define X(name, arity, flags, first, last, step, family, doc) REDIS_DO_##name,

@@ -5,6 +5,21 @@
 
 #define REDIS_FIRST_TALK REDIS_DO_acl /* the first entry of REDIS_TALK */
 
+#define REDIS_VERSION "7.2.4" /* The version that INFO and HELLO report. */
+
+/* The primary runs these: blocked_clients.c, server_state.c and subscriber_counts.c. */
+#define REDIS_SERVER_STATE(X)                                                                         \
+    /* awaiting NODE TICKET COMMAND…: runs a blocking command, and queues it if it finds nothing */ \
+    X(awaiting, -4, REDIS_WRITE | REDIS_HIDDEN, 0, 0, 0, server, "")                                  \
+    /* unawait NODE TICKET COMMAND…: removes it from the queues */                                  \
+    X(unawait, -4, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, server, "")                                    \
+    /* keystats: keys, keys with a TTL, average TTL, hits, misses, expirations, evictions */          \
+    X(keystats, 1, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, server, "")                                    \
+    X(info, -1, REDIS_HERE, 0, 0, 0, server, "Returns server information and statistics")             \
+    X(pubsub, -2, REDIS_HERE | REDIS_LISTENS, 0, 0, 0, pubsub,                                        \
+        "Reports the subscriptions of all nodes")                                                     \
+    X(select, 2, REDIS_HERE | REDIS_FAST, 0, 0, 0, connection, "Selects the database")
+
 /* The node that the client is connected to answers these. */
 #define REDIS_TALK(X)                                                                              \
     X(acl, -2, 0, 0, 0, 0, server, "Reports the current user and access control information")      \
@@ -14,20 +29,20 @@
     X(client, -2, 0, 0, 0, 0, connection, "Names, lists or closes client connections")             \
     X(cluster, -2, 0, 0, 0, 0, cluster, "Reports which nodes serve which hash slots")              \
     X(command, -1, 0, 0, 0, 0, server, "Describes the supported commands")                         \
-    X(config, -2, 0, 0, 0, 0, server, "Returns the configuration, or sets keyspace notifications") \
+    X(config, -2, 0, 0, 0, 0, server, "Returns or changes settings, or resets statistics")         \
     X(discard, 1, REDIS_FAST, 0, 0, 0, transactions, "Discards the commands queued since MULTI")   \
     X(exec, 1, 0, 0, 0, 0, transactions, "Atomically runs the commands queued since MULTI")        \
     X(flushall, -1, REDIS_WRITE | REDIS_ALONE, 0, 0, 0, server,                                    \
         "Deletes all keys of all databases")                                                       \
     X(hello, -1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection,                                    \
         "Selects the protocol version and returns server details")                                 \
-    X(info, -1, 0, 0, 0, 0, server, "Returns server information and statistics")                   \
+    X(latency, -2, 0, 0, 0, 0, server, "Reports the latency of commands")                          \
     X(module, -2, 0, 0, 0, 0, server,                                                              \
         "Returns an empty list, because Redis modules are not supported")                          \
+    X(monitor, 1, 0, 0, 0, 0, server, "Streams the commands that this node receives")              \
     X(multi, 1, REDIS_FAST, 0, 0, 0, transactions, "Begins a transaction")                         \
     X(psubscribe, -2, REDIS_LISTENS, 0, 0, 0, pubsub,                                              \
         "Subscribes to channels that match patterns")                                              \
-    X(pubsub, -2, REDIS_LISTENS, 0, 0, 0, pubsub, "Reports the subscriptions on this node")        \
     X(punsubscribe, -1, 0, 0, 0, 0, pubsub, "Unsubscribes from patterns")                          \
     X(quit, -1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection, "Closes the connection")            \
     X(readonly, 1, REDIS_FAST, 0, 0, 0, cluster,                                                   \
@@ -36,7 +51,9 @@
         "Accepted for compatibility; reads always go to the primary")                              \
     X(reset, 1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection,                                     \
         "Resets the state of the connection")                                                      \
-    X(select, 2, REDIS_FAST, 0, 0, 0, connection, "Selects the database")                          \
+    X(role, 1, REDIS_FAST, 0, 0, 0, server, "Returns the replication role")                        \
+    X(sentinel, -2, 0, 0, 0, 0, server, "Reports the address of a node that can serve clients")    \
+    X(slowlog, -2, 0, 0, 0, 0, server, "Returns or clears the log of slow commands")               \
     X(ssubscribe, -2, REDIS_LISTENS, 1, -1, 1, pubsub, "Subscribes to shard channels")             \
     X(subscribe, -2, REDIS_LISTENS, 0, 0, 0, pubsub, "Subscribes to channels")                     \
     X(sunsubscribe, -1, 0, 1, -1, 1, pubsub, "Unsubscribes from shard channels")                   \

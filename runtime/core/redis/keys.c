@@ -21,7 +21,10 @@ void redis_do_exists(struct redis_call *call)
 
 void redis_do_touch(struct redis_call *call)
 {
+    bool no_touch = call->run->no_touch;
+    call->run->no_touch = false;
     myco_resp_integer(call->out, count_there(call));
+    call->run->no_touch = no_touch;
 }
 
 void redis_do_del(struct redis_call *call)

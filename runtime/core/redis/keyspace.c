@@ -125,9 +125,11 @@ bool redis_look(struct redis_run *run, struct myco_slice key, struct redis_entry
     if (run->writes) {
         there = core_limits_latest(run->core, run->copy, key, &item);
         note_look(run, key);
-        if (there && myco_table_hinted(myco_hypha_table(run->copy->hypha)) &&
+        if (there && myco_table_hinted(myco_hypha_table(run->copy->hypha)) && !run->no_touch &&
             core_limits_note_use(run->copy, key))
             there = core_limits_latest(run->core, run->copy, key, &item);
+    } else if (run->no_touch) {
+        there = core_limits_peek(run->core, run->copy, key, &item);
     } else {
         there = core_limits_find(run->core, run->copy, key, &item);
     }

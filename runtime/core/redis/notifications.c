@@ -8,6 +8,7 @@
 #include "core/redis/channels.h"
 #include "core/redis/containers.h"
 #include "core/redis/redis.h"
+#include "core/redis/subscriber_counts.h"
 #include "core/redis/work_budget.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
@@ -54,7 +55,7 @@ static void publish(struct redis_call *call, bool of_shard)
     myco_buf_u32(&run->told, (uint32_t)(sizeof(uint32_t) + channel.size + message.size));
     myco_buf_slice(&run->told, channel);
     myco_buf_bytes(&run->told, message.data, message.size);
-    myco_resp_integer(call->out, (int64_t)myco_bus_wanted(run->core->bus, subject));
+    myco_resp_integer(call->out, (int64_t)redis_count_receivers(run->core->bus, channel, of_shard));
 }
 
 void redis_do_publish(struct redis_call *call)

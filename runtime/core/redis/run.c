@@ -19,6 +19,7 @@
 #include "core/redis/notifications.h"
 #include "core/redis/prefetch.h"
 #include "core/redis/redis.h"
+#include "core/redis/script_cache.h"
 #include "core/redis/work_budget.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
@@ -135,6 +136,11 @@ struct redis_taken redis_run_take(
         enum redis_command command = read->command;
         bool sees_whole = command < REDIS_COMMAND_COUNT && redis_names[command].flags & REDIS_WHOLE;
         if (!atomic && run->draft.count && sees_whole) break;
+        if (run->core->scripts->waiters.queues.count &&
+            redis_waiters_go_first(run, command, read->count, read->arguments)) {
+            if (atomic || !taken.count) run->status = REDIS_BEHIND_WAITERS;
+            break;
+        }
         size_t replied = run->reply.size;
         redis_draft_settle(&run->draft);
         run->told_before = run->told.size;
@@ -230,6 +236,8 @@ void redis_run_begin(struct redis_run *run, struct myco_core *core, struct core_
         .atomic = flags & MYCO_REDIS_ATOMIC,
         .work_max = INLINE_WORK,
         .in_pieces = flags & MYCO_REDIS_PIECES,
+        .no_touch = flags & MYCO_REDIS_NO_TOUCH,
+        .hides_subscribers = flags & MYCO_REDIS_NO_PUBSUB,
         .is_mute = flags & MYCO_REDIS_MUTE};
     myco_buf_reserve(&run->reply, REPLY_ROOM);
     run->has_events = run->writes && core_redis_has_events(core, septum);
@@ -294,6 +302,8 @@ int core_serve_redis(struct myco_core *core, struct core_hypha *copy, struct myc
         int rc = is_long ? 0 : redis_run_finish(&run, commands, flags, taken, token);
         redis_run_free(&run);
         if (is_long) return redis_long_start(core, copy, commands, flags, token);
+        if (rc == REDIS_BEHIND_WAITERS)
+            return redis_waiters_park(core, copy, commands, flags, token);
         if (!is_final(rc) || alone) return rc;
         count_max = 1; /* one of them is to blame: the others are not */
     }

@@ -28,6 +28,8 @@ struct redis_run {
     int status;                      /* ENOMEM, ECORRUPT: the run can't go on */
     bool atomic;                     /* it is a transaction */
     bool is_mute;                    /* its client may not publish */
+    bool no_touch;                   /* its reads do not count as accesses */
+    bool hides_subscribers;          /* its client may not run PUBSUB */
     bool has_events;                 /* somebody listens to what happens to keys */
     uint64_t scripts_ns;             /* that its scripts computed */
     uint64_t work;                   /* units charged so far: work_budget.h */

@@ -394,6 +394,7 @@ static void stop(struct myco_core *core)
 {
     core->scripts->closing = true;
     redis_long_cancel(core, NULL);
+    redis_waiters_close(core);
     myco_defer_cancel(&core->scripts->going);
     myco_defer_cancel(&core->scripts->turning);
 }

@@ -13,6 +13,7 @@
 #define MYCO_CORE_REDIS_SHELF_H
 
 #include "core/internal.h"
+#include "core/redis/blocked_clients.h"
 #include "core/redis/run.h"
 #include "core/redis/script_engine.h"
 
@@ -66,6 +67,7 @@ struct core_scripts {
     struct myco_list long_runs;    /* long_run.c */
     struct myco_map large_replies; /* large_reply.c: by id, the oldest first */
     size_t large_replies_size;
+    struct redis_waiters waiters; /* blocked_clients.c */
 
     /* script_cache.c */
     uint64_t doubts;         /* from 1 on */

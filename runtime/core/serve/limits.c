@@ -178,6 +178,15 @@ bool core_limits_find(struct myco_core *core, struct core_hypha *copy, struct my
     return found;
 }
 
+bool core_limits_peek(struct myco_core *core, struct core_hypha *copy, struct myco_slice key,
+    struct myco_table_item *item)
+{
+    const struct myco_septum_options *options = options_of(core, copy);
+    return myco_table_find(myco_hypha_table(copy->hypha), key, item) &&
+           (!item->expires_ms || item->expires_ms > core_expiry_now(copy)) &&
+           !(options && is_idle(copy, options, item));
+}
+
 bool core_limits_note_use(struct core_hypha *copy, struct myco_slice key)
 {
     struct myco_table *table = myco_hypha_table(copy->hypha);

@@ -194,6 +194,9 @@ bool core_idle_report_due(struct core_hypha *copy, struct myco_table_item *item)
 /* A read at the primary: false: absent, expired or idle for too long. Counts as a use. */
 bool core_limits_find(struct myco_core *core, struct core_hypha *copy, struct myco_slice key,
     struct myco_table_item *item);
+/* Like core_limits_find(), but does not count as an access. */
+bool core_limits_peek(struct myco_core *core, struct core_hypha *copy, struct myco_slice key,
+    struct myco_table_item *item);
 /* Counts a read of what core_limits_latest() found as a use. Returns true if the entry had to be
  * stored again to record that, which invalidates the items that point to it. */
 bool core_limits_note_use(struct core_hypha *copy, struct myco_slice key);

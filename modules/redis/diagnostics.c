@@ -1,0 +1,191 @@
+/* Records command durations, and feeds the clients that ran MONITOR. */
+#include "redis/diagnostics.h"
+
+#include <string.h>
+
+#include "base/mem.h"
+#include "redis/server.h"
+
+#define SHOWN_ARGUMENTS 32  /* of a slow log entry, as in Redis */
+#define SHOWN_BYTES     128 /* of each argument, as in Redis */
+#define SEARCHED        16  /* commands of a slow batch, for the one to log */
+
+static uv_timeval64_t wall_clock(void)
+{
+    uv_timeval64_t now = {0};
+    uv_gettimeofday(&now);
+    return now;
+}
+
+/* Hides passwords. */
+static struct myco_slice shown(
+    enum redis_command command, const struct myco_slice *arguments, uint32_t at)
+{
+    bool is_secret = (command == REDIS_DO_auth && at > 0) || (command == REDIS_DO_acl && at > 2);
+    for (uint32_t back = 1; command == REDIS_DO_hello && back <= 2 && back < at; back++)
+        is_secret |= redis_is_word(arguments[at - back], "auth");
+    return is_secret ? myco_str("(redacted)") : arguments[at];
+}
+
+/* ── Slow log ── */
+
+void redis_slow_log_trim(struct redis_diagnostics *diagnostics, uint64_t count)
+{
+    struct myco_map *log = &diagnostics->slow_log;
+    while (log->count > count) {
+        struct myco_buf *entry = myco_map_del(log, diagnostics->next_slow_id - log->count);
+        myco_buf_free(entry);
+        myco_free(entry);
+    }
+    if (!count) myco_map_free(log);
+}
+
+static void put_arguments(struct myco_buf *entry, const struct redis_commands *command)
+{
+    uint32_t count = command->count < SHOWN_ARGUMENTS ? command->count : SHOWN_ARGUMENTS;
+    struct myco_buf text = {0};
+    myco_resp_array(entry, count);
+    for (uint32_t i = 0; i < count; i++) {
+        struct myco_slice argument = shown(command->name, command->arguments, i);
+        myco_buf_clear(&text);
+        if (i + 1 == count && count < command->count) {
+            myco_buf_printf(&text, "... (%u more arguments)", command->count - i);
+        } else if (argument.size > SHOWN_BYTES) {
+            myco_buf_bytes(&text, argument.data, SHOWN_BYTES);
+            myco_buf_printf(&text, "... (%zu more bytes)", argument.size - SHOWN_BYTES);
+        } else {
+            myco_buf_bytes(&text, argument.data, argument.size);
+        }
+        myco_resp_bytes(entry, myco_buf_as_slice(&text));
+    }
+    myco_buf_free(&text);
+}
+
+static void log_command(
+    struct redis_connection *connection, const struct redis_commands *command, uint64_t took_us)
+{
+    struct redis_diagnostics *diagnostics = &connection->server->diagnostics;
+    struct myco_buf entry = {0};
+    myco_resp_array(&entry, 6);
+    myco_resp_integer(&entry, (int64_t)diagnostics->next_slow_id);
+    myco_resp_integer(&entry, wall_clock().tv_sec);
+    myco_resp_integer(&entry, (int64_t)took_us);
+    put_arguments(&entry, command);
+    myco_resp_bytes(&entry, myco_str(connection->address));
+    myco_resp_bytes(&entry, myco_str(connection->name));
+    if (entry.failed) {
+        myco_buf_free(&entry);
+        return;
+    }
+    myco_map_put(
+        &diagnostics->slow_log, diagnostics->next_slow_id++, myco_memdup(&entry, sizeof entry));
+    redis_slow_log_trim(diagnostics, diagnostics->slow_max);
+}
+
+/* A threshold of 0 logs every command. Otherwise one command represents the batch: the first whose
+ * cost depends on the data, or else the last one that was searched. */
+static void log_batch(
+    struct redis_connection *connection, struct myco_slice batch, uint64_t took_us)
+{
+    bool logs_all = connection->server->diagnostics.slow_us == 0;
+    struct redis_commands commands = redis_commands(batch);
+    for (unsigned i = 1; redis_commands_next(&commands); i++) {
+        bool is_fast =
+            redis_names[commands.name].flags & REDIS_FAST || commands.name == REDIS_DO_set;
+        if (!logs_all && is_fast && commands.rest.size && i < SEARCHED) continue;
+        log_command(connection, &commands, took_us);
+        if (!logs_all) break;
+    }
+    redis_commands_free(&commands);
+}
+
+/* ── Durations ── */
+
+static void note_spike(struct redis_diagnostics *diagnostics, uint64_t ms)
+{
+    struct redis_spike *spikes = diagnostics->spikes;
+    uint64_t second = (uint64_t)wall_clock().tv_sec;
+    unsigned count = diagnostics->spike_count;
+    if (ms > diagnostics->highest_spike_ms) diagnostics->highest_spike_ms = ms;
+    if (count && spikes[count - 1].second == second) {
+        if (ms > spikes[count - 1].ms) spikes[count - 1].ms = ms;
+        return;
+    }
+    if (count == REDIS_SPIKES_MAX) memmove(spikes, spikes + 1, --count * sizeof *spikes);
+    spikes[count] = (struct redis_spike){second, ms};
+    diagnostics->spike_count = count + 1;
+}
+
+void redis_note_duration(struct redis_connection *connection, enum redis_command last,
+    struct myco_slice commands, uint64_t took_ns)
+{
+    struct redis_diagnostics *diagnostics = &connection->server->diagnostics;
+    uint64_t took_us = took_ns / 1000;
+    int bucket = took_us > 1 ? 64 - __builtin_clzll(took_us - 1) : 0;
+    if (bucket >= REDIS_LATENCY_BUCKETS) bucket = REDIS_LATENCY_BUCKETS - 1;
+    diagnostics->commands[last].total_us += took_us;
+    diagnostics->commands[last].histogram[bucket]++;
+    if (took_us >= diagnostics->slow_us) log_batch(connection, commands, took_us);
+    if (took_us >= diagnostics->spike_us) note_spike(diagnostics, took_us / 1000);
+}
+
+void redis_timing_start(
+    struct redis_connection *connection, enum redis_command command, struct myco_slice bytes)
+{
+    unsigned flags = redis_names[command].flags;
+    if (connection->queue.open && command != REDIS_DO_exec) return;
+    if (flags & REDIS_WAITS) return; /* Waiting for an element is not latency. */
+    if (flags & REDIS_FAST && connection->server->diagnostics.slow_us) return;
+    redis_buffer_take(connection->server, &connection->timed);
+    myco_buf_bytes(&connection->timed, bytes.data, bytes.size);
+    connection->timed_command = command;
+    connection->timed_ns = uv_hrtime();
+}
+
+void redis_timing_end(struct redis_connection *connection)
+{
+    redis_note_duration(connection, connection->timed_command,
+        myco_buf_as_slice(&connection->timed), uv_hrtime() - connection->timed_ns);
+    redis_buffer_give(connection->server, &connection->timed);
+}
+
+/* ── MONITOR ── */
+
+static void put_quoted(struct myco_buf *line, struct myco_slice text)
+{
+    static const char special[] = "\\\"\n\r\t\a\b", letters[] = "\\\"nrtab";
+    const uint8_t *bytes = text.data;
+    myco_buf_bytes(line, " \"", 2);
+    for (size_t i = 0; i < text.size; i++) {
+        const char *found = memchr(special, bytes[i], sizeof special - 1);
+        if (found)
+            myco_buf_printf(line, "\\%c", letters[found - special]);
+        else if (bytes[i] < ' ' || bytes[i] > '~')
+            myco_buf_printf(line, "\\x%02x", bytes[i]);
+        else
+            myco_buf_u8(line, bytes[i]);
+    }
+    myco_buf_u8(line, '"');
+}
+
+void redis_monitors_feed(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count)
+{
+    struct redis_server *server = connection->server;
+    struct myco_buf line = {0};
+    if (command == REDIS_DO_config || command == REDIS_DO_latency || command == REDIS_DO_monitor ||
+        command == REDIS_DO_slowlog)
+        return; /* Redis hides its administrative commands too. */
+    uv_timeval64_t now = wall_clock();
+    myco_buf_printf(&line, "+%lld.%06d [%u %s]", (long long)now.tv_sec, (int)now.tv_usec,
+        server->options.is_cluster ? 0 : connection->database, connection->address);
+    for (uint32_t i = 0; i < count; i++) put_quoted(&line, shown(command, arguments, i));
+    myco_buf_bytes(&line, "\r\n", 2);
+    MYCO_MAP_EACH (struct redis_connection, monitor, &server->monitors) {
+        struct myco_buf *out = monitor == connection ? NULL : redis_push_buffer(monitor);
+        if (!out) continue;
+        myco_buf_bytes(out, line.data, line.size);
+        out->failed |= line.failed;
+    }
+    myco_buf_free(&line);
+}

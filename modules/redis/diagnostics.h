@@ -1,0 +1,50 @@
+/* What a listener records about its clients' commands: statistics, the slow log and MONITOR.
+ *
+ * Data commands are timed in batches, from when they are sent to the primary until it replies. This
+ * costs two clock readings for each batch rather than for each command. */
+#ifndef MYCO_MODULES_REDIS_DIAGNOSTICS_H
+#define MYCO_MODULES_REDIS_DIAGNOSTICS_H
+
+#include "base/buf.h"
+#include "base/map.h"
+#include "core/redis/command_table.h"
+
+#define REDIS_LATENCY_BUCKETS 28  /* Bucket i counts durations of up to 2^i microseconds. */
+#define REDIS_SPIKES_MAX      160 /* as in Redis */
+
+struct redis_connection;
+struct redis_server;
+
+struct redis_command_stats {
+    uint64_t calls, total_us;
+    uint64_t histogram[REDIS_LATENCY_BUCKETS];
+};
+
+struct redis_diagnostics {
+    /* The last entry counts rejected commands. */
+    struct redis_command_stats commands[REDIS_COMMAND_COUNT + 1];
+    uint64_t slow_us; /* slowlog-log-slower-than; UINT64_MAX: disabled */
+    uint64_t slow_max, next_slow_id;
+    struct myco_map slow_log; /* ID → struct myco_buf with a RESP entry, the oldest first */
+    uint64_t spike_us;        /* latency-monitor-threshold; UINT64_MAX: disabled */
+    struct redis_spike {
+        uint64_t second, ms;
+    } spikes[REDIS_SPIKES_MAX]; /* the oldest first */
+    unsigned spike_count;
+    uint64_t highest_spike_ms;
+};
+
+/* Records the duration of `commands`, of which the last one is `last`. */
+void redis_note_duration(struct redis_connection *connection, enum redis_command last,
+    struct myco_slice commands, uint64_t took_ns);
+/* These two time a command that is not part of a batch. */
+void redis_timing_start(
+    struct redis_connection *connection, enum redis_command command, struct myco_slice bytes);
+void redis_timing_end(struct redis_connection *connection);
+void redis_slow_log_trim(struct redis_diagnostics *diagnostics, uint64_t count);
+
+/* Sends a command to the clients that ran MONITOR. */
+void redis_monitors_feed(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count);
+
+#endif

@@ -1,0 +1,132 @@
+-- SLOWLOG, LATENCY and MONITOR. diagnostics.c collects their data.
+
+local reply <const> = require "redis.reply"
+local subcommands <const> = require "redis.subcommands"
+
+local M <const> = { commands = {} }
+
+local OK <const> = reply.text "OK"
+local EVENT <const> = "command" -- the only latency event
+
+-- ── Settings ──
+
+--- The settings that CONFIG SET can change. The defaults are those of Redis.
+M.SETTINGS = {
+  ["slowlog-log-slower-than"] = { default = 10000, min = -1, max = math.maxinteger },
+  ["slowlog-max-len"] = { default = 128, min = 0, max = math.maxinteger },
+  ["latency-monitor-threshold"] = { default = 0, min = 0, max = 1 << 40 },
+}
+
+--- Changes the given settings. The first call also sets the defaults.
+---@param self redis.server
+---@param changes table<string, integer>
+function M.configure(self, changes)
+  local settings <const> = self.settings
+  for name, setting in pairs(M.SETTINGS) do settings[name] = changes[name] or settings[name] or setting.default end
+  self.server:thresholds(settings["slowlog-log-slower-than"], settings["slowlog-max-len"],
+    settings["latency-monitor-threshold"])
+end
+
+-- ── SLOWLOG ──
+
+local function refuse_observer(self, client, command)
+  return not self.who:may_observe(client) and reply.error(("NOPERM %s requires the permission hypha:manage:clients, "
+    .. "and permission to read all databases and channels"):format(command))
+end
+
+local function get_slow_log(self, client, given)
+  local count <const> = not given and 10 or subcommands.integer(given)
+  if not count or count < -1 then return reply.error "ERR count should be greater than or equal to -1" end
+  return refuse_observer(self, client, "SLOWLOG GET")
+    or reply.array((self.server:slow_log(count == -1 and math.maxinteger or count)))
+end
+
+local function reset_slow_log(self, client)
+  local refusal <const> = self.who:refuse_manager(client, "SLOWLOG RESET")
+  if not refusal then self.server:reset "slow log" end
+  return refusal or OK
+end
+
+M.commands.slowlog = subcommands.command("slowlog", {
+  get = { max = 1, answer = get_slow_log, doc = " [<count>]: Return the newest entries (default: 10; -1: all)." },
+  len = {
+    max = 0, doc = ": Return the number of entries.",
+    answer = function(self) return reply.integer((select(2, self.server:slow_log(0)))) end,
+  },
+  reset = { max = 0, answer = reset_slow_log, doc = ": Delete all entries." },
+})
+
+-- ── LATENCY ──
+
+local function latest(self)
+  local spikes <const>, highest <const> = self.server:spikes()
+  local last <const> = spikes[#spikes]
+  return reply.array {
+    last and reply.array {
+      reply.bytes(EVENT), reply.integer(last.second), reply.integer(last.ms), reply.integer(highest),
+    },
+  }
+end
+
+local function history(self, _, event)
+  local items = {}
+  for i, spike in ipairs(event == EVENT and self.server:spikes() or {}) do
+    items[i] = reply.array { reply.integer(spike.second), reply.integer(spike.ms) }
+  end
+  return reply.array(items)
+end
+
+local function reset_spikes(self, client, ...)
+  local refusal <const> = self.who:refuse_manager(client, "LATENCY RESET")
+  if refusal then return refusal end
+  local is_named = not ...
+  for _, event in ipairs { ... } do is_named = is_named or event == EVENT end
+  if not is_named or not self.server:spikes()[1] then return reply.integer(0) end
+  self.server:reset "spikes"
+  return reply.integer(1)
+end
+
+local function doctor(self)
+  local threshold <const> = self.settings["latency-monitor-threshold"]
+  local spikes <const>, highest <const> = self.server:spikes()
+  return reply.bytes(threshold == 0
+    and "Latency monitoring is disabled. Enable it with CONFIG SET latency-monitor-threshold MILLISECONDS.\n"
+    or ("Latency spikes of at least %d ms: %d. Highest: %d ms. Run `pulse doctor` to check the cluster.\n"):format(
+      threshold, #spikes, highest))
+end
+
+local function histogram(self, client, ...)
+  local items, is_named = {}, {}
+  for _, name in ipairs { ... } do is_named[name:lower()] = true end
+  for _, stats in ipairs(self.server:command_stats()) do
+    local buckets, sum = {}, 0
+    for i, count in ipairs(stats) do
+      sum = sum + count
+      if count > 0 then buckets[#buckets + 1], buckets[#buckets + 2] = reply.integer(1 << i - 1), reply.integer(sum) end
+    end
+    if sum > 0 and (not ... or is_named[stats.name]) then
+      items[#items + 1], items[#items + 2] = reply.bytes(stats.name), reply.map(client.protocol, {
+        reply.bytes "calls", reply.integer(sum), reply.bytes "histogram_usec", reply.map(client.protocol, buckets),
+      })
+    end
+  end
+  return reply.map(client.protocol, items)
+end
+
+M.commands.latency = subcommands.command("latency", {
+  doctor = { max = 0, answer = doctor, doc = ": Summarize the latency spikes." },
+  histogram = { answer = histogram, doc = " [<command> ...]: Return cumulative latency histograms." },
+  history = { min = 1, max = 1, answer = history, doc = " <event>: Return the times and durations of the spikes." },
+  latest = { max = 0, answer = latest, doc = ": Return the latest and the highest spike." },
+  reset = { answer = reset_spikes, doc = " [<event> ...]: Delete the recorded spikes." },
+})
+
+-- ── MONITOR ──
+
+function M.commands.monitor(self, client)
+  local refusal <const> = refuse_observer(self, client, "MONITOR")
+  if not refusal then self.server:mode(client.id, "monitor") end
+  return refusal or OK
+end
+
+return M

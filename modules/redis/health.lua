@@ -1,0 +1,71 @@
+-- The health check behind PING, ROLE, INFO and SENTINEL. It applies the conditions of the HTTP readiness check.
+
+local loop <const> = require "mycorrizal.io.loop"
+local reply <const> = require "redis.reply"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = { commands = {} }
+
+local VALID_MS <const> = 100 -- of a successful check
+local POLL_INTERVAL <const> = "50ms"
+local REMEMBERED_MS <const> = 15000 -- of a failed check
+
+local function find_problem(node)
+  local status <const>, message = node:inspect "status"
+  if not status then return message end
+  if status.failed then return "the node has failed" end
+  if not status.leader then return "it is cut off from the cluster, or the cluster has no leader" end
+  local timing <const>, failure = node:inspect "timing"
+  if not timing then return failure end
+  return timing.not_serving
+end
+
+--- Returns whether this node can serve now, without waiting.
+---@param self redis.server
+---@return boolean
+function M.is_healthy(self) return not find_problem(self.node) end
+
+--- Returns why this node cannot serve, or nil. Like a data command, the check waits up to the module's `timeout`, so
+--- that an ordinary failover does not fail it. It does not wait again while the problem persists.
+---@param self redis.server
+---@return string?
+function M.problem(self)
+  local deadline_ms <const> = loop.now_ms() + self.timeout_ms
+  local problem = find_problem(self.node)
+  while problem and loop.now_ms() < deadline_ms and loop.now_ms() >= (self.unhealthy_until_ms or 0) do
+    task.sleep(POLL_INTERVAL)
+    problem = find_problem(self.node)
+  end
+  self.unhealthy_until_ms = problem and loop.now_ms() + REMEMBERED_MS or nil
+  if not self.is_closed then self.server:healthy(problem and 0 or VALID_MS) end
+  return problem
+end
+
+--- Returns the error reply of an unhealthy node, or nil.
+---@param self redis.server
+---@return string?
+function M.refusal(self)
+  local problem <const> = M.problem(self)
+  return problem and reply.error("LOADING this node cannot serve: " .. problem)
+end
+
+-- protocol.c answers PING while the last check is still valid.
+function M.commands.ping(self, client, text, more)
+  if more then return reply.error "ERR wrong number of arguments for 'ping' command" end
+  local refusal <const> = M.refusal(self)
+  if refusal then return refusal end
+  if client.protocol == 2 and client.channels + client.patterns + client.shards > 0 then
+    return reply.strings { "pong", text or "" }
+  end
+  return text and reply.bytes(text) or reply.text "PONG"
+end
+
+-- An unhealthy node describes itself as a replica that has lost its master.
+function M.commands.role(self)
+  if not M.problem(self) then return reply.array { reply.bytes "master", reply.integer(0), reply.array {} } end
+  return reply.array {
+    reply.bytes "slave", reply.bytes "?", reply.integer(0), reply.bytes "connect", reply.integer(-1),
+  }
+end
+
+return M

@@ -1,0 +1,159 @@
+/* The methods of a server in Lua for health checks, statistics and client modes. */
+#include "redis/lua_server.h"
+
+static void set_integer(lua_State *L, const char *name, uint64_t number)
+{
+    lua_pushinteger(L, (lua_Integer)number);
+    lua_setfield(L, -2, name);
+}
+
+/* healthy(ms): for this long, PING is answered without another health check */
+static int note_healthy(lua_State *L)
+{
+    struct redis_server *server = redis_check_server(L);
+    server->healthy_until_ms = uv_now(server->loop) + (uint64_t)luaL_checkinteger(L, 2);
+    return 0;
+}
+
+/* notify(channel, message): only to this listener's subscribers of exactly that channel */
+static int notify(lua_State *L)
+{
+    redis_notify(
+        redis_check_server(L), myco_str(luaL_checkstring(L, 2)), myco_str(luaL_checkstring(L, 3)));
+    return 0;
+}
+
+/* mode(id, name): see `names` */
+static int set_mode(lua_State *L)
+{
+    enum { MONITOR = REDIS_REPLIES_SKIP + 1, TOUCH, NO_TOUCH, EVICT, NO_EVICT };
+    static const char *const names[] = {"reply on", "reply off", "reply skip", "monitor",
+        "no-touch off", "no-touch on", "no-evict off", "no-evict on", NULL};
+    struct redis_server *server = redis_check_server(L);
+    struct redis_connection *connection =
+        redis_server_find(server, (uint64_t)luaL_checkinteger(L, 2));
+    int mode = luaL_checkoption(L, 3, NULL, names);
+    if (!connection) return 0;
+    if (mode < MONITOR)
+        redis_replies_set(connection, (enum redis_replies)mode);
+    else if (mode == MONITOR)
+        myco_map_put(&server->monitors, connection->id, connection);
+    else if (mode <= NO_TOUCH)
+        connection->no_touch = mode == NO_TOUCH;
+    else
+        connection->no_evict = mode == NO_EVICT;
+    return 0;
+}
+
+/* pause("none", "write" or "all", ms) */
+static int set_pause(lua_State *L)
+{
+    static const char *const names[] = {"none", "write", "all", NULL};
+    struct redis_server *server = redis_check_server(L);
+    enum redis_pause pause = (enum redis_pause)luaL_checkoption(L, 2, NULL, names);
+    if (pause)
+        redis_pause(server, pause, (uint64_t)luaL_checkinteger(L, 3));
+    else
+        redis_unpause(server);
+    return 0;
+}
+
+/* thresholds(slow log in µs, slow log length, latency monitor in ms) */
+static int set_thresholds(lua_State *L)
+{
+    struct redis_diagnostics *diagnostics = &redis_check_server(L)->diagnostics;
+    lua_Integer slow_us = luaL_checkinteger(L, 2), spike_ms = luaL_checkinteger(L, 4);
+    diagnostics->slow_us = slow_us < 0 ? UINT64_MAX : (uint64_t)slow_us;
+    diagnostics->slow_max = (uint64_t)luaL_checkinteger(L, 3);
+    diagnostics->spike_us = spike_ms ? (uint64_t)spike_ms * 1000 : UINT64_MAX;
+    redis_slow_log_trim(diagnostics, diagnostics->slow_max);
+    return 0;
+}
+
+/* slow_log(count): at most this many encoded entries, the newest first; and the log's length */
+static int push_slow_log(lua_State *L)
+{
+    const struct redis_diagnostics *diagnostics = &redis_check_server(L)->diagnostics;
+    lua_Integer count = luaL_checkinteger(L, 2);
+    lua_newtable(L);
+    for (lua_Integer i = 1; i <= count && i <= diagnostics->slow_log.count; i++) {
+        const struct myco_buf *entry =
+            myco_map_get(&diagnostics->slow_log, diagnostics->next_slow_id - (uint64_t)i);
+        lua_pushlstring(L, (const char *)entry->data, entry->size);
+        lua_rawseti(L, -2, i);
+    }
+    lua_pushinteger(L, diagnostics->slow_log.count);
+    return 2;
+}
+
+/* spikes(): { { second =, ms = }, … }, the oldest first; and the highest duration in ms */
+static int push_spikes(lua_State *L)
+{
+    const struct redis_diagnostics *diagnostics = &redis_check_server(L)->diagnostics;
+    lua_newtable(L);
+    for (unsigned i = 0; i < diagnostics->spike_count; i++) {
+        lua_createtable(L, 0, 2);
+        set_integer(L, "second", diagnostics->spikes[i].second);
+        set_integer(L, "ms", diagnostics->spikes[i].ms);
+        lua_rawseti(L, -2, i + 1);
+    }
+    lua_pushinteger(L, (lua_Integer)diagnostics->highest_spike_ms);
+    return 2;
+}
+
+/* command_stats(): { { name =, calls =, total_us =, histogram buckets… }, … } of used commands */
+static int push_command_stats(lua_State *L)
+{
+    const struct redis_diagnostics *diagnostics = &redis_check_server(L)->diagnostics;
+    lua_Integer count = 0;
+    lua_newtable(L);
+    for (int i = 0; i < REDIS_COMMAND_COUNT; i++) {
+        const struct redis_command_stats *stats = &diagnostics->commands[i];
+        if (!stats->calls) continue;
+        lua_createtable(L, REDIS_LATENCY_BUCKETS, 3);
+        lua_pushstring(L, redis_names[i].name);
+        lua_setfield(L, -2, "name");
+        set_integer(L, "calls", stats->calls);
+        set_integer(L, "total_us", stats->total_us);
+        for (int bucket = 0; bucket < REDIS_LATENCY_BUCKETS; bucket++) {
+            lua_pushinteger(L, (lua_Integer)stats->histogram[bucket]);
+            lua_rawseti(L, -2, bucket + 1);
+        }
+        lua_rawseti(L, -2, ++count);
+    }
+    return 1;
+}
+
+/* reset("slow log", "spikes" or "statistics") */
+static int reset(lua_State *L)
+{
+    enum { SLOW_LOG, SPIKES };
+    static const char *const names[] = {"slow log", "spikes", "statistics", NULL};
+    struct redis_server *server = redis_check_server(L);
+    struct redis_diagnostics *diagnostics = &server->diagnostics;
+    int what = luaL_checkoption(L, 2, NULL, names);
+    if (what == SLOW_LOG) {
+        redis_slow_log_trim(diagnostics, 0);
+    } else if (what == SPIKES) {
+        diagnostics->highest_spike_ms = diagnostics->spike_count = 0;
+    } else {
+        server->counts = (struct redis_counts){0};
+        for (int i = 0; i <= REDIS_COMMAND_COUNT; i++)
+            diagnostics->commands[i] = (struct redis_command_stats){0};
+    }
+    return 0;
+}
+
+int redis_push_cpu_seconds(lua_State *L)
+{
+    uv_rusage_t used = {0};
+    uv_getrusage(&used);
+    lua_pushnumber(L, (double)used.ru_stime.tv_sec + (double)used.ru_stime.tv_usec / 1e6);
+    lua_pushnumber(L, (double)used.ru_utime.tv_sec + (double)used.ru_utime.tv_usec / 1e6);
+    return 2;
+}
+
+const luaL_Reg redis_operation_methods[] = {{"healthy", note_healthy}, {"notify", notify},
+    {"mode", set_mode}, {"pause", set_pause}, {"thresholds", set_thresholds},
+    {"slow_log", push_slow_log}, {"spikes", push_spikes}, {"command_stats", push_command_stats},
+    {"reset", reset}, {NULL, NULL}};

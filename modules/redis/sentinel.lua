@@ -1,0 +1,173 @@
+-- The discovery protocol of Redis Sentinel. Every listener is both a sentinel and a possible master.
+
+local health <const> = require "redis.health"
+local reply <const> = require "redis.reply"
+local subcommands <const> = require "redis.subcommands"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = { commands = {} }
+
+local SUBJECT <const> = "_redis.listener." -- followed by a node's ID; the reply is the address of its listener
+local REQUEST_TIMEOUT <const> = "1s"
+local LOSSES <const> = { ["member.suspected"] = true, ["member.dead"] = true, ["member.left"] = true }
+local NO_MASTER <const> = reply.error "ERR No such master with that name"
+
+local function split(address) return address:match "^%[?(.-)%]?:(%d+)$" end
+
+-- A listener on all interfaces is reachable at the host that the node advertises to its peers.
+local function own_address(self)
+  if self.options.sentinel_address ~= "" then return self.options.sentinel_address end
+  local host <const>, port <const> = split(self.address)
+  if host ~= "0.0.0.0" and host ~= "::" then return self.address end
+  for _, member in ipairs(self.node:inspect "members" or {}) do
+    local reachable <const> = member.self and member.addr:match "^(.+):%d+$"
+    if reachable then return ("%s:%s"):format(reachable, port) end
+  end
+  return self.address
+end
+
+-- Returns the listener of a member, if it has one that responds now.
+local function ask_member(self, member)
+  local address <const> = member.self and self.sentinel_address
+    or self.node.cytoplasm:request(SUBJECT .. member.id, "", { timeout = REQUEST_TIMEOUT })
+  local host <const>, port <const> = split(type(address) == "string" and address or "")
+  if not host then return nil end
+  self.listeners[member.name] = { id = member.id, host = host, port = port }
+  return self.listeners[member.name]
+end
+
+local function live_members(self)
+  local members = {}
+  for _, member in ipairs(self.node:inspect "members" or {}) do
+    if member.self or member.state == "alive" then members[#members + 1] = member end
+  end
+  table.sort(members, function(a, b) return a.id < b.id end)
+  return members
+end
+
+-- Any node can serve. The primary of database 0 saves a network hop, and all nodes try the members in the same order.
+local function find_master(self)
+  local primary <const> = (self.node:inspect(("key/%s/-"):format(self.septa[1])) or {}).primary
+  local members <const> = live_members(self)
+  for i, member in ipairs(members) do
+    if member.name == primary then table.insert(members, 1, table.remove(members, i)) end
+  end
+  for _, member in ipairs(members) do
+    local listener <const> = ask_member(self, member)
+    if listener then return listener end
+  end
+  return ask_member(self, { self = true, id = self.node.id, name = self.node.name })
+end
+
+local function find_others(self)
+  local requests, found = {}, {}
+  for _, member in ipairs(live_members(self)) do
+    if not member.self then requests[#requests + 1] = task.spawn(ask_member, self, member) end
+  end
+  for _, request in ipairs(requests) do found[#found + 1] = request:join() end
+  return found
+end
+
+-- Subscribers and blocked clients send no command that could fail, so they would not notice the loss of a node.
+local function on_loss(self, name)
+  local counts <const> = self.server:counts()
+  if counts.subscribers + counts.waiting == 0 then return end
+  local problem
+  -- A node that has just been cut off still passes its health check, and must not announce itself.
+  while not problem and not self.node.nodosum:sync { timeout = REQUEST_TIMEOUT } do
+    task.sleep "100ms"
+    problem = health.problem(self)
+  end
+  if problem then
+    for _, client in ipairs(self.server:clients()) do
+      if client.waits or client.channels + client.patterns + client.shards > 0 then self.server:kill(client.id) end
+    end
+    return
+  end
+  local old <const>, master <const> = self.listeners[name] or { host = "0.0.0.0", port = 0 }, find_master(self)
+  self.server:notify("+switch-master",
+    ("%s %s %s %s %s"):format(self.options.sentinel_name, old.host, old.port, master.host, master.port))
+end
+
+local function follow_losses(self)
+  for event in self.node.hypha:events { from = -1, follow = true } do
+    if LOSSES[event.kind] then on_loss(self, event.subject) end
+  end
+end
+
+--- Makes this listener known to the other nodes, until the returned function is called.
+---@param self redis.server
+---@return fun() stop
+function M.start(self)
+  self.sentinel_address, self.listeners = own_address(self), {}
+  local subscription <const> = assert(self.node.cytoplasm:subscribe(SUBJECT .. self.node.id, function()
+    return health.is_healthy(self) and self.sentinel_address
+  end))
+  local follower <const> = task.start(follow_losses, self)
+  return function()
+    follower:cancel()
+    subscription:close()
+  end
+end
+
+-- ── SENTINEL ──
+
+local function describe(client, listener, name, flags, ...)
+  local fields <const> = {
+    "name", name, "ip", listener.host, "port", listener.port, "runid", ("0"):rep(24) .. listener.id,
+    "flags", flags, ...,
+  }
+  for i, field in ipairs(fields) do fields[i] = reply.bytes(tostring(field)) end
+  return reply.map(client.protocol, fields)
+end
+
+local function describe_master(self, client)
+  local others <const> = #find_others(self)
+  return describe(client, find_master(self), self.options.sentinel_name, "master", "role-reported", "master",
+    "num-slaves", 0, "num-other-sentinels", others, "quorum", (others + 1) // 2 + 1)
+end
+
+local function get_address(self, client, name)
+  if name ~= self.options.sentinel_name then return client.protocol == 3 and reply.null(3) or "*-1\r\n" end
+  local master <const> = find_master(self)
+  return reply.strings { master.host, master.port }
+end
+
+local function list_sentinels(self, client)
+  local items = {}
+  for i, listener in ipairs(find_others(self)) do
+    items[i] = describe(client, listener, ("0"):rep(24) .. listener.id, "sentinel")
+  end
+  return reply.array(items)
+end
+
+local function of_master(doc, answer)
+  return {
+    min = 1, max = 1, doc = " <master-name>: " .. doc,
+    answer = function(self, client, name)
+      return name == self.options.sentinel_name and answer(self, client) or NO_MASTER
+    end,
+  }
+end
+
+local ADDRESS <const> = { min = 1, max = 1, answer = get_address, doc = " <master-name>: Return the master's address." }
+local MASTER <const> = of_master("Describe the master.", describe_master)
+local MASTERS <const> = {
+  max = 0, doc = ": Describe all masters.",
+  answer = function(self, client) return reply.array { describe_master(self, client) } end,
+}
+local REPLICAS <const> = of_master("Return an empty list. Clients cannot read from replicas.",
+  function() return reply.array {} end)
+
+local run_subcommand <const> = subcommands.command("sentinel", {
+  ["get-master-addr-by-name"] = ADDRESS, ["get-primary-addr-by-name"] = ADDRESS,
+  master = MASTER, primary = MASTER, masters = MASTERS, primaries = MASTERS, replicas = REPLICAS, slaves = REPLICAS,
+  sentinels = of_master("Describe the other nodes.", list_sentinels),
+})
+
+function M.commands.sentinel(self, client, ...)
+  if self.doors then return reply.error "ERR SENTINEL is not available on the Redis Cluster listener" end
+  return health.refusal(self) or run_subcommand(self, client, ...)
+end
+
+return M

@@ -1,0 +1,72 @@
+/* What a primary reports about its database for INFO, and the server commands that scripts call. */
+#include "core/redis/run.h"
+#include "core/serve/serve.h"
+#include "core/shards/replicas.h"
+#include "store/table_lookup.h"
+
+#define TTL_SAMPLE 1000 /* keys */
+
+struct ttl_sample {
+    uint64_t now_ms, count;
+    double sum_ms;
+};
+
+static bool add_ttl(const struct myco_table_item *item, void *data)
+{
+    struct ttl_sample *sample = data;
+    if (item->expires_ms <= sample->now_ms) return true;
+    sample->sum_ms += (double)(item->expires_ms - sample->now_ms);
+    sample->count++;
+    return true;
+}
+
+/* As in Redis, the average TTL is estimated from a sample. */
+void redis_do_keystats(struct redis_call *call)
+{
+    struct redis_run *run = call->run;
+    const struct myco_table *table = myco_hypha_table(run->copy->hypha);
+    const struct core_use *use = core_use(run->core, run->copy->septum);
+    struct ttl_sample sample = {.now_ms = run->now_ms};
+    if (table->expiring_count) myco_table_sample(table, run->now_ms, TTL_SAMPLE, add_ttl, &sample);
+    const uint64_t numbers[] = {myco_table_count(table), table->expiring_count,
+        sample.count ? (uint64_t)(sample.sum_ms / (double)sample.count) : 0, use->hits, use->misses,
+        use->expirations, use->evictions};
+    myco_resp_array(call->out, sizeof numbers / sizeof *numbers);
+    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++)
+        myco_resp_integer(call->out, (int64_t)numbers[i]);
+}
+
+static bool wants_section(const struct redis_call *call, const char *name)
+{
+    for (uint32_t i = 1; i < call->count; i++)
+        if (redis_is_word(call->arguments[i], name) || redis_is_word(call->arguments[i], "all") ||
+            redis_is_word(call->arguments[i], "default") ||
+            redis_is_word(call->arguments[i], "everything"))
+            return true;
+    return call->count == 1;
+}
+
+/* Scripts call INFO to find the version or the role. The other fields belong to a client's node. */
+void redis_do_info(struct redis_call *call)
+{
+    struct myco_buf text = {0};
+    if (wants_section(call, "server"))
+        myco_buf_printf(&text, "# Server\r\nredis_version:" REDIS_VERSION "\r\n");
+    if (wants_section(call, "replication"))
+        myco_buf_printf(&text, "%s# Replication\r\nrole:master\r\n", text.size ? "\r\n" : "");
+    myco_resp_bytes(call->out, myco_buf_as_slice(&text));
+    call->out->failed |= text.failed;
+    myco_buf_free(&text);
+}
+
+void redis_do_select(struct redis_call *call)
+{
+    int64_t number;
+    if (!redis_integer(call, 1, &number)) return;
+    if (number >= 0 && number == call->run->database)
+        myco_resp_text(call->out, "OK");
+    else
+        myco_resp_error(call->out,
+            "ERR a script cannot select another database, because databases are stored on "
+            "different nodes");
+}

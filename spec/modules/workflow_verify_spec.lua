@@ -131,6 +131,15 @@ describe("syncing a database", function()
     return results
   end
 
+  local function await_equal()
+    local last
+    local is_equal <const>, message = pcall(helper.wait_until, "the tables are equal", 90, function()
+      last = start "verify"
+      return last:wait_end() == 0
+    end, 0.5)
+    assert(is_equal, ("%s\n%s%s%s"):format(message, last.out, last.err, processes[1].err))
+  end
+
   local function counts(result) return { result.missing, result.extra, result.changed } end
 
   for _, kind in ipairs(IS_ALL and { "postgres", "mysql", "sqlite" } or { "sqlite" }) do
@@ -147,8 +156,12 @@ describe("syncing a database", function()
         updates[id] = ("update typed set %s where id = %d"):format(assignment, id)
       end
       ask(table.concat(updates, "; "))
-      ask [[delete from words where n in (2, 3); insert into words values ('it''s', 0);
-        update words set n = 0 where n = 4; insert into log values (7, 'x'), (7, 'x'); delete from log where a = 8]]
+      -- A scan of `words` would lock all of its rows in MySQL, and deadlock with the workflow.
+      local words <const> = {}
+      for n = 2, 4 do words[n] = from:ask(("select word from words where n = %d"):format(n)) end
+      ask(([[delete from words where word in ('%s', '%s'); update words set n = 0 where word = '%s';
+        insert into words values ('it''s', 0); insert into log values (7, 'x'), (7, 'x'); delete from log where a = 8]])
+        :format(table.unpack(words, 2, 4)))
       local results <const> = verify(1)
       assert.same({ 0, 0, #WRONG_VALUES }, counts(results.typed))
       assert.same({ 2, 1, 1 }, counts(results.words))
@@ -159,7 +172,7 @@ describe("syncing a database", function()
       assert.matches(("  mycorrizal workflow resync %s public.words\n"):format(file), out, 1, true)
 
       for _, name in ipairs { "typed", "words", "public.log" } do run(0, "resync", name) end
-      helper.wait_until("the tables are equal", 90, function() return start("verify"):wait_end() == 0 end, 0.5)
+      await_equal()
       assert.is_nil(workflow.status)
     end)
   end
@@ -238,6 +251,6 @@ describe("syncing a database", function()
     assert.matches("pulse workflow restart sync --resync public.typed", select(2, run(1, "resync", "typed")), 1, true)
     assert.not_equal(0, helper.pulse(node, { "workflow", "restart", "sync", "--resync", "nothing" }).status)
     assert.equal(0, helper.pulse(node, { "workflow", "restart", "sync", "--resync", "typed" }).status)
-    helper.wait_until("the tables are equal", 90, function() return start("verify"):wait_end() == 0 end, 0.5)
+    await_equal()
   end)
 end)

@@ -49,7 +49,7 @@ local WRONG_VALUES <const> = {
 local WRITES <const> = [[do $$ begin for i in 1..1000000 loop
   update hot set n = n + (id % 2), flag = not flag;
   update words set n = n + 1 where word = md5((1001 + 2 * (i % 900))::text);
-  insert into words values ('new' || i, i); delete from words where word = 'new' || i - 20;
+  insert into words values ('0new' || i, i); delete from words where word = '0new' || i - 20;
   if i % 20 = 0 then insert into log values (1000 + i, 'new'); delete from log where a = 900 + i and a > 1000; end if;
   commit; perform pg_sleep(0.01);
 end loop; end $$]]

@@ -87,6 +87,26 @@ describe("postgres-changes", function()
     assert.same({ '{"_op":"delete","_table":"public.c","id":2}' }, source:run { tables = { "t", "c" } })
   end)
 
+  it("ends a copy while rows are appended, and delivers a row that moves behind its end", function()
+    server:ask [[create table u (id int primary key); insert into u values (1);
+      alter table t alter name set storage external; insert into t select generate_series(1, 100);
+      update t set name = repeat('x', 9000) where id = 99; insert into t values (1000000)]]
+    local handle, lines, last = assert(source:open { tables = { "t", "u" } }), {}, 2000000
+    local function take() table.insert(lines, assert(source:take(handle)):json()) end
+    repeat take() until source.context.positions["copy public.t"]
+    server:ask "update t set id = 1500000 where id = 99; delete from t where id = 1000000"
+    for round = 1, 40 do
+      if source.context.positions["copy public.u"] then break end
+      last = last + 1
+      server:ask(("insert into t values (%d), (%d)"):format(100 + round, last))
+      take()
+    end
+    assert.is_table(source.context.positions["copy public.u"])
+    local all <const> = table.concat(lines) .. table.concat(assert(source:read(handle)))
+    assert.truthy(all:find('"id":1500000,"name":"' .. ("x"):rep(9000), 1, true))
+    for id = 1, 100 do assert.truthy(id == 99 or all:find(('"id":%d,'):format(id), 1, true), id) end
+  end)
+
   it("reads a table whose name contains a dot", function()
     server:ask 'create table "a.b" (id int primary key); insert into "a.b" values (1)'
     assert.same({ '{"_op":"copy","_table":"public.a.b","id":1}' }, source:run { tables = { "a.b" } })

@@ -4,6 +4,9 @@
 --
 --     part "copy public.orders"     {offset = 3000, key = {"3000"}} … {offset = 4711, done = true}
 --
+-- A copy ends at the highest key that its first chunk saw. Later rows arrive in the stream, and moved_rows.lua
+-- completes those that move beyond that key.
+--
 -- A copy that replaces earlier rows begins with a truncate record, whose position is {offset = 0, change = 1}.
 
 local core <const> = require "mycorrizal.core"
@@ -24,6 +27,8 @@ local LOOKED_AT <const> = 1 << 20 -- bytes of a table that `try` shows
 ---@field must_empty boolean? The truncate record has not been delivered yet.
 ---@field must_continue boolean? The current chunk must not be the last one: see moved_rows.lua.
 ---@field is_outdated boolean? The table's definition must be read again before the next chunk.
+---@field last_key string[]? The key at which the copy ends. A new run determines it again.
+---@field next_last_key string[]? The value of `last_key` after the current chunk.
 ---@field stops table[] a piece ends exactly there
 ---@field next table? the position after the piece that is under way
 ---@field rows integer how many make a piece
@@ -99,16 +104,30 @@ local function compare_key(session, copy, order, sign, key)
   return pages.compare(session, order, sign, table.move(key, 1, #copy.table.keys, 1, {}))
 end
 
--- Up to a stop there is no limit: a destination is at most a few pieces ahead of another. What came behind the last key
--- since then is in the stream.
-local function select_sql(session, copy, size)
-  local keys, where, stop = {}, {}, copy.stops[1]
+-- Returns the key's columns, and the conditions for the rows that remain to be copied up to the key `last`.
+local function remaining_rows(session, copy, last)
+  local keys, where = {}, {}
   for i, column in ipairs(copy.table.keys) do keys[i] = session:name(column.name) end
   local order = table.concat(keys, ", ")
   if copy.table.filter then where[1] = ("(%s)"):format(copy.table.filter) end
   if copy.position.key then where[#where + 1] = compare_key(session, copy, order, ">", copy.position.key) end
-  if stop and stop.key then where[#where + 1] = compare_key(session, copy, order, "<=", stop.key) end
-  local rows = { columns = copy.table.columns, from = tables.own_rows(copy.table), order = order }
+  if last then where[#where + 1] = compare_key(session, copy, order, "<=", last) end
+  return keys, where
+end
+
+-- Each chunk repeats this query. If the last row has been deleted, inserts below its key would prolong the copy.
+local function last_key_sql(session, copy)
+  local keys <const>, where <const> = remaining_rows(session, copy, copy.last_key)
+  return ("select %s from %s where %s order by %s desc limit 1; "):format(table.concat(keys, ", "),
+    tables.own_rows(copy.table), where[1] and table.concat(where, " and ") or "true", table.concat(keys, " desc, "))
+end
+
+-- Up to a stop there is no limit: a destination is at most a few pieces ahead of another. What came behind the last key
+-- since then is in the stream.
+local function select_sql(session, copy, size)
+  local stop <const> = copy.stops[1]
+  local keys <const>, where <const> = remaining_rows(session, copy, stop and stop.key or copy.last_key)
+  local rows = { columns = copy.table.columns, from = tables.own_rows(copy.table), order = table.concat(keys, ", ") }
   if not stop then return pages.next(session, rows, where, copy.rows, size) end
   return pages.all(session, rows, where) .. (stop.key and "" or " limit 0")
 end
@@ -156,8 +175,14 @@ local function select(session, changes, copy, mark, size)
   end
   local count, key = changes:hold(session.pq, copy.table, snapshot, mark, not copy.stops[1])
   session:rest()
-  local done, failed = session:ask("commit")
-  if not done then return nil, trouble.explain(failed) end
+  local needs_end <const> = count and count > 0 and copy.part and not copy.stops[1]
+  local done, failed = session:ask((needs_end and last_key_sql(session, copy) or "") .. "commit")
+  if not done then
+    changes:drop_rows()
+    session:ask("rollback")
+    return nil, trouble.explain(failed)
+  end
+  copy.next_last_key = needs_end and done ~= true and done[1] or nil
   return count, key
 end
 
@@ -200,7 +225,7 @@ function M.move_on(copy, timeline, lsn)
   else
     copy.next.timeline, copy.next.lsn = timeline, lsn
   end
-  copy.position = copy.next
+  copy.position, copy.last_key = copy.next, copy.next_last_key
 end
 
 --- Discards the current chunk. The next chunk starts at the same key.

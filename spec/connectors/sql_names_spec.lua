@@ -159,6 +159,38 @@ describe("the SQL connectors", function()
       insert into visits default values; update visits set n = 0 where n is null]]
   end)
 
+  it("do not scan a MySQL table without a key for each delete", function()
+    maria:ask [[create table sales (n int, f float, name varchar(9), data blob, j json, flags bit(8), place geometry,
+      at datetime(6), price decimal(6,2))]]
+    local ROW <const> = '{"_op":"%s","_table":"sales","n":%d,"f":%s,"name":%s,"data":"x","j":{"a":1},"flags":44,'
+      .. '"place":null,"at":"2026-01-02 03:04:05.678","price":1.5}\n'
+    local inserts <const>, deletes <const> = {}, {}
+    for n = 1, 1000 do inserts[n] = ROW:format("insert", n, "1", '"a"') end
+    for n = 1, 200 do deletes[n] = ROW:format("delete", 800 + n, "1", '"a"') end
+    for _, values in ipairs { { "1.0000001", '"a"' }, { "1", '"A"' }, { "1", '"a "' }, { "1", "null" } } do
+      table.insert(inserts, ROW:format("insert", 900, values[1], values[2]))
+    end
+    for _, n in ipairs { 1, 1, 2 } do
+      table.insert(inserts, ROW:format("insert", n, "1", '"a"'))
+      table.insert(deletes, ROW:format("delete", n, "1", '"a"'))
+    end
+    table.insert(deletes, ROW:format("delete", 2, "1", '"a"'))
+    local function rows_read_by(lines)
+      local STATUS <const> = "show global status like 'Handler_read_rnd_next'"
+      local before <const> = maria:ask(STATUS):match "%d+"
+      local ran <const> = load(table.concat(lines), databases.mysql.step)
+      assert.equal(0, ran.status, ran.err)
+      return maria:ask(STATUS):match "%d+" - before
+    end
+    rows_read_by(inserts)
+    local count <const> = rows_read_by(deletes)
+    assert.is_true(count < 20000, count)
+    assert.equal("803|1|0|4", maria:ask "select count(*), sum(n = 1), sum(n = 2), sum(n = 900) from sales")
+    for n = 1, 5 do deletes[n] = ROW:format("delete", n + 1, "1", '"a"') end
+    assert_stops(load(table.concat(deletes, "", 1, 5), databases.mysql.step), "no row has the record's previous values")
+    assert.equal("803", maria:ask "select count(*) from sales")
+  end)
+
   for _, name in ipairs { "postgres", "mysql", "sqlite" } do
     it("stop if a table without a key lacks the row to change, in " .. name, function()
       local database <const> = databases[name]
@@ -168,6 +200,21 @@ describe("the SQL connectors", function()
       assert_stops(load('{"_op":"update","_table":"pairs","a":5,"b":5,"_old":{"a":2}}\n', database.step),
         "no row has the record's previous values")
       assert.equal("2|1", database.ask "select * from pairs")
+    end)
+
+    it("delete many rows without a key together, or none if one is missing, in " .. name, function()
+      local database <const>, rows <const>, deletes <const> = databases[name], {}, {}
+      for n = 1, 40 do
+        rows[n] = ("(%d, 'a'), (%d, 'A'), (%d, null)"):format(n // 2, n // 2, n // 2)
+        deletes[n] = ('{"_op":"delete","_table":"tallies","n":%d,"v":%s}\n'):format(n // 2, n < 10 and "null" or '"a"')
+      end
+      database.ask("create table tallies (n int, v text); insert into tallies values " .. table.concat(rows, ", "))
+      local COUNTS <const> = "select count(*), count(v), sum(n) from tallies"
+      assert.equal(0, load(table.concat(deletes, "", 1, 38), database.step).status)
+      assert.equal("82|51|839", database.ask(COUNTS))
+      local others <const> = table.concat(deletes, "", 10, 40):gsub('"a"', '"A"')
+      assert_stops(load(others .. deletes[20], database.step), "no row has the record's previous values")
+      assert.equal("82|51|839", database.ask(COUNTS))
     end)
 
     it("match a row without a key by the record's columns, and let it be missing during a copy, in " .. name, function()

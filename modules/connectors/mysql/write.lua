@@ -3,6 +3,7 @@
 
 local core <const> = require "mycorrizal.core"
 local destination <const> = require "mycorrizal.connector.sql_destination"
+local keyless <const> = require "connectors.mysql.keyless_delete"
 local statements <const> = require "connectors.mysql.statement"
 local trouble <const> = require "connectors.mysql.errors"
 
@@ -45,10 +46,13 @@ local function fewer(failed, count, size)
 end
 
 local function delete_by_value(session, group, failures)
+  local remaining <const>, failed = keyless.delete_together(session, group)
+  if not remaining then return nil, failed end
+  if not remaining[1] then return true end
   local done <const>, unprepared = session:ask(statements.prepare_delete(group))
   if not done then return nil, unprepared end
   local rows <const>, parts <const> = group.part.rows, statements.parts(group)
-  for number = group.from, group.to do
+  for _, number in ipairs(remaining) do
     local left <const>, found = session:write(parts, rows, number, number, 1)
     if not left and not trouble.is_data(found) then return nil, found end
     if found ~= 1 and not (left and group.may_miss) then

@@ -4,6 +4,7 @@
 local core <const> = require "mycorrizal.core"
 local dialect <const> = require "connectors.sqlite.create_table"
 local fit <const> = require "mycorrizal.connector.schema"
+local keyless <const> = require "connectors.sqlite.keyless_delete"
 local kept <const> = require "mycorrizal.connector.positions"
 local native <const> = require "mycorrizal.native_module"
 local paths <const> = require "mycorrizal.connector.writable_path"
@@ -112,6 +113,10 @@ local function write_group(handle, group, failures)
   end
   local size = group.what == "move" and 2 or 1
   local by_value <const> = tables.deletes_by_value(group)
+  if by_value then
+    local done <const>, message, code = keyless.delete_together(session, group)
+    if done ~= false then return done, message, code end
+  end
   local must_find = not group.may_miss and (by_value or group.what == "move" or group.what == "update")
   local refused, message, code = session:write(
     targets.statement(group), rows, group.from, group.to, #group.columns, size, must_find)

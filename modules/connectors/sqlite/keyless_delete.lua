@@ -1,0 +1,60 @@
+-- Deletes many rows of a table without a key in one scan. The rows pass through a temporary table, so that they are
+-- compared with the affinities of their columns.
+
+local sessions <const> = require "connectors.sqlite.session"
+
+local M <const> = {}
+
+local ROWS_MIN <const> = 16
+
+local PREPARE <const> = [[savepoint keyless;
+  create temporary table mycorrizal_old_rows as select $names from $table where false]]
+
+-- The statistics let the planner prefer an index that the user has added to the table.
+local DELETE <const> = [[create temporary table mycorrizal_wanted as
+    select count(*) as mycorrizal_copies, $names from mycorrizal_old_rows group by $names;
+  create index temp.mycorrizal_wanted_values on mycorrizal_wanted ($names);
+  analyze temp.mycorrizal_wanted;
+  delete from $table where _rowid_ in (select id from (
+    select t._rowid_ as id, w.mycorrizal_copies as copies, row_number() over (partition by w._rowid_) as number
+    from $table t join mycorrizal_wanted w on $equal) where number <= copies);
+  select changes()]]
+
+local FINISH <const> = "drop table mycorrizal_old_rows; drop table mycorrizal_wanted; release keyless"
+
+local function describe(group)
+  local target <const>, names <const>, conditions <const> = group.part.target, {}, {}
+  for i, at in ipairs(group.columns) do
+    names[i] = sessions.name(target.columns[at].name)
+    conditions[i] = ("t.%s is w.%s collate binary"):format(names[i], names[i])
+  end
+  return {
+    table = sessions.name(target.table), names = table.concat(names, ", "), equal = table.concat(conditions, " and "),
+  }
+end
+
+--- Deletes all rows of a group, or none.
+---@param session connectors.sqlite.session
+---@param group myco.workflow.tables.group
+---@return boolean? done False if the caller must delete the rows one by one: they are few, or one of them fails.
+---@return string? message
+---@return string? code
+function M.delete_together(session, group)
+  local count <const> = group.to - group.from + 1
+  if count < ROWS_MIN then return false end
+  local words <const> = describe(group)
+  local result, message, code = session:ask((PREPARE:gsub("%$(%l+)", words)))
+  if not result then return nil, message, code end
+  result, message, code = session:write(
+    ("insert into mycorrizal_old_rows values (%s)"):format(("?"):rep(#group.columns, ", ")),
+    group.part.rows, group.from, group.to, #group.columns)
+  if not result then return nil, message, code end
+  -- If this statement fails, the single deletes fail too, and they identify the record.
+  local deleted <const> = not result[1] and session:ask((DELETE:gsub("%$(%l+)", words)))
+  local is_done <const> = deleted and (group.may_miss or tonumber(deleted[1][1]) == count) or false
+  result, message, code = session:ask(is_done and FINISH or "rollback to keyless; release keyless")
+  if not result then return nil, message, code end
+  return is_done
+end
+
+return M

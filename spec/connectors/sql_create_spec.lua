@@ -127,6 +127,27 @@ describe("tables that are created from a PostgreSQL source", function()
       copies.sqlite:ask "select name from sqlite_schema where tbl_name = 'items' and type = 'index'")
   end)
 
+  it("drop NOT NULL for records that are older than the constraint", function()
+    source:ask [[create table notes (id int primary key, body text, author text not null);
+      create table events (n int); alter table events replica identity full]]
+    local steps <const> = copies:steps(changes())
+    workflow.succeed(copies.folder, steps)
+    for _, name in ipairs { "postgres", "mysql", "sqlite" } do
+      copies[name]:ask "drop table notes; drop table events"
+    end
+    source:ask "insert into notes values (1, null, 'a'), (2, null, 'b'); insert into events values (null)"
+    sync [[delete from notes where id = 1; update notes set body = 'x'; update events set n = 1;
+      alter table notes alter body set not null; alter table events alter n set not null]]
+    assert.same(everywhere "2|x|1", copies:ask "select id, body, n from notes, events")
+    for _, name in ipairs { "postgres", "mysql", "sqlite" } do
+      assert.error_matches(function() copies[name]:ask "insert into notes values (3, '', null)" end, "[Nn][Uu][Ll][Ll]")
+      copies[name]:ask "drop table notes"
+    end
+    source:ask "insert into notes values (4, 'y', 'c')"
+    sync "alter table notes add stars int; update notes set stars = 1; alter table notes alter stars set not null"
+    assert.same(everywhere "4|1", copies:ask "select id, stars from notes where id = 4")
+  end)
+
   it("continue the source's sequences after a cut-over", function()
     sync [[create table orders (id serial primary key, v int);
       create table log (number bigint generated always as identity, v int); alter table log replica identity full;

@@ -53,7 +53,8 @@ M.OPTIONS = {
 ---@class myco.workflow.fit.target
 ---@field table string
 ---@field key? string[]
----@field columns { name: string, kind: string, size: integer?, key: boolean?, empty: string? }[]
+---@field columns { name: string, kind: string, size: integer?, key: boolean?, empty: string?,
+---is_required: boolean? }[]
 ---@field id string? by which others name it as one of
 ---@field parents string[]? tables that its foreign keys refer to
 ---@field origin string? The source table, if the table was created from a description. See described_table.lua.
@@ -233,6 +234,21 @@ local function relax(self, refusal)
   return false
 end
 
+-- A description can be newer than the records, which then lack values for columns that have become NOT NULL since.
+local function allow_nulls(self)
+  local changes <const> = {}
+  for _, at in ipairs(self.rows:nulls()) do
+    local column <const> = self.target.columns[at]
+    if column.is_required and not column.key then
+      self.log("warn", ("column %s of table %s: dropping NOT NULL, because a change record has no value for it"):format(
+        column.name, self.target.table))
+      changes[#changes + 1] = { name = column.name, column = column, drops_not_null = true }
+    end
+  end
+  if not changes[1] then return false end
+  return self.dialect.alter(self, changes)
+end
+
 -- true: the table is another one now; false: it stays as it is.
 local function adapt(self, refused, unknown)
   local mode = mode_of(self)
@@ -255,6 +271,7 @@ local function adapt(self, refused, unknown)
     end
     if done ~= false then return done, message, code end
   end
+  if self.description and self.target.origin then return allow_nulls(self) end
   return false
 end
 

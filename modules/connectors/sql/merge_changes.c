@@ -449,6 +449,21 @@ static void read_unchanged(struct effect *effect, const struct rec_cell *list)
     }
 }
 
+static void note_null(struct rows *rows, uint32_t column)
+{
+    rows->nulls[column / 64] |= UINT64_C(1) << column % 64;
+}
+
+/* A change counts even if a later one replaces it, because the batch may be repeated in order. */
+static void note_nulls(const struct effect *effect)
+{
+    struct rows *rows = effect->rows;
+    for (uint32_t i = 0; i < rows->column_count; i++)
+        if (rows_has(rows->has, i) ? effect->batch->cells[rows->cell_of[i]].type == REC_NULL
+                                   : !rows_has(rows->unchanged, i))
+            note_null(rows, i);
+}
+
 static void forget_all(struct effect *effect)
 {
     effect->rows->sent_count = 0;
@@ -512,6 +527,8 @@ static void change_without_key(struct effect *effect, enum operation operation)
         for (uint32_t i = 0; i < rows->column_count; i++)
             cells[i] = rows_has(rows->has, i) ? effect->batch->cells[rows->cell_of[i]]
                                               : (struct rec_cell){.type = REC_NULL};
+    for (uint32_t i = 0; i < rows->column_count; i++)
+        if (rows_has(rows->has, i) && cells[i].type == REC_NULL) note_null(rows, i);
     add(effect, ROWS_DELETE, rows->has, NULL);
     struct sent *sent = &rows->sent[rows->sent_count - 1];
     sent->cells = (uint32_t)(cells - rows->known) + 1;
@@ -562,6 +579,7 @@ static void take_change(struct effect *effect, enum operation operation)
         refuse(effect, "the field _op must be insert, copy, update, delete or truncate");
         return;
     }
+    if (operation != DELETE) note_nulls(effect);
     if (rows->key_count == 0 && operation != PUT) {
         change_without_key(effect, operation);
         return;

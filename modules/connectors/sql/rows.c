@@ -487,6 +487,7 @@ static int take(lua_State *L)
     rows->changes = changes;
     learn_ids(L, rows, batch);
     rows->set_count = rows->sent_count = rows->known_count = 0;
+    memset(rows->nulls, 0, sizeof rows->nulls);
     if (rows->text.capacity > TEXT_KEPT + 2 * rows->text.size) myco_buf_free(&rows->text);
     myco_buf_clear(&rows->text);
     myco_buf_clear(&rows->reason);
@@ -571,6 +572,20 @@ static int source_row(lua_State *L)
     return 1;
 }
 
+/* nulls(): returns the numbers of the columns that a change of the batch leaves without a value. */
+static int null_columns(lua_State *L)
+{
+    const struct rows *rows = check(L);
+    lua_Integer count = 0;
+    lua_newtable(L);
+    for (uint32_t i = 0; i < rows->column_count; i++) {
+        if (!rows_has(rows->nulls, i)) continue;
+        lua_pushinteger(L, (lua_Integer)i + 1);
+        lua_rawseti(L, -2, ++count);
+    }
+    return 1;
+}
+
 /* sent(): nobody asks for their text again. */
 static int forget_text(lua_State *L)
 {
@@ -592,8 +607,8 @@ struct myco_slice rows_text(
 void rows_open(lua_State *L, const struct rows_format *format)
 {
     static const luaL_Reg methods[] = {{"take", take}, {"groups", groups}, {"row", source_row},
-        {"sent", forget_text}, {"close", close_rows}, {"__gc", close_rows}, {"__close", close_rows},
-        {NULL, NULL}};
+        {"nulls", null_columns}, {"sent", forget_text}, {"close", close_rows}, {"__gc", close_rows},
+        {"__close", close_rows}, {NULL, NULL}};
     luaL_newmetatable(L, format->type);
     lua_pushlightuserdata(L, (void *)(uintptr_t)format);
     luaL_setfuncs(L, methods, 1);

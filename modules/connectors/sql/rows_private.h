@@ -64,6 +64,8 @@ struct rows {
     uint64_t unchanged[WORDS]; /* what it does not say, as it did not change */
     uint32_t about[3];         /* cells + 1 of its fields _old, _unchanged and _copying; 0: none */
 
+    uint64_t nulls[WORDS]; /* The columns that a change of this batch leaves without a value. */
+
     const struct changes *changes; /* the rows that are taken are of these; NULL: all of a batch */
     struct set *sets;
     struct sent *sent;

@@ -26,7 +26,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
   end
 
   local function expect_equal(...)
-    for _, name in ipairs { ... } do assert.same(source.replica:compare(server, name)) end
+    for _, name in ipairs { ... } do assert.equal("", source.replica:differences(server, name)) end
   end
 
   local function expect_stop(pattern)
@@ -123,7 +123,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     assert.equal("truncate u, insert u", operations(after "drop table u; create table u as select * from tmp_old"))
     after "alter table u rename to `v ``w`"
     assert.matches("mycorrizal.u was dropped or renamed", table.concat(source.log, "\n"))
-    assert.equal(2, #source.replica.tables["mycorrizal.v `w"])
+    assert.equal(2, #source.replica:rows "v `w")
     expect_equal "t"
   end)
 
@@ -191,7 +191,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     assert.same({ '{"_op":"insert","_table":"mycorrizal.t","id":2,"a":null,"j":[1]}' },
       after "insert into t values (2, null, '[1]')")
     after "delete from a"
-    assert.equal(1, #source.replica.tables["mycorrizal.t"])
+    assert.equal(1, #source.replica:rows "t")
   end)
 
   it("reads GTIDs with tags or from several domains", function()
@@ -223,7 +223,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
       assert(source:run())
       server:ask("insert into t values (2, 2, null); " .. case[1])
       expect_stop(case[2] .. ".*%-%-from start")
-      assert.equal(2, #source.replica.tables["mycorrizal.t"], "the earlier change is delivered")
+      assert.equal(2, #source.replica:rows "t", "the earlier change is delivered")
     end
   end)
 
@@ -289,6 +289,6 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     replicate()
     replica:ask "insert into t values (5, 5)"
     assert.equal(2, #assert(source:run()))
-    assert.same(source.replica:compare(replica, "t"))
+    assert.equal("", source.replica:differences(replica, "t"))
   end)
 end)

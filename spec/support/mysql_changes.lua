@@ -31,7 +31,7 @@ end
 -- ── A replica in memory ──
 
 ---@class spec.mysql_replica
----@field tables table<string, table[]> The rows of each table.
+---@field tables table<string, table<any, table[]>> The rows of each table, by their `id`.
 local Replica <const> = {}
 Replica.__index = Replica
 
@@ -43,10 +43,10 @@ local function text_of(value)
 end
 
 local function remove_row(rows, wanted, columns)
-  for i, row in ipairs(rows) do
+  for i, row in ipairs(rows[wanted.id or ""] or {}) do
     local is_equal = true
     for _, name in ipairs(columns) do is_equal = is_equal and text_of(row[name]) == text_of(wanted[name]) end
-    if is_equal then return table.remove(rows, i) end
+    if is_equal then return table.remove(rows[wanted.id or ""], i) end
   end
 end
 
@@ -63,30 +63,41 @@ function Replica:apply(lines, schemas)
     end
     if change._old then remove_row(rows, change._old, columns) end
     if change._op == "delete" or not is_keyless then remove_row(rows, change, columns) end
-    if change._op ~= "delete" then rows[#rows + 1] = change end
+    rows[change.id or ""] = rows[change.id or ""] or {}
+    if change._op ~= "delete" then table.insert(rows[change.id or ""], change) end
     self.tables[change._table] = change._op ~= "truncate" and rows or {}
   end
 end
 
---- Returns the sorted rows of a table on the server, and those of the replica.
+---@param name string
+---@return table[]
+function Replica:rows(name)
+  local all <const> = {}
+  for _, rows in pairs(self.tables["mycorrizal." .. name] or {}) do table.move(rows, 1, #rows, #all + 1, all) end
+  return all
+end
+
+--- Returns the rows of a table that the replica lacks (-), or has in excess (+).
 ---@param server spec.mysql
 ---@param name string
----@return string[] expected
----@return string[] found
-function Replica:compare(server, name)
-  local expected <const>, found <const>, columns <const> = {}, {}, {}
+---@return string
+function Replica:differences(server, name)
+  local counts <const>, columns <const>, differences <const> = {}, {}, {}
   local output <const> = server:ask(("show columns from %s; select '-'; select * from %s"):format(name, name))
   local header, body = output:match "^(.-)\n%-\n?(.*)$"
   for column in header:gmatch "([^|\n]+)[^\n]*" do columns[#columns + 1] = column end
-  for line in body:gmatch "[^\n]+" do expected[#expected + 1] = line end
-  for i, row in ipairs(self.tables["mycorrizal." .. name] or {}) do
+  for line in body:gmatch "[^\n]+" do counts[line] = (counts[line] or 0) - 1 end
+  for _, row in ipairs(self:rows(name)) do
     local values <const> = {}
     for n, column in ipairs(columns) do values[n] = text_of(row[column]) end
-    found[i] = table.concat(values, "|")
+    local line <const> = table.concat(values, "|")
+    counts[line] = (counts[line] or 0) + 1
   end
-  table.sort(expected)
-  table.sort(found)
-  return expected, found
+  for line, count in pairs(counts) do
+    if count ~= 0 then differences[#differences + 1] = ("%s (%+d)"):format(line, count) end
+  end
+  table.sort(differences)
+  return table.concat(differences, ", ")
 end
 
 -- ── The source ──

@@ -3,7 +3,9 @@
 -- SPEC_SEED repeats a run, and SPEC_ROUNDS sets the number of runs.
 
 local changes <const> = require "spec.support.mysql_changes"
+local addresses <const> = require "connectors.mysql.connection_options"
 local same <const> = require "mycorrizal.deep_equal"
+local sessions <const> = require "connectors.mysql.session"
 local start_position <const> = require "mycorrizal.workflow.engine.start_position"
 
 local SEED <const> = tonumber(os.getenv "SPEC_SEED") or 43
@@ -57,10 +59,11 @@ local DDL <const> = {
   function(name) return ("alter table %s add index (id); flush logs"):format(name) end,
 }
 
-local function work(server)
+local function work(session)
   local statements <const> = {}
   for i = 1, math.random(6) do statements[i] = pick(math.random(6) == 1 and DDL or DML)(pick(NAMES)) end
-  server:ask(table.concat(statements, "; "))
+  local done <const>, failed <const> = session:ask(table.concat(statements, "; "))
+  assert(done, not done and failed.message)
 end
 
 -- ── The workflow ──
@@ -77,7 +80,7 @@ local function store(edge, count)
   edge.pending = {}
 end
 
-local function run(server, source, edges, batches)
+local function run(session, source, edges, batches)
   for _, edge in ipairs(edges) do edge.ahead = {} end
   source.context.positions, source.context.stops = start_position.find(edges, source.side.before)
   source.context.batch_size = pick { 300, 1000, 5000 }
@@ -98,7 +101,7 @@ local function run(server, source, edges, batches)
         edge.ahead.changes = nil
       end
     end
-    if batches and math.random(6) == 1 then work(server) end
+    if batches and math.random(6) == 1 then work(session) end
   end
   source:close()
   for _, edge in ipairs(edges) do store(edge, math.random(batches and 0 or #edge.pending, #edge.pending)) end
@@ -116,10 +119,13 @@ changes.each_engine(BUSTED, "mysql-changes with random changes and interruptions
         insert ignore into child select id %% 97, id from parent]]):format(create "a", create "b", create "c",
         insert("parent", 60), pick { "primary key", "not null" }, pick { "cascade", "set null" }))
       local source <close> = changes.new(server)
+      local session <const> = assert(sessions.open(assert(addresses.read(source.options, source.context)), true))
+      finally(function() session:close() end)
+      assert(session:ask "set wait_timeout = 3600")
       for round = 1, INTERRUPTIONS do
-        work(server)
+        work(session)
         local is_complete <const> = round % (INTERRUPTIONS // 2) == 0
-        run(server, source, edges, not is_complete and math.random(25) or nil)
+        run(session, source, edges, not is_complete and math.random(25) or nil)
         for _, name in ipairs(is_complete and { "a", "b", "c", "parent", "child" } or {}) do
           for _, edge in ipairs(edges) do
             assert.equal("", edge.replica:differences(server, name), ("%s after %d rounds"):format(name, round))

@@ -1,7 +1,10 @@
 -- The mysql-changes source: its records, copies, schema changes and cascades, and the cases in which it stops.
 
 local changes <const> = require "spec.support.mysql_changes"
+local addresses <const> = require "connectors.mysql.connection_options"
 local mysql <const> = require "spec.support.mysql"
+local sessions <const> = require "connectors.mysql.session"
+local task <const> = require "mycorrizal.task"
 
 local BUSTED <const> = { describe = describe, pending = pending, setup = setup, teardown = teardown }
 
@@ -110,6 +113,42 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     source:close()
     assert.equal("truncate t, copy t", operations(after "delete from t where n = 3; flush logs"))
     expect_equal "t"
+  end)
+
+  it("copies a keyless table exactly while transactions change it", function()
+    start(("create table t (n int); insert into t %s i from n"):format(numbers(100)))
+    local session <const> = assert(sessions.open(assert(addresses.read(source.options, source.context))))
+    finally(function() session:close() end)
+    local is_done = false
+    local writer <const> = task.spawn(function()
+      while not is_done do
+        assert(session:ask(("insert into t values (0); update t set n = n + 1 limit 3"):rep(10, "; ")))
+      end
+    end)
+    for _ = 1, 5 do
+      source.context.resync = { "mycorrizal.t" }
+      assert(source:run())
+    end
+    is_done = true
+    writer:join()
+    assert(source:run())
+    expect_equal "t"
+  end)
+
+  it("copies a table again if the log contains rows that were rolled back", function()
+    start(SIMPLE .. "; create table m (id int primary key) engine = MyISAM")
+    assert(source:run())
+    after [[begin; insert into t values (3, 3); savepoint s; insert into t values (4, 4); insert into m values (1);
+      rollback to s; commit]]
+    expect_equal("t", "m")
+  end)
+
+  it("starts on a server that has just restarted, and ignores views and sequences", function()
+    start(SIMPLE .. "; create table k (n int); insert into k values (1); create view v as select 1")
+    server:kill()
+    server:start()
+    assert.equal("copy k, copy t", operations(assert(source:run())))
+    if engine == "mariadb" then assert.same({}, after "create sequence s; select nextval(s)") end
   end)
 
   it("follows tables that are created, renamed and dropped", function()

@@ -58,7 +58,7 @@ function Replica:apply(lines, schemas)
     local change <const> = json.decode(line)
     local rows <const>, columns <const> = self.tables[change._table] or {}, {}
     local is_keyless <const> = schemas[change._table] and not schemas[change._table].key[1]
-    for name in pairs(change) do
+    for name in line:gmatch '"([%w_]+)":' do -- The decoded record lacks its null fields.
       if is_keyless and name:sub(1, 1) ~= "_" or name == "id" then columns[#columns + 1] = name end
     end
     if change._old then remove_row(rows, change._old, columns) end

@@ -14,6 +14,7 @@ local ask <const> = failure.ask
 
 local SYSTEM <const> = { mysql = true, sys = true, information_schema = true, performance_schema = true }
 local MISSING <const> = { [1049] = true, [1146] = true }
+local ACCESS_DENIED <const> = 1142
 local TABLES <const> = [[select table_schema, table_name from information_schema.tables
   where table_type in ('BASE TABLE', 'SYSTEM VERSIONED')
     and table_schema not in ('information_schema', 'performance_schema') order by 1, 2]]
@@ -70,6 +71,10 @@ end
 function M.definition(session, name)
   local rows <const>, failed <const> = session:ask("show create table " .. quote(name))
   if not rows and MISSING[failed.code] then return nil end
+  if not rows and failed.code == ACCESS_DENIED then
+    failure.raise(("the user cannot read %s: grant SELECT on it. If a pattern selects it and no selected table refers "
+      .. "to it, you can add it to `exclude` instead"):format(quote(name)), "EDENIED")
+  end
   return (failure.check_server(rows, failed)[1][2]:gsub(" AUTO_INCREMENT=%d+", ""))
 end
 

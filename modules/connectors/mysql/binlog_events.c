@@ -304,14 +304,20 @@ static enum binlog_result read_rows(
 /* ── Files ── */
 
 /* A file's name ends with a dot and its number. */
-static enum binlog_result read_rotate(struct binlog *log, struct myco_reader *in)
+static uint64_t file_number(struct myco_reader name)
 {
     uint64_t number = 0;
-    myco_read_bytes(in, 8); /* the offset, which is at the start of the file */
-    while (!in->bad && myco_read_left(in)) {
-        uint8_t digit = (uint8_t)(myco_read_u8(in) - '0');
+    while (!name.bad && myco_read_left(&name)) {
+        uint8_t digit = (uint8_t)(myco_read_u8(&name) - '0');
         number = digit < 10 ? number * 10 + digit : 0;
     }
+    return number;
+}
+
+static enum binlog_result read_rotate(struct binlog *log, struct myco_reader *in)
+{
+    myco_read_bytes(in, 8); /* the offset, which is at the start of the file */
+    uint64_t number = file_number(*in);
     if (number != log->location >> BINLOG_FILE_SHIFT) {
         log->location = number << BINLOG_FILE_SHIFT;
         log->file_time = 0;
@@ -380,7 +386,9 @@ static enum binlog_result read_event(
 static void pass_event(struct binlog *log, const struct event *event)
 {
     myco_read_slice(&log->input);
-    uint64_t end = log->location >> BINLOG_FILE_SHIFT << BINLOG_FILE_SHIFT | event->end;
+    uint64_t file = log->location >> BINLOG_FILE_SHIFT,
+             end = file << BINLOG_FILE_SHIFT | event->end;
+    if (event->type == HEARTBEAT && file_number(event->body) != file) return;
     if (event->type != ROTATE && end > log->location) log->location = end;
 }
 

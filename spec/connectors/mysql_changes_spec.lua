@@ -96,6 +96,20 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     expect_equal "t"
   end)
 
+  it("ends a copy although inserts outpace its chunks", function()
+    start(("create table t (id int auto_increment primary key); insert into t %s null from n"):format(numbers(100)))
+    source.context.batch_size = 1000
+    assert(source:open())
+    for _ = 1, 40 do
+      local lines <const> = assert(source:take())
+      if not source.side.copies(source.handle)[1] then break end
+      if operations(lines) == "copy t" then server:ask(("insert into t %s null from n"):format(numbers(100))) end
+    end
+    assert.same({}, source.side.copies(source.handle))
+    assert(source:run())
+    expect_equal "t"
+  end)
+
   it("pages by keys of any type", function()
     start(([[create table t (e enum('z', 'a'), b bit(3), f float, s varchar(9) character set latin1, d datetime(3),
       primary key (e, b, f, s, d)); insert into t %s 1 + i %% 2, i %% 3, i %% 5 / 10, concat('é', i %% 7),
@@ -135,13 +149,15 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     expect_equal "t"
   end)
 
-  it("copies a table again if the log contains rows that were rolled back", function()
-    start(SIMPLE .. "; create table m (id int primary key) engine = MyISAM")
-    assert(source:run())
-    after [[begin; insert into t values (3, 3); savepoint s; insert into t values (4, 4); insert into m values (1);
-      rollback to s; commit]]
-    expect_equal("t", "m")
-  end)
+  if engine == "mariadb" then -- With GTIDs, MySQL rejects such a transaction.
+    it("copies a table again if the log contains rows that were rolled back", function()
+      start(SIMPLE .. "; create table m (id int primary key) engine = MyISAM")
+      assert(source:run())
+      after [[begin; insert into t values (3, 3); savepoint s; insert into t values (4, 4); insert into m values (1);
+        rollback to s; commit]]
+      expect_equal("t", "m")
+    end)
+  end
 
   it("starts on a server that has just restarted, and ignores views and sequences", function()
     start(SIMPLE .. "; create table k (n int); insert into k values (1); create view v as select 1")

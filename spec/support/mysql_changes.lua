@@ -9,6 +9,9 @@ local record <const> = require "mycorrizal.record"
 
 local M <const> = {}
 
+--- The engine of the slower tests, which use only one. Set SPEC_MYSQL_ENGINE=mysql to run them on MySQL.
+M.ONE_ENGINE = { os.getenv "SPEC_MYSQL_ENGINE" or "mariadb" }
+
 --- Returns a value as it is after being stored.
 function M.stored(value) return json.decode(json.encode(value)) end
 
@@ -16,8 +19,9 @@ function M.stored(value) return json.decode(json.encode(value)) end
 ---@param busted { describe: function, pending: function, setup: function, teardown: function }
 ---@param title string
 ---@param define fun(server: (fun(): spec.mysql), engine: string)
-function M.each_engine(busted, title, define)
-  for _, engine in ipairs { "mariadb", "mysql" } do
+---@param engines string[]? The engines to use instead of both.
+function M.each_engine(busted, title, define, engines)
+  for _, engine in ipairs(engines or { "mariadb", "mysql" }) do
     busted.describe(("%s (%s)"):format(title, engine), function()
       local why_not <const>, server = mysql.why_not_engine(engine), nil
       if why_not then return busted.pending(why_not) end

@@ -149,12 +149,24 @@ local function key_order(found)
   return order
 end
 
+-- Returns the key at which a copy ends. The log has the rows that get a higher one, so inserts cannot prolong the copy.
+local function highest_key(handle, found, order)
+  if handle.bound and handle.bound.table == found then return handle.bound.key end
+  local count, key = handle.control:page(("select %s from %s as r order by %s desc limit 1"):format(
+    table.concat(order, ", "), found.sql, table.concat(order, " desc, ")), 1, handle.context.engine:batch(), #order, {})
+  if not count and not TABLE_CHANGED[key.code] then failure.check_server(count, key) end
+  handle.bound = { table = found, key = count == 1 and key or nil }
+  return handle.bound.key
+end
+
 -- Reads the next chunk, which ends at the key `last` at the latest. Returns whether it did, and whether more follow.
 local function read_chunk(handle, copy, found, last)
+  if not copy.rows then handle.bound = nil end
   if not is_visible(handle) then return wait(handle, copy.name, "a transaction to finish its commit") end
   local order <const>, where <const> = key_order(found), { "true" }
   local order_sql <const>, limit <const> = table.concat(order, ", "), handle.chunk_rows or ROWS_FIRST
   if copy.rows and copy.order ~= order_sql then return positions.schedule(handle.copies, copy.name, "replace") end
+  last = last or highest_key(handle, found, order)
   if copy.key then table.insert(where, columns.compare(order, ">", copy.key)) end
   if last then table.insert(where, columns.compare(order, "<=", last)) end
   local sql <const>, floats <const> = select_sql(handle.control, found, order_sql)

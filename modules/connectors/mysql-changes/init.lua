@@ -49,6 +49,7 @@ for name, option in pairs(addresses.OPTIONS) do OPTIONS[name] = option end
 ---@field copied string?
 ---@field mark integer? The location up to which the log is read before the next step of a copy.
 ---@field snapshot connectors.binlog.snapshot?
+---@field bound { table: connectors.binlog.table, key: string[]? }? The key at which the current copy ends.
 ---@field chunk_rows integer? The row limit of the next chunk.
 ---@field waiting { since_ms: number, is_reported: boolean? }? The current copy cannot proceed yet.
 ---@field copied_ms table<string, number> When each table's last copy finished.

@@ -101,7 +101,7 @@ local function approach(handle, stop)
   registry.save(handle)
   table.remove(handle.stops, 1)
   handle.copies, handle.prepared = copy_of(stop.copies or {}) or {}, copy_of(stop.prepared or {}) or {}
-  handle.copied = handle.copied or stop.copied
+  handle.copied, handle.bound = handle.copied or stop.copied, nil
   handle.stream.decoder:undefine()
   return deliver(handle, stop)
 end

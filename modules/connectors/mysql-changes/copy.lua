@@ -253,9 +253,10 @@ end
 
 -- ── Steps ──
 
+---@return connectors.binlog.table?
 local function find_table(handle, name)
   local known <const> = handle.registry.tables[name]
-  return handle.tables[name] or known and not known.is_deselected and registry.reload(handle, known)
+  return handle.tables[name] or known and not known.is_deselected and registry.reload(handle, known) or nil
 end
 
 --- Advances a copy. The batch must be empty, and the log must have been read up to `handle.mark`, which this function
@@ -289,18 +290,20 @@ end
 -- Copies what the other destination has, or arranges for another copy if that is impossible.
 local function catch_up_table(handle, copy, goal)
   local found <const> = find_table(handle, copy.name)
-  local is_behind <const> = found and not (goal and goal.must_empty)
-  if is_behind and (not found.description.key[1]
-      or goal and goal.rows and goal.order ~= table.concat(key_order(found), ", ")) then
+  if not found or goal and goal.must_empty then
+    positions.set_copy(handle.copies, copy.name, goal)
+    return false
+  end
+  if not found.description.key[1] or goal and goal.rows and goal.order ~= table.concat(key_order(found), ", ") then
     registry.request(handle, { copy.name }, "replace")
-  elseif is_behind and copy.again and copy.again ~= (goal and goal.again) then
+  elseif copy.again and copy.again ~= (goal and goal.again) then
     positions.schedule(handle.copies, copy.name, copy.again)
     return false
-  elseif is_behind and (not goal or goal.key) then
+  elseif not goal or goal.key then
     local has_read <const>, has_more <const> = read_chunk(handle, copy, found, goal and goal.key)
     if has_read and not has_more then positions.set_copy(handle.copies, copy.name, goal) end
     return has_read == true
-  elseif is_behind and copy.must_empty then
+  elseif copy.must_empty then
     empty(handle, copy)
   end
   positions.set_copy(handle.copies, copy.name, goal)

@@ -34,7 +34,7 @@ function M.split(sql, mode)
   local at = sql:find "%S"
   while at do
     local first <const>, word <const> = sql:sub(at, at), sql:match("^[%w_$\128-\255]+", at)
-    local after = not word and skip_comment(sql, at)
+    local after = not word and skip_comment(sql, at) or nil ---@type integer?
     if word then
       tokens[#tokens + 1], after = { word = word:lower(), name = word }, at + #word
     elseif first == "`" or first == '"' or first == "'" then

@@ -2,6 +2,7 @@
 #include "record/value_hash.h"
 
 #include <math.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"
@@ -108,7 +109,35 @@ static uint64_t hash_moment(struct myco_slice text)
 struct json_cursor {
     const char *at;
     struct myco_buf *scratch;
+    struct myco_buf members; /* a stack of struct member, for the objects that are open */
 };
+
+struct member {
+    uint64_t name, value, order;
+};
+
+static int compare_members(const void *a, const void *b)
+{
+    const struct member *left = a, *right = b;
+    if (left->name != right->name) return left->name < right->name ? -1 : 1;
+    return left->order < right->order ? -1 : left->order > right->order;
+}
+
+/* Hashes and removes the members from byte `begin` on. Their order is ignored, except that the last
+ * one counts if a name is repeated, as it does in PostgreSQL and MySQL. */
+static uint64_t hash_members(struct myco_buf *stack, size_t begin)
+{
+    size_t count = (stack->size - begin) / sizeof(struct member);
+    if (count == 0) return 0;
+    struct member *members = (void *)(stack->data + begin);
+    qsort(members, count, sizeof *members, compare_members);
+    uint64_t hash = 0;
+    for (size_t i = 0; i < count; i++)
+        if (i + 1 == count || members[i + 1].name != members[i].name)
+            hash += myco_hash_mix(members[i].name, members[i].value);
+    stack->size = begin;
+    return hash;
+}
 
 static char skip_separators(struct json_cursor *json)
 {
@@ -136,16 +165,21 @@ static uint64_t hash_json_value(struct json_cursor *json) /* NOLINT(misc-no-recu
         json->at += word.size;
         return hash_number(word, json->scratch, &hash) ? hash : hash_bytes(AS_WORD, word);
     }
+    size_t begin = json->members.size;
     json->at++;
     while (skip_separators(json) != (first == '[' ? ']' : '}')) {
         uint64_t item = hash_json_value(json);
-        if (first == '[')
+        if (first == '[') {
             hash = myco_hash_mix(hash, item);
-        else
-            hash += myco_hash_mix(item, hash_json_value(json));
+            continue;
+        }
+        struct member member = {.name = item, .order = json->members.size};
+        member.value = hash_json_value(json);
+        myco_buf_bytes(&json->members, &member, sizeof member);
     }
     json->at++;
-    return myco_hash_mix(first == '[' ? AS_LIST : AS_MAP, hash);
+    if (first == '[') return myco_hash_mix(AS_LIST, hash);
+    return myco_hash_mix(AS_MAP, hash_members(&json->members, begin));
 }
 
 /* A JSON column has already been decoded, so an escaped cell is a JSON string. A text column holds
@@ -166,8 +200,11 @@ static uint64_t hash_json(
     uint32_t end = rec_json_value(&parser, rec_json_space(&parser, begin), &ignored);
     if (!end || rec_json_space(&parser, end) != begin + size)
         return hash_bytes(AS_TEXT, (struct myco_slice){batch->data + begin, size});
-    struct json_cursor json = {(const char *)batch->data + begin, scratch};
-    return hash_json_value(&json);
+    struct json_cursor json = {.at = (const char *)batch->data + begin, .scratch = scratch};
+    uint64_t hash = hash_json_value(&json);
+    if (json.members.failed) scratch->failed = true;
+    myco_buf_free(&json.members);
+    return hash;
 }
 
 /* ── Any value ── */

@@ -46,6 +46,8 @@ describe("a comparison of rows", function()
       { true, "time", '"838:00:00.000"', '"838:00:00"' },
       { true, "json", '{"a":1,"b":[2.0]}', '{ "b": [2], "\\u0061": 1 }' }, { false, "json", "[[1],2]", "[1,[2]]" },
       { false, "json", '{"a":1,"b":2}', '{"a":2,"b":1}' }, { false, "json", "[]", "{}" },
+      { false, "json", '{"a":1,"a":2}', '{"a":2,"a":1}' },
+      { true, "json", '{"a":1,"b":{"a":3},"a":2}', '{"b":{"a":3},"a":2}' },
     } do
       local row <const> = '{"v":%s}\n'
       local found <const> = compare({ case[2] }, {}, 8192, row:format(case[3]), row:format(case[4]))

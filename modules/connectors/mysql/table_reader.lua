@@ -92,7 +92,7 @@ function M.open(session, batch, wanted)
   if missing[1] then return nil, nil, missing end
   self.selected, self.order = table.concat(selected, ", "), {}
   for _, row in ipairs(primary) do self.order[tonumber(row[4])] = expression(row[5], types[row[5]:lower()], true) end
-  return setmetatable(self, Reader)
+  return (setmetatable(self, Reader))
 end
 
 local function read(self, sql, size, key_count)

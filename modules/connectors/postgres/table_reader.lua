@@ -110,11 +110,11 @@ function M.open(session, batch, wanted)
     column.key, kinds[i] = is_key[column.name], column.list and "json" or KINDS[column.type] or "other"
   end
   rows.from, rows.order = wanted.from, table.concat(order, ", ")
-  return setmetatable({
+  return (setmetatable({
     session = session, batch = batch, kinds = kinds, names = selected, relation = relation, primary = primary,
     rows = rows, conditions = { wanted.filter and ("(%s)"):format(wanted.filter) },
     decoder = native.load("postgres").changes(batch),
-  }, Reader)
+  }, Reader))
 end
 
 -- Fills the batch. Returns the number of rows and the key of the last one.

@@ -63,9 +63,9 @@ function M.open(session, batch, wanted)
   if missing[1] then return nil, nil, missing end
   local order <const> = rows[1][3] == 1 and primary or { name_of_row_id(exists) }
   if not order[1] then return nil, "its columns rowid, _rowid_ and oid hide the row ID" end
-  return setmetatable({
+  return (setmetatable({
     session = session, batch = batch, from = sessions.name(wanted.from), names = names, kinds = kinds, order = order,
-  }, Reader)
+  }, Reader))
 end
 
 ---@param condition string

@@ -31,9 +31,10 @@ function M.accept_requests(node, workflow, path)
     if not is_json or type(request) ~= "table" or not request.table then
       return nil, request_path .. " is not a resync request: delete the file"
     end
-    local done, message = resync.add(node, workflow, request)
-    if done then done, message = files.remove(request_path) end
-    if not done then return nil, message end
+    local added <const>, message = resync.add(node, workflow, request)
+    if not added then return nil, message end
+    local removed <const>, why = files.remove(request_path)
+    if not removed then return nil, why end
   end
   return true
 end

@@ -168,8 +168,8 @@ function M.run(pair, suspects)
     suspects = undecided
     if not suspects[1] then return different, changing end
   end
-  if different[1] then return different, changing + #suspects end
-  return failure.check(nil, ("%d rows differed in every check, but kept changing in the source"):format(#suspects))
+  failure.check(different[1], ("%d rows differed in every check, but kept changing in the source"):format(#suspects))
+  return different, changing + #suspects
 end
 
 return M

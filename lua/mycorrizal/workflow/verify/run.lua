@@ -102,7 +102,7 @@ local function compare_table(link, source_table, options)
     memory = options.memory,
     catch_up = not options.is_stopped
       and function(meanwhile) catch_up(source, destination, options.patience_ms, meanwhile) end or nil,
-  })
+  }) --[[@as myco.verify.result]]
   result.status = result.examples[1] and "different" or "equal"
   return result.status == "different" and is_copying() and COPYING or result
 end

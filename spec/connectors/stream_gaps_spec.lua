@@ -192,6 +192,17 @@ describe("a gap", function()
         end)
       end
 
+      if kind == "redis" then
+        it("stops the run when the recreated stream has IDs on both sides of the position", function()
+          stream.add(2, 3)
+          assert(run())
+          stream.recreate()
+          server:ask("xadd", stream.part, "1-1", "id", 1)
+          stream.add(1, 5)
+          stops_with("was deleted", run())
+        end)
+      end
+
       it("stops the run when the stream is deleted meanwhile", function()
         stream.add(1, 2500)
         local is_deleted = false

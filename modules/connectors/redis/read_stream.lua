@@ -20,6 +20,7 @@ local ORIGIN <const> = "0-0"
 ---@field last string the highest ID that was ever assigned
 ---@field added integer? entries ever added
 ---@field length integer
+---@field deleted string? the highest ID that was deleted individually
 
 -- Returns the two numbers of an ID such as "1735027200000-12".
 local function id_of(text)
@@ -56,7 +57,7 @@ local function state_of(self, reply)
     local info <const> = M.fields_of(reply)
     return {
       exists = true, first = info["first-entry"] and info["first-entry"][1] or nil, last = info["last-generated-id"],
-      added = info["entries-added"], length = info["length"],
+      added = info["entries-added"], length = info["length"], deleted = info["max-deleted-entry-id"],
     }
   end
   if message:find("no such key", 1, true) then return { exists = false, last = ORIGIN, added = 0, length = 0 } end
@@ -68,16 +69,28 @@ local function state_of(self, reply)
   return false
 end
 
--- Checks that `entries` directly follow the current position. Returns the position's count, corrected for a gap that
--- the options accept; false if the count is unknown.
-local function check(self, state, entries)
+-- Returns the commands whose replies check() needs: for the last entry read, and for the stream's state.
+local function probe(self)
+  local id <const> = self.at.id or ORIGIN
+  return { "XRANGE", self.options.stream, id, id }, { "XINFO", "STREAM", self.options.stream }
+end
+
+-- Checks that `entries` directly follow the current position. `previous` is the reply for the last entry read. Returns
+-- the position's count, corrected for a gap that the options accept; false if the count is unknown.
+local function check(self, state, previous, entries)
   local name <const>, at <const> = self.options.stream, self.at
   if state.exists and M.precedes(state.last, at.id) then
     return gaps.replaced(("the Redis stream %s ends at ID %s, but the workflow has read up to %s: the stream was "
       .. "recreated, or the server lost data"):format(name, state.last, at.id))
   end
   local count <const> = state.added and at.count
-  if state.first and not M.precedes(at.id, state.first) then return count or false end
+  if state.first and not M.precedes(at.id, state.first) then
+    if previous[1] or previous.err or not state.deleted or not M.precedes(state.deleted, at.id) then
+      return count or false
+    end
+    return gaps.replaced(("the Redis stream %s has never had the entry %s, which the workflow has read: the stream was "
+      .. "deleted and created again"):format(name, at.id))
+  end
   -- Everything up to the position is gone. Entries of this page may have been trimmed since they were read.
   local removed = state.added and state.added - state.length
   for _, entry in ipairs(removed and entries or {}) do
@@ -115,10 +128,10 @@ end
 ---@return string? message
 ---@return string? code
 function M.begin(self, client)
-  local replies, message, code = client:ask { { "XINFO", "STREAM", self.options.stream } }
+  local replies, message, code = client:ask { probe(self) }
   if not replies then return nil, message, code end
   local state, last
-  state, message, code = state_of(self, replies[1])
+  state, message, code = state_of(self, replies[2])
   if state then last = state.last elseif state == false then last, message, code = newest_id(self, client) end
   if not last then return nil, message, code end
   local added <const> = state and state.added or nil
@@ -129,7 +142,7 @@ function M.begin(self, client)
     self.is_new = not (self.context.stops[self.part] or {})[1]
   elseif state then
     local count
-    count, message, code = check(self, state, {})
+    count, message, code = check(self, state, replies[1], {})
     if count == nil then return nil, message, code end
     self.at = { id = self.at.id, count = self.at.id == last and added or count or nil }
   end
@@ -174,15 +187,15 @@ function M.read(self, client)
   local replies, message, code = client:ask {
     stop and { "XRANGE", name, "(" .. self.at.id, stop.id, "COUNT", self.count }
       or { "XREAD", "COUNT", self.count, "BLOCK", BLOCK_MS, "STREAMS", name, self.at.id },
-    { "XINFO", "STREAM", name },
+    probe(self),
   }
   if replies then message, code = clients.trouble(replies[1]) end
   if not replies or message then return nil, message, code end
   local entries <const> = stop and replies[1] or replies[1] and replies[1][1][2] or {}
   local count = false
   local state
-  state, message, code = state_of(self, replies[2])
-  if state then count, message, code = check(self, state, entries) end
+  state, message, code = state_of(self, replies[3])
+  if state then count, message, code = check(self, state, replies[2], entries) end
   if state == nil or count == nil then return nil, message, code end
   local lines <const> = {}
   for i, entry in ipairs(entries) do

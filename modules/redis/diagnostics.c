@@ -8,6 +8,7 @@
 
 #define SHOWN_ARGUMENTS 32  /* of a slow log entry, as in Redis */
 #define SHOWN_BYTES     128 /* of each argument, as in Redis */
+#define ENTRY_SIZE      256 /* typical */
 #define SEARCHED        16  /* commands of a slow batch, for the one to log */
 
 static uv_timeval64_t wall_clock(void)
@@ -54,7 +55,8 @@ static void put_arguments(struct myco_buf *entry, const struct redis_commands *c
             myco_buf_bytes(&text, argument.data, SHOWN_BYTES);
             myco_buf_printf(&text, "... (%zu more bytes)", argument.size - SHOWN_BYTES);
         } else {
-            myco_buf_bytes(&text, argument.data, argument.size);
+            myco_resp_bytes(entry, argument);
+            continue;
         }
         myco_resp_bytes(entry, myco_buf_as_slice(&text));
     }
@@ -66,6 +68,7 @@ static void log_command(
 {
     struct redis_diagnostics *diagnostics = &connection->server->diagnostics;
     struct myco_buf entry = {0};
+    myco_buf_reserve(&entry, ENTRY_SIZE);
     myco_resp_array(&entry, 6);
     myco_resp_integer(&entry, (int64_t)diagnostics->next_slow_id);
     myco_resp_integer(&entry, wall_clock().tv_sec);
@@ -83,16 +86,21 @@ static void log_command(
 }
 
 /* A threshold of 0 logs every command. Otherwise one command represents the batch: the first whose
- * cost depends on the data, or else the last one that was searched. */
+ * cost depends on the data, or else the last one that was searched. A slow disk makes all batches
+ * slow, so at most one is logged per millisecond. */
 static void log_batch(
     struct redis_connection *connection, struct myco_slice batch, uint64_t took_us)
 {
-    bool logs_all = connection->server->diagnostics.slow_us == 0;
+    struct redis_diagnostics *diagnostics = &connection->server->diagnostics;
+    uint64_t now_ms = uv_now(connection->server->loop);
+    bool logs_all = diagnostics->slow_us == 0, searches = !logs_all && connection->at_is_mixed;
+    if (!logs_all && diagnostics->logged_ms == now_ms) return;
+    diagnostics->logged_ms = now_ms;
     struct redis_commands commands = redis_commands(batch);
     for (unsigned i = 1; redis_commands_next(&commands); i++) {
         bool is_fast =
             redis_names[commands.name].flags & REDIS_FAST || commands.name == REDIS_DO_set;
-        if (!logs_all && is_fast && commands.rest.size && i < SEARCHED) continue;
+        if (searches && is_fast && commands.rest.size && i < SEARCHED) continue;
         log_command(connection, &commands, took_us);
         if (!logs_all) break;
     }

@@ -24,7 +24,7 @@ struct redis_diagnostics {
     /* The last entry counts rejected commands. */
     struct redis_command_stats commands[REDIS_COMMAND_COUNT + 1];
     uint64_t slow_us; /* slowlog-log-slower-than; UINT64_MAX: disabled */
-    uint64_t slow_max, next_slow_id;
+    uint64_t slow_max, next_slow_id, logged_ms;
     struct myco_map slow_log; /* ID → struct myco_buf with a RESP entry, the oldest first */
     uint64_t spike_us;        /* latency-monitor-threshold; UINT64_MAX: disabled */
     struct redis_spike {

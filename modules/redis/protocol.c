@@ -380,8 +380,10 @@ static void add_to_run(struct redis_connection *connection, enum redis_command c
 {
     unsigned flags = redis_names[command].flags;
     if (!connection->at) {
-        connection->at_writes = connection->at_alone = false;
+        connection->at_writes = connection->at_alone = connection->at_is_mixed = false;
         connection->at_count = 0;
+    } else if (command != connection->last) {
+        connection->at_is_mixed = true;
     }
     connection->at_writes |= (flags & REDIS_WRITE) != 0;
     connection->at_alone |= (flags & (REDIS_NO_SCRIPT | REDIS_WHOLE)) != 0;
@@ -422,9 +424,10 @@ static enum step take_command(struct redis_connection *connection)
         note_commands(connection, REDIS_COMMAND_COUNT, 1);
         return GO_ON;
     }
+    uint32_t count = reader->count;
     enum step step = GO_ON;
     enum redis_command command = redis_find_again(arguments[0], connection->last);
-    bool runs = is_for_run(connection, command, arguments, reader->count);
+    bool runs = is_for_run(connection, command, arguments, count);
     if (!runs && connection->at) {
         step = SEND_RUN; /* replies are in order */
     } else if (connection->server->pause && redis_pause_holds(connection, command)) {
@@ -436,17 +439,16 @@ static enum step take_command(struct redis_connection *connection)
         step = STOP;
     } else {
         size_t replied = connection->out.size;
-        command = judge(connection, command, arguments, reader->count);
+        command = judge(connection, command, arguments, count);
         if (connection->server->monitors.count && command != REDIS_COMMAND_COUNT)
-            redis_monitors_feed(connection, command, arguments, reader->count);
+            redis_monitors_feed(connection, command, arguments, count);
         if (command == REDIS_COMMAND_COUNT && connection->at) {
             connection->out.size = replied; /* … also this one: it is judged again then */
             step = SEND_RUN;
         } else if (runs && command != REDIS_COMMAND_COUNT) {
             add_to_run(connection, command);
         } else {
-            if (command != REDIS_COMMAND_COUNT)
-                take_alone(connection, command, arguments, reader->count);
+            if (command != REDIS_COMMAND_COUNT) take_alone(connection, command, arguments, count);
             drop_command(connection);
         }
         if (step == GO_ON) note_commands(connection, command, 1);

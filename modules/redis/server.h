@@ -223,9 +223,10 @@ struct redis_connection {
     int waits_for;  /* a database that is being opened; -1: none */
     void (*again)(struct redis_connection *connection); /* what it asked for then */
     myco_result_cb answered;
-    size_t at;      /* `in` begins with commands for one run, which end here */
-    bool at_writes; /* some of them may write */
-    bool at_alone;  /* they go into no bundle */
+    size_t at;        /* `in` begins with commands for one run, which end here */
+    bool at_writes;   /* some of them may write */
+    bool at_alone;    /* they go into no bundle */
+    bool at_is_mixed; /* They are not all the same command. */
     unsigned at_count;
     struct myco_buf in, out, sending;
     struct myco_buf pushes;         /* come behind the reply that it waits for */

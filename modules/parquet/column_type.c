@@ -120,7 +120,7 @@ static bool convert(struct pq_type *type, void *logical, int depth)
         return true;
     case DUCK_TEXT: {
         char *alias = duck.logical_type_get_alias(logical);
-        if (alias && strcmp(alias, "JSON") == 0) type->flags = PQ_JSON;
+        if (alias && strcmp(alias, "JSON") == 0) type->flags = PQ_JSON | PQ_SPACED_NULL;
         duck.free(alias);
         return true;
     }

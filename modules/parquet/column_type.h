@@ -8,8 +8,9 @@
 
 enum { PQ_DEPTH_MAX = 64, PQ_DECIMAL_DIGITS = 38 };
 enum {
-    PQ_UTC = 1,  /* a timestamp with a time zone */
-    PQ_JSON = 2, /* text that holds JSON */
+    PQ_UTC = 1,         /* a timestamp with a time zone */
+    PQ_JSON = 2,        /* text that holds JSON */
+    PQ_SPACED_NULL = 4, /* JSON of a Parquet input, whose null follows a space, unlike a NULL */
 };
 
 struct pq_type {

@@ -149,6 +149,38 @@ static void read_schema(struct myco_reader *in, struct pq_footer *footer, uint64
     }
 }
 
+static void extend_data(struct pq_footer *footer, uint64_t offset, uint64_t size)
+{
+    if (offset + size > footer->data_end) footer->data_end = offset + size;
+}
+
+enum level { ROW_GROUP, COLUMN_CHUNK, COLUMN_METADATA };
+
+/* Finds the end of the data that a structure of this level refers to. */
+static void read_extent(struct myco_reader *in, struct pq_footer *footer, enum level level)
+{
+    uint64_t numbers[16] = {0}; /* by field number */
+    uint8_t type;
+    for (struct field field = {0}; next_field(in, &field);) {
+        if (level == ROW_GROUP && field.id == 1 && field.type == T_LIST)
+            for (uint64_t count = read_list_header(in, &type); count && !in->bad; count--)
+                read_extent(in, footer, COLUMN_CHUNK);
+        else if (level == COLUMN_CHUNK && field.id == 3 && field.type == T_STRUCT)
+            read_extent(in, footer, COLUMN_METADATA);
+        else if ((field.type == T_I32 || field.type == T_I64) && field.id > 0 && field.id < 16)
+            numbers[field.id] = (uint64_t)read_integer(in);
+        else
+            skip(in, field.type, 0);
+    }
+    if (level == COLUMN_CHUNK) {
+        extend_data(footer, numbers[4], numbers[5]); /* the offset index */
+        extend_data(footer, numbers[6], numbers[7]); /* the column index */
+    } else if (level == COLUMN_METADATA) {
+        extend_data(footer, numbers[11] ? numbers[11] : numbers[9], numbers[7]); /* the pages */
+        extend_data(footer, numbers[14], numbers[15]); /* the Bloom filter */
+    }
+}
+
 static bool read_at(int fd, void *to, size_t size, uint64_t offset, struct pq_failure *failure)
 {
     ssize_t count = pread(fd, to, size, (off_t)offset);
@@ -180,17 +212,41 @@ bool pq_footer_read(struct pq_footer *footer, int fd, struct pq_failure *failure
 
     struct myco_reader in = myco_reader(footer->bytes, size);
     footer->rows = -1;
-    for (struct field field = {0}; (!footer->count || footer->rows < 0) && next_field(&in, &field);)
+    footer->start = end - size;
+    footer->data_end = 4;
+    uint8_t type;
+    for (struct field field = {0}; field.id < 4 || !footer->count || footer->rows < 0;) {
+        if (!next_field(&in, &field)) break;
         if (field.id == 2 && field.type == T_LIST)
             read_schema(&in, footer, end);
         else if (field.id == 3 && field.type == T_I64)
             footer->rows = read_integer(&in);
+        else if (field.id == 4 && field.type == T_LIST)
+            for (uint64_t count = read_list_header(&in, &type); count && !in.bad; count--)
+                read_extent(&in, footer, ROW_GROUP);
         else
             skip(&in, field.type, 0);
+    }
     if (!in.bad && footer->count && footer->rows >= 0) return true;
     return pq_fail(failure, "ECORRUPT",
         "the Parquet file is corrupt, or has more than %d columns: cannot parse its schema",
         ELEMENTS_MAX);
+}
+
+/* The offsets of an appended file are too low by the size of what precedes it, which leaves a gap of
+ * that size before the footer. Some writers leave a small gap of their own, so the search for the
+ * boundary between the files covers a window. */
+bool pq_footer_check_single(const struct pq_footer *footer, int fd, struct pq_failure *failure)
+{
+    static const char boundary[] = "PAR1PAR1";
+    char window[16 << 10];
+    if (footer->data_end >= footer->start) return true;
+    uint64_t end = footer->start - footer->data_end + 4;
+    size_t size = end < sizeof window ? (size_t)end : sizeof window;
+    if (!read_at(fd, window, size, end - size, failure)) return false;
+    return !memmem(window, size, boundary, sizeof boundary - 1) ||
+           pq_fail(failure, "ECORRUPT",
+               "the file consists of several concatenated Parquet files: store them separately");
 }
 
 void pq_footer_free(struct pq_footer *footer)

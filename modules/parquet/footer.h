@@ -28,10 +28,14 @@ struct pq_footer {
     struct pq_element *elements; /* depth first */
     uint32_t count;
     int64_t rows;
+    uint64_t start;    /* of the footer in the file */
+    uint64_t data_end; /* of the last page, index or filter that the footer refers to */
 };
 
 /* Fails with EUNAVAILABLE if the file has no footer yet. */
 bool pq_footer_read(struct pq_footer *footer, int fd, struct pq_failure *failure);
+/* Fails if the footer belongs to a file that was appended to another Parquet file. */
+bool pq_footer_check_single(const struct pq_footer *footer, int fd, struct pq_failure *failure);
 void pq_footer_free(struct pq_footer *footer);
 /* Returns the next leaf after element *index and moves there, or returns NULL. */
 const struct pq_element *pq_footer_next_leaf(const struct pq_footer *footer, uint32_t *index);

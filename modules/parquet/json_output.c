@@ -19,7 +19,7 @@ static void write_string(struct myco_buf *out, struct myco_slice text)
     myco_buf_u8(out, '"');
 }
 
-static bool is_json(struct myco_slice text, struct rec_batch *scratch)
+static bool is_json(struct myco_slice text, struct rec_batch *scratch, struct rec_cell *cell)
 {
     rec_batch_seek(scratch, 0, 0);
     uint8_t *room = rec_batch_room(scratch, (uint32_t)text.size);
@@ -27,8 +27,7 @@ static bool is_json(struct myco_slice text, struct rec_batch *scratch)
     memcpy(room, text.data, text.size);
     rec_batch_filled(scratch, (uint32_t)text.size);
     struct rec_json json = {.batch = scratch};
-    struct rec_cell cell;
-    uint32_t end = rec_json_value(&json, rec_json_space(&json, 0), &cell);
+    uint32_t end = rec_json_value(&json, rec_json_space(&json, 0), cell);
     return end && rec_json_space(&json, end) == text.size;
 }
 
@@ -37,11 +36,13 @@ static void write_text(struct myco_buf *out, const struct pq_type *type,
 {
     const char *inlined = (const char *)string + sizeof string->length;
     struct myco_slice text = {string->length <= 12 ? inlined : string->pointer, string->length};
+    struct rec_cell parsed;
     if (type->id == DUCK_BYTES) {
         myco_buf_u8(out, '"');
         rec_base64(out, text);
         myco_buf_u8(out, '"');
-    } else if (type->flags & PQ_JSON && is_json(text, scratch)) {
+    } else if (type->flags & PQ_JSON && is_json(text, scratch, &parsed)) {
+        if (parsed.type == REC_NULL) text = myco_str(" null"); /* See PQ_SPACED_NULL. */
         size_t start = out->size;
         myco_buf_bytes(out, text.data, text.size);
         for (size_t i = start; i < out->size; i++)
@@ -159,6 +160,9 @@ void pq_restore_types(struct rec_batch *batch, const struct pq_type *root)
              column++) {
             struct rec_cell *cell = &batch->cells[row->first + column];
             if (cell->type == REC_STRING) restore(batch, cell, &root->children[column]);
+            /* As in the SQL sources, JSON's null is a map with the text `null`. */
+            if (cell->type == REC_NULL && batch->data[cell->at - 1] == ' ')
+                rec_set_text(batch, cell, REC_MAP, myco_str("null"));
         }
     }
 }

@@ -148,6 +148,7 @@ bool pq_reader_open(
     rec_batch_init(&reader->scratch, &reader->keys, 0);
     struct pq_footer footer = {0};
     bool ok = duck_load(failure) && pq_footer_read(&footer, fd, failure) &&
+              pq_footer_check_single(&footer, fd, failure) &&
               check_schema(&footer, notes, failure) &&
               disguise_nanos(reader, fd, &footer, failure) &&
               start_query(reader, reader->has_copy ? reader->copy : fd, failure) &&

@@ -54,7 +54,7 @@ static int64_t ticks_per_second(const struct pq_type *type)
 static int count_digits(unsigned __int128 digits)
 {
     int count = 0;
-    for (unsigned __int128 limit = 1; digits >= limit && count < 38; limit *= 10) count++;
+    for (unsigned __int128 limit = 1; digits >= limit && count < 39; limit *= 10) count++;
     return count;
 }
 
@@ -435,4 +435,18 @@ int64_t pq_base64_decode(uint8_t *out, struct myco_slice text)
         out[size++] = (uint8_t)(bits >> count);
     }
     return size;
+}
+
+int64_t pq_bytes_decode(uint8_t *out, struct myco_slice text)
+{
+    const char *from = text.data;
+    if (text.size < 2 || memcmp(from, "\\x", 2) != 0) return pq_base64_decode(out, text);
+    if (text.size % 2) return -1;
+    for (size_t i = 2; i < text.size; i += 2) {
+        const char *high = memchr(hex_digits, from[i], 16),
+                   *low = memchr(hex_digits, from[i + 1], 16);
+        if (!high || !low) return -1;
+        *out++ = (uint8_t)((high - hex_digits) << 4 | (low - hex_digits));
+    }
+    return (int64_t)text.size / 2 - 1;
 }

@@ -19,5 +19,7 @@ bool pq_count_digits(struct myco_slice text, int *whole, int *fraction);
 bool pq_is_nonfinite(struct myco_slice text);
 /* Decodes base64. `out` may be the input, and has room for as many bytes. Returns -1 if invalid. */
 int64_t pq_base64_decode(uint8_t *out, struct myco_slice text);
+/* The same, but also accepts the form \x00ff, which the elements of PostgreSQL's arrays have. */
+int64_t pq_bytes_decode(uint8_t *out, struct myco_slice text);
 
 #endif

@@ -70,6 +70,7 @@ bool pq_members_next(struct pq_members *members)
     struct myco_slice text = {inner->data + cell.at, cell.size};
     if (cell.type == REC_STRING) text = unescape(&members->value_text, text);
     members->value = (struct pq_value){.type = cell.type, .is_nested = true, .text = text};
+    members->value.follows_space = inner->data[inner->at - 1] == ' ';
     spell_boolean(&members->value);
     if (inner->list) return true;
     uint32_t start = inner->key + 1, end = start;

@@ -20,6 +20,7 @@ struct pq_value {
     uint8_t type;           /* enum rec_type */
     bool is_nested;         /* It comes from JSON, where bytes and times are strings. */
     bool is_key;            /* It is the key of a map, so it may be any type as a string. */
+    bool follows_space;     /* See PQ_SPACED_NULL. */
     struct myco_slice text; /* without escapes */
 };
 
@@ -28,6 +29,12 @@ size_t pq_row_begin(struct myco_buf *out);
 void pq_row_value(struct myco_buf *out, uint8_t type, struct myco_slice text);
 void pq_row_end(struct myco_buf *out, size_t start);
 bool pq_row_next(struct myco_reader *row, struct myco_slice *name, struct pq_value *value);
+
+/* Returns whether a value is the null of a JSON column, which records hold as a map. */
+static inline bool pq_is_json_null(struct pq_value value)
+{
+    return value.type == REC_MAP && value.text.size && *(const char *)value.text.data == 'n';
+}
 
 /* Iterates over a list or an object. pq_members_free() releases it. */
 struct pq_members {

@@ -78,7 +78,8 @@ static bool fits(struct survey *survey, const struct pq_type *type, struct pq_va
 
 static bool members_fit(struct survey *survey, const struct pq_type *type, struct pq_value value)
 {
-    if (value.type != (type->id == DUCK_LIST ? REC_LIST : REC_MAP)) return false;
+    if (value.type != (type->id == DUCK_LIST ? REC_LIST : REC_MAP) || pq_is_json_null(value))
+        return false;
     struct pq_members members = pq_members(value);
     bool ok = true;
     for (int index = -1; ok && pq_members_next(&members);) {
@@ -103,7 +104,7 @@ static bool fits(struct survey *survey, const struct pq_type *type, struct pq_va
     if (type->id == DUCK_BYTES) {
         if (!value.is_nested || value.type != REC_STRING) return value.type == REC_BYTES;
         return myco_buf_reserve(&survey->scratch, value.text.size + 1) &&
-               pq_base64_decode(survey->scratch.data, value.text) >= 0;
+               pq_bytes_decode(survey->scratch.data, value.text) >= 0;
     }
     if (type->id == DUCK_BOOLEAN) allowed = BOOLEANS;
     if ((type->id >= DUCK_INT8 && type->id <= DUCK_DOUBLE) || type->id == DUCK_DECIMAL)
@@ -119,7 +120,7 @@ static void observe_members(
     struct survey *survey, struct shape *shape, struct pq_value value, int depth)
 {
     struct pq_members members = pq_members(value);
-    if (depth == INFERRED_DEPTH_MAX) shape->is_irregular = true;
+    if (depth == INFERRED_DEPTH_MAX || pq_is_json_null(value)) shape->is_irregular = true;
     for (int index = -1; !shape->is_irregular && pq_members_next(&members);) {
         if (value.type == REC_LIST) {
             if (!shape->element) shape->element = myco_alloc(sizeof *shape->element);

@@ -82,7 +82,7 @@ static bool put_text(struct writer *writer, const struct pq_type *type, void *ve
         value.text = myco_buf_as_slice(scratch);
     } else if (type->id == DUCK_BYTES && value.type != REC_BYTES) {
         if (!myco_buf_reserve(scratch, value.text.size + 1)) return false;
-        int64_t size = pq_base64_decode(scratch->data, value.text);
+        int64_t size = pq_bytes_decode(scratch->data, value.text);
         if (size < 0) return false;
         value.text = (struct myco_slice){scratch->data, (size_t)size};
     }
@@ -96,7 +96,7 @@ static bool put_text(struct writer *writer, const struct pq_type *type, void *ve
 static bool put(struct writer *writer, const struct pq_type *type, void *vector, uint64_t row,
     struct pq_value value)
 {
-    if (value.type == REC_NULL) {
+    if (value.type == REC_NULL && !(value.follows_space && type->flags & PQ_SPACED_NULL)) {
         put_null(type, vector, row);
         return true;
     }

@@ -63,6 +63,9 @@ describe("changes in Kafka topics", function()
     end
     compare()
     source:ask [[update kinds set price = -0.000001 where id > 2; update kinds set tag = '\x07' where id = 2;
+      insert into kinds (id, tag, doc) values (4, '', 'null'), (5, '', '"1"'), (6, '', '1'), (7, '', '"null"');
+      insert into kinds (id, tag, large) values (8, '__debezium_unavailable_value', '__debezium_unavailable_value');
+      update kinds set large = '__debezium_unavailable_value' where id = 7;
       insert into kinds values (3, ''); delete from kinds where id = 3;
       update "no key" set data = null where ctid = '(0,1)'; delete from "no key" where data is not null;
       truncate emptied; insert into emptied values (2)]]
@@ -136,12 +139,20 @@ describe("changes in Kafka topics", function()
       { '"name":"io.debezium.time.MicroTime"', "-90000000000", '"-25:00:00"' },
       { '"name":"io.debezium.data.Bits","parameters":{"length":"10"}', '"AQI="', "513" },
       { '"name":"io.debezium.data.Json"', [["[1,\n2]"]], "[1, 2]" },
+      { '"type":"array","items":{"name":"io.debezium.data.Json"}', '["null",null,"1"]', '["null",null,"1"]' },
       { '"type":"array","items":{"name":"io.debezium.time.Date"}', "[0,null]", '["1970-01-01",null]' },
     }
     local expected <const> = {}
     for i, column in ipairs(columns) do expected[i] = ('"c%d":%s'):format(i, column[3]) end
     broker:send(broker:topic(topic), wrapped(columns))
     assert.equal(('{"_op":"insert",%s}\n'):format(table.concat(expected, ",")), consumer()())
+  end)
+
+  it("stop the source at a new row that has the placeholder, and name its origin", function()
+    broker:send(broker:topic(topic),
+      '{"op":"c","source":{"schema":"shop","table":"items"},"after":{"s":"__debezium_unavailable_value"}}\n')
+    assert.matches(topic .. "/0, offset 0: column s of a new row in table shop.items is __debezium_unavailable_value",
+      consumer()(), 1, true)
   end)
 
   it("delete a row if compaction left only its tombstone", function()

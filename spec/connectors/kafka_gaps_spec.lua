@@ -66,6 +66,22 @@ describe("gaps in a Kafka topic", function()
     assert.matches(RECREATED, run())
   end)
 
+  it("reports a deleted topic that a pattern matches, and continues the others once it is excluded", function()
+    local deleted <const>, path <const> = broker:topic(topic .. "-deleted"), folder .. "/pattern.lua"
+    local function run_with(options)
+      helper.write(path, ('return { { "kafka", brokers = %q, topic = "%s*", %s }, { "stdout" } }')
+        :format(broker.brokers, topic, options))
+      local process <const> = helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", path, "--once" }
+      return process:wait_end() == 0 and process.out or "failed: " .. process.err
+    end
+    broker:send(topic, lines("old", 1))
+    assert.equal(lines("old", 1), run_with "")
+    broker:send(topic, lines("new", 1))
+    broker:delete(deleted)
+    assert.matches("^failed: .*%-deleted was deleted.*option `exclude`", run_with "")
+    assert.equal(lines("new", 1), run_with(("exclude = { %q }"):format(deleted)))
+  end)
+
   it("reports a topic that has lost partitions", function()
     broker:grow(topic, 2)
     broker:send(topic, lines("old", 1), "-p", "1")

@@ -96,9 +96,63 @@ describe("Parquet", function()
         assert.matches(reason, reasons[name])
       end
     end)
+
+    it("reports zero-filled and concatenated files", function()
+      python [[
+        write(numbered(9000), "a")
+        write(numbered(9000, 5), "b", write_page_index=True, row_group_size=4000)
+        a, b = open("a", "rb").read(), open("b", "rb").read()
+        for name, content in {"zero.parquet": bytes(5000), "zero.gz": bytes(5000), "twice.parquet": a + a,
+            "both.parquet": a + b}.items():
+          open(name, "wb").write(content)
+          os.utime(name, (1e9, 1e9))]]
+      local ran <const> = once.run(folder, '{ "file", path = { "*.parquet", "*.gz" } }, { "stdout" }')
+      assert.equal("", ran.out)
+      assert.matches('"failed":4', ran.err)
+      assert.matches("several concatenated Parquet files", ran.err)
+    end)
   end)
 
   describe("as a destination", function()
+    it("distinguishes JSON's null from NULL, at any depth and without declared types", function()
+      python [[
+        texts = pa.array(["null", None, '"1"', "1", '"null"', '{"a": null}'], pa.json_())
+        write(pa.table({"doc": texts, "list": pa.ListArray.from_arrays([0, 6, 6, 6, 6, 6, 6], texts),
+          "struct": pa.StructArray.from_arrays([texts], ["doc"]),
+          "objects": pa.array(["null", None] + ['{"a":1}'] * 4, pa.json_())}), "in.parquet")]]
+      once.succeed(folder, [[{ "file", name = "in", path = "in.parquet" }, { "file", name = "a", path = "a.parquet" },
+        { "keep", fields = { "doc", "objects" }, after = { "in" } }, { "file", name = "b", path = "b.parquet" }]])
+      python [[
+        expect(pq.read_table("in.parquet"), "a.parquet")
+        expect(pq.read_table("in.parquet", columns=["doc", "objects"]), "b.parquet")]]
+    end)
+
+    it("does not store 39 digits in a decimal column", function()
+      local whole <const>, fraction <const> = ("1"):rep(39), ("1"):rep(37) .. ".25"
+      input("in.jsonl", ('{"a":%s,"b":%s,"c":%s}\n'):format(whole, fraction, ("9"):rep(38)))
+      once.succeed(folder, FROM_JSON)
+      python [[
+        expect(pa.table({"a": pa.array(["1" * 39], pa.json_()), "b": pa.array(["1" * 37 + ".25"], pa.json_()),
+          "c": pa.array([Decimal("9" * 38)], pa.decimal128(38, 0))}), "out.parquet")]]
+    end)
+
+    it("removes a hidden file that was created just before a crash", function()
+      assert(uv.fs_mkdir(folder .. "/own", 493))
+      local context <const> = { folder = folder .. "/own", base = folder }
+      local output <const> = assert(connector.destination("file", { path = "out.parquet" }, context))
+      local file <const> = require "mycorrizal.io.file"
+      local sync_folder <const> = file.sync_folder
+      finally(function() file.sync_folder = sync_folder end)
+      file.sync_folder = function() return nil, "interrupted", "EIO" end
+      assert.is_nil((output:write { { a = 1 } }))
+      file.sync_folder = sync_folder
+      output:close()
+      local function count_hidden() return #helper.run_program({ "find", folder, "-name", "*.part" }).out end
+      assert.not_equal(0, count_hidden())
+      assert(connector.destination("file", { path = "out.parquet" }, context)):close()
+      assert.equal(0, count_hidden())
+    end)
+
     it("preserves the types of a Parquet source, also through a path template", function()
       python 'write(every_type().append_column("k", pa.array(["a"] * 3)), "in.parquet")'
       local _, log <const> = once.succeed(folder, [[{ "file", name = "in", path = "in.parquet" },
@@ -164,10 +218,10 @@ describe("Parquet", function()
       finally(function() server:stop() end)
       server:ask [[create table t (id int2 primary key, price numeric(9,2), free numeric, odd numeric(5,0), r float4,
           raw bytea, day date, clock time, local timestamp, instant timestamptz, u uuid, days date[], doc jsonb,
-          unset int8, _op text);
+          unset int8, _op text, raws bytea[]);
         insert into t values (1, 1.1, 0.125, 'NaN', 0.1, '\x00ff', '2024-02-29', '23:59:59.999999',
           '2026-02-28 18:30:00.123456', '2026-02-28 19:30:00.123456+01', 'f81d4fae-7dec-11d0-a765-00a0c91e6bf6',
-          '{2020-01-02,NULL}', '[1]', null, 'own')]]
+          '{2020-01-02,NULL}', '[1]', null, 'own', array['\x00ff'::bytea, ''])]]
       local _, log <const> = once.succeed(folder,
         ('{ "postgres-changes", url = %q, tables = { "t" } }, { "file", path = "out.parquet" }'):format(server.url))
       assert.matches("'odd' do not fit the Parquet type of their source column", log)
@@ -180,7 +234,7 @@ describe("Parquet", function()
           "local": (pa.timestamp("us"), MOMENT), "instant": (pa.timestamp("us", "UTC"), INSTANT),
           "u": (pa.uuid(), ID.bytes), "days": (pa.list_(pa.date32()), [date(2020, 1, 2), None]),
           "doc": (pa.json_(), "[1]"), "unset": (pa.int64(), None), "_op_": (pa.string(), "own"),
-          "_op": (pa.string(), "copy"),
+          "_op": (pa.string(), "copy"), "raws": (pa.list_(pa.binary()), [b"\0\xff", b""]),
         }.items():
           assert found[name].combine_chunks().equals(pa.array([value], kind)), (name, found[name].type, found[name])]]
     end)

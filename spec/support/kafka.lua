@@ -110,15 +110,21 @@ function Kafka:topic(name, partitions, settings)
   return name
 end
 
+--- Deletes a topic.
+---@param name string
+function Kafka:delete(name)
+  administer(self, DELETE_TOPICS, 1, name, string.pack(">i4", TIMEOUT_MS))
+  helper.wait_until("the deletion of " .. name, 60, function()
+    return not run({ "kcat", "-b", self.brokers, "-L" }):find(('"%s"'):format(name), 1, true)
+  end)
+end
+
 --- Deletes a topic, and creates an empty one with the same name.
 ---@param name string
 ---@param partitions integer?
 ---@param settings table<string, string>?
 function Kafka:recreate(name, partitions, settings)
-  administer(self, DELETE_TOPICS, 1, name, string.pack(">i4", TIMEOUT_MS))
-  helper.wait_until("the deletion of " .. name, 60, function()
-    return not run({ "kcat", "-b", self.brokers, "-L" }):find(('"%s"'):format(name), 1, true)
-  end)
+  self:delete(name)
   self:topic(name, partitions, settings)
 end
 

@@ -94,8 +94,9 @@ local EXTENSIONS <const> = {
   gz = "gzip", zst = "zstd", xz = "xz", bz2 = "bzip2", xlsx = "xlsx", xlsm = "xlsx", parquet = "parquet",
 }
 
---- Returns how a file or object is packed, or nil if it is not packed. The content decides. The name counts only while
---- there are too few bytes to tell. Every zip archive is reported as "xlsx"; the workbook reader rejects other ones.
+--- Returns how a file or object is packed, or nil if it is not packed. The content decides. The name counts only if
+--- there are too few bytes to tell, or only zero bytes, as a crash can leave them. Every zip archive is reported as
+--- "xlsx"; the workbook reader rejects other ones.
 ---@param head string The first PACKING_BYTES bytes, or all bytes if there are fewer.
 ---@param name string?
 ---@return myco.io.packed.kind?
@@ -104,7 +105,8 @@ function M.packing(head, name)
     if head:find(signature) then return kind end
   end
   if head:find(SKIPPABLE_FRAME) then return "zstd" end
-  if not name or #head >= M.PACKING_BYTES or head:find("\n", 1, true) then return nil end
+  local is_text <const> = #head >= M.PACKING_BYTES and head:find "[^\0]" or head:find("\n", 1, true)
+  if not name or is_text then return nil end
   return EXTENSIONS[name:lower():match("%.(%w+)$")]
 end
 

@@ -109,10 +109,11 @@ local function begin(self)
     if not is_ready then return nil, problem, kind end
   end
   local began = math.floor(loop.wall_ms() / 1000)
-  local path = self.is_whole and paths.hidden(self.path) or self.path
+  local path <const>, failure, which = self.journal:next_path(self.path, self.is_whole)
+  if not path then return nil, failure, which end
   local is_inside <const>, escape, refusal = self.confinement:check(path)
   if not is_inside then return nil, escape, refusal end
-  local existed <const> = file.stat(path) ~= nil
+  local existed <const> = not self.is_whole and file.stat(path) ~= nil
   local opened, message, code = output.open(path, began)
   if not opened then return nil, message, code end
   local ok
@@ -288,8 +289,10 @@ function M.open_at(path, journal_path, place, options, context)
   if not ok then return nil, message, code end
   local layout <const>, problem = formats.choose(path, options, place)
   if not layout then return nil, problem, "EINVAL" end
-  if layout.format == "parquet" then ok, message, code = parquet.load() end
-  if not ok then return nil, message, code end
+  if layout.format == "parquet" then
+    local library <const>, reason, kind = parquet.load()
+    if not library then return nil, reason, kind end
+  end
   local self = {
     options = options, context = context, path = path, folder = folder, finished = {}, layout = layout,
     -- The templated destination checks its paths itself, against the directory above all of them.

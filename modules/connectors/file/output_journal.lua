@@ -14,8 +14,8 @@ local M <const> = {}
 
 ---@class connectors.file.begun
 ---@field path string
----@field device integer
----@field inode integer
+---@field device integer?
+---@field inode integer? It is nil for a hidden file that was about to be created.
 ---@field size integer
 ---@field target string? The destination's path, which differs from `path` for a hidden file.
 ---@field existed boolean? The file was there before the destination opened it.
@@ -25,6 +25,7 @@ local M <const> = {}
 ---@class connectors.file.journal
 ---@field begun connectors.file.begun[]
 ---@field private path string
+---@field private announced string? The hidden file that is about to be created.
 local Journal <const> = {}
 Journal.__index = Journal
 
@@ -56,6 +57,27 @@ local function write(self)
   return ok, message, code
 end
 
+--- Returns the path of the next file. A hidden name is recorded before the file exists, so that recovery finds the file
+--- if the process dies before add(). The line is not synced, because a power failure can leave only an empty file.
+---@param target string
+---@param is_hidden boolean?
+---@return string? path
+---@return string? message
+---@return string? code
+function Journal:next_path(target, is_hidden)
+  if not is_hidden then return target end
+  if self.announced then return self.announced end
+  local path <const> = paths.hidden(target)
+  local descriptor, message, code = file.open(self.path, "a")
+  if not descriptor then return nil, message, code end
+  local ok
+  ok, message, code = file.append(descriptor, ("\n%s\n"):format(json.encode { path = path, target = target, size = 0 }))
+  file.close(descriptor)
+  if not ok then return nil, message, code end
+  self.announced = path
+  return path
+end
+
 --- Returns once it is durable.
 ---@param output connectors.file.output
 ---@param existed boolean
@@ -70,7 +92,7 @@ function Journal:add(output, existed, target)
     target = target, born = output.born, id = output.entry,
   }
   local ok, message, code = write(self)
-  if not ok then table.remove(self.begun) end
+  if ok then self.announced = nil else table.remove(self.begun) end
   return ok, message, code
 end
 
@@ -106,6 +128,11 @@ end
 ---@return string? message
 ---@return string? code
 function M.take_back(target, begun)
+  if not begun.inode then
+    local created <const> = file.stat(begun.path)
+    if created and created.size == 0 then return file.remove(begun.path) end
+    return true
+  end
   local path <const> = paths.find(target, begun.device, begun.inode, begun.path)
   local stat <const> = path and file.stat(path)
   -- Another file may have got the inode, or another program may have truncated the file.

@@ -34,7 +34,8 @@ bool debezium_read_integer(const struct rec_batch *batch, struct rec_cell value,
 bool debezium_parse(struct rec_batch *batch, struct rec_cell text, struct rec_cell *value);
 /* Replaces a base64 string with its bytes. Returns false if it is invalid. */
 bool debezium_read_bytes(struct rec_batch *batch, struct rec_cell *value);
-bool debezium_is_unavailable(const struct rec_batch *batch, struct rec_cell value);
+/* Returns whether a value's text, with its escapes, is a form of the placeholder. */
+bool debezium_is_unavailable(struct myco_slice text);
 /* Converts a value from the encoding that its schema names. Returns false if it is invalid. */
 bool debezium_decode(
     struct rec_batch *batch, struct rec_cell schema, bool is_postgres, struct rec_cell *value);

@@ -15,6 +15,7 @@ struct reading {
     struct myco_buf *scratch;
     struct myco_buf unchanged, old; /* the JSON of these fields, without the closing bracket */
     bool is_postgres;
+    bool is_complete; /* The new row cannot omit a value. */
 };
 
 struct document { /* Without the wrapper, the schema is REC_GONE. */
@@ -89,13 +90,30 @@ static void append_name(struct myco_buf *out, char bracket, struct myco_slice na
     myco_buf_u8(out, '"');
 }
 
+static bool reject_placeholder(struct reading *reading, struct myco_slice column)
+{
+    struct rec_batch *batch = reading->batch;
+    struct rec_row *row = last_row(batch);
+    int place = rec_find_name(batch, row, myco_str("_table"));
+    struct myco_slice table =
+        place < 0 ? myco_str("(unnamed)")
+                  : rec_cell_text(batch, batch->cells[row->first + (uint32_t)place]);
+    snprintf(reading->reader->reason, sizeof reading->reader->reason,
+        "column %.*s of a new row in table %.*s is " DEBEZIUM_UNAVAILABLE
+        ", which may be its value or a placeholder",
+        rec_cut(column, 64), (const char *)column.data, rec_cut(table, 80),
+        (const char *)table.data);
+    return false;
+}
+
 static bool read_column(
     struct reading *reading, enum image image, struct rec_cell schema, struct rec_cell value)
 {
     struct rec_batch *batch = reading->batch;
     if (change_is_reserved(myco_buf_as_slice(reading->scratch))) myco_buf_u8(reading->scratch, '_');
     struct myco_slice name = myco_buf_as_slice(reading->scratch);
-    if (debezium_is_unavailable(batch, value)) {
+    if (debezium_is_unavailable(rec_cell_text(batch, value))) {
+        if (image == IMAGE_NEW && reading->is_complete) return reject_placeholder(reading, name);
         if (image == IMAGE_NEW) append_name(&reading->unchanged, '[', name);
         return true;
     }
@@ -205,6 +223,14 @@ static const char *operation_of(const struct rec_batch *batch, struct rec_cell o
     return NULL;
 }
 
+static bool is_key_update(const rd_kafka_message_t *message)
+{
+    rd_kafka_headers_t *headers;
+    struct myco_slice key;
+    return !rd_kafka_message_headers(message, &headers) &&
+           !rd_kafka_header_get_last(headers, "__debezium.oldkey", &key.data, &key.size);
+}
+
 static enum debezium_result read_change(
     struct reading *reading, const rd_kafka_message_t *message, bool *is_delete)
 {
@@ -228,6 +254,7 @@ static enum debezium_result read_change(
         debezium_read_integer(batch, debezium_member(batch, source, "ts_ms"), &time_ms))
         ka_put_time(batch, myco_str("_time"), time_ms);
     *is_delete = debezium_is(batch, op, "d");
+    reading->is_complete = !debezium_is(batch, op, "u") && !is_key_update(message);
     bool is_read = *is_delete ? read_row(reading, IMAGE_DELETED, part_of(batch, whole, "before"))
                               : read_row(reading, IMAGE_NEW, part_of(batch, whole, "after"));
     if (is_read && !message->key && debezium_is(batch, op, "u")) { /* a table without a key */

@@ -74,7 +74,7 @@ bool debezium_read_bytes(struct rec_batch *batch, struct rec_cell *value)
     return true;
 }
 
-bool debezium_is_unavailable(const struct rec_batch *batch, struct rec_cell value)
+bool debezium_is_unavailable(struct myco_slice text)
 {
     /* Arrays of UUIDs hold a hash of the placeholder, and arrays of integers hold its bytes. */
     static const char *const forms[] = {DEBEZIUM_UNAVAILABLE, DEBEZIUM_UNAVAILABLE_BASE64,
@@ -84,9 +84,9 @@ bool debezium_is_unavailable(const struct rec_batch *batch, struct rec_cell valu
         "[\"b68a35a7-17ad-35b3-af2a-ae46edb4545a\"]",
         ("[95,95,100,101,98,101,122,105,117,109,95,117,110,97,118,97,105,108,97,98,108,101,95,118,"
          "97,108,117,101]")};
-    if (value.size < sizeof DEBEZIUM_UNAVAILABLE - 1) return false;
+    if (text.size < sizeof DEBEZIUM_UNAVAILABLE - 1) return false;
     for (size_t i = 0; i < sizeof forms / sizeof *forms; i++)
-        if (ka_is_word(rec_cell_text(batch, value), forms[i])) return true;
+        if (ka_is_word(text, forms[i])) return true;
     return false;
 }
 
@@ -287,6 +287,16 @@ static bool read_array(struct rec_batch *batch, struct rec_cell items, bool is_p
     return set_and_free(batch, value, REC_LIST, &text);
 }
 
+/* As in the SQL sources, JSON's null is a map with the text `null`, which differs from SQL's NULL.
+ * A list cannot make that distinction, so the elements of an array remain JSON texts. */
+static bool read_json(struct rec_batch *batch, int depth, struct rec_cell *value)
+{
+    if (value->type != REC_STRING) return false;
+    if (depth > 0) return true;
+    if (!debezium_parse(batch, rec_cell_plain(batch, *value), value)) return false;
+    return value->type != REC_NULL || set(batch, value, REC_MAP, myco_str("null"));
+}
+
 static struct rec_cell parameter(struct rec_batch *batch, struct rec_cell schema, const char *name)
 {
     return debezium_member(batch, debezium_member(batch, schema, "parameters"), name);
@@ -309,9 +319,7 @@ static bool decode(struct rec_batch *batch, struct rec_cell schema, bool is_post
     }
     if (debezium_is(batch, name, "io.debezium.data.Bits"))
         return read_bits(batch, parameter(batch, schema, "length"), is_postgres, value);
-    if (debezium_is(batch, name, "io.debezium.data.Json"))
-        return value->type == REC_STRING &&
-               debezium_parse(batch, rec_cell_plain(batch, *value), value);
+    if (debezium_is(batch, name, "io.debezium.data.Json")) return read_json(batch, depth, value);
     if (debezium_is(batch, name, "io.debezium.time.ZonedTimestamp"))
         return read_iso(batch, true, value);
     if (debezium_is(batch, name, "io.debezium.time.IsoDate") ||

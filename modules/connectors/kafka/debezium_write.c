@@ -120,6 +120,22 @@ static void write_value(
     }
 }
 
+/* If the string at `start` equals the placeholder, spells its first character as an escape. Every
+ * JSON parser reads the same value, and debezium_read.c can tell it from the placeholder. */
+static void escape_placeholder(struct myco_buf *out, size_t start)
+{
+    if (out->failed || out->data[start] != '"') return;
+    struct myco_slice text = {out->data + start + 1, out->size - start - 2};
+    if (!debezium_is_unavailable(text)) return;
+    struct myco_buf escaped = {0};
+    myco_buf_printf(&escaped, "\"\\u%04x", out->data[start + 1]);
+    myco_buf_bytes(&escaped, out->data + start + 2, text.size);
+    out->size = start;
+    myco_buf_bytes(out, escaped.data, escaped.size);
+    out->failed |= escaped.failed;
+    myco_buf_free(&escaped);
+}
+
 static void write_field(
     struct ka_draft *draft, struct output *to, struct myco_slice field, struct rec_cell value)
 {
@@ -135,7 +151,9 @@ static void write_field(
         append_string(schema, column);
         myco_buf_u8(schema, '}');
     }
+    size_t start = to->values->size;
     write_value(draft, to->values, kind, value);
+    if (value.type != REC_UNCHANGED) escape_placeholder(to->values, start);
     to->count++;
 }
 

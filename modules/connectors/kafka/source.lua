@@ -23,6 +23,7 @@ M.options = {
     type = "list", required = true,
     doc = 'topic to read, or a list of topics such as { "orders", "shop.*" }, in which * matches any characters',
   },
+  exclude = { type = "list", doc = "names and patterns of topics that the patterns in `topic` do not include" },
   key = { type = "string", doc = "field in which to store the message key, unless the message already has that field" },
   headers = { type = "string", doc = "field in which to store the message headers, as a map" },
   time = { type = "string", doc = "field in which to store the message timestamp" },
@@ -132,7 +133,7 @@ end
 
 local function find_all(self)
   self.looked_ms = loop.now_ms()
-  local done, message, code = topics.add(self.topics, self.options.topic, self.client)
+  local done, message, code = topics.add(self.topics, self.options, self.context, self.client)
   if not done then return nil, message, code end
   for _, topic in ipairs(self.topics) do
     done, message, code = find_parts(self, topic)

@@ -37,7 +37,8 @@ local function look(self)
   if self.kind ~= nil then return true end
   local bytes, message, code = self.ahead:bytes(self.object, form.PACKING_BYTES, 0)
   if not bytes then return nil, message, code end
-  self.kind = self.settings.format == "parquet" and bytes ~= "" and "parquet" or form.packing(bytes) or false
+  local name <const> = bytes:find "^\0" and self.object.key or nil -- It decides only for a zero-filled object.
+  self.kind = self.settings.format == "parquet" and bytes ~= "" and "parquet" or form.packing(bytes, name) or false
   return true
 end
 

@@ -155,6 +155,12 @@ describe("changes in Kafka topics", function()
       consumer()(), 1, true)
   end)
 
+  it("distinguish JSON's null from NULL in the previous values of a table without a key", function()
+    broker:send(broker:topic(topic), '{"schema":{"type":"struct","fields":[{"field":"before","fields":[{"field":"a",'
+      .. '"name":"io.debezium.data.Json"}]}]},"payload":{"op":"u","before":{"a":"null","b":null},"after":{"b":1}}}\n')
+    assert.equal('{"_op":"update","b":1,"_old":{"a":null}}\n', consumer()())
+  end)
+
   it("delete a row if compaction left only its tombstone", function()
     broker:send(broker:topic(topic .. ".shop.items"), '{"id":7}|\n', "-K", "|", "-Z")
     assert.same({ _op = "delete", _table = "shop.items", id = 7 }, json.decode(consumer()()))

@@ -54,6 +54,10 @@ end
 local function fill(self)
   local chunk, message, code = self.source(READ, self.offset)
   if not chunk then return nil, message, code end
+  -- The decoders would accept this as padding, but no format starts with a zero byte.
+  if self.offset == 0 and chunk:byte() == 0 then
+    return nil, "the compressed file starts with zero bytes, so it is incomplete or corrupt", "EUNAVAILABLE"
+  end
   self.chunk, self.from, self.offset = chunk, 1, self.offset + #chunk
   return #chunk > 0
 end

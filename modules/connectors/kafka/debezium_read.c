@@ -124,6 +124,7 @@ static bool read_column(
         return false;
     }
     if (image == IMAGE_OLD) {
+        if (value.type == REC_NULL) return true; /* In `_old`, null is the JSON value. */
         append_name(&reading->old, '{', name);
         myco_buf_u8(&reading->old, ':');
         rec_write_json_value(&reading->old, batch, &value);

@@ -184,7 +184,7 @@ static void write_row(struct ka_draft *draft, struct output to)
     myco_buf_u8(to.values, '}');
 }
 
-/* Writes the columns in `_old`. */
+/* Writes the columns in `_old`. It omits NULLs, so a null in a JSON column is the JSON value. */
 static void write_old_row(struct ka_draft *draft, struct output to)
 {
     struct rec_batch *batch = draft->batch;
@@ -193,6 +193,8 @@ static void write_old_row(struct ka_draft *draft, struct output to)
     myco_buf_u8(to.values, '{');
     for (; old.type == REC_MAP && rec_inner_next(&inner); inner.data = batch->data) {
         struct rec_cell value = rec_inner_cell(&inner), named = {.key = inner.key, .id = REC_NO_ID};
+        if (value.type == REC_NULL && kind_of(draft, rec_key(batch, &named), value) == JSON)
+            value.type = REC_MAP;
         write_field(draft, &to, rec_key(batch, &named), value);
     }
     myco_buf_u8(to.values, '}');

@@ -6,7 +6,7 @@ local positions <const> = require "connectors.kafka.positions"
 local M <const> = {}
 
 local DELETED <const> = "the topic %s was deleted, or this user may no longer see it, so any unread messages in it "
-  .. "cannot be delivered. To continue with the other topics at their positions, add %q to the source's option `exclude`"
+  .. "cannot be delivered. To continue the other topics at their positions, add %q to the source's option `exclude`"
 
 local function as_table(name) return { schema = "", table = name, is_default = true } end
 

@@ -10,6 +10,7 @@ local M <const> = {}
 ---@field number integer The attribute number, which a rename does not change.
 ---@field version string The ID of the transaction that last altered the column.
 ---@field default string? The OID of the default expression, which ALTER COLUMN TYPE replaces.
+---@field types table<string, string>? The version of each enum label and composite type within the column's type.
 ---@field is_filled boolean? Rows that are older than the column have its default value.
 ---@field is_gone boolean? The column was dropped or renamed, but destinations may still have it.
 
@@ -33,6 +34,7 @@ local M <const> = {}
 ---@field lsn integer The definition contains no DDL that was committed after this WAL location.
 ---@field file string
 ---@field key string The numbers of the key columns.
+---@field had_key boolean? The table has lost the key that it had earlier.
 ---@field width integer The highest attribute number.
 ---@field last_dropped integer The highest attribute number of a dropped column.
 ---@field columns table<string, connectors.changes.schema_column>
@@ -49,10 +51,26 @@ local M <const> = {}
 ---@field is_rename boolean?
 ---@field is_truncate boolean? A whole keyless table may have been truncated, which the stream does not deliver.
 
+-- Renaming an enum label, and adding or dropping an attribute of a composite type, change the text of stored values.
+-- Built-in types have OIDs below 16384, and do not change.
+local TYPE_VERSIONS <const> = [[
+with recursive part(oid) as (
+  select a.atttypid union
+  select inside.oid from part join pg_type y on y.oid = part.oid, lateral (
+    select y.typbasetype union all select y.typelem
+    union all select rngsubtype from pg_range where y.oid in (rngtypid, rngmultitypid)
+    union all select atttypid from pg_attribute where attrelid = y.typrelid and attnum > 0) inside(oid)
+  where inside.oid >= 16384)
+select json_object_agg(name, version order by name) from (
+  select 'label ' || e.oid, e.xmin::text from part join pg_enum e on e.enumtypid = part.oid union all
+  select 'type ' || y.oid, (select count(*) || ' ' || count(*) filter (where attisdropped) from pg_attribute
+    where attrelid = y.typrelid and attnum > 0)
+  from part join pg_type y on y.oid = part.oid and y.typtype = 'c') versions(name, version)]]
+
 -- This query takes no locks on the tables. ATTACH PARTITION updates the catalog rows of all user columns, so a table
 -- was created as a partition if one of these rows is as old as the row of a system column.
 local SCHEMAS <const> = [[
-with recursive wanted(oid, sql) as (values %s),
+with recursive wanted(oid, sql, stays_keyless) as (values %s),
 tree(root, oid, parent, link) as (
   select oid, oid, null::oid, null::text from wanted union all
   select tree.root, i.inhrelid, i.inhparent, i.inhparent || ' ' || i.xmin::text
@@ -61,10 +79,12 @@ select json_strip_nulls(json_build_object('oid', c.oid::int8, 'sql', w.sql, 'nam
   'successor', (select oid from pg_class where oid = to_regclass(w.sql) and oid <> c.oid and relkind in ('r', 'p')),
   'file', c.relfilenode, 'width', c.relnatts,
   'key', coalesce((select string_agg(k::text, ' ') from pg_index i, unnest((i.indkey::int2[])[0:i.indnkeyatts - 1]) k
-    where i.indrelid = c.oid and case c.relreplident when 'i' then i.indisreplident else i.indisprimary end), ''),
+    where i.indrelid = c.oid and case c.relreplident when 'i' then i.indisreplident else i.indisprimary end
+      and not (w.stays_keyless and c.relkind = 'r' and c.relreplident = 'f')), ''),
   'last_dropped', (select coalesce(max(attnum), 0) from pg_attribute where attrelid = c.oid and attisdropped),
   'columns', (select coalesce(json_object_agg(a.attname, json_build_object('number', a.attnum,
       'version', a.xmin::text, 'default', (select oid from pg_attrdef where adrelid = c.oid and adnum = a.attnum),
+      'types', case when a.atttypid >= 16384 then (]] .. TYPE_VERSIONS .. [[) end,
       'is_filled', nullif(a.atthasmissing or c.relkind = 'p' and exists (select from tree t join pg_attribute p
         on p.attrelid = t.oid and p.attname = a.attname where t.root = c.oid and p.atthasmissing), false))), '{}')
     from pg_attribute a where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped and a.attgenerated = '' %s),
@@ -85,6 +105,12 @@ local TRUNCATED <const> = "was truncated or rewritten"
 local IS_PUBLISHED <const> = [[and not exists (select from pg_publication p join pg_publication_rel r
   on r.prpubid = p.oid where p.pubname = %s and r.prrelid = c.oid and a.attnum <> all (r.prattrs::int2[]))]]
 
+--- Returns whether a table has been keyless since the workflow first read it. Its destination tables then have no key
+--- either, so the source ignores a primary key for as long as the table has replica identity full.
+---@param schema { key: string?, had_key: boolean? }
+---@return boolean
+function M.stays_keyless(schema) return schema.key == "" and not schema.had_key end
+
 --- Returns the current definitions by OID. A table that was dropped has no entry.
 ---@param session connectors.postgres.session
 ---@param publication string
@@ -96,7 +122,9 @@ local IS_PUBLISHED <const> = [[and not exists (select from pg_publication p join
 function M.read(session, publication, wanted, previous)
   if not wanted[1] then return {} end
   local values = {}
-  for i, each in ipairs(wanted) do values[i] = ("(%d::oid, %s)"):format(each.oid, session:text(each.sql)) end
+  for i, each in ipairs(wanted) do
+    values[i] = ("(%d::oid, %s, %s)"):format(each.oid, session:text(each.sql), M.stays_keyless(each))
+  end
   local filter = session:version() >= 150000 and IS_PUBLISHED:format(session:text(publication)) or ""
   local rows, failed = session:ask(SCHEMAS:format(table.concat(values, ", "), filter))
   if not rows then return nil, errors.explain(failed) end
@@ -226,6 +254,11 @@ local function describe_column(table_name, name, before, now, is_rewritten)
   if old.is_gone or old.number ~= new.number then
     return ("column %s.%s was dropped and added again"):format(table_name, name)
   end
+  for part, version in pairs(old.types or {}) do
+    if new.types and (new.types[part] or version) ~= version then
+      return ("the type of column %s.%s was altered, which can change its values"):format(table_name, name)
+    end
+  end
   -- VACUUM FULL also alters a column, when it writes the column's default value into old rows.
   local is_vacuumed = old.is_filled and old.default and old.default == new.default
   return is_rewritten and old.version ~= new.version and not is_vacuumed
@@ -294,6 +327,7 @@ function M.merge(before, now, since, known, is_ignored)
     merged.omitted = merged.omitted or {}
     merged.omitted[name] = is_ignored(name) or nil
   end
+  merged.had_key = now.key == "" and not M.stays_keyless(before) or nil
   merged.listed, merged.is_matched, merged.truncates = before.listed, before.is_matched, before.truncates
   return merged
 end

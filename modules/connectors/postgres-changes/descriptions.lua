@@ -3,6 +3,8 @@
 
 local describe <const> = require "connectors.postgres.describe"
 local loop <const> = require "mycorrizal.io.loop"
+local lost_identity <const> = require "connectors.postgres-changes.lost_identity"
+local publications <const> = require "connectors.postgres-changes.publication"
 local same <const> = require "mycorrizal.deep_equal"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 local tables <const> = require "connectors.postgres-changes.tables"
@@ -25,6 +27,17 @@ local function as_delivered(handle, found, description)
   return result
 end
 
+-- A destination may stop the workflow because of a changed key, so the table's replica identity is repaired first.
+local function check_key(handle, each, description, before)
+  local is_changed <const> = before and not same(description.key, before.key)
+  if not (is_changed or each.keyless and description.key[1]) or handle.context.dry then return true end
+  local found <const>, message, code = publications.find_table(handle.control, handle.options, handle.place, each.oid)
+  if not found then return nil, message, code == "ENOTFOUND" and "ECONFLICT" or code end
+  if found.keyless then description.key = {} end
+  if not before or same(description.key, before.key) then return true end
+  return lost_identity.repair(handle, { found })
+end
+
 --- Updates `handle.schemas` if that is due. Set `handle.next_description_ms` to 0 after a table may have changed.
 ---@param handle connectors.changes.handle
 ---@return true?
@@ -39,6 +52,10 @@ function M.refresh(handle)
   if not descriptions then return nil, message, code == "ENOTFOUND" and "ECONFLICT" or code end
   for _, each in ipairs(handle.tables) do
     local now = descriptions[each.oid] and as_delivered(handle, each, descriptions[each.oid])
+    if now then
+      local done <const>, why, which = check_key(handle, each, now, before[each.name])
+      if not done then return nil, why, which end
+    end
     schemas[each.name] = now and not same(now, before[each.name]) and now or before[each.name]
   end
   if not same(schemas, handle.schemas) then handle.schemas = schemas end

@@ -18,10 +18,12 @@ local sessions <const> = require "connectors.postgres.session"
 local setup <const> = require "connectors.postgres-changes.setup"
 local slots <const> = require "connectors.postgres-changes.replication_slot"
 local streams <const> = require "connectors.postgres-changes.stream"
+local task <const> = require "mycorrizal.task"
 local trouble <const> = require "connectors.postgres.errors"
 local watching <const> = require "connectors.postgres-changes.wal_retention"
 
 local PART <const> = setup.PART
+local RELEASE_LIMIT <const> = "5s"
 local BATCH_MAX <const> = 1 << 30
 local QUIET_MS <const> = 10000 -- so often a position moves on though nothing comes
 local LOOKED_AT <const> = 100  -- rows of each table that `try` shows at most
@@ -104,6 +106,22 @@ local function close(handle)
   handle.stream, handle.control = nil, nil
 end
 
+-- Any step can have stopped the workflow. The old session may be inside a query or a copy, so this opens a new one.
+local function finish(handle)
+  local must_release <const> = handle.control and handle.place and not handle.options.publication
+  close(handle)
+  if not must_release then return end
+  local done <const>, message = task.shield(task.deadline, RELEASE_LIMIT, function()
+    local is_connected <const>, why = connect(handle)
+    if is_connected then lost_identity.release(handle) end
+    return is_connected, why
+  end)
+  if not done then
+    handle.context.log("warn", "cannot check the replica identity of the published tables: " .. message)
+  end
+  close(handle)
+end
+
 local function open(options, context)
   local parameters, message, code = servers.read(options, context)
   if not parameters then return nil, message, code end
@@ -116,7 +134,7 @@ local function open(options, context)
   if done and not context.dry then done, message, code = setup.prepare(handle) end
   if done and not context.dry then handle.watcher = watching.start(handle) end
   if done then return handle end
-  lost_identity.release(handle, code)
+  lost_identity.release_after(handle, code)
   close(handle)
   return nil, message, code
 end
@@ -314,7 +332,7 @@ end
 
 local function read(handle)
   local batch, part, to = next_batch(handle)
-  if batch then handle.given_schemas = handle.schemas else lost_identity.release(handle, to) end
+  if batch then handle.given_schemas = handle.schemas else lost_identity.release_after(handle, to) end
   return batch, part, to
 end
 
@@ -330,7 +348,7 @@ return {
   before = is_before,
   open = open,
   read = read,
-  close = close,
+  close = finish,
   inspect = inspect,
   resyncs = true,
   schemas = function(handle) return handle.schemas end,

@@ -3,6 +3,7 @@
 -- would leave the table in that state, so the source removes the table from its own publication.
 
 local errors <const> = require "connectors.postgres.errors"
+local identities <const> = require "connectors.postgres-changes.replica_identity"
 local publications <const> = require "connectors.postgres-changes.publication"
 local slots <const> = require "connectors.postgres-changes.replication_slot"
 
@@ -30,9 +31,27 @@ local function remember(handle, place, rows)
   return handle.context.remember(place)
 end
 
+--- Checks that tables still have a replica identity, and sets it if the `keyless` option allows that.
+---@param handle connectors.changes.handle
+---@param found connectors.changes.table[]
+---@return true?
+---@return string? message
+---@return string? code
+function M.repair(handle, found)
+  local warnings, lacking, code = identities.check(handle.control, found, handle.options.keyless == "alter")
+  if not warnings then return nil, lacking, code end
+  return identities.set_full(handle.control, lacking, handle.context.log)
+end
+
 local function unpublish(handle, place)
   local session = handle.control
-  local rows, failed = session:ask(BLOCKED:format(session:text(place.publication)))
+  local sql <const> = BLOCKED:format(session:text(place.publication))
+  local rows, failed = session:ask(sql)
+  if rows and rows[1] and handle.options.keyless == "alter" and handle.tables then
+    local is_repaired <const>, message = M.repair(handle, handle.tables)
+    if not is_repaired then handle.context.log("warn", message) end
+    rows, failed = session:ask(sql)
+  end
   if not rows then return nil, errors.explain(failed) end
   if not rows[1] then return true end
   local done, message = remember(handle, place, rows)
@@ -47,17 +66,23 @@ local function unpublish(handle, place)
   return true
 end
 
---- Call this function after an error. If the error stops the workflow, it unpublishes the tables without an identity.
+--- Repairs or unpublishes the tables without an identity. Call this function when the workflow stops.
 ---@param handle connectors.changes.handle
----@param code string?
-function M.release(handle, code)
-  if code ~= "EINVAL" and code ~= "ENOTSUP" or handle.context.dry or handle.options.publication then return end
+function M.release(handle)
+  if handle.context.dry or handle.options.publication then return end
   local place = handle.place or slots.recall(handle.context)
   if not place or place.publication ~= place.slot or not (handle.control and handle.control:is_alive()) then return end
   local done, message = unpublish(handle, place)
   if done then return end
   handle.context.log("warn", ("cannot remove tables without a replica identity from the publication %s: %s"):format(
     place.publication, message))
+end
+
+--- Calls release() if an error stops the workflow.
+---@param handle connectors.changes.handle
+---@param code string?
+function M.release_after(handle, code)
+  if code == "EINVAL" or code == "ENOTSUP" then M.release(handle) end
 end
 
 return M

@@ -1,6 +1,7 @@
 -- Decides which tables the source reads, and maintains the publication that contains them. The source never changes a
 -- publication that the user created. Tables are identified by their OIDs, so a renamed table keeps its first name.
 
+local catalog <const> = require "connectors.postgres-changes.catalog"
 local errors <const> = require "connectors.postgres.errors"
 local identities <const> = require "connectors.postgres-changes.replica_identity"
 local json <const> = require "mycorrizal.json"
@@ -82,6 +83,8 @@ function M.find_table(session, options, place, name)
   if not found then return nil, message, code end
   if type(name) ~= "string" then found.name = M.name_of(place, found.oid) or found.name end
   tables.drop_included_keys(found)
+  local schema <const> = place and place.schemas[M.name_of(place, found.oid)]
+  if found.full and schema and catalog.stays_keyless(schema) then tables.drop_key(found) end
   if not options.publication then return found end
   found.leaves = nil
   return narrow(session, options.publication, found)

@@ -244,7 +244,8 @@ end
 ---@return string? message
 ---@return string? code
 function M.learn(handle, described)
-  local found, message, code = tables.complete(handle.control, described)
+  local schema <const> = handle.place.schemas[publications.name_of(handle.place, described.oid)]
+  local found, message, code = tables.complete(handle.control, described, schema and schema.key == "")
   if not found then return nil, message, code end
   local done
   done, message, code = identify(handle, found)

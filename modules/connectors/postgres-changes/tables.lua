@@ -25,6 +25,7 @@ local M <const> = {}
 ---@field can_lock boolean? False if the user may only select some columns, which does not allow LOCK TABLE.
 ---@field listed string? The table's name in the `tables` option.
 ---@field is_matched boolean? The table is only read because a pattern in `tables` matches its name.
+---@field full boolean? The table has replica identity full.
 ---@field keyless boolean? The table has no key, so all values of a row identify it.
 ---@field estimate integer? The number of rows according to the planner's statistics.
 ---@field leaves { oid: integer, sql: string }[]? The partitions, if they are published instead of the table.
@@ -44,7 +45,7 @@ local FORMS <const> = {
 }
 
 local TABLE <const> = [[select c.oid, n.nspname || '.' || c.relname, format('%%I.%%I', n.nspname, c.relname),
-    c.relkind, has_table_privilege(c.oid, 'select'), nullif(c.reltuples, -1)::int8
+    c.relkind, has_table_privilege(c.oid, 'select'), nullif(c.reltuples, -1)::int8, c.relreplident
   from pg_class c join pg_namespace n on n.oid = c.relnamespace where c.oid = %s]]
 
 local LEAVES <const> = [[with recursive tree(oid) as (
@@ -132,6 +133,7 @@ function M.find(session, name)
   end
   local found = {
     oid = math.tointeger(tonumber(row[1])), name = row[2], sql = row[3], is_partitioned = row[4] == "p", columns = {},
+    full = row[4] == "r" and row[7] == "f",
     can_lock = row[5] == "t", estimate = row[6] and math.tointeger(tonumber(row[6])) or nil,
   }
   rows, failed = session:ask(COLUMNS:format(found.oid))
@@ -154,6 +156,13 @@ function M.drop_included_keys(found)
     if column.is_included then column.key = nil end
   end
   return set_keys(found)
+end
+
+--- Makes the source treat a table as if it had no key.
+---@param found connectors.changes.table
+function M.drop_key(found)
+  for _, column in ipairs(found.columns) do column.key = nil end
+  set_keys(found)
 end
 
 --- Returns the SQL that selects from a table, with its partitions but without the tables that inherit from it.
@@ -206,9 +215,15 @@ function M.compare(found, known, policy)
   return news
 end
 
--- With the identity FULL each column is marked as part of the key: the primary key says more.
-local function find_keys(session, described)
+-- With the identity FULL each column is marked as part of the key: the primary key says more. The changes can be older
+-- than that key, so it does not count while the workflow knows the table as keyless.
+local function find_keys(session, described, is_keyless)
   if not described.full then return true end
+  if is_keyless then
+    for _, column in ipairs(described.columns) do column.key = true end
+    described.keyless = true
+    return true
+  end
   local now, message, code = M.find(session, described.oid)
   if not now and code ~= "ENOTFOUND" then return nil, message, code end
   local keys = {}
@@ -221,11 +236,12 @@ end
 --- Completes what the stream said of a table.
 ---@param session connectors.postgres.session
 ---@param described table { oid =, name =, full =, columns = {{name =, type = oid, key =}, …} }
+---@param is_keyless boolean? The remembered definition has no key.
 ---@return connectors.changes.table?
 ---@return string? message
 ---@return string? code
-function M.complete(session, described)
-  local done, message, code = find_keys(session, described)
+function M.complete(session, described, is_keyless)
+  local done, message, code = find_keys(session, described, is_keyless)
   if not done then return nil, message, code end
   local oids = {}
   for i, column in ipairs(described.columns) do oids[i] = tostring(column.type) end

@@ -84,7 +84,9 @@ end
 local function new_pair(source_table, source, destination, memory)
   local kinds, numbers, keys = {}, {}, {}
   for i, name in ipairs(source_table.columns) do
-    local is_float32 <const> = source.kinds[i] == "float32" and destination.kinds[i] == "float32"
+    -- A float column that had to become text holds its older values with the digits that the destination printed.
+    local is_float32 <const> = source.kinds[i] == "float32"
+      and (destination.kinds[i] == "float32" or destination.kinds[i] == "text")
     kinds[i], numbers[name] = is_float32 and "float32" or HASH_KINDS[source.kinds[i]] or "text", i
   end
   local can_look_up = source_table.keys[1] ~= nil

@@ -22,8 +22,8 @@
 #include "base/map.h"
 #include "stream/bus.h"
 
-#define MYCO__SUBS_MAX        262144 /* local subscriptions; then EFULL */
-#define MYCO__WISHES_MAX      262144 /* distinct ones of one peer; more are ignored, with an error */
+#define MYCO__SUBS_MAX        524288 /* local subscriptions; then EFULL */
+#define MYCO__WISHES_MAX      524288 /* distinct ones of one peer; more are ignored, with an error */
 #define MYCO__FENCES_SEEN_MAX 4096   /* names of fences; the one seen longest ago is forgotten */
 #define MYCO__IDS_SEEN_MAX    65536  /* ids of messages; the one seen first is forgotten */
 #define MYCO__QUEUE_BYTES_MAX                                                                      \

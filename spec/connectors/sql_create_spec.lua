@@ -192,6 +192,8 @@ describe("tables that are created from a PostgreSQL source", function()
     local ran <const> = workflow.run(copies.folder, copies:steps(changes()))
     assert.equal(1, ran.status, ran.err)
     assert.matches("has the key (a), but its source table public.pairs has the key (a, b)", ran.err, 1, true)
+    copies.postgres:ask "alter table pairs drop constraint pairs_pkey"
+    assert.matches("has no key, but its source table", workflow.run(copies.folder, copies:steps(changes())).err)
   end)
 
   it("are created through PgBouncer, while a user's own table stays as it is", function()

@@ -19,9 +19,11 @@ local IS_NUMBER <const> = { integer = true, decimal = true, float = true }
 ---@field type string? The column's new type in SQL.
 ---@field source myco.table_schema.column? The description of a column that is to be added.
 ---@field drops_not_null boolean?
+---@field drops_expression boolean? The column is generated, but the source now sends its values.
 
 --- The part that depends on the destination's database. Its targets have the field `origin` (see M.origin), and their
---- columns have `declared` (the type in SQL) and `is_required` (NOT NULL without a default).
+--- columns have `declared` (the type in SQL) and `is_required` (NOT NULL without a default). `create` and `alter` fail
+--- with EEXIST for a duplicate column name.
 ---@class myco.described_table.dialect
 ---@field type_of fun(column: myco.table_schema.column, description: myco.table_schema): string? Returns nil for a
 ---column that the destination leaves out.
@@ -59,6 +61,25 @@ function M.is_key(description, name)
     if key == name then return true end
   end
   return false
+end
+
+--- Returns the description of a column of a created table, if the source has that column.
+---@param fit myco.workflow.fit
+---@param name string
+---@return myco.table_schema.column?
+function M.source_column(fit, name)
+  for _, column in ipairs(fit.description and fit.target.origin and fit.description.columns or {}) do
+    if column.name == name then return column end
+  end
+  return nil
+end
+
+--- Adds the cause and the remedy to a database's message about a duplicate column name.
+---@param message string
+---@return string
+function M.name_conflict(message)
+  return message .. ". This database does not distinguish column names that differ only in case: rename one of the "
+    .. "columns in the source, or in the destination if the source no longer has it"
 end
 
 -- ── Wider types ──
@@ -120,7 +141,9 @@ local function plan(dialect, target, description)
   for _, column in ipairs(target.columns) do existing[column.name] = column end
   for _, source in ipairs(description.columns) do
     described[source.name] = source
-    if not existing[source.name] and not (target.generated or {})[source.name] then
+    if (target.generated or {})[source.name] then
+      if not source.generated then changes[#changes + 1] = { name = source.name, drops_expression = true } end
+    elseif not existing[source.name] then
       local type <const> = dialect.type_of(source, description)
       changes[#changes + 1] = type and { name = source.name, type = type, source = source }
     end
@@ -147,10 +170,10 @@ local function check_key(target, description, source)
       names[#names + 1], is_same = column.name, is_same and M.is_key(description, column.name)
     end
   end
-  if #names == 0 or is_same and #names == #description.key then return true end
-  return nil, ("table %s has the key (%s), but its source table %s has %s: change the key of the destination table, or "
+  if is_same and #names == #description.key then return true end
+  return nil, ("table %s has %s, but its source table %s has %s: change the key of the destination table, or "
     .. "drop that table and copy it again with `mycorrizal workflow resync`"):format(
-    target.table, table.concat(names, ", "), source,
+    target.table, names[1] and ("the key (%s)"):format(table.concat(names, ", ")) or "no key", source,
     description.key[1] and ("the key (%s)"):format(table.concat(description.key, ", ")) or "no key"), "EINVAL"
 end
 
@@ -178,7 +201,8 @@ end
 
 local function create(fit, description, source)
   fit.log("info", ("creating table %s"):format(fit.options.table))
-  local done <const>, message, code = fit.dialect.create(fit, description, M.comment(source))
+  local done, message, code = fit.dialect.create(fit, description, M.comment(source))
+  if code == "EEXIST" then message, code = M.name_conflict(message), "EINVAL" end
   if not done then return nil, ("cannot create the table %s: %s"):format(fit.options.table, message), code end
   warn_of_omitted(fit, description)
   return fit:look()
@@ -190,14 +214,28 @@ local function alter(fit, description)
   local changes <const> = plan(fit.dialect, fit.target, description)
   if not done or not changes[1] then return done, message, code end
   for _, change in ipairs(changes) do
-    local what <const> = not change.column and "adding it as " .. change.type
+    local what <const> = change.drops_expression and "dropping its generation expression"
+      or not change.column and (change.type == "" and "adding it" or "adding it as " .. change.type)
+      or change.type == "" and "removing its declared type"
       or change.type and "changing its type to " .. change.type or "dropping NOT NULL"
     fit.log("info", ("column %s of table %s: %s"):format(change.name, fit.options.table, what))
   end
   done, message, code = fit.dialect.alter(fit, changes)
   fit.target = nil
+  if code == "EEXIST" then
+    local found <const>, why, which = fit:look()
+    if not found then return nil, why, which end
+    -- Another process may have added the column.
+    if #plan(fit.dialect, fit.target, description) < #changes then return alter(fit, description) end
+    message, code = M.name_conflict(message), "EINVAL"
+  end
   if not done then return nil, ("cannot alter the table %s: %s"):format(fit.options.table, message), code end
-  return fit:look()
+  done, message, code = fit:look()
+  for _, change in ipairs(changes) do
+    -- The column is an ordinary one now, and may need another type.
+    if done and change.drops_expression then return alter(fit, description) end
+  end
+  return done, message, code
 end
 
 --- Makes the table of a fit agree with the description of a source table, as far as the options allow.

@@ -75,7 +75,9 @@ end
 function M.stop_at(batch, at, failure)
   local number = batch:origin(failure.row).number
   local place = number and ("%s:%d"):format(at.place or at.part, number) or ("record %d of a batch"):format(failure.row)
-  return nil, ("%s: %s"):format(place, failure.reason), "ERANGE"
+  local source <const> = batch:column("_table")[failure.row]
+  local table_note <const> = source and (" (source table %s)"):format(source) or ""
+  return nil, ("%s: %s%s"):format(place, failure.reason, table_note), "ERANGE"
 end
 
 ---@param position table? that is there

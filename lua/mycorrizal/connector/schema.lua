@@ -250,7 +250,7 @@ local function allow_nulls(self)
 end
 
 -- true: the table is another one now; false: it stays as it is.
-local function adapt(self, refused, unknown)
+local function adapt(self, refused, unknown, added)
   local mode = mode_of(self)
   if mode == "stop" then
     local name = unknown[1]
@@ -258,6 +258,14 @@ local function adapt(self, refused, unknown)
   end
   if mode ~= "add" then return false end
   local names = M.typed(unknown)
+  for _, name in ipairs(names) do
+    if added[name] then
+      return nil, ("cannot add the column %s to table %s: the table has a generated column of that name, or the "
+        .. "database does not distinguish the name from that of another column. Rename the field or the column, or "
+        .. "make the column an ordinary one"):format(name, self.target.table), "EINVAL"
+    end
+    added[name] = true
+  end
   if #names > 0 then
     self.log("info", ("adding columns to table %s: %s"):format(self.target.table, table.concat(names, ", ")))
     return self.add(self.target, unknown)
@@ -340,6 +348,15 @@ function Fit:would(batch, ...)
   return table.move(refused, 1, #refused, #out + 1, out)
 end
 
+local function has_only_truncates(self, batch, ...)
+  local rows <const> = self.library.rows {}
+  local _, refused, unknown = rows:take(batch, false, ...)
+  for _, group in ipairs(rows:groups()) do
+    if group.what ~= "truncate" then return false end
+  end
+  return not refused[1] and not unknown[1]
+end
+
 --- Takes the rows of a batch into self.rows. Those that the table can't hold are given back.
 ---@param batch any
 ---@param ... any what `rows` is told beside it
@@ -347,9 +364,11 @@ end
 ---@return string? message
 ---@return string? code
 function Fit:take(batch, ...)
+  local added <const> = {}
   for _ = 1, CHANGES_MAX do
     local done, message, code = self:look()
     if not done and code == "ENOTFOUND" and self.options.create and not self.made and not self.description then
+      if ... and has_only_truncates(self, batch, ...) then return {} end
       -- Changes without any value are truncates, and a table that does not exist has no rows to remove.
       if ... and self.options.key and not new_columns(self, batch, ...) then return {} end
       done, message, code = create(self, batch, ...)
@@ -357,7 +376,7 @@ function Fit:take(batch, ...)
     end
     if not done then return nil, message, code end
     local _, refused, unknown = self.rows:take(batch, self.options.columns == "ignore", ...)
-    done, message, code = adapt(self, refused, unknown)
+    done, message, code = adapt(self, refused, unknown, added)
     if not done then
       if done == nil then self.target = nil end
       if done == nil then return nil, message, code end

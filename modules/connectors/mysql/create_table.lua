@@ -3,6 +3,7 @@
 local describe <const> = require "connectors.mysql.describe"
 local described <const> = require "mycorrizal.connector.described_table"
 local sessions <const> = require "connectors.mysql.session"
+local statements <const> = require "connectors.mysql.statement"
 local targets <const> = require "connectors.mysql.target_table"
 local trouble <const> = require "connectors.mysql.errors"
 
@@ -12,13 +13,18 @@ local quote <const> = sessions.name
 
 local VARCHAR_MAX <const> = 4096 -- A longer string would take too much of a row's 65,535 bytes.
 local FIXED_KEY_SIZE <const> = 32 -- The largest key column that is not a string is decimal(65,30).
-local EXISTS <const>, ROW_TOO_LARGE <const>, LOCK_TIMEOUT <const> = 1050, 1118, 1205
+local EXISTS <const>, HAS_COLUMN <const>, ROW_TOO_LARGE <const>, LOCK_TIMEOUT <const> = 1050, 1060, 1118, 1205
+-- A name is too long or invalid, or the table has too many columns or key columns.
+local IMPOSSIBLE <const> = {
+  [1059] = true, [1070] = true, [1103] = true, [1117] = true, [ROW_TOO_LARGE] = true, [1166] = true, [1300] = true,
+}
 
 -- ── Types ──
 
 local INTEGERS <const> = { [8] = "tinyint", [16] = "smallint", [24] = "mediumint", [32] = "int", [64] = "bigint" }
 local PLAIN <const> = { boolean = "tinyint(1)", date = "date", uuid = "char(36)", json = "json", array = "json" }
 local UTC <const> = (" comment '%s'"):format(targets.UTC)
+local JSON_TEXT <const> = (" comment '%s'"):format(targets.JSON_TEXT)
 local FROM_MYSQL <const> = { mysql = true, mariadb = true }
 local GEOMETRIES <const> = {
   geometry = true, point = true, linestring = true, polygon = true, multipoint = true, multilinestring = true,
@@ -89,7 +95,8 @@ function M.type_of(column, description)
   local sql <const>, size <const> = unlimited_key_type(column, description)
   local share <const> = key_share(description, column)
   if not size or size <= share then return sql end
-  return column.type == "bytes" and ("varbinary(%d)"):format(share) or ("varchar(%d)"):format(share // 4)
+  if column.type == "bytes" then return ("varbinary(%d)"):format(share) end
+  return ("varchar(%d)%s"):format(share // 4, column.type == "json" and JSON_TEXT or "")
 end
 
 ---@param sql string
@@ -98,6 +105,7 @@ function M.parse(sql)
   local type <const> = describe.column("", sql) --[[@as myco.described_table.type]]
   local name <const>, size <const> = sql:match "^(%a+)%(?(%d*)"
   if name == "year" then return { type = "date" } end -- MariaDB calls it year(4). No integer type fits into it.
+  if sql:sub(-#JSON_TEXT) == JSON_TEXT then return { type = "json" } end
   if name == "bit" then type.bits = tonumber(size) end
   type.zone = type.zone or sql:sub(-#UTC) == UTC
   type.is_special = name == "binary" or GEOMETRIES[name]
@@ -109,7 +117,7 @@ end
 local function is_string(sql) return sql:find "^var" or sql:find "^long" end
 
 -- A row has a size limit, toward which LONGTEXT and LONGBLOB count only a few bytes.
-local function unbounded(sql) return (sql:gsub("^varchar.*", "longtext"):gsub("^varbinary.*", "longblob")) end
+local function unbounded(sql) return (sql:gsub("^varchar%b()", "longtext"):gsub("^varbinary.*", "longblob")) end
 
 -- Runs the statement that `make(false)` returns, or that of `make(true)` if a row would be too large. Older servers
 -- give the first TIMESTAMP column the current time on every update, unless explicit_defaults_for_timestamp is set.
@@ -123,8 +131,16 @@ local function run(session, make)
   if done then done, failed = session:ask(sql) end
   if not done and failed.code == ROW_TOO_LARGE then done, failed = session:ask(make(true)) end
   if done or failed.code == EXISTS then return true end -- Another process has just created the table.
+  if failed.code == HAS_COLUMN then return nil, trouble.sentence(failed), "EEXIST" end
+  if IMPOSSIBLE[failed.code] then
+    return nil, trouble.sentence(failed) .. ". MySQL cannot store this definition: change the source table", "EINVAL"
+  end
   return nil, trouble.explain(failed)
 end
+
+---@param fit myco.workflow.fit
+---@return connectors.mysql.target
+local function target_of(fit) return fit.target --[[@as connectors.mysql.target]] end
 
 -- A table has at most one AUTO_INCREMENT column. The hash of a long key (see M.relax) cannot include that column.
 local function counter_of(description)
@@ -173,12 +189,41 @@ local function modification(column, type, drops_not_null)
     column.not_null and not drops_not_null and "not null" or "null", counts and " auto_increment" or "")
 end
 
+-- Returns an expression for the shortest decimal number that identifies the value of a FLOAT. Nine digits always do.
+local function shortest(name)
+  local cases <const> = {}
+  for digits = 6, 9 do
+    local scale <const> = ("cast(%d - floor(log10(abs(%s))) as signed)"):format(digits - 1, name)
+    local number <const> = ("concat(cast(round(%s * pow(10, %s)) as signed), 'e', -%s) + 0e0"):format(
+      name, scale, scale)
+    cases[#cases + 1] = ("when %s = %s then %s"):format(statements.as_float(number), name, number)
+  end
+  return ("case %s else %s end"):format(table.concat(cases, " "), name)
+end
+
+-- The server retains only six digits when it converts a FLOAT to text. A DOUBLE holds the exact value, so no digit is
+-- lost if the conversion is interrupted.
+local function prepare_for_text(fit, column)
+  if column.type ~= "float" then return true end
+  local sql <const>, name <const> = target_of(fit).sql, quote(column.name)
+  return run(fit.session(), function()
+    return ("alter table %s %s; update %s set %s = %s where %s <> 0"):format(
+      sql, modification(column, "double"), sql, name, shortest(name), name)
+  end)
+end
+
 ---@param fit myco.workflow.fit
 ---@param changes myco.described_table.change[]
 ---@return true?
 ---@return string? message
 ---@return string? code
 function M.alter(fit, changes)
+  for _, change in ipairs(changes) do
+    if change.column and change.type and (is_string(change.type) or change.type:find "^decimal") then
+      local done <const>, message, code = prepare_for_text(fit, change.column)
+      if not done then return nil, message, code end
+    end
+  end
   return run(fit.session(), function(is_compact)
     local parts <const> = {}
     for i, change in ipairs(changes) do
@@ -188,12 +233,14 @@ function M.alter(fit, changes)
       parts[i] = column and modification(column, type, change.drops_not_null)
         or ("add %s %s null"):format(quote(change.name), type)
     end
-    return ("alter table %s %s"):format(fit.target.sql, table.concat(parts, ", "))
+    return ("alter table %s %s"):format(target_of(fit).sql, table.concat(parts, ", "))
   end)
 end
 
+-- MySQL reports NULL for a table that has never had a row.
 local NEXT_VALUE <const> = [[%s select cast(%s as decimal(20)) + 1 from information_schema.tables
-  where table_schema = %s and table_name = %s and cast(auto_increment as decimal(20)) <= cast(%s as decimal(20))]]
+  where table_schema = %s and table_name = %s
+    and cast(coalesce(auto_increment, 1) as decimal(20)) <= cast(%s as decimal(20))]]
 
 --- Inserted rows advance AUTO_INCREMENT, so the table is altered only for values that no row of it has. ALTER TABLE
 --- blocks all other sessions while it waits for a lock. It therefore waits only briefly.
@@ -203,7 +250,7 @@ local NEXT_VALUE <const> = [[%s select cast(%s as decimal(20)) + 1 from informat
 ---@return string? message
 ---@return string? code
 function M.advance(fit, source)
-  local session <const>, target <const> = fit.session(), fit.target
+  local session <const>, target <const> = fit.session(), target_of(fit)
   if target.counter ~= source.name then return true end
   local value <const> = session:text(source.last_value)
   local rows, failed = session:ask(NEXT_VALUE:format(session.is_mariadb and "" or describe.UNCACHED, value,
@@ -227,7 +274,8 @@ local function hash_key(target)
   for _, column in ipairs(target.columns) do by_name[column.name] = column end
   for i, key in ipairs(target.keys) do
     local column <const> = by_name[key]
-    hashes[i], prefixes[i] = ("sha2(%s, 256)"):format(quote(key)), quote(key)
+    hashes[i] = ("sha2(%s%s, 256)"):format(quote(key), column.type == "float" and " + 0e0" or "")
+    prefixes[i] = quote(key)
     if is_string(column.declared) then
       parts[#parts + 1] = modification(column, unbounded(column.declared))
       prefixes[i] = ("%s(%d)"):format(quote(key), targets.KEY_SIZE_MAX // 4 // #target.keys)
@@ -247,9 +295,13 @@ end
 function M.relax(fit, column)
   local sql <const> = column.declared
   if sql:find "^long" or column.key and not is_string(sql) then return false end
-  local change <const> = column.key and hash_key(fit.target)
-    or modification(column, M.parse(sql).type == "bytes" and "longblob" or "longtext")
-  return run(fit.session(), function() return ("alter table %s %s"):format(fit.target.sql, change) end)
+  if not column.key then
+    local type <const> = M.parse(sql).type
+    local wider <const> = type == "bytes" and "longblob" or type == "json" and "longtext" .. JSON_TEXT or "longtext"
+    return M.alter(fit, { { name = column.name, column = column, type = wider } })
+  end
+  local target <const> = target_of(fit)
+  return run(fit.session(), function() return ("alter table %s %s"):format(target.sql, hash_key(target)) end)
 end
 
 return M

@@ -2,12 +2,14 @@
  * but it still rounds 1.005 for decimal(8,2), takes 2 for the second word of an enum and 26 for the year
  * 2026. What would not be there as it came is refused here. Backslashes mean nothing: NO_BACKSLASH_ESCAPES. */
 #include <errno.h>
+#include <math.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "connectors/mysql/mysql.h"
 #include "connectors/sql/exact_number.h"
 #include "record/datetime.h"
+#include "record/float.h"
 #include "record/json_string.h"
 #include "record/number.h"
 
@@ -54,20 +56,24 @@ static enum rows_verdict write_bytes(struct myco_buf *out, struct myco_slice byt
     return ROWS_WRITTEN;
 }
 
-static enum rows_verdict write_json(
-    struct myco_buf *out, const struct rec_cell *cell, struct myco_slice text)
+/* `length_max` is in characters, and 0 if there is no limit. */
+static enum rows_verdict write_json(struct myco_buf *out, const struct rec_cell *cell,
+    struct myco_slice text, size_t length_max, struct myco_buf *reason)
 {
     bool is_raw = cell->type == REC_INTEGER || cell->type == REC_DECIMAL || cell->type == REC_MAP ||
                   cell->type == REC_LIST || cell->flags & REC_UNTYPED;
-    if (is_raw) return write_text(out, text);
     struct myco_buf quoted = {0};
-    myco_buf_u8(&quoted, '"');
-    rec_escape(&quoted, text);
-    myco_buf_u8(&quoted, '"');
-    write_text(out, myco_buf_as_slice(&quoted));
+    if (!is_raw) {
+        myco_buf_u8(&quoted, '"');
+        rec_escape(&quoted, text);
+        myco_buf_u8(&quoted, '"');
+        text = myco_buf_as_slice(&quoted);
+    }
+    enum rows_verdict verdict =
+        rows_is_longer(text, length_max, reason) ? ROWS_TOO_WIDE : write_text(out, text);
     if (quoted.failed) out->failed = true;
     myco_buf_free(&quoted);
-    return ROWS_WRITTEN;
+    return verdict;
 }
 
 /* ── Numbers ── */
@@ -126,10 +132,28 @@ static enum rows_verdict write_decimal(
     return ROWS_WRITTEN;
 }
 
+/* The server compares a FLOAT as a double, so 0.1 would not find the row that 0.1 has inserted. It
+ * also checks the range before it rounds. It therefore receives the exact value that it will store. */
+static enum rows_verdict write_single(
+    struct myco_buf *out, struct myco_slice text, struct myco_buf *reason)
+{
+    char digits[96] = {0}, *end = digits;
+    if (text.size < sizeof digits) memcpy(digits, text.data, text.size);
+    float value = strtof(digits, &end);
+    if (end == digits || *end || !rec_is_number(text)) return write_text(out, text);
+    if (isinf(value) || (value == 0 && strtod(digits, NULL) != 0)) {
+        myco_buf_printf(reason, "%.*s%s is out of range for the column", shown(text),
+            (const char *)text.data, rest(text));
+        return ROWS_TOO_WIDE;
+    }
+    return write_text(out, (struct myco_slice){digits, rec_float_write((double)value, digits)});
+}
+
 static enum rows_verdict write_float(
     struct myco_buf *out, struct myco_slice text, int bytes, struct myco_buf *reason)
 {
-    if (number_floats(text, bytes)) return write_text(out, text);
+    if (number_floats(text, bytes))
+        return bytes == 4 ? write_single(out, text, reason) : write_text(out, text);
     myco_buf_printf(reason, "%.*s%s has more digits than a floating-point column can store",
         shown(text), (const char *)text.data, rest(text));
     return ROWS_TOO_WIDE;
@@ -233,6 +257,12 @@ static enum rows_verdict write_moment(struct myco_buf *out, struct myco_slice te
             reason, "%.*s is more precise than the column can store", shown(text), from);
         return ROWS_REFUSED;
     }
+    /* The server accepts a zero month or day, but not 2026-02-31. */
+    if (!is_known && column->is_created && kind != MY_TIME && memcmp(from + 5, "00", 2) != 0 &&
+        memcmp(from + 8, "28", 2) > 0) {
+        myco_buf_printf(reason, "%.10s is not a day of the calendar", from);
+        return ROWS_REFUSED;
+    }
     if (!is_known) return write_text(out, text);
     if (kind != MY_TIMESTAMP && moment.zone && moment.offset != 0) {
         myco_buf_printf(
@@ -285,10 +315,10 @@ static enum rows_verdict write_value(struct myco_buf *out, struct rec_batch *bat
     case MY_INTEGER: return write_integer(out, text, column->size, reason);
     case MY_DECIMAL: return write_decimal(out, text, column->size, reason);
     case MY_FLOAT: return write_float(out, text, column->size, reason);
-    case MY_JSON: /* `size` is 1 for MySQL's binary JSON, and 0 for MariaDB's text. */
-        if (column->is_created && column->size && !is_string && !json_fits(text, reason))
-            return ROWS_REFUSED;
-        return write_json(out, cell, text);
+    case MY_JSON: /* `size` is -1 for MySQL's binary JSON, and otherwise the length limit. */
+        if (column->size >= 0) return write_json(out, cell, text, (size_t)column->size, reason);
+        if (column->is_created && !is_string && !json_fits(text, reason)) return ROWS_REFUSED;
+        return write_json(out, cell, text, 0, reason);
     case MY_BYTES: return is_longer(text, column, reason) ? ROWS_TOO_WIDE : write_bytes(out, text);
     case MY_FIXED:
         if (text.size >= (size_t)column->size) return write_bytes(out, text);

@@ -8,6 +8,7 @@
 -- The server takes a row for the same when any of its unique indexes says so. Where there are others than the key's,
 -- it is made sure that it is the key: else it would change somebody else's row.
 
+local described <const> = require "mycorrizal.connector.described_table"
 local sessions <const> = require "connectors.mysql.session"
 local tables <const> = require "mycorrizal.connector.sql_destination"
 
@@ -18,7 +19,7 @@ local function each_column(group, of_key, format, between, shift)
   local parts <const> = {}
   for i, at in ipairs(group.columns) do
     local column = group.part.target.columns[at]
-    local words <const> = { N = sessions.name(column.name):gsub("%%", "%%%%"), P = tostring(i + (shift or 0)) }
+    local words <const> = { N = sessions.name(column.name), P = tostring(i + (shift or 0)) }
     if of_key == nil or (column.key or false) == of_key then
       parts[#parts + 1] = format:gsub("%f[%u][NP]%f[%U]", words)
     end
@@ -55,14 +56,47 @@ function M.prepare_delete(group)
     OLD_ROW, OLD_ROW, each_column(group, nil, "N"), group.part.target.sql)
 end
 
+--- Returns an expression that rounds a number to a FLOAT. A cast alone fails for 3.4028235e38, the largest FLOAT.
+---@param number string An SQL expression.
+---@return string
+function M.as_float(number)
+  return ("cast(greatest(least(%s, 3.4028234663852886e38), -3.4028234663852886e38) as float)"):format(number)
+end
+
+local function without_final_zeros(text)
+  return ("if(locate('.', %s), trim(trailing '.' from trim(trailing '0' from %s)), %s)"):format(text, text, text)
+end
+
+-- When a column becomes text, the server spells its values differently from the records: 1.500 for 1.5. Returns an
+-- expression that is equal for both spellings of a value of the source column, and NULL for a word such as NaN.
+local function normalized(text, source)
+  local type <const> = source.type
+  if type == "decimal" then return without_final_zeros(text) end
+  if type == "timestamp" or type == "time" or type == "duration" then
+    return without_final_zeros(("replace(trim(trailing 'Z' from %s), 'T', ' ')"):format(text))
+  end
+  if type == "json" or type == "array" then
+    return ("json_extract(if(json_valid(%s), %s, null), '$')"):format(text, text)
+  end
+  if type ~= "float" then return nil end
+  local number <const> = ("if(%s regexp '^-?[0-9.]+(e[-+]?[0-9]+)?$', %s, null) + 0e0"):format(text, text)
+  return source.bits == 32 and M.as_float(number) or number
+end
+
 -- This statement takes a single row. Strings are compared as bytes, because a collation may consider them equal.
-local function delete_by_value(group)
+local function delete_by_value(group, is_normalized)
   local target <const>, conditions <const> = group.part.target, {}
   for i, at in ipairs(group.columns) do
     local column <const> = target.columns[at]
     local name <const> = sessions.name(column.name)
     local format <const> = column.collation and "cast(%s.%s as binary) <=> cast(%s.%s as binary)" or "%s.%s <=> %s.%s"
     conditions[i] = format:format(target.sql, name, OLD_ROW, name)
+    local source <const> = is_normalized and column.type == "longtext"
+      and described.source_column(group.part, column.name)
+    local stored <const> = source and normalized(("%s.%s"):format(target.sql, name), source)
+    if stored then
+      conditions[i] = ("(%s or %s = %s)"):format(conditions[i], stored, normalized(OLD_ROW .. "." .. name, source))
+    end
   end
   return {
     ("replace into %s (%s) values "):format(OLD_ROW, each_column(group, nil, "N")),
@@ -72,8 +106,33 @@ local function delete_by_value(group)
   }
 end
 
+--- Returns the statement for a row that the ordinary delete by value has not found. It also matches the values that
+--- were stored before their column became text.
+---@param group myco.workflow.tables.group
+---@return string[]? parts Nil if the table has no such column.
+function M.delete_converted(group)
+  local converted <const> = delete_by_value(group, true)
+  return converted[#converted] ~= delete_by_value(group)[#converted] and converted or nil
+end
+
+-- The server rounds the values of FLOAT(M,D) and DOUBLE(M,D). The operator = allows for that, but IN does not.
+local function has_rounded_key(target)
+  for _, column in ipairs(target.columns) do
+    if column.key and column.kind == "decimal" and column.type ~= "decimal" then return true end
+  end
+  return false
+end
+
 function parts.delete(group)
   if tables.deletes_by_value(group) then return delete_by_value(group) end
+  if has_rounded_key(group.part.target) then
+    local sql <const> = group.part.target.sql
+    return {
+      ("delete t from %s t join (select %s from %s where false union all "):format(
+        sql, each_column(group, true, "N as cP"), sql),
+      "select ", " union all ", "", ") r on " .. each_column(group, true, "t.N = r.cP", " and "),
+    }
+  end
   return {
     ("delete from %s where (%s) in ("):format(group.part.target.sql, each_column(group, true, "N")), "(", ",", ")", ")",
   }

@@ -25,7 +25,7 @@ local M <const> = {}
 ---@field is_counter boolean AUTO_INCREMENT.
 ---@field is_created boolean The table was created from a description. See sql/rows.h.
 
----@class connectors.mysql.target
+---@class connectors.mysql.target: myco.workflow.fit.target
 ---@field table string as the definition has it
 ---@field sql string quoted
 ---@field columns connectors.mysql.column[]
@@ -52,7 +52,8 @@ local EMPTY <const> = {
 
 -- These column comments carry information that a MySQL type cannot express. TIMESTAMP ends in 2038, so a DATETIME with
 -- the comment UTC takes its place. A number column whose type was inferred may be widened further than others.
-local UTC <const>, INFERRED <const> = "UTC", "inferred type"
+-- A string column with the comment JSON stores JSON text, in which the string "1" differs from the number 1.
+local UTC <const>, INFERRED <const>, JSON_TEXT <const> = "UTC", "inferred type", "JSON"
 
 -- Types of new columns, by what values are.
 local NEW <const> = {
@@ -63,7 +64,7 @@ local NEW <const> = {
 local KEY_SIZE_MAX <const> = 3072 -- InnoDB's limit for an index entry, in bytes.
 local FIXED_KEY_SIZE <const> = 144 -- The largest key column of a fixed size is char(36).
 
-M.UTC, M.KEY_SIZE_MAX = UTC, KEY_SIZE_MAX
+M.UTC, M.JSON_TEXT, M.KEY_SIZE_MAX = UTC, JSON_TEXT, KEY_SIZE_MAX
 
 -- In a created table with long keys, these two indexes replace the primary key. See create_table.lua.
 M.KEY_HASH, M.KEY_PREFIX = "mycorrizal_key_hash", "mycorrizal_key_prefix"
@@ -244,13 +245,16 @@ function M.find(session, name, keys)
     local type <const> = is_json[row[1]] and "json" or row[2]
     local kind, size = kind_of(type, row[3], number(row[4]), number(row[5]), number(row[6]))
     if kind == "datetime" and row[11] == UTC then kind = "timestamp" end
-    if kind == "json" then size = session.is_mariadb and 0 or 1 end
+    if kind == "json" then size = session.is_mariadb and 0 or -1 end
+    local is_json_text <const> = target.origin and row[11] == JSON_TEXT and (kind == "text" or kind == "long")
+    if is_json_text then kind = "json" end
     local is_counter <const>, not_null <const> = row[8]:find "auto_increment" ~= nil, row[7] == "NO"
     if is_counter then target.counter = row[1] end
     target.columns[i] = {
       name = row[1], kind = kind, size = size, type = type, whole = row[3], modified = modified(row),
       collation = row[10], comment = row[11], empty = EMPTY[kind] or EMPTY[type],
-      declared = type == "json" and type or row[3] .. (row[11] == UTC and (" comment '%s'"):format(UTC) or ""),
+      declared = type == "json" and type
+        or row[3] .. ((row[11] == UTC or is_json_text) and (" comment '%s'"):format(row[11]) or ""),
       not_null = not_null, is_required = not_null and not row[9] and not is_counter, is_counter = is_counter,
       is_created = target.origin ~= nil,
     }
@@ -281,6 +285,9 @@ local EXISTS <const>, HAS_COLUMN <const> = 1050, 1060
 
 local function change(session, sql)
   local done, failed = session:ask(sql)
+  if not done and failed.code == HAS_COLUMN and sql:find "^create " then
+    return nil, described.name_conflict(trouble.sentence(failed)), "EINVAL"
+  end
   if done or failed.code == EXISTS or failed.code == HAS_COLUMN then return true end -- another one was faster
   return nil, trouble.explain(failed)
 end

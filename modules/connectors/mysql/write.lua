@@ -52,8 +52,10 @@ local function delete_by_value(session, group, failures)
   local done <const>, unprepared = session:ask(statements.prepare_delete(group))
   if not done then return nil, unprepared end
   local rows <const>, parts <const> = group.part.rows, statements.parts(group)
+  local converted <const> = statements.delete_converted(group)
   for _, number in ipairs(remaining) do
-    local left <const>, found = session:write(parts, rows, number, number, 1)
+    local left, found = session:write(parts, rows, number, number, 1)
+    if found == 0 and converted then left, found = session:write(converted, rows, number, number, 1) end
     if not left and not trouble.is_data(found) then return nil, found end
     if found ~= 1 and not (left and group.may_miss) then
       local reason <const> = left and destination.NO_EQUAL_ROW or trouble.sentence(found)

@@ -75,6 +75,10 @@ local function run(session, sql)
   return nil, trouble.explain(failed)
 end
 
+---@param fit myco.workflow.fit
+---@return connectors.postgres.target
+local function target_of(fit) return fit.target --[[@as connectors.postgres.target]] end
+
 -- CREATE SCHEMA IF NOT EXISTS needs a privilege even if the schema exists.
 local function create_schema(session, name)
   local rows <const>, failed = session:ask("select from pg_namespace where nspname = " .. session:text(name))
@@ -203,14 +207,16 @@ end
 function M.alter(fit, changes)
   for _, change in ipairs(changes) do
     local name <const>, parts <const> = quote(change.name), {}
-    if not change.column then
+    if change.drops_expression then
+      parts[1] = ("alter %s drop expression"):format(name)
+    elseif not change.column then
       parts[1] = "add if not exists " .. definition(change.source, change.type)
     elseif change.type then
       parts[1] = type_change(name, change.column.declared, change.type)
     end
     if change.drops_not_null then parts[#parts + 1] = ("alter %s drop not null"):format(name) end
     local done <const>, failed = fit.session():ask(
-      ("alter table %s %s"):format(fit.target.sql, table.concat(parts, ", ")))
+      ("alter table %s %s"):format(target_of(fit).sql, table.concat(parts, ", ")))
     if not done and change.source and change.source.generated and UNDEFINED[failed.state] then
       warn_of_generated(fit, change.name, failed)
     elseif not done then
@@ -238,7 +244,7 @@ end
 ---@return string? code
 function M.advance(fit, source)
   local session <const> = fit.session()
-  for _, column in ipairs(fit.target.columns) do
+  for _, column in ipairs(target_of(fit).columns) do
     if column.name == source.name and column.sequence then
       return run(session, M.raise_sequence(session, column, session:text(source.last_value) .. "::numeric"))
     end
@@ -258,7 +264,7 @@ function M.relax(fit, column)
   if not IS_DATE[column.kind] or column.key then return false end
   local name <const> = quote(column.name)
   return run(fit.session(), ("alter table %s alter %s type text using replace(%s::text, '-infinity', '%s')"):format(
-    fit.target.sql, name, name, column.kind == "date" and "0000-00-00" or "0000-00-00 00:00:00"))
+    target_of(fit).sql, name, name, column.kind == "date" and "0000-00-00" or "0000-00-00 00:00:00"))
 end
 
 return M

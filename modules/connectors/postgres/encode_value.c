@@ -44,7 +44,8 @@ static enum rows_verdict write_text(
 {
     if (memchr(text.data, 0, text.size)) {
         myco_buf_printf(reason,
-            "the value contains a NUL character (\\u0000), which PostgreSQL cannot store in text");
+            "the value contains a NUL character (\\u0000), which PostgreSQL cannot store in text: "
+            "change the column's type to bytea");
         return ROWS_REFUSED;
     }
     write_escaped(out, text);

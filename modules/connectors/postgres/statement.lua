@@ -7,6 +7,7 @@
 --     delete    only keys wait, or whole rows if the table has no key
 
 local created <const> = require "connectors.postgres.create_table"
+local described <const> = require "mycorrizal.connector.described_table"
 local tables <const> = require "mycorrizal.connector.sql_destination"
 
 local M <const> = {}
@@ -115,12 +116,24 @@ local DELETE_BY_VALUE <const> = [[delete from %s where (tableoid, ctid) in (sele
   join (select row(%s)::text collate "C" as value, count(*) from %s where %s between %d and %d group by 1) wanted
     on wanted.value = row(%s)::text collate "C") equal where number <= count)]]
 
+-- When a timestamp column becomes text, the server spells its values differently from the records.
+local TIMESTAMP_TEXT <const> = [[regexp_replace(replace(%s, 'T', ' '), '[.]0*$|(?<=[.][0-9]*[1-9])0+$', '')]]
+
+local function compared_values(session, group, prefix)
+  local values <const> = names(session, group, prefix)
+  for i, at in ipairs(group.columns) do
+    local column <const> = group.part.target.columns[at]
+    local source <const> = column.base == "text" and described.source_column(group.part, column.name)
+    if source and source.type == "timestamp" then values[i] = TIMESTAMP_TEXT:format(values[i]) end
+  end
+  return table.concat(values, ", ")
+end
+
 function finish.delete(session, group, from, to)
   local target = group.part.target
   if tables.deletes_by_value(group) then
     return expecting(group, to - from + 1, DELETE_BY_VALUE:format(target.own, target.own,
-      table.concat(names(session, group), ", "), target.waiting, NUMBER, from, to,
-      table.concat(names(session, group, "t."), ", ")))
+      compared_values(session, group), target.waiting, NUMBER, from, to, compared_values(session, group, "t.")))
   end
   return ("delete from %s t using %s;"):format(target.own, matching_rows(target, from, to))
 end

@@ -22,7 +22,7 @@ local M <const> = {}
 ---@field sequence string? The sequence of a serial column in a created table.
 ---@field is_created boolean The table was created from a description. See sql/rows.h.
 
----@class connectors.postgres.target
+---@class connectors.postgres.target: myco.workflow.fit.target
 ---@field table string as the definition has it
 ---@field sql string quoted
 ---@field columns connectors.postgres.column[]

@@ -230,6 +230,21 @@ static struct rec_cell read_bytes(struct rec_batch *batch, struct rec_cell text)
         .size = size};
 }
 
+static bool is_json(const struct rows *rows, uint32_t column)
+{
+    return strcmp(rows->format->kinds[rows->columns[column].as.kind], "json") == 0;
+}
+
+/* A source omits SQL NULL from `_old`, so a null there is the JSON value null. In a record that was
+ * parsed from text, the two cannot be distinguished, and both are stored as SQL NULL. */
+static struct rec_cell old_value(
+    const struct rows *rows, uint32_t column, const struct rec_cell *old, struct rec_cell value)
+{
+    if (value.type == REC_NULL && old->flags & REC_MADE && is_json(rows, column))
+        value.type = REC_MAP; /* See page_read_json(). */
+    return value;
+}
+
 /* Columns of the key that had other values before. */
 static void read_old(struct effect *effect, struct rec_cell *key, const struct rec_cell *old)
 {
@@ -241,7 +256,8 @@ static void read_old(struct effect *effect, struct rec_cell *key, const struct r
         uint32_t column = rows_column_named(rows, effect->batch, rec_key(effect->batch, &named));
         if (!column || !rows->columns[column - 1].is_key) continue;
         struct rec_cell *cell = &key[rows->columns[column - 1].key_place];
-        *cell = cell->type == REC_BYTES ? read_bytes(effect->batch, value) : value;
+        *cell = cell->type == REC_BYTES ? read_bytes(effect->batch, value)
+                                        : old_value(rows, column - 1, old, value);
     }
 }
 
@@ -261,10 +277,22 @@ static struct key read_key(struct effect *effect, const struct rec_cell *old)
     return key;
 }
 
+/* In a JSON column, the string "1" differs from the number 1, although their texts are equal. */
+static bool differs_as_json(
+    const struct rows *rows, uint32_t key_place, const struct rec_cell *a, const struct rec_cell *b)
+{
+    if (a->type == b->type) return false;
+    for (uint32_t i = 0; i < rows->column_count; i++)
+        if (rows->columns[i].is_key && rows->columns[i].key_place == key_place)
+            return is_json(rows, i);
+    return false;
+}
+
 static bool is_same(struct effect *effect, uint32_t a, uint32_t b)
 {
     const struct rec_cell *known = effect->rows->known;
     for (uint32_t i = 0; i < effect->rows->key_count; i++) {
+        if (differs_as_json(effect->rows, i, &known[a + i], &known[b + i])) return false;
         struct myco_slice left = rec_plain(effect->batch, &known[a + i]);
         size_t offset = (size_t)((const uint8_t *)left.data - effect->batch->data);
         struct myco_slice right = rec_plain(effect->batch, &known[b + i]);
@@ -496,7 +524,8 @@ static void read_old_row(struct effect *effect, struct rec_cell *cells, const st
         uint32_t column = rows_column_named(rows, effect->batch, rec_key(effect->batch, &named));
         if (!column) continue;
         bool is_bytes = value.type == REC_STRING && holds_bytes(effect, column - 1);
-        cells[column - 1] = is_bytes ? read_bytes(effect->batch, value) : value;
+        cells[column - 1] =
+            is_bytes ? read_bytes(effect->batch, value) : old_value(rows, column - 1, old, value);
     }
 }
 

@@ -31,6 +31,8 @@ local PARSED <const> = {
 ---@return myco.described_table.type
 function M.parse(sql) return PARSED[sql] or { type = "text", is_special = true } end
 
+local function error_code(message, code) return message and message:find "duplicate column" and "EEXIST" or code end
+
 local function create_statement(name, comment, parts, key)
   local keys <const> = {}
   for i, column in ipairs(key) do keys[i] = quote(column) end
@@ -52,7 +54,8 @@ function M.create(fit, description, comment)
   end
   local done <const>, message, code = fit.session():ask(
     create_statement(fit.options.table, comment, parts, description.key))
-  return done and true, message, code
+  if done then return true end
+  return nil, message, error_code(message, code)
 end
 
 local COLUMNS <const> = [[select name, type, "notnull", dflt_value, pk, hidden from pragma_table_xinfo(%s)]]
@@ -64,7 +67,7 @@ local function rebuild_statements(session, target, changes)
   local name <const> = quote(target.table)
   local columns, message, code = session:ask(COLUMNS:format(sessions.text(target.table)))
   if not columns then return nil, message, code end
-  local parts <const>, key <const> = {}, {}
+  local parts <const>, key <const>, values <const> = {}, {}, {}
   for i, row in ipairs(columns) do
     if row[6] ~= 0 then
       return nil, ("the table must be rebuilt, which would lose its generated column %s: drop that column"):format(
@@ -73,6 +76,9 @@ local function rebuild_statements(session, target, changes)
     local change <const> = changes[row[1]] or {}
     parts[i] = ("%s %s%s%s"):format(quote(row[1]), change.type or row[2],
       row[3] == 1 and not change.drops_not_null and " not null" or "", row[4] and " default (" .. row[4] .. ")" or "")
+    -- A text column would retain only 15 digits of a real.
+    local value <const> = change.type == "text" and "iif(typeof(N) = 'real', quote(N), N)" or "N"
+    values[i] = value:gsub("N", { N = quote(row[1]) })
     if row[5] > 0 then key[row[5]] = row[1] end
   end
   local dependents
@@ -81,7 +87,8 @@ local function rebuild_statements(session, target, changes)
   local statements <const> = {
     ("create table mycorrizal_rebuilt as select * from %s; drop table %s;"):format(name, name),
     create_statement(target.table, described.comment(target.origin), parts, key),
-    ("insert into %s select * from mycorrizal_rebuilt; drop table mycorrizal_rebuilt;"):format(name),
+    ("insert into %s select %s from mycorrizal_rebuilt;"):format(name, table.concat(values, ", ")),
+    "drop table mycorrizal_rebuilt;",
   }
   for _, row in ipairs(dependents) do statements[#statements + 1] = row[1] .. "\n;" end
   return table.concat(statements)
@@ -111,7 +118,7 @@ function M.alter(fit, changes)
   if sql then sql, message, code = session:ask(sql .. table.concat(additions) .. "commit") end
   if sql then return true end
   session:ask "rollback"
-  return nil, message, code
+  return nil, message, error_code(message, code)
 end
 
 --- Only text can store a number with more digits than a double has.

@@ -89,6 +89,9 @@ function M.create(session, name, keys, types)
   if #quoted > 0 then parts[#parts + 1] = ("primary key (%s)"):format(table.concat(quoted, ", ")) end
   local done, message, code = session:ask(
     ("create table if not exists %s (%s)"):format(sessions.name(name), table.concat(parts, ", ")))
+  if not done and message:find("duplicate column", 1, true) then
+    return nil, described.name_conflict(message), "EINVAL"
+  end
   return done and true, message, code
 end
 

@@ -134,4 +134,4 @@ changes.each_engine(BUSTED, "mysql-changes with random changes and interruptions
       end
     end)
   end
-end, changes.ONE_ENGINE)
+end, changes.CHOSEN_ENGINES)

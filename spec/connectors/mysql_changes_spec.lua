@@ -1,4 +1,5 @@
 -- The mysql-changes source: its records, copies, schema changes and cascades, and the cases in which it stops.
+-- Tests that do not depend on the server run on one of the two. SPEC_MYSQL_ENGINE=all runs them on both.
 
 local changes <const> = require "spec.support.mysql_changes"
 local addresses <const> = require "connectors.mysql.connection_options"
@@ -13,6 +14,7 @@ local function numbers(count)
 end
 
 changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
+  local it_on_one <const> = changes.alternating(it, engine)
   local server, source
 
   local function start(sql, options)
@@ -52,7 +54,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
 
   after_each(function() source:close() end)
 
-  it("delivers the rows, and then each change once", function()
+  it_on_one("delivers the rows, and then each change once", function()
     start "create table t (id int primary key, _op text, n int); insert into t values (1, 'a', 1)"
     assert.same({ '{"_op":"copy","_table":"mycorrizal.t","id":1,"_op_":"a","n":1}' }, source:run())
     assert.same({
@@ -67,7 +69,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     assert.same({}, source:run())
   end)
 
-  it("gives all previous values for a table without a key", function()
+  it_on_one("gives all previous values for a table without a key", function()
     start "create table t (a int not null unique, b text, c int as (a + 1) virtual); insert into t (a) values (1)"
     assert.same({ '{"_op":"copy","_table":"mycorrizal.t","a":1,"b":null,"c":2}' }, source:run())
     assert.same({
@@ -76,7 +78,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     }, after "update t set b = 'x'; delete from t")
   end)
 
-  it("resumes within a large transaction, and within a copy", function()
+  it_on_one("resumes within a large transaction, and within a copy", function()
     start(("create table t (id int primary key, n text); insert into t %s i, repeat('x', 99) from n"):format(
       numbers(900)))
     source.context.batch_size = 16 << 10
@@ -96,7 +98,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     expect_equal "t"
   end)
 
-  it("ends a copy although inserts outpace its chunks", function()
+  it_on_one("ends a copy although inserts outpace its chunks", function()
     start(("create table t (id int auto_increment primary key); insert into t %s null from n"):format(numbers(100)))
     source.context.batch_size = 1000
     assert(source:open())
@@ -110,7 +112,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     expect_equal "t"
   end)
 
-  it("pages by keys of any type", function()
+  it_on_one("pages by keys of any type", function()
     start(([[create table t (e enum('z', 'a'), b bit(3), f float, s varchar(9) character set latin1, d datetime(3),
       primary key (e, b, f, s, d)); insert into t %s 1 + i %% 2, i %% 3, i %% 5 / 10, concat('é', i %% 7),
       '2026-01-01' + interval i second from n]]):format(numbers(300)))
@@ -118,7 +120,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     assert.equal(300, #assert(source:run()))
   end)
 
-  it("starts an interrupted copy of a keyless table again", function()
+  it_on_one("starts an interrupted copy of a keyless table again", function()
     start(("create table t (n int); insert into t %s i %% 7 from n"):format(numbers(500)))
     source.context.batch_size = 1000
     assert(source:open())
@@ -167,7 +169,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     if engine == "mariadb" then assert.same({}, after "create sequence s; select nextval(s)") end
   end)
 
-  it("follows tables that are created, renamed and dropped", function()
+  it_on_one("follows tables that are created, renamed and dropped", function()
     start(SIMPLE, { exclude = { "tmp_*" } })
     assert(source:run())
     assert(source:open())
@@ -182,7 +184,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     expect_equal "t"
   end)
 
-  it("copies a table again only if ALTER TABLE may have changed its rows", function()
+  it_on_one("copies a table again only if ALTER TABLE may have changed its rows", function()
     start(SIMPLE .. "; create table p (id int primary key) partition by range (id) (partition a values less than (5), "
       .. "partition b values less than (9)); insert into p values (1), (6)")
     assert(source:run())
@@ -200,6 +202,16 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     end
   end)
 
+  it("copies a table again if the clauses of one ALTER TABLE together change its rows", function()
+    start(SIMPLE .. "; create table u like t; insert into u select * from t")
+    assert(source:run())
+    assert.equal("copy t", operations(after "alter table t drop n, add n int"))
+    if engine == "mariadb" then -- MySQL rejects the statement.
+      assert.equal("copy u", operations(after "alter table u add c int, alter c set default 4"))
+    end
+    expect_equal("t", "u")
+  end)
+
   it("follows foreign keys that cascade, also through tables that it does not read", function()
     start([[create table a (id int primary key, n int);
       create table b (id int primary key, a int, foreign key (a) references a (id) on delete cascade on update cascade);
@@ -215,7 +227,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     expect_equal("c", "d")
   end)
 
-  it("describes its tables, copies one again on request, and supports verification", function()
+  it_on_one("describes its tables, copies one again on request, and supports verification", function()
     start "create table t (id int auto_increment primary key); insert into t values (null); create table e (id int)"
     assert(source:run())
     local inspection <const> = assert(source.side.inspect(source.options, { dry = true, log = source.context.log }))
@@ -235,7 +247,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     assert.is_false(inspection.is_copying(source.context.positions, "mycorrizal.t"))
   end)
 
-  it("needs only the documented privileges", function()
+  it_on_one("needs only the documented privileges", function()
     start [[create table a (id int primary key); insert into a values (1);
       create table t (id int primary key, a int, j json, foreign key (a) references a (id) on delete cascade);
       insert into t values (1, 1, '[]'); create table k (n int); drop user if exists reader@'127.0.0.1';
@@ -282,14 +294,14 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     end
   end)
 
-  it("passes XA transactions that change other tables", function()
+  it_on_one("passes XA transactions that change other tables", function()
     start(SIMPLE .. "; create table other (id int primary key)", { tables = { "t" } })
     assert(source:run())
     assert.equal("delete t", operations(after [[xa start 'x'; insert into other values (1); xa end 'x'; xa prepare 'x';
       xa commit 'x'; delete from t]]))
   end)
 
-  it("rejects settings and tables that cannot work", function()
+  it_on_one("rejects settings and tables that cannot work", function()
     start(SIMPLE, { tables = { "t", "missing" } })
     expect_stop "there is no table 'missing'"
     start "create table t (id int primary key, s text character set ujis)"
@@ -299,7 +311,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     expect_stop "Set binlog_row_image = 'FULL' %(it is 'MINIMAL'%)"
   end)
 
-  it("stops if the log was purged, and a new copy removes the rows that were deleted meanwhile", function()
+  it_on_one("stops if the log was purged, and a new copy removes the rows that were deleted meanwhile", function()
     start(SIMPLE)
     assert(source:run())
     server:ask "delete from t where id = 1; flush logs"

@@ -1,24 +1,21 @@
--- `create = true` with the schema of a MySQL source. Set SPEC_MYSQL_ENGINE=mysql to use MySQL instead of MariaDB.
+-- `create = true` with the schema of a MySQL source. SPEC_MYSQL_ENGINE is `mariadb` (the default), `mysql` or `all`.
 
+local changes <const> = require "spec.support.mysql_changes"
 local created <const> = require "spec.support.created_tables"
-local mysql <const> = require "spec.support.mysql"
 local postgres <const> = require "spec.support.postgres"
 
 local everywhere <const> = created.everywhere
 
-describe("tables that are created from a MySQL source", function()
-  if postgres.why_not() or mysql.why_not() then return pending(postgres.why_not() or mysql.why_not()) end
-  local server, maria, source, copies
+local BUSTED <const> = { describe = describe, pending = pending, setup = setup, teardown = teardown }
 
-  setup(function()
-    server, maria = postgres.start(), mysql.start_with_binlog(os.getenv "SPEC_MYSQL_ENGINE" or "mariadb")
-  end)
-  teardown(function()
-    server:stop()
-    maria:stop()
-  end)
+changes.each_engine(BUSTED, "tables that are created from a MySQL source", function(get_mysql)
+  if postgres.why_not() then return pending(postgres.why_not()) end
+  local server, source, copies
+
+  setup(function() server = postgres.start() end)
+  teardown(function() server:stop() end)
   before_each(function()
-    source, copies = maria:fresh "shop", created.new(server, maria)
+    source, copies = get_mysql():fresh "shop", created.new(server, get_mysql())
     copies.postgres:ask [[do $$ begin
       execute format('alter database %I set search_path = public, shop', current_database()); end $$]]
   end)
@@ -57,6 +54,26 @@ describe("tables that are created from a MySQL source", function()
     assert.same(everywhere "-5000000000|n", copies:ask "select tiny, note from things where id = 1")
   end)
 
+  it("include tables that no longer exist when their changes are read", function()
+    sync [[create table t (id int primary key, n int); insert into t values (1, 1);
+      create table old (code varchar(9) primary key, n int unsigned not null, price decimal(5, 2), at datetime(3))]]
+    local definition <const> = copies.mysql:ask "show create table old"
+    sync [[insert into old values ('a', 1, 1.5, null); drop table old;
+      create table scratch (id bigint unsigned primary key, code char(3), data blob, doc json, size enum('s', 'm'),
+        tags set('a', 'b'), bits bit(9), born year, f4 float, f8 double, day date, span time(1), at timestamp null);
+      insert into scratch values (1, 'ü', x'00ff', '[1]', 'm', 'a,b', 300, 2001, 0.5, 0.25, '2026-01-02', '-30:00:00.5',
+        '2026-01-02 03:04:05'), (2, '', '', null, null, '', 0, 0, 0, 0, 0, 0, null);
+      update scratch set id = 3 where id = 1; delete from scratch where id = 2; drop table scratch;
+      create table keyless (n int); insert into keyless values (1), (1); delete from keyless limit 1; drop table keyless;
+      create table _t_new like t; alter table _t_new add c int default 7; insert into _t_new (id, n) select * from t;
+      rename table t to _t_old, _t_new to t; drop table _t_old; insert into t values (2, 2, 2)]]
+    assert.same(everywhere "1|1|7\n2|2|2", copies:ask "select * from t order by id")
+    assert.same(everywhere "3|ü|m|a,b|2001|2026-01-02", copies:ask "select id, code, size, tags, born, day from scratch")
+    assert.same(everywhere "1", copies:ask "select n from keyless")
+    assert.same(everywhere "a|1", copies:ask "select code, n from old")
+    assert.equal(definition, copies.mysql:ask "show create table old")
+  end)
+
   it("keep keys and duplicate rows, and continue AUTO_INCREMENT", function()
     sync [[create table words (word varchar(768) character set utf8mb4 collate utf8mb4_bin primary key, n int);
       insert into words values ('a', 1), ('A', 2), (repeat('ü', 768), 4);
@@ -72,4 +89,4 @@ describe("tables that are created from a MySQL source", function()
       assert.equal("5", copies[name]:ask "insert into orders (n) values (9); select id from orders where n = 9", name)
     end
   end)
-end)
+end, changes.CHOSEN_ENGINES)

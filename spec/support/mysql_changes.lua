@@ -9,8 +9,24 @@ local record <const> = require "mycorrizal.record"
 
 local M <const> = {}
 
---- The engine of the slower tests, which use only one. Set SPEC_MYSQL_ENGINE=mysql to run them on MySQL.
-M.ONE_ENGINE = { os.getenv "SPEC_MYSQL_ENGINE" or "mariadb" }
+local ENGINES <const>, CHOSEN <const> = { "mariadb", "mysql" }, os.getenv "SPEC_MYSQL_ENGINE"
+local SEED <const> = tonumber(os.getenv "SPEC_SEED") or 0
+
+--- The engines of the slower tests: MariaDB, unless SPEC_MYSQL_ENGINE is `mysql` or `all`.
+M.CHOSEN_ENGINES = CHOSEN == "all" and ENGINES or { CHOSEN or "mariadb" }
+
+--- Returns a replacement for `it` that defines every second test for this engine, and the others for the other engine.
+--- SPEC_SEED determines which. If SPEC_MYSQL_ENGINE is set, it defines all tests for the engines that this names.
+---@param it fun(title: string, test: function)
+---@param engine string
+---@return fun(title: string, test: function)
+function M.alternating(it, engine)
+  local turn = SEED
+  return function(title, test)
+    turn = turn + 1
+    if CHOSEN == "all" or engine == (CHOSEN or ENGINES[turn % #ENGINES + 1]) then it(title, test) end
+  end
+end
 
 --- Returns a value as it is after being stored.
 function M.stored(value) return json.decode(json.encode(value)) end
@@ -21,7 +37,7 @@ function M.stored(value) return json.decode(json.encode(value)) end
 ---@param define fun(server: (fun(): spec.mysql), engine: string)
 ---@param engines string[]? The engines to use instead of both.
 function M.each_engine(busted, title, define, engines)
-  for _, engine in ipairs(engines or { "mariadb", "mysql" }) do
+  for _, engine in ipairs(engines or ENGINES) do
     busted.describe(("%s (%s)"):format(title, engine), function()
       local why_not <const>, server = mysql.why_not_engine(engine), nil
       if why_not then return busted.pending(why_not) end

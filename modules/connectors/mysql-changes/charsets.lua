@@ -18,6 +18,7 @@ local NAME_QUERIES <const> = {
   "select character_set_name from information_schema.collation_character_set_applicability where id = %d",
   "select character_set_name from information_schema.collations where id = %d",
 }
+local WIDTH <const> = "select maxlen from information_schema.character_sets where character_set_name = '%s'"
 local CHARACTERS <const> = [[with recursive bytes(n) as (select 0 union all select n + 1 from bytes where n < 255)
   select code, hex(convert(convert(char(code) using %s) using utf16)) from (select n as code from bytes union all
     select a.n * 256 + b.n from bytes a, bytes b where a.n >= 128
@@ -25,6 +26,7 @@ local CHARACTERS <const> = [[with recursive bytes(n) as (select 0 union all sele
 
 ---@class connectors.binlog.charset
 ---@field name string
+---@field width integer The maximum size of a character, in bytes.
 ---@field encoding string? nil if the source cannot convert it.
 ---@field characters string? See `struct binlog_column` in mysql/binlog.h.
 
@@ -69,7 +71,10 @@ function M.find(handle, collation)
   if not known[name] then
     local characters <const> = not UNICODE[name] and M.is_supported(name) and read_characters(handle.control, name)
       or nil
-    known[name] = { name = name, encoding = characters and "mapped" or UNICODE[name], characters = characters }
+    known[name] = {
+      name = name, width = math.tointeger(tonumber(failure.ask(handle.control, WIDTH:format(name))[1][1])),
+      encoding = characters and "mapped" or UNICODE[name], characters = characters,
+    }
   end
   known[collation] = known[name]
   return known[name]

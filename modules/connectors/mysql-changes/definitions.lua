@@ -5,6 +5,7 @@ local cascades <const> = require "connectors.mysql-changes.cascades"
 local catalog <const> = require "connectors.mysql-changes.catalog"
 local charsets <const> = require "connectors.mysql-changes.charsets"
 local failure <const> = require "connectors.mysql-changes.failure"
+local logged_description <const> = require "connectors.mysql-changes.logged_description"
 local registry <const> = require "connectors.mysql-changes.registry"
 local table_map <const> = require "connectors.mysql-changes.table_map"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
@@ -98,6 +99,9 @@ local function define_records(handle, definition, known)
     complete_column(handle, name, column, known.types and known.types[column.name] or "")
     column.field, column.is_hidden = table_schema.field(column.name), is_internal(column, found)
     column.is_key = column.is_key or definition.is_keyless
+  end
+  if not found then
+    handle.schemas = table_schema.with(handle.schemas, name, logged_description.new(handle, known, definition))
   end
   -- Without a key, a change cannot be applied twice, so the copy alone delivers everything up to its snapshot.
   definition.is_delivered = not (definition.is_keyless and registry.awaits_copy(handle, name))

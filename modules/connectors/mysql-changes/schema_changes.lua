@@ -96,7 +96,7 @@ function TABLE_ACTIONS.alter(handle, action, name, known)
   local keys <const> = known.keys or {}
   if action.replaces or any_in(action.changed, keys) or any_in(action.dropped, keys) then
     copy_again(handle, name, "replace", "a statement may have changed its rows or its key")
-  elseif action.fills or action.changed[1] or action.adds and known.lost_column
+  elseif action.fills or action.changed[1] or action.added[1] and known.lost_column
     or action.dropped[1] and not (handle.tables[name] and handle.tables[name].description.key[1]) then
     copy_again(handle, name, "refresh", "ALTER TABLE may have changed its values")
   end

@@ -1,5 +1,5 @@
--- Determines what a statement in the binary log does to the rows of tables. An ALTER TABLE clause that this parser does
--- not know is assumed to change any row.
+-- Determines what a statement in the binary log does to the rows of tables. ALTER TABLE is assumed to change rows,
+-- unless this parser recognises each of its clauses as harmless.
 
 local sql_tokens <const> = require "connectors.mysql-changes.sql_tokens"
 
@@ -15,8 +15,9 @@ local M <const> = {}
 ---@field table string?
 ---@field may_exist boolean? CREATE TABLE IF NOT EXISTS, which is also logged if it has no effect.
 ---@field replaces boolean? Rows may have been added or removed, or their keys may have changed.
----@field fills boolean? Existing rows have a value in a new column.
----@field adds boolean? Existing rows have NULL in a new column.
+---@field fills boolean? A new column may have other values than the destinations have for it.
+---@field sets_default boolean? An ALTER clause may change the default of a column.
+---@field added string[]?
 ---@field changed string[]? Columns with a new name or type, in lower case.
 ---@field dropped string[]?
 ---@field xid string?
@@ -29,10 +30,15 @@ end
 
 local WRITES <const> = set_of "insert update delete replace load select with do call ("
 local INDEXES <const> = set_of "index key unique fulltext spatial check constraint foreign"
-local HARMLESS <const> = set_of [[algorithm lock force comment auto_increment disable enable alter row_format
-  key_block_size stats_persistent stats_auto_recalc stats_sample_pages default character charset collate order analyze
-  optimize rebuild check]]
-local FILLING <const> = set_of "not default as auto_increment serial timestamp"
+local HARMLESS <const> = set_of "force disable enable order analyze optimize rebuild check"
+local OPTIONS <const> = set_of [[algorithm lock comment auto_increment row_format key_block_size stats_persistent
+  stats_auto_recalc stats_sample_pages charset collate]]
+-- SERIAL and TIMESTAMP are missing, because they can imply values.
+local PLAIN_TYPES <const> = set_of [[bit bool boolean tinyint smallint mediumint int integer bigint decimal numeric float
+  double real date time datetime year char varchar binary varbinary tinytext text mediumtext longtext tinyblob blob
+  mediumblob longblob enum set json uuid]]
+local PLAIN_FLAGS <const> = set_of "null unsigned signed zerofill first visible invisible"
+local PLAIN_ATTRIBUTES <const> = set_of "comment charset collate after"
 local ANSI_QUOTES <const>, NO_BACKSLASH_ESCAPES <const> = 1 << 2, 1 << 20
 
 local function action(op, name)
@@ -49,19 +55,42 @@ end
 
 -- ── ALTER TABLE ──
 
+-- Returns whether the rest of a clause defines a column that is NULL in all existing rows.
+local function is_empty_column(clause)
+  if clause:name() == "" or not PLAIN_TYPES[clause:name():lower()] then return false end
+  if clause:accept "(" then clause:clauses() end
+  while clause[clause.at] do
+    local word <const> = clause:peek()
+    if clause:accept("character", "set") or PLAIN_ATTRIBUTES[word] and clause:accept(word) then
+      clause:name()
+    elseif not (clause:accept("default", "null") or PLAIN_FLAGS[word] and clause:accept(word)) then
+      return false
+    end
+  end
+  return true
+end
+
+-- Returns whether a clause has only table options that do not affect rows. Options need no commas between them.
+local function has_only_harmless_options(clause)
+  while clause[clause.at] do
+    clause:accept "default"
+    local option <const> = clause:accept("character", "set") and "charset" or clause:name():lower()
+    clause:accept "="
+    local value <const> = clause:name():lower()
+    if not (OPTIONS[option] or option == "engine" and value == "innodb") then return false end
+  end
+  return true
+end
+
 local function read_added(clause, alter)
   if has_word(clause, "primary") or clause:peek() == "system" then
     alter.replaces = true
   elseif not INDEXES[clause:peek()] and clause:peek() ~= "partition" then
     clause:accept "column"
     clause:accept("if", "not", "exists")
-    alter.adds, alter.fills = true, alter.fills or clause:peek() == "("
+    table.insert(alter.added, (clause[clause.at] and clause[clause.at].name or ""):lower())
+    alter.fills = alter.fills or not is_empty_column(clause)
     alter.replaces = alter.replaces or has_word(clause, "key")
-    for i = clause.at + 1, #clause do
-      local word <const> = clause[i].word
-      local is_null <const> = word == "default" and clause[i + 1] and clause[i + 1].word == "null"
-      if FILLING[word] and not is_null then alter.fills = true end
-    end
   end
 end
 
@@ -101,16 +130,26 @@ local function read_clause(clause, alter, actions, database)
     local _ = clause:accept "to" or clause:accept "as" or clause:accept "="
     table.insert(actions, { op = "drop", database = alter.database, table = alter.table })
     table.insert(actions, action("arrive", clause:table(database)))
-  elseif clause:accept "engine" then
-    clause:accept "="
-    alter.replaces = alter.replaces or clause:name():lower() ~= "innodb"
-  elseif clause[1] and not HARMLESS[clause:peek()] then
+  elseif clause:accept "alter" then
+    alter.sets_default = true
+  elseif not HARMLESS[clause:peek()] and not has_only_harmless_options(clause) then
+    clause.at = 1
     alter.replaces = true
     local is_consumed <const> = clause:accept("convert", "table")
     if is_consumed or clause:find "table" then -- A partition is exchanged with a table, or converted.
       table.insert(actions, action(is_consumed and "drop" or "arrive", clause:table(database)))
     end
   end
+end
+
+-- The server's case folding of other characters than ASCII is not reproduced here.
+local function may_reuse_name(alter)
+  for _, added in ipairs(alter.added) do
+    for _, dropped in ipairs(alter.dropped) do
+      if added == dropped or (added .. dropped):find "[\128-\255]" then return true end
+    end
+  end
+  return false
 end
 
 local function read_alter(tokens, database)
@@ -120,8 +159,11 @@ local function read_alter(tokens, database)
   tokens:accept("if", "exists")
   local alter <const> = action("alter", tokens:table(database))
   local actions <const> = { alter }
-  alter.replaces, alter.changed, alter.dropped = ignores, {}, {}
+  alter.replaces, alter.added, alter.changed, alter.dropped = ignores, {}, {}, {}
+  if tokens:accept "wait" then tokens:name() else tokens:accept "nowait" end
   for _, clause in ipairs(tokens:clauses()) do read_clause(clause, alter, actions, database) end
+  -- Another clause can give a new column a default, or drop an earlier column with its name.
+  alter.fills = alter.fills or alter.added[1] ~= nil and (alter.sets_default or may_reuse_name(alter))
   return actions
 end
 

@@ -12,6 +12,8 @@ local M <const> = {}
 ---@field precision integer?
 ---@field scale integer?
 ---@field length integer? The size of a CHAR or BINARY column, in bytes.
+---@field capacity integer? The maximum size of a CHAR, VARCHAR, BINARY or VARBINARY value, in bytes.
+---@field is_nullable boolean?
 ---@field collation integer?
 ---@field labels string[]?
 ---@field is_unsigned boolean?
@@ -54,7 +56,7 @@ local function read_string_type(metadata)
   local first <const>, second <const> = metadata:read "B", metadata:read "B"
   if first == ENUM or first == SET then return { kind = first == ENUM and "enum" or "set", size = second } end
   local length <const> = (~first & 0x30) << 4 | second
-  return { kind = "text", prefix = length > 255 and 2 or 1, length = length }
+  return { kind = "text", prefix = length > 255 and 2 or 1, length = length, capacity = length }
 end
 
 local function read_type(type, metadata)
@@ -64,7 +66,10 @@ local function read_type(type, metadata)
   if type == DOUBLE then return { kind = "double", size = metadata:read "B" } end
   if type == DATE then return { kind = "date", size = 3 } end
   if type == YEAR then return { kind = "year", size = 1 } end
-  if type == VARCHAR then return { kind = "text", prefix = metadata:read "<I2" > 255 and 2 or 1 } end
+  if type == VARCHAR then
+    local capacity <const> = metadata:read "<I2"
+    return { kind = "text", prefix = capacity > 255 and 2 or 1, capacity = capacity }
+  end
   if type == STRING then return read_string_type(metadata) end
   if type == BIT then return { kind = "bit", size = (metadata:read "B" + 7) // 8 + metadata:read "B" } end
   if type == DECIMAL then
@@ -147,7 +152,8 @@ local function read_columns(map, is_mariadb)
     if group then table.insert(group, column) end
     if column.kind == "enum" or column.kind == "set" then table.insert(groups.labelled, column) end
   end
-  event:read("c" .. (#types + 7) // 8) -- Which columns are nullable.
+  local nullable <const> = event:read("c" .. (#types + 7) // 8)
+  for i, column in ipairs(groups.all) do column.is_nullable = nullable:byte((i + 7) // 8) >> (i - 1) % 8 & 1 == 1 end
   while event:has_more() do
     local field <const> = FIELDS[event:read "B"]
     local bytes <const> = event:string()

@@ -6,7 +6,7 @@ local kills <const> = require "spec.support.crash_runner"
 local mysql <const> = require "spec.support.mysql"
 local task <const> = require "mycorrizal.task"
 
-local ENGINE <const> = os.getenv "SPEC_MYSQL_ENGINE" or "mariadb"
+local ENGINE <const> = os.getenv "SPEC_MYSQL_ENGINE" == "mysql" and "mysql" or "mariadb"
 
 local DEFINITION <const> = [[return {
   { "mysql-changes", name = "changes", url = %q, tables = "mycorrizal.*" },

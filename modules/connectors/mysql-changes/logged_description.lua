@@ -1,0 +1,51 @@
+-- Describes a table from its table map. Destinations need this to create a table that has been dropped or renamed by
+-- the time its changes are read.
+
+local charsets <const> = require "connectors.mysql-changes.charsets"
+local describe <const> = require "connectors.mysql.describe"
+
+local M <const> = {}
+
+local INTEGERS <const> = { "tinyint", "smallint", "mediumint", "int", [8] = "bigint" }
+local RENAMED <const> = { json_text = "json", set = "text" }
+local GEOMETRY <const> = 255
+
+local function sql_type(handle, column)
+  local kind <const> = column.kind
+  if kind == "integer" then return INTEGERS[column.size] .. (column.is_unsigned and " unsigned" or "") end
+  if kind == "decimal" then return ("decimal(%d,%d)"):format(column.precision, column.scale) end
+  if kind == "bit" then return ("bit(%d)"):format(8 * column.size) end
+  if kind == "time" or kind == "datetime" or kind == "timestamp" then
+    return column.scale > 0 and ("%s(%d)"):format(kind, column.scale) or kind
+  end
+  if kind == "bytes" then
+    if column.type == GEOMETRY then return "geometry" end
+    return column.capacity and ("%s(%d)"):format(column.length and "binary" or "varbinary", column.capacity) or "blob"
+  end
+  if kind == "text" and column.capacity then
+    return ("varchar(%d)"):format(column.capacity // charsets.find(handle, column.collation).width)
+  end
+  return RENAMED[kind] or kind
+end
+
+---@param handle connectors.binlog.handle
+---@param name connectors.binlog.name
+---@param definition table The decoder's definition of the table's records.
+---@return myco.table_schema
+function M.new(handle, name, definition)
+  local key <const>, columns <const> = {}, {}
+  for _, column in ipairs(definition.columns) do
+    if not column.is_hidden then
+      local described <const> = describe.column(column.name, sql_type(handle, column))
+      described.not_null = not column.is_nullable or nil
+      columns[#columns + 1] = described
+      if column.is_key and not definition.is_keyless then key[#key + 1] = column.name end
+    end
+  end
+  return {
+    engine = handle.control.is_mariadb and "mariadb" or "mysql", schema = name.database, table = name.table, key = key,
+    columns = columns,
+  }
+end
+
+return M

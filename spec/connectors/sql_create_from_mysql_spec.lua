@@ -64,11 +64,13 @@ changes.each_engine(BUSTED, "tables that are created from a MySQL source", funct
       insert into scratch values (1, 'ü', x'00ff', '[1]', 'm', 'a,b', 300, 2001, 0.5, 0.25, '2026-01-02', '-30:00:00.5',
         '2026-01-02 03:04:05'), (2, '', '', null, null, '', 0, 0, 0, 0, 0, 0, null);
       update scratch set id = 3 where id = 1; delete from scratch where id = 2; drop table scratch;
-      create table keyless (n int); insert into keyless values (1), (1); delete from keyless limit 1; drop table keyless;
+      create table keyless (n int); insert into keyless values (1), (1); delete from keyless limit 1;
+      drop table keyless;
       create table _t_new like t; alter table _t_new add c int default 7; insert into _t_new (id, n) select * from t;
       rename table t to _t_old, _t_new to t; drop table _t_old; insert into t values (2, 2, 2)]]
     assert.same(everywhere "1|1|7\n2|2|2", copies:ask "select * from t order by id")
-    assert.same(everywhere "3|ü|m|a,b|2001|2026-01-02", copies:ask "select id, code, size, tags, born, day from scratch")
+    assert.same(everywhere "3|ü|m|a,b|2001|2026-01-02",
+      copies:ask "select id, code, size, tags, born, day from scratch")
     assert.same(everywhere "1", copies:ask "select n from keyless")
     assert.same(everywhere "a|1", copies:ask "select code, n from old")
     assert.equal(definition, copies.mysql:ask "show create table old")

@@ -34,9 +34,9 @@ local HARMLESS <const> = set_of "force disable enable order analyze optimize reb
 local OPTIONS <const> = set_of [[algorithm lock comment auto_increment row_format key_block_size stats_persistent
   stats_auto_recalc stats_sample_pages charset collate]]
 -- SERIAL and TIMESTAMP are missing, because they can imply values.
-local PLAIN_TYPES <const> = set_of [[bit bool boolean tinyint smallint mediumint int integer bigint decimal numeric float
-  double real date time datetime year char varchar binary varbinary tinytext text mediumtext longtext tinyblob blob
-  mediumblob longblob enum set json uuid]]
+local PLAIN_TYPES <const> = set_of [[bit bool boolean tinyint smallint mediumint int integer bigint decimal numeric
+  float double real date time datetime year char varchar binary varbinary tinytext text mediumtext longtext tinyblob
+  blob mediumblob longblob enum set json uuid]]
 local PLAIN_FLAGS <const> = set_of "null unsigned signed zerofill first visible invisible"
 local PLAIN_ATTRIBUTES <const> = set_of "comment charset collate after"
 local ANSI_QUOTES <const>, NO_BACKSLASH_ESCAPES <const> = 1 << 2, 1 << 20

@@ -58,7 +58,7 @@ describe("the first copy of a table", function()
     end
     assert.same({
       "copy 1 0 whole", "update 1 1 -", "copy 2 0 whole", "update 22 0 -", "copy 3 0 whole", "delete 3 - -",
-      "copy 4 0 whole", "copy 5 0 whole", "copy 22 0 whole",
+      "copy 4 0 whole", "copy 5 0 whole",
     }, seen)
   end)
 

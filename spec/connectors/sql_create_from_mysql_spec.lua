@@ -59,6 +59,7 @@ changes.each_engine(BUSTED, "tables that are created from a MySQL source", funct
       create table old (code varchar(9) primary key, n int unsigned not null, price decimal(5, 2), at datetime(3))]]
     local definition <const> = copies.mysql:ask "show create table old"
     sync [[insert into old values ('a', 1, 1.5, null); drop table old;
+      create table emptied (id int primary key); truncate emptied; drop table emptied;
       create table scratch (id bigint unsigned primary key, code char(3), data blob, doc json, size enum('s', 'm'),
         tags set('a', 'b'), bits bit(9), born year, f4 float, f8 double, day date, span time(1), at timestamp null);
       insert into scratch values (1, 'ü', x'00ff', '[1]', 'm', 'a,b', 300, 2001, 0.5, 0.25, '2026-01-02', '-30:00:00.5',

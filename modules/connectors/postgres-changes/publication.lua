@@ -70,6 +70,11 @@ function M.name_of(place, oid)
   end
 end
 
+local function drop_later_key(place, found)
+  local schema <const> = found.full and place and place.schemas[M.name_of(place, found.oid)]
+  if schema and catalog.stays_keyless(schema) then tables.drop_key(found) end
+end
+
 --- Returns the current definition of a table, as far as it is published.
 ---@param session connectors.postgres.session
 ---@param options table
@@ -83,8 +88,7 @@ function M.find_table(session, options, place, name)
   if not found then return nil, message, code end
   if type(name) ~= "string" then found.name = M.name_of(place, found.oid) or found.name end
   tables.drop_included_keys(found)
-  local schema <const> = place and place.schemas[M.name_of(place, found.oid)]
-  if found.full and schema and catalog.stays_keyless(schema) then tables.drop_key(found) end
+  drop_later_key(place, found)
   if not options.publication then return found end
   found.leaves = nil
   return narrow(session, options.publication, found)
@@ -127,7 +131,9 @@ local function listed_tables(session, options, place)
       add(child)
     end
   end
-  return matched.add(session, options, found)
+  local all <const>, message, code = matched.add(session, options, found)
+  for _, each in ipairs(all or {}) do drop_later_key(place, each) end
+  return all, message, code
 end
 
 local function published_tables(session, options, place)

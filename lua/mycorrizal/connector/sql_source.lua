@@ -3,6 +3,7 @@
 
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
+local same <const> = require "mycorrizal.deep_equal"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -33,9 +34,10 @@ M.OPTIONS = {
 ---@field done boolean? that was all
 
 ---@class myco.workflow.rows.database
----@field page fun(from: any[]?, stop: myco.workflow.rows.at?, bound: any): integer?, any, any reads the next rows into
---- the batch, behind a key; all up to that of `stop`, or up to `bound`. Gives how many, the last one's key, and whether
---- some were left that did not fit; or nil, message, code
+---@field page fun(from: any[]?, stop: myco.workflow.rows.at?, bound: any, highest: any[]?): integer?, any, any
+--- Reads the rows after the key `from` into the batch: up to the key of `stop`, or else up to the `by` value `bound` or
+--- the key `highest`. Returns their number, the last key, and whether rows were left over; or nil, message, code.
+---@field highest fun(): any[]|false|nil, string?, string? Returns the highest key, or false if there are no rows.
 ---@field look (fun(): any, string?, string?)? how far the column that grows may be read; nil: no further than before
 ---@field has_nulls (fun(): boolean?, string?, string?)? Returns whether some row has NULL in the `by` column.
 ---@field due_ms (fun(): number?)? until it is worth to look again; nil: nothing is known to come
@@ -48,6 +50,7 @@ M.OPTIONS = {
 ---@field private database myco.workflow.rows.database
 ---@field private stops myco.workflow.rows.at[]
 ---@field private bound any up to here rows may be read
+---@field private highest any[]|false|nil Without `by`: the key at which this run ends, or false if there were no rows.
 ---@field private is_last boolean? and that was all
 ---@field private has_moved boolean? the position is another one, though nothing was read
 ---@field private null_check_ms number? The time of the next check for rows without a `by` value.
@@ -193,7 +196,7 @@ end
 -- Reads the next page into the batch; gives how many rows that were.
 local function read_page(self)
   local stop, at = self.stops[1], self.at
-  local count, key, is_cut = self.database.page(at.key, stop, self.bound)
+  local count, key, is_cut = self.database.page(at.key, stop, self.bound, self.highest or nil)
   if not count then return nil, key, is_cut end
   if stop and not is_cut then
     self.at = table.remove(self.stops, 1)
@@ -205,10 +208,23 @@ local function read_page(self)
   return count
 end
 
+-- Rows that are appended during a run are left to the next run. Otherwise, steady inserts would keep it from ending.
+local function read_existing(self)
+  if self.stops[1] or self.context.dry then return read_page(self) end
+  if self.highest == nil then
+    local key <const>, message, code = self.database.highest()
+    if key == nil then return nil, message, code end
+    self.highest = key
+  end
+  if self.highest and not same(self.at.key, self.highest) then return read_page(self) end
+  self.batch:turn()
+  return 0
+end
+
 -- All rows, once: the last position says that it was all, and the next run begins anew.
 local function read_all(self)
   if self.is_last then return nil end
-  local count, message, code = read_page(self)
+  local count, message, code = read_existing(self)
   if not count then return nil, message, code end
   if count == 0 then
     local at = self.at

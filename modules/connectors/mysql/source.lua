@@ -112,12 +112,14 @@ end
 
 -- ── Reading ──
 
-local function select_sql(handle, from, stop, bound)
+local function select_sql(handle, from, stop, bound, highest)
   local found <const>, where <const> = handle.found, {}
   if handle.options.by then where[1] = found.order[1] .. " is not null" end
   if from then where[#where + 1] = columns.compare(found.order, ">", from) end
   if stop then
     where[#where + 1] = stop.key and columns.compare(found.order, "<=", stop.key) or "false"
+  elseif highest then
+    where[#where + 1] = columns.compare(found.order, "<=", highest)
   elseif bound then
     where[#where + 1] = ("%s <= %s"):format(found.order[1], bound)
   end
@@ -127,11 +129,11 @@ local function select_sql(handle, from, stop, bound)
 end
 
 -- See myco.workflow.rows.database.
-local function read_page(handle, from, stop, bound)
+local function read_page(handle, from, stop, bound, highest)
   local found <const>, most <const> = handle.found, handle.most
   handle.batch:turn()
-  local count, key, is_cut = handle.session:page(
-    select_sql(handle, from, stop, bound), handle.context.batch_size, handle.batch, #found.order, found.floats)
+  local count, key, is_cut = handle.session:page(select_sql(handle, from, stop, bound, highest),
+    handle.context.batch_size, handle.batch, #found.order, found.floats)
   if not count then return nil, trouble.explain(key) end
   handle.most = math.min(ROWS_MOST, math.max(ROWS_FIRST, count * (is_cut and 2 or 4)))
   return count, key, is_cut or count == most
@@ -171,15 +173,22 @@ local function look(handle)
   }
 end
 
--- With --from now: behind the last row that is there.
-local function skip(handle)
+-- Returns the key of the last row, or false if there are no rows.
+local function find_highest(handle)
   local found <const>, down <const> = handle.found, {}
   for i, name in ipairs(found.order) do down[i] = name .. " desc" end
   local count, key = handle.session:page(("select %s from %s where %s is not null order by %s limit 1"):format(
     table.concat(found.order, ", "), found.from, found.order[1], table.concat(down, ", ")), 1,
     handle.context.engine:batch(), #found.order, {})
   if not count then return nil, trouble.explain(key) end
-  handle.source:skip(count > 0 and key or nil)
+  return count > 0 and key
+end
+
+-- With --from now: behind the last row that is there.
+local function skip(handle)
+  local key <const>, message, code = find_highest(handle)
+  if key == nil then return nil, message, code end
+  handle.source:skip(key or nil)
   return true
 end
 
@@ -199,6 +208,7 @@ local function open(options, context)
   handle.source, message, code = rows.new(options, context, handle.batch, {
     page = function(...) return read_page(handle, ...) end, has_nulls = function() return has_nulls(handle) end,
     look = function() return handle.grown:look() end, due_ms = function() return handle.grown:due_ms() end,
+    highest = function() return find_highest(handle) end,
   })
   if not handle.source then return nil, message, code end
   done, message, code = connect(handle)

@@ -6,10 +6,10 @@ local M <const> = {}
 local SIZED <const> = [[select %s from (
     select %s, sum(%s) over (order by %s rows between unbounded preceding and 1 preceding) as mycorrizal_before
     from %s %s order by %s limit %d
-  ) piece where coalesce(mycorrizal_before, 0) < %d order by %s]]
+  ) piece where coalesce(mycorrizal_before, 0) < %d%s order by %s]]
 
 -- A fixed number of rows, without those that are larger than expected. The server needs about half as long for this.
-local COUNTED <const> = "select %s from (select %s from %s %s order by %s limit %d) piece where %s <= %d order by %s"
+local COUNTED <const> = "select %s from (select %s from %s %s order by %s limit %d) piece where %s <= %d%s order by %s"
 local ROW_SIZE_FACTOR <const> = 4
 
 -- Values of these types need not be measured.
@@ -54,6 +54,12 @@ end
 
 local function clause(conditions) return conditions[1] and "where " .. table.concat(conditions, " and ") or "" end
 
+-- This condition is applied after LIMIT. Given both ends of a range in a table without statistics, the planner would
+-- expect few rows, and sort the whole range for each page.
+local function up_to(session, pages, highest)
+  return highest and " and " .. M.compare(session, pages.order, "<=", highest) or ""
+end
+
 -- Returns the select list, and an expression for the size of a row.
 local function list_columns(session, pages)
   local names, sizes, fixed = {}, {}, 0
@@ -75,10 +81,12 @@ end
 ---@param conditions string[]
 ---@param most integer
 ---@param size integer
+---@param highest string[]? Rows with a higher key are omitted.
 ---@return string
-function M.next(session, pages, conditions, most, size)
+function M.next(session, pages, conditions, most, size, highest)
   local order <const>, all <const>, row_size = pages.order, list_columns(session, pages)
-  return SIZED:format(all, all, row_size, order, pages.from, clause(conditions), order, most, size, order)
+  return SIZED:format(all, all, row_size, order, pages.from, clause(conditions), order, most, size,
+    up_to(session, pages, highest), order)
 end
 
 --- Like next(), but cheaper, for a page that is expected to have `count` rows. A result with fewer rows may lack rows
@@ -88,11 +96,12 @@ end
 ---@param conditions string[]
 ---@param count integer
 ---@param size integer
+---@param highest string[]?
 ---@return string
-function M.counted(session, pages, conditions, count, size)
+function M.counted(session, pages, conditions, count, size, highest)
   local order <const>, all <const>, row_size = pages.order, list_columns(session, pages)
-  return COUNTED:format(
-    all, all, pages.from, clause(conditions), order, count, row_size, ROW_SIZE_FACTOR * size // count, order)
+  return COUNTED:format(all, all, pages.from, clause(conditions), order, count, row_size,
+    ROW_SIZE_FACTOR * size // count, up_to(session, pages, highest), order)
 end
 
 --- All rows that fit.

@@ -15,6 +15,7 @@ local BATCH_MAX <const> = 1 << 30
 local ROWS_FIRST <const>, ROWS_MOST <const> = 16, 50000
 local GUESSES <const> = 64 -- pages that are read by their number of rows, before one is measured again
 local GUESS_MIN <const> = 64 -- rows
+local NULL_KEY <const> = "some rows have NULL in the column %s: the columns in `key` must not be null"
 
 local OPTIONS <const> = {
   margin = {
@@ -57,8 +58,7 @@ local function check_null(session, from, names)
   local some, failed = session:ask(("select 1 from %s where %s limit 1"):format(from, table.concat(conditions, " or ")))
   if not some then return nil, trouble.explain(failed) end
   if not some[1] then return true end
-  return nil, ("some rows have NULL in the column %s: the columns in `key` must not be null"):format(
-    table.concat(names, " or ")), "EINVAL"
+  return nil, NULL_KEY:format(table.concat(names, " or ")), "EINVAL"
 end
 
 -- How far `by` is there, and what may still come.
@@ -125,14 +125,24 @@ local function close(handle)
   handle.session = nil
 end
 
--- The key of the last row of which `by` is so; false: there is none.
+-- Returns the key of the last row, or false if there is none. With a condition, only rows whose `by` meets it count.
 local function find_last(handle, condition)
   local down = {}
   for i, name in ipairs(handle.names) do down[i] = handle.session:name(name) .. " desc" end
-  local last, failed = handle.session:ask(("select %s from %s where %s %s order by %s limit 1"):format(
-    handle.rows.order, handle.rows.from, handle.session:name(handle.options.by), condition, table.concat(down, ", ")))
+  local where <const> = condition and ("where %s %s"):format(handle.session:name(handle.options.by), condition) or ""
+  local last, failed = handle.session:ask(("select %s from %s %s order by %s limit 1"):format(
+    handle.rows.order, handle.rows.from, where, table.concat(down, ", ")))
   if not last then return nil, trouble.explain(failed) end
   return last[1] or false
+end
+
+-- NULL sorts last. A row may have received it since the key was checked.
+local function find_highest(handle)
+  local key <const>, message, code = find_last(handle)
+  for i, name in ipairs(key and handle.names or {}) do
+    if not key[i] then return nil, NULL_KEY:format(name), "EINVAL" end
+  end
+  return key, message, code
 end
 
 -- With --from now: behind the last row that is there.
@@ -168,18 +178,19 @@ end
 
 -- Fetches the next page. One page that is measured in bytes tells how many rows the following pages may have. Each time
 -- that guess fails, more pages are measured before the next guess.
-local function fetch_next(handle, where)
+local function fetch_next(handle, where, highest)
   local session <const>, size <const> = handle.session, handle.context.batch_size
   if handle.guesses > 0 and size == handle.guess_size then
     handle.guesses = handle.guesses - 1
-    local count <const>, message, code = fetch(session, pages.counted(session, handle.rows, where, handle.guess, size))
+    local count <const>, message, code = fetch(session,
+      pages.counted(session, handle.rows, where, handle.guess, size, highest))
     if count == handle.guess then handle.pause = 0 end
     if not count or count == handle.guess then return count, message, code end
     session:rest()
     handle.pause = math.min(GUESSES, 2 * handle.pause + 1)
     handle.measured = 0
   end
-  local count <const>, message, code = fetch(session, pages.next(session, handle.rows, where, handle.most, size))
+  local count <const>, message, code = fetch(session, pages.next(session, handle.rows, where, handle.most, size, highest))
   if not count then return nil, message, code end
   local is_full <const> = count >= GUESS_MIN and (count < handle.most or count == ROWS_MOST)
   handle.measured, handle.guess, handle.guess_size = handle.measured + 1, count, size
@@ -189,13 +200,13 @@ local function fetch_next(handle, where)
 end
 
 -- See myco.workflow.rows.database.
-local function read_page(handle, from, stop, bound)
+local function read_page(handle, from, stop, bound, highest)
   local session <const>, where <const> = handle.session, conditions_of(handle, from, stop, bound)
   local count, key, code
   if stop then
     count, key, code = fetch(session, pages.all(session, handle.rows, where))
   else
-    count, key, code = fetch_next(handle, where)
+    count, key, code = fetch_next(handle, where, highest)
   end
   if not count then return nil, key, code end
   count, key = handle.decoder:hold(session.pq, handle.rows, "", "", true)
@@ -221,6 +232,7 @@ local function open(options, context)
   handle.source, message, code = rows.new(options, context, handle.batch, {
     page = function(...) return read_page(handle, ...) end, has_nulls = function() return has_nulls(handle) end,
     look = function() return handle.grown:look() end, due_ms = function() return handle.grown:due_ms() end,
+    highest = function() return find_highest(handle) end,
   })
   if not handle.source then return nil, message, code end
   done, message, code = connect(handle)

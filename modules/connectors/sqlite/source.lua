@@ -173,8 +173,8 @@ local function connect(handle)
   return done, message, code
 end
 
--- With --from now: behind the last row that is there.
-local function skip(handle)
+-- Returns the key of the last row, or false if there are no rows.
+local function find_highest(handle)
   local found, down = handle.found, {}
   for i, name in ipairs(found.order) do down[i] = name .. " desc" end
   local batch = handle.context.engine:batch()
@@ -183,7 +183,14 @@ local function skip(handle)
     columns, found.from, found.order[1], table.concat(down, ", "))
   local count, key, code = handle.session:page(sql, 1, batch, #found.order + (found.is_loose and 1 or 0))
   if not count then return nil, key, code end
-  handle.source:skip(count > 0 and key or nil)
+  return count > 0 and key
+end
+
+-- With --from now: behind the last row that is there.
+local function skip(handle)
+  local key <const>, message, code = find_highest(handle)
+  if key == nil then return nil, message, code end
+  handle.source:skip(key or nil)
   return true
 end
 
@@ -193,7 +200,7 @@ local function compare(found, sign, key)
   return ("(%s) %s (%s)"):format(table.concat(found.order, ", "), sign, table.concat(key, ", ", 1, #found.order))
 end
 
-local function select_sql(handle, from, stop, bound)
+local function select_sql(handle, from, stop, bound, highest)
   local found, where = handle.found, {}
   local columns = table.concat(found.order, ", ")
   if handle.options.by then where[1] = found.order[1] .. " is not null" end
@@ -201,6 +208,8 @@ local function select_sql(handle, from, stop, bound)
   if from and found.is_loose then where[#where + 1] = ("%s = %s"):format(VERSION, from[#found.order + 1]) end
   if stop then
     where[#where + 1] = stop.key and compare(found, "<=", stop.key) or "false"
+  elseif highest then
+    where[#where + 1] = compare(found, "<=", highest)
   elseif type(bound) == "string" then
     where[#where + 1] = ("%s <= %s"):format(found.order[1], bound)
   end
@@ -222,11 +231,11 @@ local function check_ids(handle, from)
 end
 
 -- See myco.workflow.rows.database.
-local function read_page(handle, from, stop, bound)
+local function read_page(handle, from, stop, bound, highest)
   local found = handle.found
   handle.batch:turn()
-  local count, key, is_cut = handle.session:page(select_sql(handle, from, stop, bound), handle.context.batch_size,
-    handle.batch, #found.order + (found.is_loose and 1 or 0))
+  local count, key, is_cut = handle.session:page(select_sql(handle, from, stop, bound, highest),
+    handle.context.batch_size, handle.batch, #found.order + (found.is_loose and 1 or 0))
   if count ~= 0 then return count, key, is_cut end
   local done, message, code = check_ids(handle, from)
   if not done then return nil, message, code end
@@ -296,6 +305,7 @@ local function open(options, context)
     page = function(...) return read_page(handle, ...) end, look = function() return look(handle) end,
     has_nulls = function() return has_nulls(handle) end,
     due_ms = function() return not handle.found.id and handle.grown:due_ms() or nil end,
+    highest = function() return find_highest(handle) end,
   })
   if not handle.source then return nil, message, code end
   done, message, code = connect(handle)

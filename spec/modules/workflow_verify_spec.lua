@@ -148,7 +148,9 @@ describe("syncing a database", function()
       local workflow <const> = start "run"
       await_log(workflow, "all tables have been copied")
       spawn { "psql", from.url, "-c", WRITES }
-      helper.wait_until("changes arrive", 60, function() return tonumber(ask "select max(n) from hot") > 30 end)
+      helper.wait_until("changes arrive", 60, function()
+        return (tonumber(ask "select max(n) from hot") or 0) > 30
+      end)
       assert.matches("public.typed: equal (21 rows)\n", (run(0, "verify")), 1, true)
 
       local updates <const> = {}

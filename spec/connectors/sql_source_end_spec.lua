@@ -58,7 +58,7 @@ describe("an SQL source without `by`", function()
         values, position = run(kind, options, position, function()
           last = last + 1
           database:ask(("insert into %s values (%d, 'it''s')"):format(name, last))
-          database:ask(("delete from %s where n = 100 and %s"):format(name, form == "query"))
+          if form == "query" then database:ask(("delete from %s where n = 100"):format(name)) end
         end)
         if form == "query" and not values[100] then expected[100] = nil end -- The last row was deleted in time.
         assert.same(expected, values)
@@ -70,7 +70,7 @@ describe("an SQL source without `by`", function()
   end
 
   it("evaluates a PostgreSQL query once for its end, and once for each page", function()
-    -- The advisory lock counts the evaluations, because a read-only session cannot write.
+    -- Advisory locks count the evaluations, because a read-only session cannot write.
     databases.postgres:ask [[create function counted() returns table (n int) language plpgsql as $$ begin
       perform set_config('spec.count', (coalesce(current_setting('spec.count', true), '0')::int + 1)::text, false);
       perform pg_advisory_lock(current_setting('spec.count')::int);

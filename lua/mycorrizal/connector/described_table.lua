@@ -18,7 +18,7 @@ local IS_NUMBER <const> = { integer = true, decimal = true, float = true }
 ---@field column table? The existing column. It is missing if the column is to be added.
 ---@field type string? The column's new type in SQL.
 ---@field source myco.table_schema.column? The description of a column that is to be added.
----@field drops_not_null boolean?
+---@field drops_not_null boolean? A serial or auto_increment column (`is_counter`) also stops generating values.
 ---@field drops_expression boolean? The column is generated, but the source now sends its values.
 
 --- The part that depends on the destination's database. Its targets have the field `origin` (see M.origin), and their

@@ -6,6 +6,7 @@
 --     ignore  such a field is left out
 
 local core <const> = require "mycorrizal.core"
+local described <const> = require "mycorrizal.connector.described_table"
 
 local M <const> = {}
 
@@ -54,7 +55,7 @@ M.OPTIONS = {
 ---@field table string
 ---@field key? string[]
 ---@field columns { name: string, kind: string, size: integer?, key: boolean?, empty: string?,
----is_required: boolean? }[]
+---is_required: boolean?, is_counter: boolean? }[]
 ---@field id string? by which others name it as one of
 ---@field parents string[]? tables that its foreign keys refer to
 ---@field origin string? The source table, if the table was created from a description. See described_table.lua.
@@ -235,13 +236,21 @@ local function relax(self, refusal)
 end
 
 -- A description can be newer than the records, which then lack values for columns that have become NOT NULL since.
+-- A serial or auto_increment column would invent a value for such a record.
 local function allow_nulls(self)
+  if not (self.description and self.target.origin) then return false end
   local changes <const> = {}
   for _, at in ipairs(self.rows:nulls()) do
     local column <const> = self.target.columns[at]
-    if column.is_required and not column.key then
-      self.log("warn", ("column %s of table %s: dropping NOT NULL, because a change record has no value for it"):format(
-        column.name, self.target.table))
+    local is_counter <const> = column.is_counter and not column.key and described.source_column(self, column.name)
+    if is_counter and not self:may_alter() then
+      return nil, ("a change record has no value for the column %s of table %s, so the database would generate one: "
+        .. 'set columns = "add" to make the column an ordinary, nullable one'):format(column.name, self.target.table),
+        "EINVAL"
+    end
+    if is_counter or column.is_required and not column.key and self:may_alter() then
+      self.log("warn", ("column %s of table %s: dropping NOT NULL%s, because a change record has no value for it")
+        :format(column.name, self.target.table, is_counter and " and the automatic numbering" or ""))
       changes[#changes + 1] = { name = column.name, column = column, drops_not_null = true }
     end
   end
@@ -256,7 +265,7 @@ local function adapt(self, refused, unknown, added)
     local name = unknown[1]
     if name then return nil, M.no_column(self.target, name), "ENOTFOUND" end
   end
-  if mode ~= "add" then return false end
+  if mode ~= "add" then return allow_nulls(self) end
   local names = M.typed(unknown)
   for _, name in ipairs(names) do
     if added[name] then
@@ -279,8 +288,7 @@ local function adapt(self, refused, unknown, added)
     end
     if done ~= false then return done, message, code end
   end
-  if self.description and self.target.origin then return allow_nulls(self) end
-  return false
+  return allow_nulls(self)
 end
 
 local function would_create(self, batch, ...)

@@ -184,7 +184,7 @@ function M.create(fit, description, comment)
 end
 
 local function modification(column, type, drops_not_null)
-  local counts <const> = column.is_counter and type:find "^%a*int"
+  local counts <const> = column.is_counter and not drops_not_null and type:find "^%a*int"
   return ("modify %s %s %s%s"):format(quote(column.name), type,
     column.not_null and not drops_not_null and "not null" or "null", counts and " auto_increment" or "")
 end

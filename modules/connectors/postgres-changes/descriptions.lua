@@ -6,6 +6,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local lost_identity <const> = require "connectors.postgres-changes.lost_identity"
 local publications <const> = require "connectors.postgres-changes.publication"
 local same <const> = require "mycorrizal.deep_equal"
+local schema_changes <const> = require "connectors.postgres-changes.schema_changes"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 local tables <const> = require "connectors.postgres-changes.tables"
 
@@ -38,6 +39,38 @@ local function check_key(handle, each, description, before)
   return lost_identity.repair(handle, { found })
 end
 
+-- Returns the streamed tables that have no description yet. Of several tables with one name, the latest counts.
+local function find_undescribed(handle, schemas)
+  local by_name <const> = {}
+  for _, each in pairs(handle.streamed or {}) do
+    local other <const> = by_name[each.name]
+    local is_latest <const> = not other or each.commit > other.commit
+      or each.commit == other.commit and each.oid > other.oid
+    if is_latest and not each.ignore and not each.root and not schemas[each.name] then by_name[each.name] = each end
+  end
+  return by_name
+end
+
+-- A user's publication also sends the changes of tables that did not exist when the source started.
+local function add_streamed(handle, schemas, before)
+  local undescribed <const>, oids <const> = find_undescribed(handle, schemas), {}
+  for _, each in pairs(undescribed) do oids[#oids + 1] = not each.description and each.oid or nil end
+  local existing, message, code = describe.tables(handle.control, oids, true)
+  if not existing then return nil, message, code == "ENOTFOUND" and "ECONFLICT" or code end
+  for name, each in pairs(undescribed) do
+    if not existing[each.oid] and not each.description then
+      each.description, message, code = describe.streamed(handle.control, each)
+      if not each.description then return nil, message, code end
+      -- The copy of a later table with this name must replace the rows.
+      handle.place.earlier[name], handle.is_unsaved = true, true
+    end
+    local now <const> = as_delivered(handle, each, existing[each.oid] or each.description)
+    schemas[name] = same(now, before[name]) and before[name] or now
+  end
+  if not oids[1] then return true end
+  return schema_changes.save(handle)
+end
+
 --- Updates `handle.schemas` if that is due. Set `handle.next_description_ms` to 0 after a table may have changed.
 ---@param handle connectors.changes.handle
 ---@return true?
@@ -58,6 +91,8 @@ function M.refresh(handle)
     end
     schemas[each.name] = now and not same(now, before[each.name]) and now or before[each.name]
   end
+  local done <const>, why, which = add_streamed(handle, schemas, before)
+  if not done then return nil, why, which end
   if not same(schemas, handle.schemas) then handle.schemas = schemas end
   handle.next_description_ms = loop.now_ms() + INTERVAL_MS
   return true

@@ -233,6 +233,9 @@ local function identify(handle, described)
   described.ignore = note_partition(handle, described) or not handle.options.publication
   if not described.ignore and schema and described.commit >= schema.lsn then
     return slots.stop_at_replacement(described.name)
+  elseif not described.ignore and schema then
+    handle.context.log("warn", ("the stream has changes of an earlier table named %s, whose rows may remain in the "
+      .. "destinations. To remove them, run `mycorrizal workflow resync` for this table"):format(described.name))
   end
   return true
 end
@@ -254,6 +257,7 @@ function M.learn(handle, described)
       handle.context.log("warn", found.name
         .. " was added to the publication; its existing rows will be copied when the workflow next starts")
     end
+    if not publications.name_of(handle.place, found.root or found.oid) then handle.next_description_ms = 0 end
     done, message, code = M.note_columns(handle, found)
   end
   if not done then return nil, message, code end

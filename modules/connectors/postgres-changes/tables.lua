@@ -9,6 +9,8 @@ local M <const> = {}
 ---@class connectors.changes.column
 ---@field name string
 ---@field type string as the server spells it
+---@field type_oid integer? Only in a table that the stream has described.
+---@field modifier integer? Likewise: the type modifier, such as a length.
 ---@field form string how its text becomes a value: changes_table.c
 ---@field list boolean? an array of these
 ---@field key integer? its place in the key
@@ -18,6 +20,7 @@ local M <const> = {}
 ---@class connectors.changes.table
 ---@field oid integer
 ---@field name string with its schema
+---@field schema string? Only in a table that the stream has described.
 ---@field sql string quoted
 ---@field columns connectors.changes.column[]
 ---@field keys connectors.changes.column[] in the key's order
@@ -35,6 +38,7 @@ local M <const> = {}
 ---@field ignore boolean? The decoder skips the table's changes.
 ---@field after integer? Of a table in the stream: the OID of the table that the previous message described, or 0.
 ---@field commit integer? Of a table in the stream: the WAL location of the transaction's commit.
+---@field description myco.table_schema? Of a table in the stream that no longer exists.
 ---@field copying boolean? some of its rows may not be at the destinations
 ---@field filter string? SQL: which rows are told
 
@@ -251,7 +255,7 @@ function M.complete(session, described, is_keyless)
   for _, row in ipairs(rows) do types[row[1]] = row end
   for i, column in ipairs(described.columns) do
     local found = types[oids[i]] or { nil, "type " .. oids[i] } -- it is dropped by now
-    column.type = found[2]
+    column.type_oid, column.type = column.type, found[2]
     set_form(column, found[3], found[4])
   end
   return described

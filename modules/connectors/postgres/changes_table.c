@@ -29,25 +29,29 @@ const char *message_text(struct message *message)
 
 void change_table_describe(lua_State *L, struct message message)
 {
-    lua_createtable(L, 0, 4);
+    lua_createtable(L, 0, 5);
     lua_pushinteger(L, (lua_Integer)message_number(&message, 4));
     lua_setfield(L, -2, "oid");
     const char *schema = message_text(&message), *name = message_text(&message);
-    lua_pushfstring(L, "%s.%s", *schema ? schema : "pg_catalog", name);
+    if (!*schema) schema = "pg_catalog";
+    lua_pushstring(L, schema);
+    lua_setfield(L, -2, "schema");
+    lua_pushfstring(L, "%s.%s", schema, name);
     lua_setfield(L, -2, "name");
     lua_pushboolean(L, message_number(&message, 1) == 'f');
     lua_setfield(L, -2, "full");
     uint64_t count = message_number(&message, 2);
     lua_createtable(L, (int)count, 0);
     for (uint64_t i = 0; i < count && !message.bad; i++) {
-        lua_createtable(L, 0, 3);
+        lua_createtable(L, 0, 4);
         lua_pushboolean(L, message_number(&message, 1) & 1);
         lua_setfield(L, -2, "key");
         lua_pushstring(L, message_text(&message));
         lua_setfield(L, -2, "name");
         lua_pushinteger(L, (lua_Integer)message_number(&message, 4));
         lua_setfield(L, -2, "type");
-        message_number(&message, 4); /* its modifier: text says enough */
+        lua_pushinteger(L, (int32_t)message_number(&message, 4));
+        lua_setfield(L, -2, "modifier");
         lua_rawseti(L, -2, (lua_Integer)i + 1);
     }
     lua_setfield(L, -2, "columns");

@@ -215,6 +215,9 @@ function M.alter(fit, changes)
       parts[1] = type_change(name, change.column.declared, change.type)
     end
     if change.drops_not_null then parts[#parts + 1] = ("alter %s drop not null"):format(name) end
+    if change.drops_not_null and change.column.is_counter then
+      parts[#parts + 1] = ("alter %s drop default"):format(name)
+    end
     local done <const>, failed = fit.session():ask(
       ("alter table %s %s"):format(target_of(fit).sql, table.concat(parts, ", ")))
     if not done and change.source and change.source.generated and UNDEFINED[failed.state] then

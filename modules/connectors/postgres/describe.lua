@@ -21,7 +21,7 @@ select a.attrelid, a.attname, a.attnotnull, e.typname, e.typtype, n.nspname, m.m
   s.seqrelid::regclass, has_sequence_privilege(s.seqrelid, 'select'),
   (select pg_get_expr(adbin, adrelid) from pg_attrdef
     where adrelid = a.attrelid and adnum = a.attnum and a.attgenerated <> '')
-from pg_attribute a join pg_type t on t.oid = a.atttypid
+from %s a join pg_type t on t.oid = a.atttypid
   join pg_type b on b.oid = case t.typtype when 'd' then t.typbasetype else t.oid end
   join pg_type e on e.oid = coalesce((select oid from pg_type where oid = b.typelem and typarray = b.oid), b.oid)
   join pg_namespace n on n.oid = e.typnamespace
@@ -36,6 +36,11 @@ from pg_attribute a join pg_type t on t.oid = a.atttypid
     join pg_sequence on seqrelid = id and seqincrement > 0 limit 1) s on true
 where a.attrelid in (%s) and a.attnum > 0 and not a.attisdropped and (%s or a.attgenerated = '')
 order by a.attrelid, a.attnum]]
+
+-- Replaces pg_attribute for a table that no longer exists. Records have the values of a dropped type as text.
+local STREAMED <const> = [[(select 0::oid as attrelid, attnum, attname, attnotnull, false as attisdropped,
+    '' as attgenerated, coalesce(t.oid, 'text'::regtype) as atttypid, atttypmod
+  from (values %s) v(attnum, attname, attnotnull, type, atttypmod) left join pg_type t on t.oid = v.type::oid)]]
 
 local LAST_VALUE <const> = "select %d, last_value::numeric - (not is_called)::int from %s"
 local SEQUENCES_MAX <const> = 200 -- A query locks every sequence that it reads.
@@ -118,7 +123,7 @@ function M.tables(session, oids, with_generated)
       engine = "postgres", schema = row[2], table = row[3], key = json.decode(row[4] or "[]"), columns = {},
     }
   end
-  rows, failed = session:ask(COLUMNS:format(list, with_generated and "true" or "false"))
+  rows, failed = session:ask(COLUMNS:format("pg_attribute", list, with_generated and "true" or "false"))
   if not rows then return nil, trouble.explain(failed) end
   local generated <const>, sequences <const> = {}, {}
   for _, row in ipairs(rows) do
@@ -131,6 +136,27 @@ function M.tables(session, oids, with_generated)
   local done <const>, message, code = read_sequences(session, generated, sequences)
   if not done then return nil, message, code end
   return found
+end
+
+--- Describes a table from a Relation message of the replication stream, which has no constraints except the key.
+---@param session connectors.postgres.session
+---@param streamed connectors.changes.table
+---@return myco.table_schema?
+---@return string? message
+---@return string? code
+function M.streamed(session, streamed)
+  local description <const>, values <const> = { engine = "postgres", key = {}, columns = {} }, {}
+  description.schema, description.table = streamed.schema, streamed.name:sub(#streamed.schema + 2)
+  for i, column in ipairs(streamed.columns) do
+    local is_key <const> = column.key and not streamed.keyless or false
+    if is_key then table.insert(description.key, column.name) end
+    values[i] = ("(%d, %s, %s, %d, %d)"):format(i, session:text(column.name), is_key, column.type_oid, column.modifier)
+  end
+  if not values[1] then return description end
+  local rows <const>, failed = session:ask(COLUMNS:format(STREAMED:format(table.concat(values, ", ")), "0", "true"))
+  if not rows then return nil, trouble.explain(failed) end
+  for i, row in ipairs(rows) do description.columns[i] = column_of(row) end
+  return description
 end
 
 return M

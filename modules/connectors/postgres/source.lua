@@ -190,7 +190,8 @@ local function fetch_next(handle, where, highest)
     handle.pause = math.min(GUESSES, 2 * handle.pause + 1)
     handle.measured = 0
   end
-  local count <const>, message, code = fetch(session, pages.next(session, handle.rows, where, handle.most, size, highest))
+  local count <const>, message, code = fetch(session,
+    pages.next(session, handle.rows, where, handle.most, size, highest))
   if not count then return nil, message, code end
   local is_full <const> = count >= GUESS_MIN and (count < handle.most or count == ROWS_MOST)
   handle.measured, handle.guess, handle.guess_size = handle.measured + 1, count, size

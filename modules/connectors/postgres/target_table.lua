@@ -19,6 +19,7 @@ local M <const> = {}
 ---@field identity boolean? numbers that the server gives, unless it is told otherwise
 ---@field declared string The type as create_table.lua spells it.
 ---@field is_required boolean NOT NULL without a default.
+---@field is_counter boolean A serial column.
 ---@field sequence string? The sequence of a serial column in a created table.
 ---@field is_created boolean The table was created from a description. See sql/rows.h.
 
@@ -78,7 +79,8 @@ select a.attname, coalesce(b.typname, t.typname), coalesce(b.typcategory, t.typc
       case when e.oid <> t.oid then '[]' end)
     from pg_type e join pg_namespace n on n.oid = typnamespace where e.oid in (t.oid, t.typelem) and typtype = 'e'),
   (select s from pg_get_serial_sequence(a.attrelid::regclass::text, a.attname) s
-    where has_sequence_privilege(s, 'update') and has_sequence_privilege(s, 'usage, select'))
+    where has_sequence_privilege(s, 'update') and has_sequence_privilege(s, 'usage, select')),
+  a.atthasdef and pg_get_serial_sequence(a.attrelid::regclass::text, a.attname) is not null
 from pg_attribute a join pg_type t on t.oid = a.atttypid
   left join pg_type b on t.typtype = 'd' and b.oid = t.typbasetype
 where a.attrelid = to_regclass(%s) and a.attnum > 0 and not a.attisdropped order by a.attnum]]
@@ -128,7 +130,7 @@ function M.find(session, name, keys)
       type = row[6], base = type, identity = row[5] == "a",
       empty = row[3]:find(NO_EMPTY_CATEGORY) and "reject" or EMPTY[type],
       declared = row[14] or row[6], is_required = row[12] == "t", is_created = target.origin ~= nil,
-      sequence = target.origin and row[3] == "N" and row[15] or nil,
+      sequence = target.origin and row[3] == "N" and row[15] or nil, is_counter = row[16] == "t",
     }
     if row[13] == "t" then
       target.generated[row[1]] = true

@@ -294,6 +294,11 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     end
   end)
 
+  it_on_one("rejects a table whose rows a restart removes without logging it", function()
+    start "create table t (id int primary key) engine = MEMORY"
+    expect_stop "every change of a MEMORY table.*exclude"
+  end)
+
   it_on_one("passes XA transactions that change other tables", function()
     start(SIMPLE .. "; create table other (id int primary key)", { tables = { "t" } })
     assert(source:run())

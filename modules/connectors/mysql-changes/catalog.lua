@@ -83,9 +83,18 @@ local function reject(handle, found, problem)
     find_listed(handle, found) and "" or ", or add the table to `exclude`"), "EINVAL")
 end
 
+-- The rows of these engines can differ from what the log says: they vanish at a restart, or are stored elsewhere.
+local UNLOGGED_ENGINES <const> = {
+  MEMORY = true, BLACKHOLE = true, FEDERATED = true, MRG_MYISAM = true, CONNECT = true, SPIDER = true,
+}
+
 local function check_storage(handle, found, details)
   local session <const> = handle.control
   if details[1] == "SYSTEM VERSIONED" then reject(handle, found, "it is system-versioned. Remove the versioning") end
+  if UNLOGGED_ENGINES[(details[2] or ""):upper()] then
+    reject(handle, found, ("the binary log does not record every change of a %s table. Convert it to InnoDB")
+      :format(details[2]))
+  end
   if details[2] ~= "InnoDB" and not found.description.key[1] then
     reject(handle, found, "a table without a primary key must use InnoDB. Add a primary key")
   end

@@ -146,7 +146,8 @@ function M.check_history(session, server, position)
     task.sleep "50ms"
   end
   failure.gap(("the server lacks transactions that the workflow has delivered: it has '%s', and the workflow is at "
-    .. "'%s'. It is a different server, its binary log was reset, or it is a replica that was lagging at a failover")
+    .. "'%s'. It is a different server, its binary log was reset, or it is a replica that was lagging at a failover. "
+    .. "If the replica can still catch up, wait until it has, and run the workflow again")
     :format(executed, gtid.format(gtid.parse(delivered))))
 end
 

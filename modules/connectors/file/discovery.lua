@@ -380,7 +380,8 @@ end
 ---@return boolean
 function M.is_older(a, b)
   if a.changed ~= b.changed then return a.changed < b.changed end
-  if a.path ~= b.path then return a.path < b.path end
+  local first <const>, second <const> = names.sort_key(a.path), names.sort_key(b.path)
+  if first ~= second then return first < second end
   return a.file < b.file
 end
 

@@ -214,8 +214,9 @@ local function is_unseen(family, tail, history)
 end
 
 local function sort_by_age(family, tails)
+  local is_live <const> = not names.is_superseded(family.origin, tails)
   table.sort(tails, function(a, b)
-    if (a.file == family.origin) ~= (b.file == family.origin) then return b.file == family.origin end
+    if is_live and (a.file == family.origin) ~= (b.file == family.origin) then return b.file == family.origin end
     if a.changed ~= b.changed and not a.settings.has_dated_names then return a.changed < b.changed end
     local first <const>, second <const> = names.base(a.file), names.base(b.file)
     if names.is_older(first, second, family.name) then return true end
@@ -383,6 +384,7 @@ function M.resolve(finder, family)
       if not tail.is_queued or not tail.is_packed then known:rest(tail) end
     end
   end
+  if names.is_superseded(family.origin, order) then current = nil end
   table.sort(order, function(a, b)
     if (a == current) ~= (b == current) then return b == current end
     return a.turn < b.turn

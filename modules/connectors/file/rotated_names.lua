@@ -4,6 +4,7 @@ local M <const> = {}
 
 local COMPRESSED <const> = { gz = true, zst = true, xz = true, bz2 = true }
 local STAMP <const> = "^[-._]%d[%dTZ:._-]*$" -- a number or a date, with its separator
+local OUTPUT_STAMP <const> = "^(.+)%-(%d%d%d%d%d%d%d%dT%d%d%d%d%d%d)%-?(%d*)(%.?[%w.]*)$" -- See output_paths.lua.
 
 local function count_digits(text) return select(2, text:gsub("%d", "")) end
 
@@ -100,11 +101,38 @@ function M.may_be_instance(name, original)
   return M.relation(name, original) == "numbered" and not name:find "%.%d+%."
 end
 
---- Returns the log of a name such as app.log.1 or syslog.2.gz, which is a generation even if that log does not exist.
+--- Returns a string that sorts the rotated outputs of a file destination in the order in which they were written.
+--- Any other name or path is returned unchanged.
+---@param name string
+---@return string
+function M.sort_key(name)
+  local stem <const>, stamp, number, extension = name:match(OUTPUT_STAMP)
+  return stem and ("%s-%s-%s%s"):format(stem, stamp, ("0"):rep(10 - #number) .. number, extension) or name
+end
+
+--- Returns whether a log's own name belongs to a finished file instead of its newest one. A destination that writes
+--- whole files gives that name to its first file, and adds a timestamp to the later ones.
+---@param origin string
+---@param tails connectors.file.tail[] the files of the log
+---@return boolean
+function M.is_superseded(origin, tails)
+  local own, newest = math.huge, -math.huge
+  for _, tail in ipairs(tails) do
+    local stem <const>, _, _, extension = tail.file:match(OUTPUT_STAMP)
+    if tail.file == origin and not tail.is_away then own = tail.changed end
+    if stem and stem .. extension == origin then newest = math.max(newest, tail.changed) end
+  end
+  return own < newest
+end
+
+--- Returns the log of a name such as app.log.1, syslog.2.gz or out-20261224T183000.parquet, which is a generation even
+--- if that log does not exist.
 ---@param name string
 ---@return string?
 function M.evident_original(name)
   local plain <const> = M.plain(name)
+  local stem <const>, _, _, extension = plain:match(OUTPUT_STAMP)
+  if stem then return stem .. extension end
   return plain:match "^(.+%.%a+)[-._]%d[%dTZ:._-]*$" or plain:match "^(.*%a)%.%d%d?%d?$"
 end
 
@@ -119,6 +147,7 @@ function M.scheme(path) return M.folder(path) .. "/" .. M.plain(M.base(path)):gs
 ---@param original string
 ---@return boolean
 function M.is_older(a, b, original)
+  a, b = M.sort_key(a), M.sort_key(b)
   local shared <const> = #original:gsub("%D", "")
   local x <const>, y <const> = M.plain(a):gsub("%D", ""):sub(shared + 1), M.plain(b):gsub("%D", ""):sub(shared + 1)
   if #x >= 8 and #y >= 8 then return x < y end

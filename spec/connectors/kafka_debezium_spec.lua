@@ -177,6 +177,78 @@ describe("changes in Kafka topics", function()
       consumer 'invalid = "keep"' ())
   end)
 
+  it("stop the source if a key changes to one that MySQL may consider equal, in several partitions", function()
+    local function move(old, new, source)
+      broker:send(topic, ('{"id":%s}|{"op":"d","source":{%s},"before":{"id":%s}}\n{"id":%s}|\n')
+        :format(old, source or '"db":"m"', old, old), "-K", "|", "-Z", "-p", "0", "-H",
+        ('__debezium.newkey={"id":%s}'):format(new))
+    end
+    broker:topic(topic, 2)
+    move('"k1"', '"K1"')
+    move('"a"', '"a  "')
+    move('"Straße 1"', '"strasse 1"')
+    move('"é1"', '"e2"')
+    move('"k1"', '"k12"')
+    move("1", "2")
+    move('"k1"', '"K1"', '"schema":"public"')
+    assert.matches("offset 0: an update changed a key only in case.*one partition", consumer()())
+    assert.matches('offset 0: .*offset 2: .*offset 4: .*"failed":3,.*"written":4}', consumer 'invalid = "keep"' ())
+  end)
+
+  local function change(id, partition, count)
+    local line <const> = ('{"id":%d}|{"op":"u","after":{"id":%d,"pad":"%s"}}\n'):format(id, id, ("x"):rep(1000))
+    broker:send(topic, line:rep(count or 1), "-K", "|", "-p", tostring(partition))
+  end
+
+  it("are read from added partitions only after the backlog of the older ones", function()
+    local run <const> = consumer()
+    broker:topic(topic)
+    assert.equal("", run())
+    change(1, 0, 3000)
+    broker:grow(topic, 2)
+    change(2, 1, 3000)
+    broker:grow(topic, 4)
+    change(3, 3)
+    for _, read in ipairs { run, consumer() } do
+      local ids <const> = {}
+      for id in read():gmatch '"id":(%d)' do
+        if ids[#ids] ~= id then ids[#ids + 1] = id end
+      end
+      assert.same({ "1", "2", "3" }, ids)
+    end
+  end)
+
+  it("stop the source if added partitions move keys between older ones that have a backlog", function()
+    local run <const> = consumer()
+    broker:topic(topic, 2)
+    assert.equal("", run())
+    change(1, 1)
+    broker:grow(topic, 3)
+    assert.matches("^failed: .*grew from 2 to 3 partitions.*new topic", run())
+  end)
+
+  it("stop the source if compaction may have removed an unread delete", function()
+    local run <const> = consumer()
+    broker:topic(topic, 1, { ["cleanup.policy"] = "compact", ["segment.ms"] = "1", ["delete.retention.ms"] = "1",
+      ["min.cleanable.dirty.ratio"] = "0" })
+    change(1, 0)
+    assert.matches('"id":1', run())
+    broker:send(topic, '{"id":1}|{"op":"d","before":{"id":1}}\n{"id":1}|\n', "-K", "|", "-Z")
+    helper.wait_until("the removal of the tombstone", 60, function()
+      change(2, 0)
+      return not broker:read(topic, "-f", "%k"):find "1"
+    end)
+    assert.matches("^failed: .*delete.retention.ms.*compaction may have removed deletes", run())
+    assert.matches('^{"_op":"update","id":2', run("--from", "start", "--yes"))
+  end)
+
+  it("leave no transaction open if the broker rejects a message", function()
+    broker:topic(topic, 1, { ["max.message.bytes"] = "1000" })
+    assert.matches("too large", produce({ ('{"id":1,"s":"%s"}'):format(("x"):rep(2000)) }, 'topic = "TOPIC"'))
+    topic = topic .. "-other"
+    assert.equal("", produce({ '{"id":1}' }, 'topic = "TOPIC", timeout = "10s"'))
+  end)
+
   it("keep their table as plain records, also in the tombstones of a delete and of a changed key", function()
     assert.equal("", produce({
       '{"_op":"insert","_table":"a","id":1}', '{"_op":"insert","_table":"b","id":1}',

@@ -1,6 +1,7 @@
 /* A client of librdkafka, and the thread that waits for it. */
 #include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <time.h>
@@ -15,6 +16,7 @@
     2000 /* so long trouble may pass by itself: one of two addresses is refused, say */
 #define ATTEMPT_MS  1000 /* the first timeout of a request for metadata or offsets */
 #define PATIENCE_MS 1000 /* for a thread that ends */
+#define ABORT_MS    3000 /* the timeout for aborting a transaction */
 
 enum { AT_ONCE = 256 };
 
@@ -404,12 +406,18 @@ static void judge(struct ka_client *client, struct myco_reader *words)
         fail(client, rd_kafka_ConfigResource_error(found[0]));
     else if (topics)
         settings = rd_kafka_ConfigResource_configs(found[0], &count);
+    const char *policy = NULL, *retention = NULL;
     for (size_t i = 0; i < count; i++) {
+        const char *setting = rd_kafka_ConfigEntry_name(settings[i]);
         const char *value = rd_kafka_ConfigEntry_value(settings[i]);
-        if (strcmp(rd_kafka_ConfigEntry_name(settings[i]), "cleanup.policy") == 0)
-            answer(client, value ? (strstr(value, "compact") ? KA_COMPACTS : 0) |
-                                       (strstr(value, "delete") ? KA_DELETES : 0)
-                                 : 0);
+        if (strcmp(setting, "cleanup.policy") == 0) policy = value ? value : "";
+        if (strcmp(setting, "delete.retention.ms") == 0) retention = value;
+    }
+    client->answer.width = 2;
+    if (policy) {
+        answer(client, (strstr(policy, "compact") ? KA_COMPACTS : 0) |
+                           (strstr(policy, "delete") ? KA_DELETES : 0));
+        answer(client, retention ? strtoll(retention, NULL, 10) : -1);
     }
     rd_kafka_event_destroy(event);
     rd_kafka_ConfigResource_destroy(topic);
@@ -491,6 +499,10 @@ static void send_all(struct ka_client *client, struct myco_reader *words)
     if (!client->refused) insist(client, rd_kafka_commit_transaction);
     if (client->refused) fail(client, client->refused); /* which is why there was no commit */
     answer(client, client->last);
+    /* An open transaction blocks all readers of the positions topic. If the abort fails too, the
+     * next start or the broker's timeout ends the transaction, and the first error is reported. */
+    if (client->answer.trouble.code) error = rd_kafka_abort_transaction(client->handle, ABORT_MS);
+    if (error) rd_kafka_error_destroy(error);
 }
 
 static void begin(struct ka_client *client, struct myco_reader *words)

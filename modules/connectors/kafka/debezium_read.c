@@ -15,7 +15,8 @@ struct reading {
     struct myco_buf *scratch;
     struct myco_buf unchanged, old; /* the JSON of these fields, without the closing bracket */
     bool is_postgres;
-    bool is_complete; /* The new row cannot omit a value. */
+    bool is_complete;  /* The new row cannot omit a value. */
+    bool is_unordered; /* The message is a delete that may follow the insert of an equal key. */
 };
 
 struct document { /* Without the wrapper, the schema is REC_GONE. */
@@ -232,6 +233,54 @@ static bool is_key_update(const rd_kafka_message_t *message)
            !rd_kafka_header_get_last(headers, "__debezium.oldkey", &key.data, &key.size);
 }
 
+static uint8_t lower(uint8_t byte)
+{
+    return byte >= 'A' && byte <= 'Z' ? byte | 0x20 : byte;
+}
+
+/* Returns whether two texts differ in ASCII characters at one end, before any other character. */
+static bool differ_at_end(struct myco_slice a, struct myco_slice b, bool is_backward)
+{
+    const uint8_t *first = a.data, *second = b.data;
+    for (size_t i = 0; i < a.size || i < b.size; i++) {
+        uint8_t x = i < a.size ? first[is_backward ? a.size - 1 - i : i] : 0;
+        uint8_t y = i < b.size ? second[is_backward ? b.size - 1 - i : i] : 0;
+        if ((x | y) & 0x80) return false; /* A collation may equate it with any characters. */
+        if (lower(x) != lower(y)) return true;
+    }
+    return false;
+}
+
+static struct myco_slice trimmed(struct myco_slice text)
+{
+    while (text.size && ((const char *)text.data)[text.size - 1] == ' ') text.size--;
+    return text;
+}
+
+/* Returns whether a delete belongs to an update whose two keys a collation may consider equal. */
+static bool may_keep_key(struct reading *reading, const rd_kafka_message_t *message)
+{
+    struct rec_batch *batch = reading->batch;
+    rd_kafka_headers_t *headers;
+    struct myco_slice header;
+    struct document old, new;
+    if (!message->key || rd_kafka_message_headers(message, &headers) ||
+        rd_kafka_header_get_last(headers, "__debezium.newkey", &header.data, &header.size) ||
+        !header.data || !parse(batch, header, &new) ||
+        !parse(batch, (struct myco_slice){message->key, message->key_len}, &old))
+        return false;
+    struct rec_inner a = rec_inner(batch, &old.payload), b = rec_inner(batch, &new.payload);
+    for (; rec_inner_next(&a) && rec_inner_next(&b); a.data = b.data = batch->data) {
+        struct rec_cell before = rec_inner_cell(&a), after = rec_inner_cell(&b);
+        myco_buf_clear(reading->scratch);
+        append_text(reading, before);
+        struct myco_slice x = trimmed(myco_buf_as_slice(reading->scratch));
+        struct myco_slice y = trimmed(rec_plain(batch, &after));
+        if (differ_at_end(x, y, false) || differ_at_end(x, y, true)) return false;
+    }
+    return true;
+}
+
 static enum debezium_result read_change(
     struct reading *reading, const rd_kafka_message_t *message, bool *is_delete)
 {
@@ -255,6 +304,13 @@ static enum debezium_result read_change(
         debezium_read_integer(batch, debezium_member(batch, source, "ts_ms"), &time_ms))
         ka_put_time(batch, myco_str("_time"), time_ms);
     *is_delete = debezium_is(batch, op, "d");
+    reading->is_unordered = *is_delete && reading->reader->has_many_partitions &&
+                            !reading->is_postgres && may_keep_key(reading, message);
+    if (reading->is_unordered)
+        return invalid(reading, "an update changed a key only in case, trailing spaces or "
+                                "non-ASCII characters, and the topic has several partitions, so "
+                                "this delete could remove the updated row. Copy the table again "
+                                "through a topic with one partition");
     reading->is_complete = !debezium_is(batch, op, "u") && !is_key_update(message);
     bool is_read = *is_delete ? read_row(reading, IMAGE_DELETED, part_of(batch, whole, "before"))
                               : read_row(reading, IMAGE_NEW, part_of(batch, whole, "after"));
@@ -290,7 +346,7 @@ enum debezium_result debezium_read(struct debezium_reader *reader, struct rec_ba
         result = read_change(&reading, message, &is_delete);
     else if (key && key != reader->deleted) /* Compaction may have removed the delete. */
         result = read_tombstone(&reading, message);
-    reader->deleted = is_delete && result == DEBEZIUM_CHANGE ? key : 0;
+    reader->deleted = (is_delete && result == DEBEZIUM_CHANGE) || reading.is_unordered ? key : 0;
     put_and_free(batch, "_old", &reading.old);
     put_and_free(batch, "_unchanged", &reading.unchanged);
     batch->failed |= scratch->failed;

@@ -23,7 +23,7 @@ enum ka_what { /* and what the question has behind it; texts as slices */
     KA_NUDGE, /* u32 place: has the library see that there is room for more of a partition */
     KA_TELL,  /* u32 count, each: topic, u32 partition, u64 offset: what the client's group has */
     KA_MAKE,  /* topic, i32 partitions or -1, u32 count, each: setting, value: makes a topic */
-    KA_JUDGE, /* topic: its cleanup.policy, as KA_COMPACTS | KA_DELETES */
+    KA_JUDGE, /* topic: its cleanup.policy, as KA_COMPACTS | KA_DELETES; delete.retention.ms or -1 */
     KA_BEGIN, /* ends what one of this transactional id had under way, and shuts it out */
     KA_SEND, /* messages, as ka_write_message() has them, in one transaction: the last one's offset */
     KA_END   /* the library lets go of all: nothing more is asked */

@@ -241,14 +241,22 @@ static int push_invalid(lua_State *L, const rd_kafka_message_t *message, const c
     return ka_push_trouble(L, &trouble);
 }
 
-/* read(place, batch, names, size, stop, debezium): the next messages of a partition as records, up to about `size` bytes, and
+/* Returns whether more offsets are missing before a message than a transaction's marker explains. */
+static bool follows_hole(const rd_kafka_message_t *message, int64_t expected, int64_t stop)
+{
+    if (message->err && message->err != RD_KAFKA_RESP_ERR__PARTITION_EOF) return false;
+    return (message->offset < stop ? message->offset : stop) - expected > 1;
+}
+
+/* read(place, batch, names, size, stop, debezium, from): the next messages of a partition as records, up to about `size` bytes, and
  * to the offset `stop`. Where it goes on; and whether that is the end of it for now; and the mark of
- * the last message, if any. nil, trouble: it goes no further. */
+ * the last message, if any. nil, trouble: it goes no further. If `from` is the next offset, a hole in
+ * the offsets ends the batch, and is the trouble _NOENT at its start. */
 int ka_read(lua_State *L)
 {
     struct ka_bound *bound = ka_check(L);
     lua_Integer place = luaL_checkinteger(L, 2), size = luaL_checkinteger(L, 5);
-    lua_Integer stop = luaL_checkinteger(L, 6), next = -1;
+    lua_Integer stop = luaL_checkinteger(L, 6), next = -1, from = luaL_optinteger(L, 8, -1);
     struct rec_batch *batch = connector_batch(L, 3);
     luaL_checktype(L, 4, LUA_TTABLE);
     luaL_argcheck(L, place >= 1 && (size_t)place <= ka_count(bound->client), 2,
@@ -262,7 +270,12 @@ int ka_read(lua_State *L)
     struct debezium_reader state, *reader = load_reader(L, 7, &state);
     while (batch->size < size && (message = ka_next(bound->client, (size_t)place - 1)) != NULL) {
         bool is_eof = message->err == RD_KAFKA_RESP_ERR__PARTITION_EOF;
-        if (is_eof && message->offset <= stop) {
+        if (from >= 0 && follows_hole(message, next < 0 ? from : next, stop)) {
+            if (next < 0)
+                return ka_push_trouble(L, &(struct ka_trouble){.code = RD_KAFKA_RESP_ERR__NOENT});
+            is_end = false;
+            break;
+        } else if (is_eof && message->offset <= stop) {
             is_end = true;
             next = message->offset; /* This passes the markers that end transactions. */
         } else if (message->err && !is_eof) {

@@ -1,17 +1,18 @@
 -- Messages of topics as records, in the order of each partition. How far this is, is the workflow's own to know; a
 -- group may be told, for others to look at.
 
+local added <const> = require "connectors.kafka.added_partitions"
 local clients <const> = require "connectors.kafka.client"
+local compaction <const> = require "connectors.kafka.compaction"
 local gaps <const> = require "connectors.kafka.gaps"
+local groups <const> = require "connectors.kafka.group"
 local loop <const> = require "mycorrizal.io.loop"
 local servers <const> = require "connectors.kafka.connection_options"
-local task <const> = require "mycorrizal.task"
 local topics <const> = require "connectors.kafka.topics"
 
 local M <const> = {}
 
 local LOOK_EVERY_MS <const> = 10000 -- for partitions that are new
-local TELL_EVERY <const> = "1s"
 local SOON_MS <const>, LATE_MS <const> = 5, 1000
 local SETTINGS <const> = {
   ["enable.partition.eof"] = "true", ["auto.offset.reset"] = "error", ["queued.max.messages.kbytes"] = 2048,
@@ -54,6 +55,10 @@ for name, option in pairs(servers.OPTIONS) do M.options[name] = option end
 ---@field verified_ms number? when the broker last had that message
 ---@field ends integer? with context.once
 ---@field is_over boolean?
+---@field is_at_end boolean? the last read reached the partition's end
+---@field current_ms integer see compaction.lua
+---@field retention_ms integer? delete.retention.ms, if the topic is compacted and the messages may be changes
+---@field barrier table<integer, integer>? see added_partitions.lua
 ---@field debezium table? the state of debezium_read.c
 ---@field needs_position boolean it starts at its end, and has no stored position
 
@@ -74,8 +79,8 @@ for name, option in pairs(servers.OPTIONS) do M.options[name] = option end
 ---@field private names table<string, string> of fields
 ---@field private batch myco.record.batch
 ---@field private steps any?
----@field private reached table<string, connectors.kafka.part> by name: what all destinations have, to be told
----@field private telling myco.task?
+---@field private group connectors.kafka.group?
+---@field private is_keyed boolean the messages may be changes, whose order and deletes matter
 
 -- ── Partitions ──
 
@@ -100,7 +105,7 @@ local function new_part(self, topic, listed, count)
     name = name, topic = topic, number = number, at = at, last = position and position.last,
     ends = self.context.once and last or nil, is_over = self.context.once and at >= last,
     -- Without a stored position, messages that expire before the next start would go unnoticed.
-    needs_position = not position and at == last,
+    needs_position = not position and at == last, current_ms = compaction.start(position),
     debezium = self.options.as == "debezium" and { keeps_invalid = self.options.invalid == "keep" } or nil,
   }
 end
@@ -110,17 +115,21 @@ local function find_parts(self, topic)
   local found, message, code = self.client:ask("look", topic)
   if not found then return nil, message, code end
   local count <const>, starts <const>, fresh <const> = known_count(self, topic), {}, {}
-  local gap = gaps.in_count(topic, #found, count)
+  local gap, has_backlog = gaps.in_count(topic, #found, count), false
   for _, listed in ipairs(found) do
     local known <const> = self.known[("%s/%d"):format(topic, listed[1])]
     local part <const> = known or new_part(self, topic, listed, count)
     -- Messages that have been fetched can be read even if they have expired since.
     gap = gap or gaps.in_range(part, known and 0 or listed[2], listed[3])
+    has_backlog = has_backlog or part.number < (count or 0) and part.at < listed[3]
     if not known then starts[#starts + 1], fresh[#fresh + 1] = { part.number, part.at }, part end
   end
+  local may_stop <const> = has_backlog and self.options.as == "debezium" and self.options.invalid ~= "keep"
+  gap = gap or self.is_keyed and added.check(topic, found, count, may_stop, self.context.log) or nil
   if gap then return nil, gap, "ENOTSUP" end
   if not fresh[1] then return true end
   found, message, code = self.gaps:open(fresh, self.context.stops)
+  if found and self.is_keyed then found, message, code = compaction.describe(fresh, self.client, self.context.log) end
   if found then found, message, code = self.client:ask("start", topic, starts) end
   if not found then return nil, message, code end
   for _, part in ipairs(fresh) do
@@ -175,9 +184,10 @@ function M.open(options, context)
   local server <const>, message, code = servers.read(options, context)
   if not server then return nil, message, code end
   local self <const> = {
-    options = options, context = context, server = server, parts = {}, known = {}, begins = {}, last = 0, reached = {},
+    options = options, context = context, server = server, parts = {}, known = {}, begins = {}, last = 0,
     batch = context.engine:batch(), late_ms = SOON_MS, counts = {}, gaps = gaps.new(server, context.log),
-    topics = {},
+    topics = {}, is_keyed = options.as == "debezium" or options.key ~= nil,
+    group = options.group and groups.new(server, options.group, context.log),
   }
   local done
   done, message, code = read_names(self)
@@ -208,6 +218,7 @@ local function explain(self, part, failed)
     return nil, ('%s, %s. Set invalid = "keep" to store such messages as failed records and continue')
       :format(part.name, failed.message), "ENOTSUP"
   end
+  if failed.name == "_NOENT" then return nil, compaction.explain(part), "ENOTSUP" end
   if failed.name ~= "_AUTO_OFFSET_RESET" then return nil, ("%s: %s"):format(part.name, failed.message), "EIO" end
   return nil, gaps.out_of_range(part, self.client:ask("look", part.topic) or {}), "ENOTSUP"
 end
@@ -224,7 +235,14 @@ end
 -- What is there of one partition, as far as a batch goes; false: nothing.
 local function read_part(self, place)
   local part <const>, batch <const> = self.parts[place], self.batch
-  if part.is_over or self.client.handle:peek(place) == false then return false end
+  local waiting <const> = not part.is_over and self.client.handle:peek(place)
+  if waiting == false then
+    compaction.advance(part)
+    return false
+  elseif waiting and self.is_keyed then
+    local is_ready <const>, message, code = added.is_ready(part, self.parts, self.client)
+    if not is_ready then return is_ready, message, code end
+  end
   if gaps.is_due(part) then
     local done <const>, message, code = verify(self)
     if not done then return nil, message, code end
@@ -233,14 +251,16 @@ local function read_part(self, place)
   batch:seek(0, 0)
   local stop <const> = stop_of(self, part)
   if part.debezium then part.debezium.has_many_partitions = self.counts[part.topic] > 1 end
-  local following, is_end, last =
-    self.client.handle:read(place, batch, self.names, self.context.batch_size, stop, part.debezium)
+  local following, is_end, last = self.client.handle:read(place, batch, self.names, self.context.batch_size, stop,
+    part.debezium, compaction.is_at_risk(part) and part.at or nil)
   if not following then return explain(self, part, is_end) end
   if part.ends and (is_end or following >= part.ends) then part.is_over = true end
   if last then
     self.client:is_well()
     self.late_ms, part.last, part.verified_ms = SOON_MS, last, part.verified_ms or loop.now_ms()
   end
+  part.is_at_end = is_end
+  compaction.advance(part)
   if following <= part.at then return false end
   part.at = following
   if self.steps then self.steps:run(batch) end
@@ -289,7 +309,8 @@ local function position_of(self, part)
   for _, stop in ipairs(self.context.stops[part.name] or {}) do
     if stop.offset == part.at then return stop end
   end
-  return { offset = part.at, last = part.last, partitions = self.counts[part.topic] }
+  local current <const> = self.is_keyed and part.current_ms or nil
+  return { offset = part.at, last = part.last, partitions = self.counts[part.topic], current = current }
 end
 
 function M.read(self)
@@ -342,38 +363,11 @@ function M.lag(self)
   return self.behind
 end
 
-local function tell_now(self)
-  local list <const> = {}
-  for _, part in pairs(self.reached) do list[#list + 1] = part end
-  self.reached = {}
-  if not list[1] then return true end
-  local message, code
-  if not self.group then
-    self.group, message, code = clients.open(self.server, false, { ["group.id"] = self.options.group })
-  end
-  if not self.group then return nil, message, code end
-  return self.group:ask("tell", list)
-end
-
-local function tell(self)
-  task.sleep(TELL_EVERY)
-  local done <const>, message = tell_now(self)
-  if not done then
-    self.context.log("warn", ("cannot commit offsets to consumer group %s: %s"):format(self.options.group, message))
-  end
-  self.telling = nil
-end
-
 function M.settled(self, name, position)
-  if not self.options.group then return end
-  local topic <const>, number <const> = name:match "^(.*)/(%d+)$"
-  self.reached[name] = { topic, math.tointeger(tonumber(number)), position.offset }
-  self.telling = self.telling or task.start(tell, self)
+  if self.group then self.group:settle(name, position.offset) end
 end
 
 function M.close(self)
-  if self.telling then self.telling:cancel() end
-  if self.options.group then tell_now(self) end
   if self.group then self.group:close() end
   self.gaps:close()
   self.client:close()

@@ -1,0 +1,61 @@
+-- Detects that compaction may have removed deletes before they were read.
+--
+-- Kafka retains a tombstone for at least delete.retention.ms. Each partition records `current_ms`, a time before which
+-- no unread tombstone that matters was written. Once that time is longer ago than the retention, a hole in the offsets
+-- may have held such a tombstone.
+
+local loop <const> = require "mycorrizal.io.loop"
+
+local M <const> = {}
+
+local COMPACTS <const> = 1 -- KA_COMPACTS
+local LOST <const> = "%s: messages from offset %d on are missing, and the workflow is further behind than the topic's "
+  .. "delete.retention.ms (%d), so compaction may have removed deletes before they were read. Raise that setting, "
+  .. "empty the destination tables, and use --from start"
+
+--- Sets `retention_ms` in the partitions of a topic, if it is compacted.
+---@param parts connectors.kafka.part[]
+---@param client connectors.kafka.client
+---@param log fun(level: string, message: string)
+---@return true?
+---@return string? message
+---@return string? code
+function M.describe(parts, client, log)
+  local found <const>, message, code = client:ask("judge", parts[1].topic)
+  if not found and code ~= "EDENIED" then return nil, message, code end
+  if not found then
+    log("warn", ("%s: cannot detect deletes that compaction removes, because the user lacks the permission "
+      .. "DescribeConfigs"):format(parts[1].topic))
+  elseif found[1] and found[1][1] & COMPACTS ~= 0 and found[1][2] >= 0 then
+    for _, part in ipairs(parts) do part.retention_ms = found[1][2] end
+  end
+  return true
+end
+
+--- Returns `current_ms` for a partition that starts at a stored position, or without one.
+---@param position table?
+---@return integer
+function M.start(position)
+  return position and position.last and (position.current or position.last.time) or math.floor(loop.wall_ms())
+end
+
+--- Updates `current_ms` after a read, or after an attempt that found nothing.
+---@param part connectors.kafka.part
+function M.advance(part)
+  local time_ms <const> = (part.is_at_end or not part.last) and math.floor(loop.wall_ms()) or part.last.time
+  part.current_ms = math.max(part.current_ms, time_ms)
+end
+
+--- Returns whether a hole in the partition's offsets must stop the source.
+---@param part connectors.kafka.part
+---@return boolean
+function M.is_at_risk(part)
+  return part.retention_ms ~= nil and part.last ~= nil and loop.wall_ms() - part.current_ms > part.retention_ms
+end
+
+--- Describes such a hole.
+---@param part connectors.kafka.part
+---@return string
+function M.explain(part) return LOST:format(part.name, part.at, part.retention_ms) end
+
+return M

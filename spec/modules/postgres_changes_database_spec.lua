@@ -286,6 +286,31 @@ describe("postgres-changes with a whole database", function()
     assert_logged "cannot copy public.other again"
   end)
 
+  it("skips the changes that a requested copy replaces, and the same ones for a destination that is behind", function()
+    run()
+    local behind <const> = json.encode(source.context.positions)
+    server:ask "insert into t values (1), (2); delete from t where id = 1"
+    source.context.resync = { "public.t" }
+    take(assert(source:open(ALL)))
+    source:leave()
+    source.context.resync = nil
+    server:ask "delete from t where id = 2"
+    source.context.positions = json.decode(behind)
+    assert.same({ '{"_op":"truncate","_table":"public.t"}', '{"_op":"delete","_table":"public.t","id":2}' }, run())
+  end)
+
+  it("delivers the deletes of a table that it has streamed before its first copy", function()
+    local options <const> = { tables = false, publication = "everything" }
+    server:ask "create publication everything for all tables"
+    run(options)
+    local handle <const> = assert(source:open(options))
+    server:ask "create table u (id int primary key); insert into u values (1), (2)"
+    handle.ends = schema_changes.mark(handle.control)
+    finish(handle)
+    server:ask "delete from u where id = 1"
+    assert.equal('{"_op":"delete","_table":"public.u","id":1}', run(options)[1])
+  end)
+
   it("describes its tables for verification, and changes nothing on the server", function()
     server:ask "create table k (id int)"
     local options = { tables = { "public.*" }, url = server.url, patience = 20, copy = true }

@@ -21,6 +21,8 @@ local function as_delivered(handle, found, description)
     if not known[column.name] and not column.generated then has_all = false end
   end
   for _, column in ipairs(description.columns) do wanted[column.name] = has_all or known[column.name] end
+  -- A renamed key column is not accepted yet, but the table must not appear to have no key.
+  for _, name in ipairs(found.keyless and {} or description.key) do wanted[name] = true end
   local result = table_schema.only(description, wanted)
   if result.schema .. "." .. result.table ~= found.name then -- The records of a renamed table have its first name.
     result.schema, result.table = found.name:match "^(.-)%.(.*)$"

@@ -18,6 +18,7 @@ local sessions <const> = require "connectors.postgres.session"
 local setup <const> = require "connectors.postgres-changes.setup"
 local slots <const> = require "connectors.postgres-changes.replication_slot"
 local streams <const> = require "connectors.postgres-changes.stream"
+local superseded <const> = require "connectors.postgres-changes.superseded_changes"
 local task <const> = require "mycorrizal.task"
 local trouble <const> = require "connectors.postgres.errors"
 local watching <const> = require "connectors.postgres-changes.wal_retention"
@@ -320,6 +321,8 @@ local function next_batch(handle)
   if done then done, message, code = schema_changes.start_tracking(handle) end
   if done then done, message, code = start_stream(handle) end
   if done then done, message, code = descriptions.refresh(handle) end
+  if done then done, message, code = superseded.take_snapshot(handle) end
+  if done then done, message, code = schema_changes.save(handle) end
   if not done then return nil, message, code end
   local batch, part, to = copy_steps.give_truncate(handle)
   if batch then return batch, part, to end

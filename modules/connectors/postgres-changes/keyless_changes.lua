@@ -6,6 +6,7 @@
 local copies <const> = require "connectors.postgres-changes.initial_copy"
 local errors <const> = require "connectors.postgres.errors"
 local identities <const> = require "connectors.postgres-changes.replica_identity"
+local superseded <const> = require "connectors.postgres-changes.superseded_changes"
 
 local M <const> = {}
 
@@ -15,7 +16,8 @@ local M <const> = {}
 function M.know(handle, found)
   local part = copies.part_of(handle.place, found.name)
   local position = part and handle.given[part]
-  found.copied, found.awaits_copy = position and position.snapshot and position or nil, false
+  found.copied = position and position.snapshot and position or superseded.snapshot_of(handle, found.name)
+  found.awaits_copy = false
   for _, copy in ipairs(handle.copies) do
     if copy.table.oid == (found.root or found.oid) then found.awaits_copy = copy.table.keyless end
   end

@@ -37,6 +37,8 @@ local BUSY_TRIES <const> = 25 -- a session of ours that was just closed may not 
 ---@field unpublished table<string, boolean> Tables whose changes in the stream have a gap. They are copied again after
 --- the stream has passed the gap.
 ---@field removed table<string, integer> A WAL location after the removal of each table that is no longer read.
+---@field superseded table<string, string|true> A key of `snapshots`, or true until it is taken: superseded_changes.lua.
+---@field snapshots table<string, table>
 ---@field round integer the next one: each time that there are new tables
 ---@field dropped string? why we dropped the slot
 ---@field gaps table[]? where somebody decided to begin anew
@@ -184,7 +186,7 @@ local function adopt(session, context, place, system)
   if not slot then return make(session, context, place, system) end
   local gap = find_gap(place, { system = system.id, offset = slot.confirmed }, slot, system)
   if gap then return M.stop_at(gap) end
-  place.begin = position_at(system, slot.confirmed)
+  place.begin, place.superseded = position_at(system, slot.confirmed), {} -- The destinations may need its deletes.
   return context.remember(place)
 end
 
@@ -195,7 +197,7 @@ local function new_place(context, options, before)
   local name = options.slot or ("%s%s_%s"):format(PREFIX, word, core.hash(context.home or ""):sub(1, 8):lower())
   local place = {
     slot = name, publication = options.publication or name, tables = {}, known = {}, copy = {}, round = 1,
-    schemas = {}, emptied = {}, earlier = {}, begun = {}, unpublished = {}, removed = {},
+    schemas = {}, emptied = {}, earlier = {}, begun = {}, unpublished = {}, removed = {}, superseded = {}, snapshots = {},
   }
   if not before then return place end
   place.earlier = before.earlier
@@ -215,6 +217,7 @@ function M.recall(context)
   local place = json.decode(json.encode(context.place))
   place.schemas, place.emptied, place.begun = place.schemas or {}, place.emptied or {}, place.begun or {}
   place.unpublished, place.removed = place.unpublished or {}, place.removed or {}
+  place.superseded, place.snapshots = place.superseded or {}, place.snapshots or {}
   if place.earlier then return place end
   place.earlier = {}
   for name in pairs(place.begin and place.copy or {}) do place.earlier[name] = true end
@@ -235,8 +238,11 @@ function M.set_tables(place, found, copy)
     local name = each.name
     if not removed[name] then
       has_news = true
+      -- Rows that were streamed before, possibly under another name, need their deletes unless a truncate comes first.
+      local may_have_rows <const> = (place.known[name] or each.is_matched and place.begin) and not place.earlier[name]
       place.known[name], place.copy[name] = tables.columns(each), nil
       if copy or each.is_matched and place.begin then copies.schedule(place, name, place.earlier[name]) end
+      place.superseded[name] = place.copy[name] and not may_have_rows or nil
     end
     names[i], removed[name] = name, nil
   end
@@ -301,7 +307,7 @@ local function resync(place, context)
   for _, name in ipairs(context.resync or {}) do
     if is_read[name] then
       copies.schedule(place, name, true)
-      has_news = true
+      has_news, place.superseded[name] = true, true
     else
       context.log("warn", ("cannot copy %s again: the workflow does not read this table"):format(name))
     end
@@ -367,6 +373,8 @@ function M.prepare(session, options, context, position, system, found)
   if position then done, message, code = M.check(session, place, position, system, still_published(place, found)) end
   if not done then return nil, message, code end
   local has_news = M.set_tables(place, found, options.copy and context.start ~= "now")
+  -- Older versions did not always remember that they had streamed a table.
+  if context.place and not context.place.superseded then place.superseded = {} end
   has_news = resync(place, context) or has_news or removals[1] ~= nil
   done, message, code = publications.make(session, options, place.publication, found)
   if done and position then done, message, code = M.note_removals(session, place, before, position) end

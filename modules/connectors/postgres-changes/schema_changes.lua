@@ -121,7 +121,7 @@ end
 ---@return string? code
 function M.note_columns(handle, found)
   local place = handle.place
-  place.known[found.name] = place.known[found.name] or tables.columns(found)
+  if not place.known[found.name] then place.known[found.name], handle.is_unsaved = tables.columns(found), true end
   local news, message, code = tables.compare(found, place.known[found.name], handle.options.columns)
   if not news then return nil, message, code end
   for _, sentence in ipairs(news) do handle.context.log("info", sentence) end

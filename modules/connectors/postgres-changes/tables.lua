@@ -34,7 +34,7 @@ local M <const> = {}
 ---@field leaves { oid: integer, sql: string }[]? The partitions, if they are published instead of the table.
 ---@field root integer? Of such a partition in the stream: the OID of the partitioned table.
 ---@field awaits_copy boolean? The decoder skips the changes of this keyless table until it is copied.
----@field copied table? The final position of a keyless table's copy.
+---@field copied table? The snapshot whose changes a copy contains, which the decoder skips.
 ---@field ignore boolean? The decoder skips the table's changes.
 ---@field after integer? Of a table in the stream: the OID of the table that the previous message described, or 0.
 ---@field commit integer? Of a table in the stream: the WAL location of the transaction's commit.
@@ -194,6 +194,8 @@ function M.columns(found)
   return columns
 end
 
+local function show_type(name) return (name:gsub("^type (%d+)$", "OID %1 (dropped)")) end
+
 --- Compares with what is known; columns that are to be left out are marked.
 ---@param found connectors.changes.table
 ---@param known table<string, string>
@@ -205,8 +207,8 @@ function M.compare(found, known, policy)
   local news = {}
   for _, column in ipairs(found.columns) do
     local name, type, before = column.name, column.type, known[column.name]
-    local what = before and ("column %s.%s now has type %s instead of %s"):format(found.name, name, type, before)
-      or ("%s has a new column %s (%s)"):format(found.name, name, type)
+    local what = not before and ("%s has a new column %s (%s)"):format(found.name, name, show_type(type))
+      or ("column %s.%s now has type %s instead of %s"):format(found.name, name, show_type(type), show_type(before))
     if before ~= type and policy == "stop" then
       return nil, ('%s: set columns = "add" to accept the change, or "ignore"%s. No changes were skipped'):format(
         what, before and "" or " to omit the column"), "EINVAL"

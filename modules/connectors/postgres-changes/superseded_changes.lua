@@ -1,0 +1,54 @@
+-- A first copy or a requested copy replaces the table's changes that are still in the slot. These changes can be older
+-- than the table's definition, so a destination might never accept them.
+--
+-- The source stores a snapshot before it delivers anything of such a copy. Every chunk sees the transactions that this
+-- snapshot sees, so the decoder skips their changes. After a restart it skips the same changes, for all destinations.
+
+local errors <const> = require "connectors.postgres.errors"
+local timelines <const> = require "connectors.postgres-changes.timeline"
+
+local M <const> = {}
+
+-- The commit flushes the WAL, so a crash of the server cannot reuse the location or the transaction IDs.
+local SNAPSHOT <const> = [[select pg_current_snapshot()::text,
+  pg_wal_lsn_diff(pg_logical_emit_message(true, 'mycorrizal', ''), '0/0')]]
+
+-- After a failover or a restore that has lost a snapshot's transactions, the server reuses their IDs.
+local function forget_lost(handle)
+  for id, snapshot in pairs(handle.place.snapshots) do
+    if timelines.find_divergence(snapshot, handle.system) then
+      handle.place.snapshots[id], handle.is_unsaved = nil, true
+    end
+  end
+end
+
+--- Takes a snapshot for the tables that wait for one. The caller must save `handle.place` before it reads on.
+---@param handle connectors.changes.handle
+---@return true?
+---@return string? message
+---@return string? code
+function M.take_snapshot(handle)
+  forget_lost(handle)
+  local place <const>, snapshots <const> = handle.place, {}
+  local is_needed = false
+  for _, id in pairs(place.superseded) do is_needed = is_needed or id == true end
+  if not is_needed then return true end
+  local rows <const>, failed = handle.control:ask(SNAPSHOT)
+  if not rows then return nil, errors.explain(failed) end
+  local lsn <const> = rows[1][2]
+  snapshots[lsn] = { snapshot = rows[1][1], lsn = math.tointeger(tonumber(lsn)), timeline = handle.system.timeline }
+  handle.system.flushed = math.max(handle.system.flushed, snapshots[lsn].lsn)
+  for name, id in pairs(place.superseded) do
+    if id == true then place.superseded[name] = lsn else snapshots[id] = place.snapshots[id] end
+  end
+  place.snapshots, handle.is_unsaved = snapshots, true
+  return true
+end
+
+--- Returns the snapshot whose changes of a table are skipped.
+---@param handle connectors.changes.handle
+---@param name string
+---@return { snapshot: string, lsn: integer }?
+function M.snapshot_of(handle, name) return handle.place.snapshots[handle.place.superseded[name]] end
+
+return M

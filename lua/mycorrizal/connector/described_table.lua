@@ -34,6 +34,9 @@ local IS_NUMBER <const> = { integer = true, decimal = true, float = true }
 ---types that the columns need.
 ---@field advance (fun(fit: myco.workflow.fit, column: myco.table_schema.column): true?, string?, string?)? Makes the
 ---next generated value of a column larger than its `last_value`.
+---@field add_counter (fun(fit: myco.workflow.fit, column: table, description: myco.table_schema): boolean?, string?,
+---string?)? Makes an existing column generate values, without changing any row. Returns false and the reason if it
+---cannot.
 ---@field relax fun(fit: myco.workflow.fit, column: table): boolean?, string?, string? Changes a column that has
 ---rejected a value to a type that holds any value. Returns false if there is no such type.
 
@@ -172,7 +175,7 @@ local function check_key(target, description, source)
   end
   if is_same and #names == #description.key then return true end
   return nil, ("table %s has %s, but its source table %s has %s: change the key of the destination table, or "
-    .. "drop that table and copy it again with `mycorrizal workflow resync`"):format(
+    .. "drop that table. Then copy it again with `mycorrizal workflow resync`"):format(
     target.table, names[1] and ("the key (%s)"):format(table.concat(names, ", ")) or "no key", source,
     description.key[1] and ("the key (%s)"):format(table.concat(description.key, ", ")) or "no key"), "EINVAL"
 end
@@ -238,6 +241,38 @@ local function alter(fit, description)
   return done, message, code
 end
 
+-- Without a counter, an application's inserts would store NULL or fail after a cut-over.
+local function add_counter(fit, column, description)
+  local done, message, code = false, 'the option `columns` is not "add"', nil
+  if fit:may_alter() then done, message, code = fit.dialect.add_counter(fit, column, description) end
+  if done == nil then return nil, ("cannot alter the table %s: %s"):format(fit.options.table, message), code end
+  fit.unnumbered = fit.unnumbered or {}
+  if done and fit.unnumbered[column.name] then
+    fit.log("info", ("column %s of table %s now has automatic numbering"):format(column.name, fit.options.table))
+  elseif not done and not fit.unnumbered[column.name] then
+    fit.log("warn", ("column %s of table %s lacks the automatic numbering that it has in the source, because %s")
+      :format(column.name, fit.options.table, message))
+  end
+  fit.unnumbered[column.name] = not done
+  return true
+end
+
+local function add_counters(fit, description)
+  local wanted <const>, missing <const> = {}, {}
+  for _, source in ipairs(description.columns) do wanted[source.name] = source.identity and source.not_null end
+  for _, column in ipairs(fit.target.columns) do
+    if wanted[column.name] and not column.is_counter then missing[#missing + 1] = column end
+  end
+  if not missing[1] then return true end
+  local done, message, code = true, nil, nil
+  for _, column in ipairs(missing) do
+    if done then done, message, code = add_counter(fit, column, description) end
+  end
+  fit.target = nil
+  if not done then return nil, message, code end
+  return fit:look()
+end
+
 --- Makes the table of a fit agree with the description of a source table, as far as the options allow.
 ---@param fit myco.workflow.fit
 ---@param given myco.table_schema
@@ -263,6 +298,7 @@ function M.follow(fit, given, source, is_mapped)
   end
   done, message, code = check_key(fit.target, description, source)
   if done and fit:may_alter() then done, message, code = alter(fit, description) end
+  if done and fit.dialect.add_counter then done, message, code = add_counters(fit, description) end
   for _, column in ipairs(fit.dialect.advance and description.columns or {}) do
     if done and column.last_value then done, message, code = fit.dialect.advance(fit, column) end
   end

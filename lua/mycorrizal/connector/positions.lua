@@ -77,7 +77,10 @@ function M.stop_at(batch, at, failure)
   local place = number and ("%s:%d"):format(at.place or at.part, number) or ("record %d of a batch"):format(failure.row)
   local source <const> = batch:column("_table")[failure.row]
   local table_note <const> = source and (" (source table %s)"):format(source) or ""
-  return nil, ("%s: %s%s"):format(place, failure.reason, table_note), "ERANGE"
+  local op <const> = source and batch:column("_op")[failure.row]
+  local remedy <const> = op and op ~= "copy"
+    and ". If the source table was altered after this change, copy it again with `mycorrizal workflow resync`" or ""
+  return nil, ("%s: %s%s%s"):format(place, failure.reason, table_note, remedy), "ERANGE"
 end
 
 ---@param position table? that is there

@@ -81,15 +81,14 @@ M.OPTIONS = {
 ---@field rows any of the target's columns
 ---@field dialect myco.described_table.dialect
 ---@field description myco.table_schema? The description that a created table follows.
+---@field unnumbered table<string, boolean>? The columns whose missing automatic numbering has been logged.
 ---@field private made boolean?
 local Fit <const> = {}
 Fit.__index = Fit
 
 ---@param given table
 ---@return myco.workflow.fit
-function M.new(given)
-  return setmetatable(given, Fit)
-end
+function M.new(given) return setmetatable(given, Fit) end
 
 -- Whether what comes out of a step is changes of a database, for certain: steps other than `filter` may make it
 -- something else.

@@ -237,6 +237,37 @@ function M.alter(fit, changes)
   end)
 end
 
+local COUNTER <const> = [[select exists (select 1 from %s where %s is null),
+  exists (select 1 from information_schema.statistics
+    where table_schema = %s and table_name = %s and column_name = %s and seq_in_index = 1)]]
+local USED_BY_FOREIGN_KEY <const> = { [1832] = true, [1833] = true }
+
+--- Adds AUTO_INCREMENT, and the index that it requires. The server would replace each NULL by a new value.
+---@param fit myco.workflow.fit
+---@param column table
+---@param description myco.table_schema
+---@return boolean?
+---@return string? message
+---@return string? code
+function M.add_counter(fit, column, description)
+  local session <const>, target <const>, name <const> = fit.session(), target_of(fit), quote(column.name)
+  if target.counter or counter_of(description) ~= column.name then
+    return false, "a table can have only one AUTO_INCREMENT column, and none in a key that contains strings"
+  end
+  if not column.declared:find "^%a*int" then return false, ("its type is %s"):format(column.declared) end
+  local rows <const>, failed = session:ask(COUNTER:format(
+    target.sql, name, target.resolved.database, target.resolved.table, session:text(column.name)))
+  if not rows then return nil, trouble.explain(failed) end
+  if rows[1][1] == "1" then
+    return false, "some rows have no value for it yet. Run the workflow again after it has copied the table"
+  end
+  local done <const>, refused = session:ask(("alter table %s modify %s %s not null auto_increment%s"):format(
+    target.sql, name, column.declared, rows[1][2] == "1" and "" or (", add key (%s)"):format(name)))
+  if done then return true end
+  if USED_BY_FOREIGN_KEY[refused.code] then return false, "a foreign key uses it" end
+  return nil, trouble.explain(refused)
+end
+
 -- MySQL reports NULL for a table that has never had a row.
 local NEXT_VALUE <const> = [[%s select cast(%s as decimal(20)) + 1 from information_schema.tables
   where table_schema = %s and table_name = %s

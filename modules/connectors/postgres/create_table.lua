@@ -222,6 +222,10 @@ function M.alter(fit, changes)
       ("alter table %s %s"):format(target_of(fit).sql, table.concat(parts, ", ")))
     if not done and change.source and change.source.generated and UNDEFINED[failed.state] then
       warn_of_generated(fit, change.name, failed)
+    elseif not done and failed.state == "0A000" and change.type and next(target_of(fit).generated) then
+      local message <const>, code = trouble.explain(failed)
+      return nil, message .. ". If a generated column uses the column, drop the generated column in the destination. "
+        .. "The workflow adds it again if the source still has it", code
     elseif not done then
       return nil, trouble.explain(failed)
     end
@@ -231,7 +235,7 @@ end
 
 --- Returns a statement that raises a column's sequence to the value of an SQL expression. It never lowers it.
 ---@param session connectors.postgres.session
----@param column connectors.postgres.column
+---@param column { sequence: string? }
 ---@param value string
 ---@return string
 function M.raise_sequence(session, column, value)
@@ -253,6 +257,38 @@ function M.advance(fit, source)
     end
   end
   return true
+end
+
+-- A column that has lost its default still owns its sequence. Otherwise the query proposes a name for a new one.
+local COUNTER <const> = [[select atthasdef or attidentity <> '', atttypid = any ('{int2,int4,int8,numeric}'::regtype[]),
+  pg_get_serial_sequence(attrelid::regclass::text, attname),
+  format('%%s.mycorrizal_%%s_%%s_seq', relnamespace::regnamespace, attrelid, attnum),
+  pg_get_userbyid(relowner)
+from pg_attribute join pg_class c on c.oid = attrelid where attrelid = %s and attname = %s]]
+
+--- Gives a column a sequence that continues after its values. A default that the user has set remains.
+---@param fit myco.workflow.fit
+---@param column connectors.postgres.column
+---@return boolean?
+---@return string? message
+---@return string? code
+function M.add_counter(fit, column)
+  local session <const>, target <const>, name <const> = fit.session(), target_of(fit), quote(column.name)
+  local rows <const>, failed = session:ask(COUNTER:format(target.id, session:text(column.name)))
+  if not rows then return nil, trouble.explain(failed) end
+  local row <const> = rows[1]
+  if not row then return false, "the column was dropped" end
+  if row[1] == "t" then return true end
+  if row[2] ~= "t" then return false, ("its type is %s"):format(column.declared) end
+  local sequence <const> = row[3] or row[4]
+  local creation <const> = row[3] and "" or ([[create sequence if not exists %s; alter sequence %s owner to %s;
+    alter sequence %s owned by %s.%s;]]):format(sequence, sequence, quote(row[5]), sequence, target.sql, name)
+  local done <const>, refused = session:ask(("%s alter table %s alter %s set default nextval(%s); %s"):format(
+    creation, target.sql, name, session:text(sequence),
+    M.raise_sequence(session, { sequence = sequence }, ("(select max(%s) from %s)"):format(name, target.sql))))
+  if done then return true end
+  if refused.state == "42501" then return false, "of missing privileges: " .. refused.message end
+  return nil, trouble.explain(refused)
 end
 
 local IS_DATE <const> = { date = true, timestamp = true, timestamp_zone = true }

@@ -186,7 +186,7 @@ local function adopt(session, context, place, system)
   if not slot then return make(session, context, place, system) end
   local gap = find_gap(place, { system = system.id, offset = slot.confirmed }, slot, system)
   if gap then return M.stop_at(gap) end
-  place.begin, place.superseded = position_at(system, slot.confirmed), {} -- The destinations may need its deletes.
+  place.begin, place.superseded = position_at(system, slot.confirmed), {} -- Its deletes may be needed.
   return context.remember(place)
 end
 

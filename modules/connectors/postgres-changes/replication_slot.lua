@@ -197,7 +197,8 @@ local function new_place(context, options, before)
   local name = options.slot or ("%s%s_%s"):format(PREFIX, word, core.hash(context.home or ""):sub(1, 8):lower())
   local place = {
     slot = name, publication = options.publication or name, tables = {}, known = {}, copy = {}, round = 1,
-    schemas = {}, emptied = {}, earlier = {}, begun = {}, unpublished = {}, removed = {}, superseded = {}, snapshots = {},
+    schemas = {}, emptied = {}, earlier = {}, begun = {}, unpublished = {}, removed = {},
+    superseded = {}, snapshots = {},
   }
   if not before then return place end
   place.earlier = before.earlier

@@ -217,14 +217,14 @@ describe("changes of PostgreSQL", function()
   end)
 
   it("keeps its session while nobody reads, and moves on where nothing happens", function()
-    server:ask "alter system set wal_sender_timeout = '1s'; select pg_reload_conf()"
+    server:ask "alter system set wal_sender_timeout = '3s'; select pg_reload_conf()"
     context.once = false
     local handle = open { copy = false }
     server:ask "insert into t select i, repeat('x', 100) from generate_series(1, 100000) i"
     local batch, part, to
     repeat batch, part, to = side.read(handle) until batch:count() > 0 -- An empty batch carries the descriptions.
     local pid = server:ask "select active_pid from pg_replication_slots"
-    task.sleep(2.5) -- a destination that is away
+    task.sleep(5) -- a destination that is away
     assert.equal(pid, server:ask "select active_pid from pg_replication_slots")
     local count = batch:count()
     while count < 100000 do

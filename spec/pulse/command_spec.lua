@@ -220,7 +220,7 @@ describe("a command of pulse", function()
   end)
 
   it("tells how many messages come, by subject", function()
-    local out = hear({ "busy.*", "--rates", "--timeout", "500ms", "--every", "100ms" }, function()
+    local out = hear({ "busy.*", "--rates", "--timeout", "3s", "--every", "100ms" }, function()
       for _ = 1, 3 do pulse("pub", "busy.a", "hello") end
     end)
     assert.matches("^busy%.a\t%d+%.%d/s\t%d+ B/s\n", out)

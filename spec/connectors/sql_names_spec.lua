@@ -269,4 +269,16 @@ describe("the SQL connectors", function()
     assert.equal(0, ran.status, ran.err)
     assert.equal("1\n3", copy:ask "select id from parent order by id")
   end)
+
+  for _, name in ipairs { "postgres", "mysql", "sqlite" } do
+    it(("create a table in %s when the source's first batch has only a position"):format(name), function()
+      source:ask "drop table if exists at_first_empty; create table at_first_empty (id int primary key)"
+      local steps <const> = ([[{ "postgres", name = "in", url = %q, table = "at_first_empty" },
+        { %s, table = "filled_later", create = true }]]):format(source.url, databases[name].step)
+      workflow.succeed(folder, steps)
+      source:ask "insert into at_first_empty values (7)"
+      workflow.succeed(folder, steps)
+      assert.equal("7", databases[name].ask "select id from filled_later")
+    end)
+  end
 end)

@@ -207,7 +207,9 @@ end
 -- Calls a method of each table's fit with its part of the batch: the fits, and all that is refused.
 local function each(self, method, batch, in_order)
   local names = self.changes and self.changes:read(batch)
-  if not names and batch:count() == 0 and (not self.options.table or next(self.schemas)) then return {}, {}, false end
+  -- An empty batch only carries a position, and has no values from which a table could be created.
+  local needs_no_table <const> = not self.options.table or self.options.create or next(self.schemas)
+  if not names and batch:count() == 0 and needs_no_table then return {}, {}, false end
   if not names then
     local fit, message, code = plain(self)
     if not fit then return nil, message, code end

@@ -100,7 +100,7 @@ describe("gaps in a Kafka topic", function()
     relay:cut()
     broker:recreate(topic)
     broker:send(topic, lines("new", 5))
-    task.sleep(1) -- A partition counts as verified for this long.
+    task.sleep(1) -- The minimum interval between checks.
     relay:join()
     local batch, message, code
     helper.wait_until("the gap", 60, function()
@@ -132,6 +132,34 @@ describe("gaps in a Kafka topic", function()
     assert.equal(lines("new", 1), run())
   end)
 
+  it("checks all partitions in one round, also if their last messages have expired", function()
+    local count <const>, keyed <const> = 12, {}
+    broker:grow(topic, count)
+    for i = 1, 200 do keyed[i] = ("key%d:{}\n"):format(i) end
+    broker:send(topic, table.concat(keyed), "-K", ":")
+    local options <const> = { brokers = broker.brokers, topic = { topic }, timeout = 30 }
+    local reader <const> = sources.new(require("connectors.kafka").source, options, folder):once()
+    local parts <const> = {}
+    for number = 0, count - 1 do
+      local name <const> = ("%s/%d"):format(topic, number)
+      local position <const> = reader.positions[name]
+      parts[number + 1] = { name = name, topic = topic, number = number, at = position.offset, last = position.last }
+      if number % 2 == 1 then broker:trim(topic, number, -1) end
+    end
+    local server <const> = require("connectors.kafka.connection_options").read(reader.options, {})
+    local gaps <const>, requests <const> = require("connectors.kafka.gaps").new(server, error), {}
+    assert(gaps:verify { parts[count] }) -- This opens the client.
+    local ask <const> = gaps.client.ask
+    function gaps.client.ask(client, what, ...)
+      requests[#requests + 1] = what
+      return ask(client, what, ...)
+    end
+    local done <const>, message = gaps:verify(parts)
+    gaps:close()
+    assert(done, message)
+    assert.same({ "start", "stop", "look" }, requests)
+  end)
+
   it("continues from a position that has only an offset", function()
     local reader <const> =
       sources.new(require("connectors.kafka").source, { brokers = broker.brokers, topic = { topic } }, folder)
@@ -139,4 +167,32 @@ describe("gaps in a Kafka topic", function()
     broker:send(topic, lines("id", 3))
     assert.same({ 3 }, reader:once():field "id")
   end)
+end)
+
+describe("the interval between checks for gaps in Kafka", function()
+  local loop <const> = require "mycorrizal.io.loop"
+  local real_now_ms <const> = loop.now_ms
+  after_each(function() loop.now_ms = real_now_ms end)
+
+  -- Counts the checks in 100 s of a simulated clock.
+  local function count_checks(duration_ms, is_failing)
+    local now_ms, count = 0, 0
+    function loop.now_ms() return now_ms end
+    local gaps <const> = require("connectors.kafka.gaps").new({}, error)
+    function gaps.verify()
+      now_ms, count = now_ms + duration_ms, count + 1
+      return true
+    end
+    while now_ms < 100000 do
+      if is_failing then gaps:hasten() end
+      assert(gaps:check {})
+      now_ms = now_ms + 10
+    end
+    loop.now_ms = real_now_ms
+    return count
+  end
+
+  it("is a second after a fast check", function() assert.equal(99, count_checks(0)) end)
+  it("limits slow checks to a tenth of the time", function() assert.equal(5, count_checks(2000)) end)
+  it("is a second after a connection error", function() assert.equal(33, count_checks(2000, true)) end)
 end)

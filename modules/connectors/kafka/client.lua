@@ -115,6 +115,10 @@ function Client:wait(ms)
   return nil, trouble.explain(failed, self.old_scram)
 end
 
+--- Returns whether wait() has seen an error that is not known to have passed.
+---@return boolean
+function Client:is_failing() return self.failed ~= nil end
+
 --- Messages came: what was wrong has passed.
 function Client:is_well() self.failed = nil end
 

@@ -3,7 +3,7 @@
 -- Offsets alone do not show this, because a recreated or truncated partition can grow past the stored offset, and
 -- librdkafka 2.0 reports neither topic IDs nor leader epochs. A position therefore includes a mark of the last message
 -- that was read. A second client fetches that message again when the source starts, and before the source delivers
--- messages if the previous comparison is more than a second old.
+-- messages if a check is due. A check covers all partitions, so that the checks of single partitions cannot add up.
 
 local clients <const> = require "connectors.kafka.client"
 local loop <const> = require "mycorrizal.io.loop"
@@ -11,11 +11,14 @@ local same <const> = require "mycorrizal.deep_equal"
 
 local M <const> = {}
 
-local VERIFY_EVERY_MS <const> = 1000
+local MIN_INTERVAL_MS <const> = 1000 -- from the end of a check to the next one
+local INTERVAL_FACTOR <const> = 9 -- times the duration of a check, so that checks take at most a tenth of the time
 local OLDEST <const> = -2 -- RD_KAFKA_OFFSET_BEGINNING
 local SETTINGS <const> = {
   ["enable.partition.eof"] = "true", ["auto.offset.reset"] = "error", ["fetch.wait.max.ms"] = 10,
-  ["queued.min.messages"] = 1, ["max.partition.fetch.bytes"] = 16384,
+  -- Starting a partition queues an internal event, which counts as a message. With a limit of 1, librdkafka would not
+  -- fetch until that event is consumed, and would then take up to a second to notice.
+  ["queued.min.messages"] = 4, ["max.partition.fetch.bytes"] = 16384,
 }
 local EXPIRED <const> = "%s: messages %d to %d were deleted before they were read, by retention or by an "
   .. "administrator. Use --from start to continue with the oldest remaining message, or --from now to read only new "
@@ -32,6 +35,9 @@ local REPLACED <const> = "%s: the topic was recreated, or the brokers truncated 
 ---@field private server connectors.kafka.server
 ---@field private log fun(level: string, message: string)
 ---@field private client connectors.kafka.client?
+---@field private counts table<string, integer> the number of partitions of each topic, as the client knows them
+---@field private checked_ms number when the last check ended
+---@field private interval_ms number
 ---@field private has_warned boolean?
 local Gaps <const> = {}
 Gaps.__index = Gaps
@@ -39,7 +45,10 @@ Gaps.__index = Gaps
 ---@param server connectors.kafka.server
 ---@param log fun(level: string, message: string)
 ---@return connectors.kafka.gaps
-function M.new(server, log) return setmetatable({ server = server, log = log }, Gaps) end
+function M.new(server, log)
+  return setmetatable(
+    { server = server, log = log, counts = {}, checked_ms = loop.now_ms(), interval_ms = MIN_INTERVAL_MS }, Gaps)
+end
 
 --- Describes the gap if a topic has lost partitions.
 ---@param topic string
@@ -75,13 +84,6 @@ function M.out_of_range(part, listed)
   return REPLACED:format(("%s did not contain offset %d, which the workflow had reached"):format(part.name, part.at))
 end
 
---- Returns whether a partition must be verified before more of its messages are delivered.
----@param part connectors.kafka.part
----@return boolean
-function M.is_due(part)
-  return part.last ~= nil and (not part.verified_ms or loop.now_ms() - part.verified_ms >= VERIFY_EVERY_MS)
-end
-
 local function ask(self, ...)
   if self.client and not self.client:is_idle() then self:close() end
   local message, code
@@ -90,40 +92,64 @@ local function ask(self, ...)
   return self.client:ask(...)
 end
 
--- Waits for the first message of a started partition. Returns its mark, "end" or "out of range".
+-- Starts the partitions of one topic, each given as its number and an offset.
+local function start(self, topic, starts)
+  local needed = 0
+  for _, each in ipairs(starts) do needed = math.max(needed, each[1] + 1) end
+  if needed > (self.counts[topic] or 0) then -- Without this request, the metadata arrives a second later.
+    local listed <const>, message, code = ask(self, "look", topic)
+    if not listed then return nil, message, code end
+    self.counts[topic] = #listed
+  end
+  return ask(self, "start", topic, starts)
+end
+
+-- Returns the mark of a started partition's first message, "end" or "out of range"; false if nothing has arrived.
 local function first_message(self, place, name)
-  local began_ms <const> = loop.now_ms()
-  while loop.now_ms() - began_ms < self.server.patience_ms do
-    local mark <const>, failed = self.client.handle:peek(place)
-    if mark then return mark end
-    if failed and failed.name == "_PARTITION_EOF" then return "end" end
-    if failed and failed.name == "_AUTO_OFFSET_RESET" then return "out of range" end
-    if failed then return nil, ("%s: %s"):format(name, failed.message), "EIO" end
+  local mark <const>, failed = self.client.handle:peek(place)
+  if not failed then return mark end
+  if failed.name == "_PARTITION_EOF" then return "end" end
+  if failed.name == "_AUTO_OFFSET_RESET" then return "out of range" end
+  return nil, ("%s: %s"):format(name, failed.message), "EIO"
+end
+
+-- Waits for all started partitions together. The timeout counts from the last result.
+local function first_messages(self, parts)
+  local found <const>, progress_ms = {}, loop.now_ms()
+  while true do
+    local missing
+    for place, part in ipairs(parts) do
+      if not found[place] then
+        local result <const>, message, code = first_message(self, place, part.name)
+        if result == nil then return nil, message, code end
+        if result then found[place], progress_ms = result, loop.now_ms() else missing = part end
+      end
+    end
+    if not missing then return found end
+    if loop.now_ms() - progress_ms >= self.server.patience_ms then
+      return nil, ("%s: the broker did not return a message within the timeout"):format(missing.name), "ENOTCONN"
+    end
     local done <const>, message, code = self.client:wait(1000)
     if not done then return nil, message, code end
   end
-  return nil, ("%s: the broker did not return a message within the timeout"):format(name), "ENOTCONN"
 end
 
 -- Returns the result of first_message() for each partition, from the offset that `offset_of` returns for it.
 local function fetch(self, parts, offset_of)
-  local found <const>, is_stopped = {}, false
+  local starts, is_stopped = {}, false
   local _ <close> = setmetatable({}, { __close = function()
     if not is_stopped then self:close() end
   end })
   for i, part in ipairs(parts) do
-    local done, message, code = true, nil, nil
-    local is_new <const> = not self.client or i > 1 and parts[i - 1].topic ~= part.topic
-    -- Without this request, the metadata arrives a second later.
-    if is_new then done, message, code = ask(self, "look", part.topic) end
-    if done then done, message, code = ask(self, "start", part.topic, { { part.number, offset_of(part) } }) end
-    if not done then return nil, message, code end
+    starts[#starts + 1] = { part.number, offset_of(part) }
+    if i == #parts or parts[i + 1].topic ~= part.topic then
+      local done <const>, message, code = start(self, part.topic, starts)
+      if not done then return nil, message, code end
+      starts = {}
+    end
   end
-  for place, part in ipairs(parts) do
-    local mark <const>, message, code = first_message(self, place, part.name)
-    if not mark then return nil, message, code end
-    found[place] = mark
-  end
+  local found <const>, message, code = first_messages(self, parts)
+  if not found then return nil, message, code end
   self.client:is_well()
   is_stopped = ask(self, "stop") ~= nil
   return found
@@ -134,42 +160,50 @@ local function replaced(part)
     :format(part.name, part.last.offset)), "ENOTSUP"
 end
 
--- The marked message is outside the log. It is not a gap if only messages that were read have expired.
-local function judge_outside(self, part)
-  local listed <const>, message, code = ask(self, "look", part.topic)
-  if not listed then return nil, message, code end
-  for _, each in ipairs(listed) do
-    if each[1] == part.number and each[2] > part.last.offset then return true end
+-- The marked messages are outside the log. It is not a gap if only messages that were read have expired.
+local function judge_outside(self, parts)
+  local listings <const> = {}
+  for _, part in ipairs(parts) do
+    local listed, message, code = listings[part.topic], nil, nil
+    if not listed then listed, message, code = ask(self, "look", part.topic) end
+    if not listed then return nil, message, code end
+    listings[part.topic] = listed
+    local has_expired = false
+    for _, each in ipairs(listed) do
+      has_expired = has_expired or each[1] == part.number and each[2] > part.last.offset
+    end
+    if not has_expired then return nil, M.out_of_range(part, listed), "ENOTSUP" end
   end
-  return nil, M.out_of_range(part, listed), "ENOTSUP"
-end
-
--- The log skips the marked offset, which only compaction explains. Even then, a message that precedes the mark and
--- is newer than it shows that the log was replaced.
-local function judge_missing(self, part)
-  local policy, message, code = ask(self, "judge", part.topic)
-  if not policy and code ~= "EDENIED" then return nil, message, code end
-  if policy and policy[1] and policy[1][1] & 1 == 0 then return replaced(part) end
-  local found
-  found, message, code = fetch(self, { part }, function() return OLDEST end)
-  if not found then return nil, message, code end
-  local oldest <const> = found[1]
-  if type(oldest) == "table" and oldest.offset < part.last.offset and oldest.time > part.last.time then
-    return replaced(part)
-  end
-  if not self.has_warned then
-    self.log("info", ("%s: compaction removed the last message that the workflow read, so only timestamps show that "
-      .. "the topic was not recreated"):format(part.name))
-  end
-  self.has_warned = true
   return true
 end
 
-local function judge(self, part, found)
-  if found == "out of range" then return judge_outside(self, part) end
-  if found == "end" or found.offset >= part.at then return judge_missing(self, part) end
-  if same(found, part.last) then return true end
-  return replaced(part)
+-- The logs skip the marked offsets, which only compaction explains. Even then, a message that precedes the mark and
+-- is newer than it shows that the log was replaced.
+local function judge_missing(self, parts)
+  if not parts[1] then return true end
+  local is_judged <const> = {}
+  for _, part in ipairs(parts) do
+    if not is_judged[part.topic] then
+      local policy <const>, message, code = ask(self, "judge", part.topic)
+      if not policy and code ~= "EDENIED" then return nil, message, code end
+      if policy and policy[1] and policy[1][1] & 1 == 0 then return replaced(part) end
+      is_judged[part.topic] = true
+    end
+  end
+  local found <const>, message, code = fetch(self, parts, function() return OLDEST end)
+  if not found then return nil, message, code end
+  for i, part in ipairs(parts) do
+    local oldest <const> = found[i]
+    if type(oldest) == "table" and oldest.offset < part.last.offset and oldest.time > part.last.time then
+      return replaced(part)
+    end
+  end
+  if not self.has_warned then
+    self.log("info", ("%s: compaction removed the last message that the workflow read, so only timestamps show that "
+      .. "the topic was not recreated"):format(parts[1].name))
+  end
+  self.has_warned = true
+  return true
 end
 
 --- Checks that each partition still has the last message that was read from it.
@@ -181,14 +215,43 @@ function Gaps:verify(parts)
   if not parts[1] then return true end
   local found, message, code = fetch(self, parts, function(part) return part.last.offset end)
   if not found then return nil, message, code end
+  local outside <const>, missing <const> = {}, {}
   for i, part in ipairs(parts) do
-    local done
-    done, message, code = judge(self, part, found[i])
-    if not done then return nil, message, code end
+    if found[i] == "out of range" then
+      outside[#outside + 1] = part
+    elseif found[i] == "end" or found[i].offset >= part.at then
+      missing[#missing + 1] = part
+    elseif not same(found[i], part.last) then
+      return replaced(part)
+    end
   end
-  for _, part in ipairs(parts) do part.verified_ms = loop.now_ms() end
+  found, message, code = judge_outside(self, outside)
+  if not found then return nil, message, code end
+  return judge_missing(self, missing)
+end
+
+--- Verifies all partitions that are being read, if a check is due. Call it before delivering messages.
+---@param parts connectors.kafka.part[]
+---@return true?
+---@return string? message
+---@return string? code ENOTSUP for a gap
+function Gaps:check(parts)
+  local began_ms <const> = loop.now_ms()
+  if began_ms - self.checked_ms < self.interval_ms then return true end
+  local marked <const> = {}
+  for _, part in ipairs(parts) do
+    if part.last and not part.is_over then marked[#marked + 1] = part end
+  end
+  local done <const>, message, code = self:verify(marked)
+  if not done then return nil, message, code end
+  self.checked_ms = loop.now_ms()
+  self.interval_ms = math.max(MIN_INTERVAL_MS, INTERVAL_FACTOR * (self.checked_ms - began_ms))
   return true
 end
+
+--- Shortens the current interval to the minimum. Call it after a connection error, because the log may have been
+--- replaced meanwhile, and the outage may be what made the last check slow.
+function Gaps:hasten() self.interval_ms = MIN_INTERVAL_MS end
 
 -- Gives a mark to partitions that start in the middle of their log without one, as after `--from now`. The last offset
 -- can be the marker that ends a transaction, so the one before it is tried too.
@@ -236,7 +299,7 @@ end
 
 function Gaps:close()
   local client <const> = self.client
-  self.client = nil
+  self.client, self.counts = nil, {}
   if client then client:close() end
 end
 

@@ -52,7 +52,6 @@ for name, option in pairs(servers.OPTIONS) do M.options[name] = option end
 ---@field number integer
 ---@field at integer the next offset
 ---@field last connectors.kafka.mark? the last message that was read
----@field verified_ms number? when the broker last had that message
 ---@field ends integer? with context.once
 ---@field is_over boolean?
 ---@field is_at_end boolean? the last read reached the partition's end
@@ -223,15 +222,6 @@ local function explain(self, part, failed)
   return nil, gaps.out_of_range(part, self.client:ask("look", part.topic) or {}), "ENOTSUP"
 end
 
--- Verifies all partitions that have messages waiting and are due, in one request.
-local function verify(self)
-  local due <const> = {}
-  for place, part in ipairs(self.parts) do
-    if gaps.is_due(part) and self.client.handle:peek(place) ~= false then due[#due + 1] = part end
-  end
-  return self.gaps:verify(due)
-end
-
 -- What is there of one partition, as far as a batch goes; false: nothing.
 local function read_part(self, place)
   local part <const>, batch <const> = self.parts[place], self.batch
@@ -243,10 +233,8 @@ local function read_part(self, place)
     local is_ready <const>, message, code = added.is_ready(part, self.parts, self.client)
     if not is_ready then return is_ready, message, code end
   end
-  if gaps.is_due(part) then
-    local done <const>, message, code = verify(self)
-    if not done then return nil, message, code end
-  end
+  local is_intact <const>, message, code = self.gaps:check(self.parts)
+  if not is_intact then return nil, message, code end
   batch:turn()
   batch:seek(0, 0)
   local stop <const> = stop_of(self, part)
@@ -257,7 +245,7 @@ local function read_part(self, place)
   if part.ends and (is_end or following >= part.ends) then part.is_over = true end
   if last then
     self.client:is_well()
-    self.late_ms, part.last, part.verified_ms = SOON_MS, last, part.verified_ms or loop.now_ms()
+    self.late_ms, part.last = SOON_MS, last
   end
   part.is_at_end = is_end
   compaction.advance(part)
@@ -297,6 +285,7 @@ end
 local function wait(self)
   local late <const> = find_late(self)
   local done, message, code = self.client:wait(late and self.late_ms or LOOK_EVERY_MS)
+  if not done or self.client:is_failing() then self.gaps:hasten() end
   if done == "late" and late then
     self.late_ms = math.min(2 * self.late_ms, LATE_MS)
     done, message, code = self.client:ask("nudge", late)

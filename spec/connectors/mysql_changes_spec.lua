@@ -151,6 +151,19 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     expect_equal "t"
   end)
 
+  it("skips the changes that a resync replaces, also after a restart, and delivers later ones", function()
+    start "create table t (id int primary key)"
+    assert(source:run())
+    server:ask "insert into t values (1), (2); delete from t where id = 1"
+    source.context.resync = { "mycorrizal.t" }
+    assert(source:open())
+    source:close()
+    assert.same({ '{"_op":"truncate","_table":"mycorrizal.t"}', '{"_op":"copy","_table":"mycorrizal.t","id":2}' },
+      source:run())
+    server:ask "insert into t values (3)"
+    assert.same({ '{"_op":"insert","_table":"mycorrizal.t","id":3}' }, source:run())
+  end)
+
   if engine == "mariadb" then -- With GTIDs, MySQL rejects such a transaction.
     it("copies a table again if the log contains rows that were rolled back", function()
       start(SIMPLE .. "; create table m (id int primary key) engine = MyISAM")
@@ -242,7 +255,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     assert.equal("41", source.side.schemas(source.handle)["mycorrizal.t"].columns[1].last_value)
     assert.same({}, source.side.schemas(source.handle)["mycorrizal.e"].key)
     source:close() -- The request survives.
-    assert.equal("insert t, truncate t, copy t", operations(assert(source:run())))
+    assert.equal("truncate t, copy t", operations(assert(source:run())))
     assert.is_true(inspection.has_passed(source.context.positions, mark))
     assert.is_false(inspection.is_copying(source.context.positions, "mycorrizal.t"))
   end)

@@ -82,6 +82,7 @@ end
 local function empty(handle, copy)
   handle.stream.decoder:truncate(handle.batch, copy.name)
   positions.set_copy(handle.copies, copy.name, { name = copy.name, is_cascade = copy.is_cascade })
+  handle.stream.decoder:undefine() -- The changes that a resync has suspended are delivered again.
 end
 
 -- All truncates precede all rows, because several tables can share a destination table. Children come before parents.

@@ -104,7 +104,8 @@ local function define_records(handle, definition, known)
     handle.schemas = table_schema.with(handle.schemas, name, logged_description.new(handle, known, definition))
   end
   -- Without a key, a change cannot be applied twice, so the copy alone delivers everything up to its snapshot.
-  definition.is_delivered = not (definition.is_keyless and registry.awaits_copy(handle, name))
+  -- A resync replaces the changes before its truncate record, which may be too old for the destination's table.
+  definition.is_delivered = not registry.awaits_copy(handle, name, not definition.is_keyless)
   definition.reports_change = handle.snapshot and handle.snapshot.table.name == name
 end
 

@@ -22,6 +22,7 @@ local M <const> = {}
 ---@class connectors.binlog.copy An unfinished copy of a table. Positions share these values, so they are immutable.
 ---@field name string
 ---@field must_empty boolean? The truncate record has not been delivered yet.
+---@field is_resync boolean? The user requested the copy, so the table's changes are skipped until the truncate record.
 ---@field rows integer? The number of rows delivered, or nil if the copy has not begun.
 ---@field key string[]? The last row's key, as SQL literals.
 ---@field order string? The columns of that key.
@@ -85,9 +86,13 @@ end
 ---@param copies connectors.binlog.copy[]
 ---@param name string
 ---@param mode connectors.binlog.copy_mode
-function M.schedule(copies, name, mode)
+---@param is_resync boolean?
+function M.schedule(copies, name, mode, is_resync)
   local old <const> = M.find_copy(copies, name) or {}
-  M.set_copy(copies, name, { name = name, must_empty = mode == "replace" or old.again == "replace" or old.must_empty })
+  M.set_copy(copies, name, {
+    name = name, must_empty = mode == "replace" or old.again == "replace" or old.must_empty,
+    is_resync = is_resync or old.is_resync,
+  })
 end
 
 --- Schedules a copy after a cascade. A running copy finishes first, because frequent cascades would otherwise starve

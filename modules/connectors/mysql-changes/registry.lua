@@ -12,7 +12,7 @@ local M <const> = {}
 ---@class connectors.binlog.registry
 ---@field start connectors.binlog.position? The first position, until the destinations have stored one.
 ---@field tables table<string, connectors.binlog.known>
----@field requests { number: integer, names: string[], mode: connectors.binlog.copy_mode }[]
+---@field requests { number: integer, names: string[], mode: connectors.binlog.copy_mode, is_resync: boolean? }[]
 ---@field last_request integer
 
 ---@class connectors.binlog.known: connectors.binlog.name
@@ -80,11 +80,12 @@ end
 ---@param handle connectors.binlog.handle
 ---@param names string[]
 ---@param mode connectors.binlog.copy_mode
-function M.request(handle, names, mode)
+---@param is_resync boolean? The user has requested them.
+function M.request(handle, names, mode, is_resync)
   if not names[1] then return end
   local registry <const> = handle.registry
   M.set(handle, registry, "last_request", registry.last_request + 1)
-  table.insert(registry.requests, { number = registry.last_request, names = names, mode = mode })
+  table.insert(registry.requests, { number = registry.last_request, names = names, mode = mode, is_resync = is_resync })
 end
 
 --- Moves the new requests into `handle.copies`. A destination that catches up gets only those that the other one had.
@@ -94,7 +95,9 @@ function M.apply_requests(handle)
   if last <= handle.requests then return end
   for _, request in ipairs(handle.registry.requests) do
     if request.number > handle.requests and request.number <= last then
-      for _, name in ipairs(request.names) do positions.schedule(handle.copies, name, request.mode) end
+      for _, name in ipairs(request.names) do
+        positions.schedule(handle.copies, name, request.mode, request.is_resync)
+      end
     end
   end
   handle.requests = last
@@ -104,14 +107,16 @@ end
 --- Returns whether a copy of a table is unfinished or requested.
 ---@param handle connectors.binlog.handle
 ---@param name string
+---@param only_resync boolean? Consider only a resync whose truncate record has not been delivered.
 ---@return boolean
-function M.awaits_copy(handle, name)
+function M.awaits_copy(handle, name, only_resync)
   for _, request in ipairs(handle.registry.requests) do
     for _, requested in ipairs(request.number > handle.requests and request.names or {}) do
-      if requested == name then return true end
+      if requested == name and (request.is_resync or not only_resync) then return true end
     end
   end
-  return positions.find_copy(handle.copies, name) ~= nil
+  local copy <const> = positions.find_copy(handle.copies, name)
+  return copy ~= nil and (copy.is_resync or not only_resync)
 end
 
 return M

@@ -95,7 +95,7 @@ local function request_resyncs(handle)
       handle.context.log("warn", ("cannot copy %s again: the workflow does not read such a table"):format(name))
     end
   end
-  registry.request(handle, names, "replace")
+  registry.request(handle, names, "replace", true)
 end
 
 -- Returns the stored registry, without the requests that all destinations have seen.

@@ -154,9 +154,22 @@ describe("gaps in a Kafka topic", function()
       requests[#requests + 1] = what
       return ask(client, what, ...)
     end
+    -- A partition whose queue is not read before the wait can cost a second of its own.
+    local native <const>, peeked <const>, early_waits = getmetatable(gaps.client.handle), {}, 0
+    local peek <const>, wait <const> = native.peek, gaps.client.wait
+    finally(function() native.peek = peek end)
+    function native.peek(handle, place)
+      peeked[place] = true
+      return peek(handle, place)
+    end
+    function gaps.client.wait(client, ms)
+      if #peeked < count then early_waits = early_waits + 1 end
+      return wait(client, ms)
+    end
     local done <const>, message = gaps:verify(parts)
     gaps:close()
     assert(done, message)
+    assert.equal(0, early_waits)
     assert.same({ "start", "stop", "look" }, requests)
   end)
 

@@ -59,6 +59,20 @@ describe("postgres-changes after DDL", function()
       assert_equal_after_run()
     end)
 
+    it("describes a new column of an idle table only if the option accepts it", function()
+      local function last_column(policy)
+        local handle, schemas = assert(source:open { columns = policy }), nil
+        while source:take(handle) do schemas = source.side.schemas(handle) end
+        source:leave()
+        local columns <const> = schemas["public.t"].columns
+        return columns[#columns].name
+      end
+      server:ask "alter table t add c int"
+      assert.equal("c", last_column "add")
+      server:ask "alter table t add d int"
+      assert.not_equal("d", last_column "ignore")
+    end)
+
     it("follows a renamed table under its first name", function()
       server:ask "alter table t rename to w; insert into w values (3); alter table w rename to t; delete from t"
       assert_equal_after_run()

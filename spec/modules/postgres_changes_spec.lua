@@ -145,7 +145,8 @@ describe("changes of PostgreSQL", function()
     context.start = nil
     server:ask("insert into t values (3, 'c')")
     server:ask(("select pg_replication_slot_advance('%s', pg_current_wal_lsn())"):format(slot))
-    refused(("another consumer read from the replication slot %s: the changes from 0/"):format(slot))
+    refused(("the replication slot %s no longer has the changes from 0/"):format(slot))
+    refused("a destination was added or has lost its positions, or another consumer read from the slot")
     context.positions, context.start = {}, "start"
     assert.equal(4, #run()) -- A truncate and three rows.
     context.positions.changes.system = "4711"
@@ -211,6 +212,10 @@ describe("changes of PostgreSQL", function()
     _, message = open { tables = { "tt" } }
     assert.matches("there is no table 'tt': did you mean 't'?", message, 1, true)
     _, message = open { url = server.url:gsub("mycorrizal@", "reader:x@") }
+    assert.matches("ask a privileged user to run: grant create on database mycorrizal to reader$", message)
+    server:ask "grant create on database mycorrizal to reader"
+    _, message = open { url = server.url:gsub("mycorrizal@", "reader:x@") }
+    server:ask "revoke create on database mycorrizal from reader"
     assert.matches("ask a privileged user to run: create publication", message, 1, true)
     server:ask "create publication ready for table t"
     assert.same({}, run { url = server.url:gsub("mycorrizal@", "reader:x@"), publication = "ready", tables = false })

@@ -124,7 +124,8 @@ function M.prepare(handle)
     or recall(handle, position)
   handle.at, handle.is_unsaved = position or handle.registry.start, true
   if is_first and handle.stops[1] then
-    failure.gap("some destinations have a position and others have none, and the workflow's data directory was lost")
+    failure.gap("some destinations have a position and others have none: a destination was added or has lost its "
+      .. "positions, or the workflow's data directory was lost")
   end
   local tables <const> = M.find_tables(handle, is_first)
   if is_first then request_first_copies(handle, tables) elseif place then request_new_copies(handle, tables) end

@@ -14,9 +14,23 @@ local M <const> = {}
 
 local INTERVAL_MS <const> = 10000 -- The stream does not contain sequences, so they are polled.
 
+-- The stream shows a new column only with the table's next change, but a check of the catalog can accept it earlier.
+local function accepted_columns(handle, found)
+  local known <const> = handle.place and handle.place.known[found.name] or tables.columns(found)
+  local schema <const> = handle.options.columns == "add" and handle.place and handle.place.schemas[found.name]
+  if not schema then return known end
+  local accepted <const> = {}
+  for name in pairs(known) do accepted[name] = true end
+  for _, column in ipairs(found.columns) do
+    local checked <const> = schema.columns[column.name]
+    if checked and not checked.is_gone then accepted[column.name] = true end
+  end
+  return accepted
+end
+
 -- Records contain only the accepted columns. A destination computes generated columns, which may need any column.
 local function as_delivered(handle, found, description)
-  local known, wanted, has_all = handle.place and handle.place.known[found.name] or tables.columns(found), {}, true
+  local known, wanted, has_all = accepted_columns(handle, found), {}, true
   for _, column in ipairs(description.columns) do
     if not known[column.name] and not column.generated then has_all = false end
   end

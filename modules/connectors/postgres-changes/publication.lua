@@ -245,13 +245,24 @@ local function change_sql(session, name, members, exists)
   return table.concat(sql, "; ")
 end
 
+-- Returns the statement that overcomes a denied change, and ends the failed transaction. A grant is better than a
+-- publication that another user creates, because only the owner of a publication can add tables to it.
+local function remedy(session, sql)
+  session:ask("rollback")
+  local rows <const> = sql:find "^create" and session:ask [[select format('grant create on database %I to %I',
+    current_database(), current_user) where not has_database_privilege(current_database(), 'create')]]
+  return rows and rows[1] and rows[1][1] or sql
+end
+
 -- The statements name the tables, and a table can be altered or replaced before they lock it. So the result is checked
 -- again before it is committed.
 local function try_change(session, name, sql, found)
   local done, failed = session:ask("begin; " .. sql)
   if not done then
     local message, code = errors.explain(failed)
-    if failed.state == "42501" then message = ("%s; ask a privileged user to run: %s"):format(message, sql) end
+    if failed.state == "42501" then
+      message = ("%s; ask a privileged user to run: %s"):format(message, remedy(session, sql))
+    end
     local is_race = failed.state == "42710" or failed.state == "42P01" or failed.state == "42704"
     return nil, message, is_race and "ECONFLICT" or code
   end

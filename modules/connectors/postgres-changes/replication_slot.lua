@@ -96,8 +96,8 @@ local function find_gap(place, position, slot, system)
   local divergence = timelines.find_divergence(position, system)
   if divergence then return divergence end
   if slot.confirmed > position.offset then
-    return ("another consumer read from the replication slot %s: the changes from %s to %s are missing"):format(
-      place.slot, from, timelines.show(slot.confirmed))
+    return ("the replication slot %s no longer has the changes from %s to %s: a destination was added or has lost its "
+      .. "positions, or another consumer read from the slot"):format(place.slot, from, timelines.show(slot.confirmed))
   end
 end
 

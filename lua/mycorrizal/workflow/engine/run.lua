@@ -90,7 +90,7 @@ function Run:open_source(step)
     if not done then return nil, ("%s: %s"):format(edge.step.name, message), code end
     batch = math.max(batch, text.size_bytes(edge.step.side.batch or BATCH))
   end
-  local start, stops = beginnings.find(source.edges, before)
+  local start, stops = beginnings.find(source.edges, before, step.side.tells_changes and step.options.copy)
   source.at = start
   local wanted = {
     positions = start, stops = stops, start = self.options.from, batch_size = batch, ahead = self.ahead[step],

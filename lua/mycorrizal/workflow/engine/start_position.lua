@@ -1,4 +1,5 @@
--- Where a source goes on: at the lowest position of its destinations. One that is new begins where the others are.
+-- Where a source goes on: at the lowest position of its destinations. One that is new begins where the others are,
+-- unless it needs the source's initial copy.
 
 local again <const> = require "mycorrizal.workflow.failures.replay"
 
@@ -7,12 +8,14 @@ local M <const> = {}
 --- Of each part of a source: the position, and where batches have to end since some destination is there already.
 ---@param edges myco.workflow.edge[]
 ---@param before fun(a: table, b: table): boolean
+---@param has_copy boolean? The source begins with a copy of existing rows. A new destination then counts as one without
+--- a position, so the source must either start at its beginning or stop.
 ---@return table<string, table> start
 ---@return table<string, table[]> stops
-function M.find(edges, before)
+function M.find(edges, before, has_copy)
   local start, stops, old = {}, {}, {}
   for _, edge in ipairs(edges) do
-    if not edge.is_new then old[#old + 1] = edge end
+    if has_copy or not edge.is_new then old[#old + 1] = edge end
   end
   local parts = {}
   for _, edge in ipairs(old) do

@@ -89,6 +89,24 @@ describe("tables that are created for a backlog of changes", function()
     end
   end)
 
+  it("warn if they were dropped in the destination and are created again", function()
+    assert.not_matches("workflow resync", copies:sync(step), 1, true)
+    for _, kind in ipairs { "postgres", "mysql", "sqlite" } do copies[kind]:ask "drop table first" end
+    source:ask "insert into first values (1); create table second (id int primary key); insert into second values (1)"
+    local log <const> = copies:sync(step)
+    assert.equal(3, select(2, log:gsub("first was dropped[^\n]*mycorrizal workflow resync", "")), log)
+    assert.not_matches("second was dropped", log, 1, true)
+  end)
+
+  it("warn of a column that a generated one replaces, where it is not computed", function()
+    source:ask "alter table first add v int"
+    copies:sync(step)
+    copies.postgres:ask "alter table first drop v"
+    source:ask [[alter table first drop v, add v int generated always as (id * 2) stored; insert into first values (1)]]
+    local log <const> = copies:sync(step)
+    assert.equal(2, select(2, log:gsub("column v of table first no longer receives values", "")), log)
+  end)
+
   describe("with copies", function()
     local steps
 
@@ -148,6 +166,47 @@ describe("tables that are created for a backlog of changes", function()
       assert_stops "drop the generated column in the destination"
       copies.postgres:ask "alter table t drop g"
       assert_equal_after_run()
+    end)
+
+    local DOUBLE <const> = "int generated always as (q * 2) stored"
+    for what, case in pairs {
+      ["uses a renamed column"] = { DOUBLE, "rename q to quantity" },
+      ["has another expression"] = { DOUBLE, "drop v, add v int generated always as (q * 3) stored" },
+      ["has another type"] = { DOUBLE, "alter v type numeric(4,1)" },
+      ["replaces an ordinary one"] = { "int", "drop v, add v " .. DOUBLE },
+    } do
+      it(("stop with a remedy if a generated column %s"):format(what), function()
+        source:ask(("create table t (id int primary key, v %s, q int); insert into t (id, q) values (1, 5)"):format(
+          case[1]))
+        workflow.succeed(copies.folder, steps)
+        source:ask(("insert into t (id, q) values (2, 6); alter table t %s; insert into t (id) values (3)")
+          :format(case[2]))
+        assert_stops "column v of table public.t is not computed as in the source"
+        copies.postgres:ask "alter table t drop v"
+        resync()
+        assert_equal_after_run()
+      end)
+    end
+
+    it("accept a generated column whose expression the destination spells differently", function()
+      source:ask "create table t (id int primary key, q bigint)"
+      workflow.succeed(copies.folder, steps)
+      source:ask [[alter table t alter q type int, add v numeric generated always as (q::bigint * 2) stored;
+        insert into t values (1, 5)]]
+      assert_equal_after_run()
+      source:ask "insert into t values (2, 6)"
+      assert_equal_after_run()
+    end)
+
+    it("warn of an enum type whose order differs from the source's", function()
+      source:ask "create type e as enum ('a', 'c'); create table t (id int primary key, v e)"
+      workflow.succeed(copies.folder, steps)
+      source:ask "alter type e add value 'b' before 'c'; insert into t values (1, 'b')"
+      assert.not_matches("another order", select(2, workflow.succeed(copies.folder, steps)), 1, true)
+      source:ask [[alter type e rename to old; create type e as enum ('c', 'b', 'a');
+        alter table t alter v type e using v::text::e; drop type old]]
+      assert.matches('enum type "public"."e" has its labels in another order',
+        select(2, workflow.succeed(copies.folder, steps)), 1, true)
     end)
   end)
 

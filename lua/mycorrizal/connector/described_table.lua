@@ -32,6 +32,8 @@ local IS_NUMBER <const> = { integer = true, decimal = true, float = true }
 ---@field alter fun(fit: myco.workflow.fit, changes: myco.described_table.change[]): true?, string?, string?
 ---@field prepare (fun(fit: myco.workflow.fit, description: myco.table_schema): true?, string?, string?)? Creates the
 ---types that the columns need.
+---@field computes (fun(fit: myco.workflow.fit, column: myco.table_schema.column, type: string): boolean)? Returns
+---whether the table computes a generated column as the source does.
 ---@field advance (fun(fit: myco.workflow.fit, column: myco.table_schema.column): true?, string?, string?)? Makes the
 ---next generated value of a column larger than its `last_value`.
 ---@field add_counter (fun(fit: myco.workflow.fit, column: table, description: myco.table_schema): boolean?, string?,
@@ -75,6 +77,15 @@ function M.source_column(fit, name)
     if column.name == name then return column end
   end
   return nil
+end
+
+--- Logs a warning, unless it has already been logged for this table.
+---@param fit myco.workflow.fit
+---@param message string
+function M.warn_once(fit, message)
+  fit.warned = fit.warned or {}
+  if not fit.warned[message] then fit.log("warn", message) end
+  fit.warned[message] = true
 end
 
 --- Adds the cause and the remedy to a database's message about a duplicate column name.
@@ -141,6 +152,7 @@ end
 
 local function plan(dialect, target, description)
   local changes <const>, existing <const>, described <const> = {}, {}, {}
+  local computed <const> = {} -- These are added last, because their expressions may use the other columns.
   for _, column in ipairs(target.columns) do existing[column.name] = column end
   for _, source in ipairs(description.columns) do
     described[source.name] = source
@@ -148,7 +160,8 @@ local function plan(dialect, target, description)
       if not source.generated then changes[#changes + 1] = { name = source.name, drops_expression = true } end
     elseif not existing[source.name] then
       local type <const> = dialect.type_of(source, description)
-      changes[#changes + 1] = type and { name = source.name, type = type, source = source }
+      local list <const> = source.generated and computed or changes
+      list[#list + 1] = type and { name = source.name, type = type, source = source }
     end
   end
   for _, column in ipairs(target.columns) do
@@ -160,7 +173,7 @@ local function plan(dialect, target, description)
       changes[#changes + 1] = { name = column.name, column = column, type = type, drops_not_null = drops }
     end
   end
-  return changes
+  return table.move(computed, 1, #computed, #changes + 1, changes)
 end
 
 -- ── Following a description ──
@@ -178,6 +191,28 @@ local function check_key(target, description, source)
     .. "drop that table. Then copy it again with `mycorrizal workflow resync`"):format(
     target.table, names[1] and ("the key (%s)"):format(table.concat(names, ", ")) or "no key", source,
     description.key[1] and ("the key (%s)"):format(table.concat(description.key, ", ")) or "no key"), "EINVAL"
+end
+
+-- Records lack the values of a generated column, so not even a new copy corrects a column that is computed differently.
+-- The column is not replaced automatically, because that would also drop the user's indexes on it.
+local function check_generated(fit, description)
+  local ordinary <const> = {}
+  for _, column in ipairs(fit.target.columns) do ordinary[column.name] = true end
+  for _, source in ipairs(description.columns) do
+    if source.generated and (ordinary[source.name] or (fit.target.generated or {})[source.name]) then
+      local type <const> = fit.dialect.computes and fit.dialect.type_of(source, description)
+      if type and not fit.dialect.computes(fit, source, type) then
+        return nil, ("column %s of table %s is not computed as in the source, where it is %s generated as %s: drop the "
+          .. "column in the destination, and copy the table again with `mycorrizal workflow resync`. With "
+          .. 'columns = "add", the workflow then adds the column again'):format(
+          source.name, fit.options.table, type, source.generated), "EINVAL"
+      elseif not type and ordinary[source.name] then
+        M.warn_once(fit, ("column %s of table %s no longer receives values, because it is a generated column in the "
+          .. "source: drop it in the destination"):format(source.name, fit.options.table))
+      end
+    end
+  end
+  return true
 end
 
 local function with_key(description, key)
@@ -208,6 +243,13 @@ local function create(fit, description, source)
   if code == "EEXIST" then message, code = M.name_conflict(message), "EINVAL" end
   if not done then return nil, ("cannot create the table %s: %s"):format(fit.options.table, message), code end
   warn_of_omitted(fit, description)
+  local is_first <const>, why, which = fit.record_creation()
+  if is_first == nil then return nil, why, which end
+  if not is_first then
+    fit.log("warn", ("table %s was dropped in the destination, and has been created again without its earlier rows: "
+      .. "unless you have already requested a new copy of %s, run `mycorrizal workflow resync` for that table"):format(
+      fit.options.table, source))
+  end
   return fit:look()
 end
 
@@ -297,6 +339,7 @@ function M.follow(fit, given, source, is_mapped)
       fit.options.table, origin, source, source), "EINVAL"
   end
   done, message, code = check_key(fit.target, description, source)
+  if done then done, message, code = check_generated(fit, description) end
   if done and fit:may_alter() then done, message, code = alter(fit, description) end
   if done and fit.dialect.add_counter then done, message, code = add_counters(fit, description) end
   for _, column in ipairs(fit.dialect.advance and description.columns or {}) do

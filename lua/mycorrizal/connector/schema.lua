@@ -59,7 +59,7 @@ M.OPTIONS = {
 ---@field id string? by which others name it as one of
 ---@field parents string[]? tables that its foreign keys refer to
 ---@field origin string? The source table, if the table was created from a description. See described_table.lua.
----@field generated table<string, true>? The generated columns, which `columns` omits.
+---@field generated table<string, any>? The generated columns, which `columns` omits.
 
 --- The checks of a dry run that depend on the database. None of them changes the database.
 ---@class myco.workflow.preview
@@ -82,6 +82,8 @@ M.OPTIONS = {
 ---@field dialect myco.described_table.dialect
 ---@field description myco.table_schema? The description that a created table follows.
 ---@field unnumbered table<string, boolean>? The columns whose missing automatic numbering has been logged.
+---@field warned table<string, true>? The warnings that have been logged.
+---@field record_creation fun(): boolean?, string?, string? Returns false if the workflow has created the table before.
 ---@field private made boolean?
 local Fit <const> = {}
 Fit.__index = Fit
@@ -260,10 +262,7 @@ end
 -- true: the table is another one now; false: it stays as it is.
 local function adapt(self, refused, unknown, added)
   local mode = mode_of(self)
-  if mode == "stop" then
-    local name = unknown[1]
-    if name then return nil, M.no_column(self.target, name), "ENOTFOUND" end
-  end
+  if mode == "stop" and unknown[1] then return nil, M.no_column(self.target, unknown[1]), "ENOTFOUND" end
   if mode ~= "add" then return allow_nulls(self) end
   local names = M.typed(unknown)
   for _, name in ipairs(names) do

@@ -131,6 +131,26 @@ function M.claim(session, owner, name, source)
   return rows[1][1]
 end
 
+--- Stores that the workflow has created a table, in a row without a position. Returns false if that row existed.
+---@param session connectors.mysql.session
+---@param owner myco.workflow.kept.owner
+---@param name string
+---@return boolean?
+---@return string? message
+---@return string? code
+function M.record_creation(session, owner, name)
+  local part <const> = "\tcreated " .. name
+  local rows, failed = session:ask(
+    ("select 1 from mycorrizal_positions where %s and number = %s"):format(owner.where, number(session, part)))
+  if not rows then return nil, trouble.explain(failed) end
+  if rows[1] then return false end
+  rows, failed = session:ask(([[insert into mycorrizal_positions (home, workflow, edge, number, part, epoch)
+    values (%s, %s, %s, %d) on duplicate key update epoch = epoch]]):format(
+    owner.key, number(session, part), session:text(part), owner.epoch))
+  if not rows then return nil, trouble.explain(failed) end
+  return true
+end
+
 --- Takes away the rows of parts that will not come again; none of a newer owner.
 ---@param session connectors.mysql.session
 ---@param owner myco.workflow.kept.owner

@@ -1,5 +1,6 @@
 -- Creates and alters PostgreSQL tables from descriptions. See myco.described_table.dialect.
 
+local described <const> = require "mycorrizal.connector.described_table"
 local table_names <const> = require "connectors.postgres.table_name"
 local trouble <const> = require "connectors.postgres.errors"
 
@@ -88,9 +89,23 @@ local function create_schema(session, name)
 end
 
 local LABELS <const> = [[select enumlabel from pg_type t left join pg_enum on enumtypid = t.oid
-  where t.oid = to_regtype(%s)]]
+  where t.oid = to_regtype(%s) order by enumsortorder]]
 
-local function create_enum(session, column)
+-- PostgreSQL cannot reorder the labels of an existing type.
+local function warn_of_order(fit, name, labels, places)
+  local last = 0
+  for _, label in ipairs(labels) do
+    if (places[label] or last) < last then
+      return described.warn_once(fit, ("the enum type %s has its labels in another order than in the source, so its "
+        .. "values sort and compare differently: replace the type in the destination as you did in the source")
+        :format(name))
+    end
+    last = places[label] or last
+  end
+end
+
+local function create_enum(fit, column)
+  local session <const> = fit.session()
   local name <const>, labels <const> = enum_name(column.enum), column.values
   local rows <const>, failed = session:ask(LABELS:format(session:text(name)))
   if not rows then return nil, trouble.explain(failed) end
@@ -102,7 +117,8 @@ local function create_enum(session, column)
     return run(session, ("create type %s as enum (%s)"):format(name, table.concat(parts, ", ")))
   end
   local known <const> = {}
-  for _, row in ipairs(rows) do known[row[1] or false] = true end
+  for place, row in ipairs(rows) do known[row[1] or false] = place end
+  warn_of_order(fit, name, labels, known)
   for i = #labels, 1, -1 do
     if not known[labels[i]] then
       parts[#parts + 1] = ("alter type %s add value if not exists %s%s;"):format(
@@ -126,7 +142,7 @@ function M.prepare(fit, description)
     end
     local element <const> = column.element or column
     if element.enum then
-      local done <const>, message, code = create_enum(fit.session(), element)
+      local done <const>, message, code = create_enum(fit, element)
       if not done then return nil, message, code end
     end
   end
@@ -138,6 +154,23 @@ local function definition(column, type)
   return ("%s %s%s"):format(quote(column.name), type, generated)
 end
 
+-- The destination may spell an expression differently, so the column's comment has the source's spelling.
+local function generated_comment(column) return "Generated in the source as " .. column.generated end
+
+local function comment_statement(session, sql, column)
+  return ("comment on column %s.%s is %s;"):format(sql, quote(column.name), session:text(generated_comment(column)))
+end
+
+---@param fit myco.workflow.fit
+---@param source myco.table_schema.column
+---@param type string
+---@return boolean
+function M.computes(fit, source, type)
+  local own <const> = target_of(fit).generated[source.name]
+  return own ~= nil and own.declared == type
+    and (own.expression == source.generated or own.comment == generated_comment(source))
+end
+
 -- These errors mean that a function or a type in the expression of a generated column does not exist.
 local UNDEFINED <const> = { ["42883"] = true, ["42704"] = true, ["3F000"] = true }
 
@@ -146,7 +179,7 @@ local function warn_of_generated(fit, name, failed)
 end
 
 -- Unlike an identity column, a serial column can get any type. Its sequence remains a bigint.
-local function create_statements(sql, description, with_generated)
+local function create_statements(session, sql, description, with_generated)
   local parts <const>, after <const>, keys <const> = {}, {}, {}
   for _, column in ipairs(description.columns) do
     local type <const> = M.type_of(column, description)
@@ -155,6 +188,7 @@ local function create_statements(sql, description, with_generated)
       after[#after + 1] = ("alter table %s alter %s type %s;"):format(sql, quote(column.name), type)
     elseif with_generated or not column.generated then
       parts[#parts + 1] = definition(column, type) .. (column.not_null and " not null" or "")
+      if column.generated then after[#after + 1] = comment_statement(session, sql, column) end
     end
   end
   for i, key in ipairs(description.key) do keys[i] = quote(key) end
@@ -186,10 +220,11 @@ function M.create(fit, description, comment)
   if not done or not resolved then return nil, message, code end
   local last <const> = ("comment on table %s is %s"):format(resolved.sql, session:text(comment))
   local failed
-  done, failed = session:ask(create_statements(resolved.sql, description, true) .. last)
+  done, failed = session:ask(create_statements(session, resolved.sql, description, true) .. last)
   if done or failed.state == "42P07" then return true end -- Another process has just created it.
   if not UNDEFINED[failed.state] then return nil, trouble.explain(failed) end
-  return run(session, create_statements(resolved.sql, description, false) .. last) -- M.alter tries each such column.
+  -- M.alter tries each generated column.
+  return run(session, create_statements(session, resolved.sql, description, false) .. last)
 end
 
 local function type_change(name, old, new)
@@ -218,9 +253,10 @@ function M.alter(fit, changes)
     if change.drops_not_null and change.column.is_counter then
       parts[#parts + 1] = ("alter %s drop default"):format(name)
     end
-    local done <const>, failed = fit.session():ask(
-      ("alter table %s %s"):format(target_of(fit).sql, table.concat(parts, ", ")))
-    if not done and change.source and change.source.generated and UNDEFINED[failed.state] then
+    local sql <const>, is_generated <const> = target_of(fit).sql, change.source and change.source.generated
+    local done <const>, failed = fit.session():ask(("alter table %s %s; %s"):format(
+      sql, table.concat(parts, ", "), is_generated and comment_statement(fit.session(), sql, change.source) or ""))
+    if not done and is_generated and UNDEFINED[failed.state] then
       warn_of_generated(fit, change.name, failed)
     elseif not done and failed.state == "0A000" and change.type and next(target_of(fit).generated) then
       local message <const>, code = trouble.explain(failed)

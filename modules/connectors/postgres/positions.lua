@@ -102,6 +102,21 @@ function M.move(session, owner, at)
     at.identity and session:text(at.identity) or "null")
 end
 
+--- Stores that the workflow has created a table, in a row without a position. Returns false if that row existed.
+---@param session connectors.postgres.session
+---@param owner myco.workflow.kept.owner
+---@param name string
+---@return boolean?
+---@return string? message
+---@return string? code
+function M.record_creation(session, owner, name)
+  local rows <const>, failed = session:ask(([[insert into mycorrizal_positions (home, workflow, edge, part, epoch)
+    values (%s, %s, %d) on conflict do nothing returning 1]]):format(
+    owner.key, session:text("\tcreated " .. name), owner.epoch))
+  if not rows then return nil, trouble.explain(failed) end
+  return rows[1] ~= nil
+end
+
 --- Takes away the rows of parts that will not come again; none of a newer owner.
 ---@param session connectors.postgres.session
 ---@param owner myco.workflow.kept.owner

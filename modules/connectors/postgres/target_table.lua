@@ -33,7 +33,7 @@ local M <const> = {}
 ---@field parents string[] ids of tables that it refers to
 ---@field own string The table in UPDATE, DELETE and TRUNCATE, without the tables that inherit from it.
 ---@field origin string?
----@field generated table<string, true>
+---@field generated table<string, { declared: string, expression: string, comment: string? }>
 ---@field referenced boolean? other tables refer to it, so that the server does not truncate it
 
 -- What a type keeps; all others are text that the server reads.
@@ -80,7 +80,9 @@ select a.attname, coalesce(b.typname, t.typname), coalesce(b.typcategory, t.typc
     from pg_type e join pg_namespace n on n.oid = typnamespace where e.oid in (t.oid, t.typelem) and typtype = 'e'),
   (select s from pg_get_serial_sequence(a.attrelid::regclass::text, a.attname) s
     where has_sequence_privilege(s, 'update') and has_sequence_privilege(s, 'usage, select')),
-  a.atthasdef and pg_get_serial_sequence(a.attrelid::regclass::text, a.attname) is not null
+  a.atthasdef and pg_get_serial_sequence(a.attrelid::regclass::text, a.attname) is not null,
+  (select pg_get_expr(adbin, adrelid) from pg_attrdef where adrelid = a.attrelid and adnum = a.attnum),
+  col_description(a.attrelid, a.attnum)
 from pg_attribute a join pg_type t on t.oid = a.atttypid
   left join pg_type b on t.typtype = 'd' and b.oid = t.typbasetype
 where a.attrelid = to_regclass(%s) and a.attnum > 0 and not a.attisdropped order by a.attnum]]
@@ -133,7 +135,7 @@ function M.find(session, name, keys)
       sequence = target.origin and row[3] == "N" and row[15] or nil, is_counter = row[16] == "t",
     }
     if row[13] == "t" then
-      target.generated[row[1]] = true
+      target.generated[row[1]] = { declared = column.declared, expression = row[17], comment = row[18] }
     else
       target.columns[#target.columns + 1], by_name[row[1]] = column, column
     end

@@ -57,6 +57,7 @@ local function new_tables(handle)
       find = function() return targets.find(handle.session, name, keys) end,
       create = function(types) return targets.create(handle.session, name, keys or {}, types) end,
       add = function(target, types) return targets.add(handle.session, target, types) end,
+      record_creation = function() return positions.record_creation(handle.session, handle.owner, name) end,
       widen = function() return false end,
     }
   end, {

@@ -96,6 +96,21 @@ function M.claim(session, owner, name, source)
   return rows[1][1]
 end
 
+--- Stores that the workflow has created a table, in a row without a position. Returns false if that row existed.
+---@param session connectors.sqlite.session
+---@param owner myco.workflow.kept.owner
+---@param name string
+---@return boolean?
+---@return string? message
+---@return string? code
+function M.record_creation(session, owner, name)
+  local rows <const>, message, code = session:ask(([[insert into mycorrizal_positions
+    (home, workflow, edge, part, epoch) values (%s, %s, %d) on conflict do nothing; select changes()]]):format(
+    owner.key, sessions.text("\tcreated " .. name), owner.epoch))
+  if not rows then return nil, message, code end
+  return rows[1][1] == 1
+end
+
 --- Takes away the rows of parts that will not come again; none of a newer owner.
 ---@param session connectors.sqlite.session
 ---@param owner myco.workflow.kept.owner

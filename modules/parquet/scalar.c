@@ -443,8 +443,8 @@ int64_t pq_bytes_decode(uint8_t *out, struct myco_slice text)
     if (text.size < 2 || memcmp(from, "\\x", 2) != 0) return pq_base64_decode(out, text);
     if (text.size % 2) return -1;
     for (size_t i = 2; i < text.size; i += 2) {
-        const char *high = memchr(hex_digits, from[i], 16),
-                   *low = memchr(hex_digits, from[i + 1], 16);
+        const char *high = from[i] ? strchr(hex_digits, from[i]) : NULL;
+        const char *low = from[i + 1] ? strchr(hex_digits, from[i + 1]) : NULL;
         if (!high || !low) return -1;
         *out++ = (uint8_t)((high - hex_digits) << 4 | (low - hex_digits));
     }

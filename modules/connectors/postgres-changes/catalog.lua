@@ -114,7 +114,7 @@ function M.stays_keyless(schema) return schema.key == "" and not schema.had_key 
 --- Returns the current definitions by OID. A table that was dropped has no entry.
 ---@param session connectors.postgres.session
 ---@param publication string
----@param wanted { oid: integer, sql: string }[]
+---@param wanted { oid: integer, sql: string, key: string?, had_key: boolean? }[]
 ---@param previous string? The fingerprint of an earlier reading. If nothing has changed since, the result is false.
 ---@return table<integer, connectors.changes.schema>|false|nil
 ---@return string? fingerprint Or an error message.

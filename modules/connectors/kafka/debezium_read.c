@@ -228,7 +228,7 @@ static const char *operation_of(const struct rec_batch *batch, struct rec_cell o
 static bool is_key_update(const rd_kafka_message_t *message)
 {
     rd_kafka_headers_t *headers;
-    struct myco_slice key;
+    struct myco_slice key = {0};
     return !rd_kafka_message_headers(message, &headers) &&
            !rd_kafka_header_get_last(headers, "__debezium.oldkey", &key.data, &key.size);
 }

@@ -39,6 +39,22 @@ describe("the file source", function()
     end)
   end
 
+  it("reads a generation of a log that it first saw empty, while an older one was being compressed", function()
+    logs:append("logs/app.log", lines(1, 200))
+    local reader <const> = logs:reader("logs/app.log"):open():until_count(200)
+    finally(function() reader:close() end)
+    logs:run "cd logs && cp app.log app.log.1 && gzip -k app.log.1 && truncate -s 0 app.log"
+    helper.wait_until("the source to see the emptied log", 20, function()
+      for _, tail in pairs(reader:at_hand(1).handle.known.tails) do
+        if tail.file:find "app%.log$" and tail.offset == 0 then return true end
+      end
+    end, "1ms")
+    logrotate.tick(logs.folder)
+    assert(os.execute(([[cd %s/logs && rm app.log.1 && mv app.log.1.gz app.log.2.gz && echo '{"n":201}' >app.log &&
+      cp app.log app.log.1 && : >app.log && sleep 0.02 && echo '{"n":202}' >>app.log]]):format(logs.folder)))
+    assert.same(numbers(1, 202), reader:until_count(202):field "n")
+  end)
+
   it("reports the rotated files that it leaves out on its first run", function()
     logs:append("app.log.1", lines(1, 1))
     logs:append("app.log", lines(2, 2))

@@ -296,7 +296,9 @@ local function look_at_family(self, survey, family)
   if (has_news or is_beginning and family.tails[2]) and not lineage.resolve(self, family) then return false end
   for _, tail in ipairs(family.tails) do
     -- Without a floor, a new file's latest modification time would count, and hide the generations before it.
-    if not (tail.floor and self.held[family.origin]) then tail.floor = tail.read_changed end
+    if not (tail.floor and (self.held[family.origin] or self.listing.is_unstable)) then
+      tail.floor = tail.read_changed
+    end
     tail.is_rotated = tail.is_away
       or tail.file ~= family.origin and names.relation(names.base(tail.file), family.name) == "generation"
   end

@@ -21,6 +21,7 @@ local M <const> = {}
 local WINDOW <const> = identity.WINDOW
 local YIELD_EVERY <const> = 500 -- files
 local INDEX_MIN <const> = 16 -- positions of one log; with fewer, each file is compared with all of them
+local LISTING_RETRIES <const> = 5 -- A listing during a rotation can miss a file, but other files may vanish constantly.
 local COPY_SECONDS <const> = 60 -- the longest time that is expected between a copy and the truncation of its original
 
 ---@class connectors.file.family a log and its generations
@@ -365,7 +366,7 @@ function M.resolve(finder, family)
   if not latest and not finder.is_first then floor, is_unread = known.lanes.horizon, true end
   sort_by_age(family, family.strangers)
   local rest <const>, current = match(finder, family, latest)
-  local is_done <const> = is_stable(family) and not (finder.listing.is_unstable and finder.retries == 0)
+  local is_done <const> = is_stable(family) and not (finder.listing.is_unstable and finder.retries < LISTING_RETRIES)
   if is_done then
     local schemes <const>, newest = find_schemes(family)
     add_new(finder, family, rest, current, {

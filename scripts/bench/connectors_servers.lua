@@ -133,13 +133,15 @@ local function of_redis()
   }
 end
 
+local topic_count = 0
+
 -- The broker's CPU time is not counted.
 local function of_kafka()
   local broker <const>, path <const> = kafka.start(), kit.input("topic.jsonl", COUNT, RECORD)
-  local store <const>, topic, number = {}, nil, 0
+  local store <const>, topic = {}, nil
   function store.anew()
-    number = number + 1
-    topic = broker:topic(("orders-%d-%d"):format(uv.os_getpid(), number))
+    topic_count = topic_count + 1
+    topic = broker:topic(("orders-%d-%d"):format(uv.os_getpid(), topic_count))
     store.step = ("{ 'kafka', brokers = %q, topic = %q }"):format(broker.brokers, topic)
   end
   function store.count() return #broker:read(topic, "-f", ".") end

@@ -297,7 +297,8 @@ local function look_at_family(self, survey, family)
   for _, tail in ipairs(family.tails) do
     -- Without a floor, a new file's latest modification time would count, and hide the generations before it.
     if not (tail.floor and (self.held[family.origin] or self.listing.is_unstable)) then
-      tail.floor = tail.read_changed
+      -- A compressed copy can have its original's time. If nothing of the original was read, that copy is unread.
+      tail.floor = tail.read_changed - (tail.offset == 0 and tail.read_size > 0 and 0.001 or 0)
     end
     tail.is_rotated = tail.is_away
       or tail.file ~= family.origin and names.relation(names.base(tail.file), family.name) == "generation"

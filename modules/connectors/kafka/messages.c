@@ -249,7 +249,7 @@ static bool follows_hole(const rd_kafka_message_t *message, int64_t expected, in
 }
 
 /* read(place, batch, names, size, stop, debezium, from): the next messages of a partition as records, up to about `size` bytes, and
- * to the offset `stop`. Where it goes on; and whether that is the end of it for now; and the mark of
+ * to the offset `stop`. Returns the next offset, whether the partition has no more messages, and the mark of
  * the last message, if any. nil, trouble: it goes no further. If `from` is the next offset, a hole in
  * the offsets ends the batch, and is the trouble _NOENT at its start. */
 int ka_read(lua_State *L)

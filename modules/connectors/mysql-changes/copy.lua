@@ -261,7 +261,7 @@ local function find_table(handle, name)
 end
 
 --- Advances a copy. The batch must be empty, and the log must have been read up to `handle.mark`, which this function
---- sets anew. Returns whether the batch is to be delivered.
+--- updates. Returns whether the batch is to be delivered.
 ---@param handle connectors.binlog.handle
 ---@param copy connectors.binlog.copy
 ---@return boolean

@@ -1,5 +1,14 @@
 -- An output handler of busted: TAP as the specs go, and the counts in the last line.
 
+local uv = require "luv"
+
+-- The CPU time of this process, and of its children that have exited.
+local function cpu_seconds()
+  local stat <close> = assert(io.open "/proc/self/stat")
+  local user, system = stat:read("a"):match(".*%)" .. (" %S+"):rep(13) .. " (%d+) (%d+)")
+  return os.clock() + (user + system) / 100
+end
+
 return function()
   local busted = require "busted"
   local handler = require "busted.outputHandlers.base" ()
@@ -46,6 +55,19 @@ return function()
     return nil, true
   end
 
+  local file_started, cpu_before
+
+  local function start_file()
+    file_started, cpu_before = uv.hrtime(), cpu_seconds()
+    return nil, true
+  end
+
+  local function end_file(file)
+    print(("# time: %.1f s, CPU %.1f s: %s"):format(
+      (uv.hrtime() - file_started) / 1e9, cpu_seconds() - cpu_before, file.name))
+    return nil, true
+  end
+
   function handler.suiteEnd()
     print(("1..%d"):format(number))
     print(("%d passed, %d failed, %d skipped"):format(
@@ -54,6 +76,8 @@ return function()
   end
 
   busted.subscribe({ "test", "end" }, handler.testEnd, { predicate = handler.cancelOnPending })
+  busted.subscribe({ "file", "start" }, start_file)
+  busted.subscribe({ "file", "end" }, end_file)
   busted.subscribe({ "suite", "end" }, handler.suiteEnd)
   for _, descriptor in ipairs {
     "file", "describe", "strict_setup", "lazy_setup", "strict_teardown", "lazy_teardown", "before_each", "after_each",

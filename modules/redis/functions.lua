@@ -2,6 +2,7 @@
 
 local dump <const> = require "redis.function_dump"
 local reply <const> = require "redis.reply"
+local running <const> = require "redis.running_scripts"
 local shelves <const> = require "redis.script_storage"
 
 local OK <const> = reply.text "OK"
@@ -227,7 +228,7 @@ local function stats(self, client)
     reply.bytes "libraries_count", reply.integer(count), reply.bytes "functions_count", reply.integer(function_count),
   })
   return reply.map(protocol, {
-    reply.bytes "running_script", reply.null(protocol),
+    reply.bytes "running_script", running.describe_function(self, client),
     reply.bytes "engines", reply.map(protocol, { reply.bytes "LUA", counts }),
   })
 end
@@ -245,9 +246,9 @@ return {
   delete = { min = 1, max = 1, answer = delete, doc = " <library>: Delete a library and its functions." },
   dump = { max = 0, answer = dump_all, doc = ": Return all libraries as a payload for FUNCTION RESTORE." },
   flush = { answer = flush, doc = " [ASYNC|SYNC]: Delete all libraries." },
-  kill = shelves.KILL,
+  kill = running.kill_subcommand "FUNCTION",
   list = { answer = list, doc = " [LIBRARYNAME <pattern>] [WITHCODE]: List libraries and their functions." },
   load = { min = 1, answer = load, doc = " [REPLACE] <code>: Store a library and return its name." },
   restore = { min = 1, answer = restore, doc = " <payload> [APPEND|REPLACE|FLUSH]: Load a FUNCTION DUMP payload." },
-  stats = { max = 0, answer = stats, doc = ": Return the number of libraries and functions." },
+  stats = { max = 0, answer = stats, doc = ": Return the running function and the number of libraries and functions." },
 }

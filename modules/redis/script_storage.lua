@@ -66,16 +66,31 @@ local function may_be_database(self, septum)
   return options.hyphae == "1" and options.types == "yes"
 end
 
+--- Runs a read-only command on the primaries of all databases, concurrently.
+---@param self redis.server
+---@param words string[]
+---@return table<string, string> replies by the name of the septum
+function M.run_everywhere(self, words)
+  local replies, requests = {}, {}
+  local septa <const>, message, code = listing.inspect(self.node, "septa")
+  if not septa then return { ["*"] = M.failure(message, code) } end
+  for _, there in ipairs(septa) do
+    local septum <const> = may_be_database(self, there) and self.node.mycel:septum(there.name)
+    if septum then
+      requests[#requests + 1] = task.spawn(function() replies[there.name] = M.run(septum, false, words) end)
+    end
+  end
+  for _, request in ipairs(requests) do request:join() end
+  return replies
+end
+
 --- Tells the primaries of all databases that a shelf was changed. One that does not answer is replaced by one that
 --- doubts all it knew, or looks again by itself.
 ---@param self redis.server
 function M.changed(self)
-  for _, there in ipairs(listing.inspect(self.node, "septa") or {}) do
-    local septum <const> = may_be_database(self, there) and self.node.mycel:septum(there.name)
-    local replied <const> = septum and M.run(septum, false, { "doubt" })
-    if replied and replied:find "^%-" then
-      core.note("redis",
-        ("cannot notify database %s that the scripts changed: %s"):format(there.name, replied:sub(2, -3)))
+  for name, replied in pairs(M.run_everywhere(self, { "doubt" })) do
+    if replied:find "^%-" then
+      core.note("redis", ("cannot notify database %s that the scripts changed: %s"):format(name, replied:sub(2, -3)))
     end
   end
 end
@@ -84,12 +99,5 @@ end
 ---@param how string?
 ---@return boolean
 function M.is_flush(how) return not how or how:lower() == "sync" or how:lower() == "async" end
-
---- KILL of both commands: no client is heard while a script runs, which ends by its limit.
-M.KILL = {
-  max = 0,
-  doc = ": Always reply NOTBUSY. The node stops long-running scripts automatically.",
-  answer = function() return reply.error "NOTBUSY No scripts in execution right now." end,
-}
 
 return M

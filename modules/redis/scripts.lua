@@ -2,6 +2,7 @@
 
 local functions <const> = require "redis.functions"
 local reply <const> = require "redis.reply"
+local running <const> = require "redis.running_scripts"
 local shelves <const> = require "redis.script_storage"
 local subcommands <const> = require "redis.subcommands"
 
@@ -67,7 +68,7 @@ return {
       debug = { min = 1, max = 1, answer = debug, doc = " NO: Do nothing. Script debugging is not supported." },
       exists = { min = 1, answer = exists, doc = " <sha1> [<sha1> ...]: Report whether each script is cached." },
       flush = { answer = flush, doc = " [ASYNC|SYNC]: Remove all scripts from the cache." },
-      kill = shelves.KILL,
+      kill = running.kill_subcommand "SCRIPT",
       load = { min = 1, max = 1, answer = load, doc = " <script>: Cache a script for EVALSHA and return its SHA1." },
       show = { min = 1, max = 1, answer = show, doc = " <sha1>: Return the source of a script." },
     }),

@@ -16,6 +16,10 @@
     X(shelve, 2, REDIS_WRITE | REDIS_HIDDEN, 0, 0, 0, scripting, "")                               \
     /* library CODE: the functions that it registers, as script_engine.h has them */               \
     X(library, 2, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, scripting, "")                               \
+    /* killscript SCRIPT|FUNCTION: 1 if it stopped one, -1 if the other kind is running, else 0 */ \
+    X(killscript, 2, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, scripting, "")                            \
+    /* runningfunction: the field running_script of FUNCTION STATS */                              \
+    X(runningfunction, 1, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, scripting, "")                       \
     /* doubt: scripts or functions were changed */                                                 \
     X(doubt, 1, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, scripting, "")
 

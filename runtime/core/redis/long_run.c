@@ -29,6 +29,7 @@ struct redis_long_run {
     struct myco_coroutine *coroutine; /* NULL unless the run is paused or executing */
     struct redis_run run;
     struct redis_taken taken;
+    struct redis_long_script script;
 };
 
 bool redis_long_yield(struct redis_run *run)
@@ -54,6 +55,17 @@ static void execute(void *data)
         &self->run, myco_buf_as_slice(&self->commands), atomic ? UINT32_MAX : 1, atomic);
 }
 
+static int answer_killed(struct redis_long_run *self, const struct core_token *token)
+{
+    struct redis_run *run = &self->run;
+    myco_buf_clear(&run->reply);
+    myco_resp_error(&run->reply,
+        "%s Script killed by user with %s KILL, and none of %s writes were applied",
+        run->atomic ? "EXECABORT" : "ERR", self->script.killed_by,
+        run->atomic ? "the transaction's" : "its");
+    return redis_run_answer_error(run, myco_buf_as_slice(&self->commands), self->flags, token);
+}
+
 /* Commits the run if `status` is 0, and cancels it otherwise. */
 static void end(struct redis_long_run *self, int status)
 {
@@ -65,7 +77,9 @@ static void end(struct redis_long_run *self, int status)
         if (!myco_coroutine_resume(self->coroutine)) self->coroutine = NULL;
     }
     myco_hypha_lock(self->copy->hypha, false);
-    if (token && token->answered && !status)
+    if (token && token->answered && self->script.killed_by)
+        status = answer_killed(self, token);
+    else if (token && token->answered && !status)
         status = redis_run_finish(
             &self->run, myco_buf_as_slice(&self->commands), self->flags, self->taken, token);
     if (self->run.long_run) redis_run_free(&self->run);
@@ -100,7 +114,7 @@ static void step(void *data)
     const struct core_token *token = myco_map_get(&core->serve->tokens, self->token);
     const struct myco_hypha *hypha = self->copy->hypha;
     bool drains = !self->coroutine && myco_hypha_committed(hypha) != myco_hypha_offset(hypha);
-    if (!token || !token->answered || !is_primary(self) ||
+    if (!token || !token->answered || !is_primary(self) || self->script.killed_by ||
         (drains && myco_now_ms(core->env) > self->started_ms + DRAIN_MS)) {
         end(self, MYCO_EUNAVAILABLE);
         return;
@@ -160,6 +174,16 @@ int redis_long_start(struct myco_core *core, struct core_hypha *copy, struct myc
     myco_timer_init(&self->step, core->env, step, self);
     myco_timer_start(&self->step, 0, 0);
     return 0;
+}
+
+struct redis_long_script *redis_long_script(const struct redis_run *run)
+{
+    if (run->long_run) return &run->long_run->script;
+    MYCO_LIST_EACH (link, &run->core->scripts->long_runs) {
+        struct redis_long_run *self = MYCO_CONTAINER(link, struct redis_long_run, link);
+        if (self->copy == run->copy) return &self->script;
+    }
+    return NULL;
 }
 
 void redis_long_cancel(struct myco_core *core, const struct core_hypha *copy)

@@ -17,11 +17,20 @@ struct redis_taken {
     bool bad;       /* there are no commands from there on */
 };
 
+/* The script that a long run is executing. */
+struct redis_long_script {
+    const struct redis_call *call; /* NULL: none */
+    uint64_t started_ms;
+    const char *killed_by; /* "SCRIPT" or "FUNCTION" aborts the run at its next step; or NULL */
+};
+
 /* Runs the first command, or the whole transaction. Returns 0 if the token will be answered. */
 int redis_long_start(struct myco_core *core, struct core_hypha *copy, struct myco_slice commands,
     unsigned flags, const struct core_token *token);
 /* Lets the event loop run. Returns false if the run was cancelled meanwhile. */
 bool redis_long_yield(struct redis_run *run);
+/* Lends the script state of the long run on the database of `run`. NULL if there is no such run. */
+struct redis_long_script *redis_long_script(const struct redis_run *run);
 /* Cancels the long run of `copy`, or all of them if it is NULL. Their callers retry. */
 void redis_long_cancel(struct myco_core *core, const struct core_hypha *copy);
 /* Cancels the long runs whose copy is no longer the primary. */
@@ -35,6 +44,9 @@ struct redis_taken redis_run_take(
 /* Commits and answers. Returns 0 if the token will be answered. */
 int redis_run_finish(struct redis_run *run, struct myco_slice commands, unsigned flags,
     struct redis_taken taken, const struct core_token *token);
+/* Answers the first command, or the transaction, with the error in run->reply. Commits nothing. */
+int redis_run_answer_error(struct redis_run *run, struct myco_slice commands, unsigned flags,
+    const struct core_token *token);
 void redis_run_free(struct redis_run *run);
 
 #endif

@@ -244,7 +244,7 @@ void redis_run_begin(struct redis_run *run, struct myco_core *core, struct core_
 }
 
 /* The first one alone has this to say. */
-static int answer_error(struct redis_run *run, struct myco_slice commands, unsigned flags,
+int redis_run_answer_error(struct redis_run *run, struct myco_slice commands, unsigned flags,
     const struct core_token *token)
 {
     if (run->reply.failed) return MYCO_ENOMEM;
@@ -261,7 +261,7 @@ static int commit(struct redis_run *run, struct myco_slice commands, unsigned fl
         return run->status ? run->status : MYCO_ENOMEM;
     if (taken.too_large) {
         explain_size(run);
-        return answer_error(run, commands, flags, token);
+        return redis_run_answer_error(run, commands, flags, token);
     }
     if (atomic) wrap(run, taken.count - run->silent);
     if (run->refused) run->draft.count = 0;
@@ -281,7 +281,7 @@ int redis_run_finish(struct redis_run *run, struct myco_slice commands, unsigned
     bool alone = taken.count <= 1 || flags & MYCO_REDIS_ATOMIC;
     if (!is_final(rc) || !alone) return rc;
     explain(run, rc);
-    return answer_error(run, commands, flags, token);
+    return redis_run_answer_error(run, commands, flags, token);
 }
 
 int core_serve_redis(struct myco_core *core, struct core_hypha *copy, struct myco_slice commands,

@@ -216,7 +216,10 @@ static enum redis_outcome run_yielding(struct redis_call *call, struct redis_job
     room->engine = NULL;
     job->name = name;
     job->host->yield = host_yield;
+    struct redis_long_script *script = redis_long_script(call->run);
+    *script = (struct redis_long_script){.call = call, .started_ms = myco_now_ms(room->core->env)};
     enum redis_outcome outcome = room->calls->run(engine, job);
+    script->call = NULL;
     if (outcome <= REDIS_FAILED) myco_buf_bytes(call->out, job->answer.data, job->answer.size);
     job->answer = myco_bytes(NULL, 0);
     job->name = NULL;
@@ -448,6 +451,42 @@ void redis_do_evalsha_ro(struct redis_call *call)
 void redis_do_fcall_ro(struct redis_call *call)
 {
     redis_do_fcall(call);
+}
+
+/* ── SCRIPT KILL, FUNCTION KILL and FUNCTION STATS ── These run while a long script is paused. */
+
+static const char *kind_of(const struct redis_call *call)
+{
+    bool is_function = call->command == REDIS_DO_fcall || call->command == REDIS_DO_fcall_ro;
+    return is_function ? "FUNCTION" : "SCRIPT";
+}
+
+void redis_do_killscript(struct redis_call *call)
+{
+    struct redis_long_script *script = redis_long_script(call->run);
+    if (!script || !script->call) {
+        myco_resp_integer(call->out, 0);
+        return;
+    }
+    bool matches = is_same(call->arguments[1], kind_of(script->call));
+    if (matches) script->killed_by = kind_of(script->call);
+    myco_resp_integer(call->out, matches ? 1 : -1);
+}
+
+void redis_do_runningfunction(struct redis_call *call)
+{
+    const struct redis_long_script *script = redis_long_script(call->run);
+    if (!script || !script->call || strcmp(kind_of(script->call), "FUNCTION") != 0) {
+        myco_resp_null(call->out, call->run->version);
+        return;
+    }
+    myco_resp_array(call->out, 6);
+    myco_resp_bytes(call->out, myco_str("name"));
+    myco_resp_bytes(call->out, script->call->arguments[1]);
+    myco_resp_bytes(call->out, myco_str("command"));
+    myco_resp_command(call->out, script->call->arguments, script->call->count);
+    myco_resp_bytes(call->out, myco_str("duration_ms"));
+    myco_resp_integer(call->out, (int64_t)(myco_now_ms(call->run->core->env) - script->started_ms));
 }
 
 /* ── at the shelves ── */

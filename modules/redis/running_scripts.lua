@@ -1,0 +1,46 @@
+-- Finds and stops long-running scripts. They run on the primaries of the databases, which can be any nodes.
+
+local reply <const> = require "redis.reply"
+local storage <const> = require "redis.script_storage"
+
+local M <const> = {}
+
+local function kill(self, kind)
+  local answer = reply.error "NOTBUSY No scripts in execution right now."
+  for _, replied in pairs(storage.run_everywhere(self, { "killscript", kind })) do
+    if replied == reply.integer(1) then return reply.text "OK" end
+    if replied == reply.integer(-1) then
+      local other <const> = kind == "SCRIPT" and "FUNCTION" or "SCRIPT"
+      answer = reply.error(("BUSY a %s is running: stop it with %s KILL"):format(other:lower(), other))
+    elseif replied:find "^%-" and not replied:find "^%-ERR unknown command" then -- Earlier releases have no long runs.
+      answer = replied
+    end
+  end
+  return answer
+end
+
+--- Returns the KILL subcommand of SCRIPT or FUNCTION.
+---@param kind "SCRIPT"|"FUNCTION"
+---@return table
+function M.kill_subcommand(kind)
+  return {
+    max = 0,
+    doc = (": Stop the running %ss and roll back their writes."):format(kind:lower()),
+    answer = function(self, client) return self.who:refuse_manager(client, kind .. " KILL") or kill(self, kind) end,
+  }
+end
+
+--- Returns the field running_script of FUNCTION STATS. It contains another client's arguments.
+---@param self redis.server
+---@param client table
+---@return string
+function M.describe_function(self, client)
+  if not self.who:may_observe(client) then return reply.null(client.protocol) end
+  for _, replied in pairs(storage.run_everywhere(self, { "runningfunction" })) do
+    local fields <const> = replied:match "^%*6\r\n(.*)$"
+    if fields then return client.protocol == 3 and "%3\r\n" .. fields or replied end
+  end
+  return reply.null(client.protocol)
+end
+
+return M

@@ -57,6 +57,8 @@ end
 
 M.spec = spec
 
+local function is_stale(septum) return core.septum_deleted(septum.handle) or core.redis_swapped(septum.handle) end
+
 --- Opens a septum. If the septum does not exist and you pass options (kind, ttl, replicas, idle, size …), the call
 --- creates it. `pulse septum NAME` shows all options. `mycel.NAME` is a shorthand for opening an existing septum.
 ---@param name string The name of the septum (key-value bucket).
@@ -66,10 +68,10 @@ M.spec = spec
 ---@return string? code
 function Mycel.septum(self, name, options)
   local open = rawget(self, "opened")[name]
-  if open and core.septum_deleted(open.handle) then open = nil end
-  if open and options == nil then return open end
+  if open and options == nil and not is_stale(open) then return open end
   local handle, message, code = task.await(core.septum, rawget(self, "node").handle, name, spec(options), 0)
   if not handle then return nil, message, code end
+  if open and is_stale(open) then open = nil end
   open = open or setmetatable({ name = name, handle = handle, node = rawget(self, "node") }, Septum)
   rawget(self, "opened")[name] = open
   return open

@@ -23,7 +23,7 @@ local OF_COMMAND <const> = {
   latency = { "admin", "dangerous" }, monitor = { "admin", "dangerous" }, role = { "admin", "dangerous" },
   sentinel = { "admin", "dangerous" }, slowlog = { "admin", "dangerous" },
   info = { "dangerous" }, dbsize = { "keyspace" }, keys = { "keyspace", "dangerous" },
-  flushall = { "keyspace", "dangerous" }, flushdb = { "keyspace", "dangerous" },
+  flushall = { "keyspace", "dangerous" }, flushdb = { "keyspace", "dangerous" }, swapdb = { "keyspace", "dangerous" },
   sort = { "set", "sortedset", "list", "dangerous" }, sort_ro = { "set", "sortedset", "list", "dangerous" },
   asking = { "connection" }, readonly = { "connection" }, readwrite = { "connection" }, command = { "connection" },
   wait = { "connection", "blocking" },

@@ -40,13 +40,18 @@ static void wrap(struct redis_connection *connection, const char *name, struct m
 }
 
 /* If the request is lost, the primary drops the ticket when nobody claims its turn. */
-void redis_wait_release(struct redis_connection *connection)
+static void return_ticket(struct redis_connection *connection)
 {
     struct redis_server *server = connection->server;
-    struct myco_septum *septum = server->databases[connection->database].septum;
+    struct myco_septum *septum = server->closing ? NULL : connection->asked_septum;
     if (connection->unawait.size && !connection->unawait.failed && septum)
         server->calls->run(septum, myco_buf_as_slice(&connection->unawait), MYCO_REDIS_READS,
             server->options.timeout_ms, NULL, NULL);
+}
+
+void redis_wait_release(struct redis_connection *connection)
+{
+    return_ticket(connection);
     myco_buf_free(&connection->unawait);
 }
 
@@ -221,6 +226,8 @@ static void ask(struct redis_connection *connection)
 {
     struct redis_wait *wait = &connection->wait;
     struct myco_buf wrapped = {0};
+    if (wait->has_waited && connection->server->calls->swapped(connection->asked_septum))
+        return_ticket(connection);
     wait->is_stale = false;
     if (connection->unawait.size && !wait->is_plain) wrap(connection, "awaiting", &wrapped);
     redis_ask(connection, connection->database, true,

@@ -12,16 +12,18 @@ local M <const> = {}
 ---@return string
 function M.septum_options(given) return given:find "%f[%w]hyphae=" and given or given .. " hyphae=1" end
 
---- Opens a database, and tells the server. A septum of several hyphae can't be one: what is to be atomic has to lie
---- together.
+--- Returns the septum of a database. It must have a single shard, so that commands on several keys are atomic.
 ---@param self redis.server
 ---@param database integer
 ---@param makes boolean else only one that is there
-function M.open(self, database, makes)
+---@return myco.septum?
+---@return string? message
+---@return string? code
+function M.find(self, database, makes)
   local name <const> = self.septa[database + 1]
   local is_there <const>, reason <const>, code <const> = self.node:inspect("septa/" .. name)
-  if code == "EUNAVAILABLE" and not makes then return self.server:opened(database, nil, reason) end
-  if not is_there and not makes then return self.server:opened(database, nil, "", "absent") end
+  if code == "EUNAVAILABLE" and not makes then return nil, reason, code end
+  if not is_there and not makes then return nil, "", "ENOTFOUND" end
   local options <const> = not is_there and M.septum_options(self.options.septum) or nil
   local septum, message, failure = self.node.mycel:septum(name, options)
   for _, option in ipairs(is_there and is_there.options or {}) do
@@ -33,8 +35,42 @@ function M.open(self, database, makes)
         ("%s is a stream, so it cannot be used as a Redis database"):format(name)
     end
   end
-  if not septum then return self.server:opened(database, nil, message, failure == "EINVAL" and "invalid" or nil) end
-  self.server:opened(database, core.septum_pointer(septum.handle))
+  if not septum then return nil, message, failure == "EINVAL" and failure or "EUNAVAILABLE" end
+  return septum
+end
+
+local OPEN_FAILURES <const> = { EINVAL = "invalid", ENOTFOUND = "absent" }
+
+--- Opens a database, and passes the result to the server.
+---@param self redis.server
+---@param database integer
+---@param makes boolean whether to create a missing septum
+function M.open(self, database, makes)
+  local septum <const>, message, code = M.find(self, database, makes)
+  self.server:opened(database, septum and core.septum_pointer(septum.handle), message, OPEN_FAILURES[code])
+end
+
+--- Parses a database number as strictly as Redis does. The database may not exist.
+---@param text string
+---@return integer?
+function M.parse_index(text)
+  local index <const> = math.tointeger(tonumber(text))
+  return index and tostring(index) == text and index >= -(1 << 31) and index < 1 << 31 and index or nil
+end
+
+--- Runs commands as one transaction. With `by_name`, it fails with EFENCED if the septum was swapped.
+---@param self redis.server
+---@param septum any
+---@param commands string[][]
+---@param options { reads: boolean?, by_name: boolean? }
+---@return string? reply as of EXEC, in RESP2
+---@return integer|string version of the keys that were written, or the error message
+---@return string? code
+function M.transact(self, septum, commands, options)
+  local encoded <const> = {}
+  for i, words in ipairs(commands) do encoded[i] = reply.strings(words) end
+  return task.await(core.redis_transact, septum.handle, table.concat(encoded), options.reads, options.by_name,
+    self.timeout_ms)
 end
 
 --- The reply to a command that only reads; "" of a database that is not open.

@@ -44,7 +44,7 @@ static size_t answer(
     struct redis_connection *connection, const struct myco_slice *keys, size_t count)
 {
     const struct redis_server *server = connection->server;
-    struct myco_septum *septum = server->databases[connection->database].septum;
+    struct myco_septum *septum = redis_database_septum(connection->server, connection->database);
     struct myco_slice values[KEYS_MAX];
     struct myco_buf *out = &connection->out;
     size_t found = septum ? server->calls->peek(septum, keys, count, values) : 0, size = 0;

@@ -10,6 +10,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local native <const> = require "mycorrizal.native_module"
 local reply <const> = require "redis.reply"
 local sentinel <const> = require "redis.sentinel"
+local swapdb <const> = require "redis.swapdb"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local who <const> = require "redis.authentication"
@@ -157,6 +158,7 @@ local function open_door(node, options, limits, listen, septa)
   local leave <const> = (is_cluster and cluster or sentinel).start(self)
   assert(events.choose(self, options.events))
   local stop_watching <const> = node.access.revocation:watch(function() self.who:refresh() end)
+  local swap_follower <const> = task.start(swapdb.follow, self)
   local most <const> = self.server:counts().most
   if most < options.connections then
     core.note("redis", ("accepting at most %d connections because of the open file limit (ulimit -Hn)"):format(most))
@@ -164,6 +166,7 @@ local function open_door(node, options, limits, listen, septa)
   core.note("redis", ("listening %son %s://%s"):format(is_cluster and "as a cluster " or "",
     given "certificate" and "rediss" or "redis", self.address))
   return self, function()
+    swap_follower:cancel()
     stop_watching()
     leave()
     self.is_closed = true

@@ -74,3 +74,11 @@ void redis_database_forget(struct redis_server *server, unsigned number)
     stop(&server->databases[number]);
     server->databases[number].septum = NULL;
 }
+
+struct myco_septum *redis_database_septum(struct redis_server *server, unsigned number)
+{
+    const struct myco_septum *septum = server->databases[number].septum;
+    if (septum && (server->calls->deleted(septum) || server->calls->swapped(septum)))
+        redis_database_forget(server, number);
+    return server->databases[number].septum;
+}

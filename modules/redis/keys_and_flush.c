@@ -97,8 +97,12 @@ void redis_walk_go_on(struct redis_connection *connection)
         myco_buf_as_slice(&walk->pattern), myco_str("count"), myco_str("1000")};
     struct myco_slice clear[] = {myco_str("clear"), myco_buf_as_slice(&cursor)};
     myco_resp_command(&command, keys ? scan : clear, keys ? 6 : 2);
-    redis_ask(connection, walk->database, false, myco_buf_as_slice(&command),
-        keys ? MYCO_REDIS_READS : 0, redis_walk_go_on, on_part);
+    unsigned flags = keys ? MYCO_REDIS_READS : 0;
+    if (walk->cursor) /* A swap must not make it delete parts of two databases. */
+        redis_ask_same(connection, myco_buf_as_slice(&command), flags);
+    else
+        redis_ask(connection, walk->database, false, myco_buf_as_slice(&command), flags,
+            redis_walk_go_on, on_part);
     myco_buf_free(&command);
     myco_buf_free(&cursor);
 }

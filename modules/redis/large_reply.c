@@ -25,15 +25,12 @@ void redis_large_reply_fetch_next(struct redis_connection *connection)
     if (connection->asked || connection->out.size || connection->due & REDIS_DUE_CLOSE ||
         uv_is_closing((uv_handle_t *)&connection->socket))
         return;
-    struct myco_septum *septum = server->databases[connection->asked_database].septum;
     struct myco_buf request = {0};
     myco_buf_u64(&request, connection->large_reply);
     myco_buf_u64(&request, connection->large_reply_at);
     connection->asked = true;
-    int rc = !septum ? MYCO_ECLOSED
-                     : server->calls->run(septum, myco_buf_as_slice(&request),
-                           MYCO_REDIS_READS | MYCO_REDIS_FETCH, server->options.timeout_ms,
-                           on_piece, connection);
+    int rc = server->calls->run(connection->asked_septum, myco_buf_as_slice(&request),
+        MYCO_REDIS_READS | MYCO_REDIS_FETCH, server->options.timeout_ms, on_piece, connection);
     if (rc) on_piece(&(struct myco_result){.status = rc}, connection);
     myco_buf_free(&request);
 }

@@ -559,7 +559,7 @@ static void on_replies(const struct myco_result *result, void *data)
     struct asking *asking = data;
     lua_State *L = asking->holder->L;
     asking->answered = true;
-    if (result->status)
+    if (result->status && result->status != MYCO_EFENCED) /* A swapped database is not open. */
         myco_resp_error(&asking->replies, "ERR %s", result->message);
     else
         myco_buf_bytes(&asking->replies, result->value.data, result->value.size);
@@ -580,7 +580,7 @@ static int ask(lua_State *L)
     unsigned database = check_database(L, server);
     struct myco_slice commands;
     commands.data = luaL_checklstring(L, 3, &commands.size);
-    struct myco_septum *septum = server->databases[database].septum;
+    struct myco_septum *septum = redis_database_septum(server, database);
     lua_pushliteral(L, "");
     if (!septum) return 1;
     lua_pushvalue(L, 4);
@@ -589,7 +589,8 @@ static int ask(lua_State *L)
     asking->server = server;
     asking->callback = luaL_ref(L, LUA_REGISTRYINDEX);
     server->handle_count++;
-    int rc = server->calls->run(septum, commands, MYCO_REDIS_READS, 0, on_replies, asking);
+    int rc = server->calls->run(
+        septum, commands, MYCO_REDIS_READS | MYCO_REDIS_BY_NAME, 0, on_replies, asking);
     asking->returned = true;
     if (!rc && !asking->answered) return 0;
     if (asking->answered)

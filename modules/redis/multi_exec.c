@@ -95,6 +95,15 @@ static void on_executed(const struct myco_result *result, void *data)
 static void send_queue(struct redis_connection *connection)
 {
     struct redis_queue *queue = &connection->queue;
+    const struct myco_septum *septum =
+        redis_database_septum(connection->server, connection->database);
+    if (septum && queue->watched_septum && septum != queue->watched_septum) {
+        /* A key of another septum may have the same version by chance. */
+        myco_resp_null_array(&connection->out, connection->version);
+        abandon(connection);
+        redis_done(connection);
+        return;
+    }
     bool reads = !queue->writes && !queue->watched_count;
     redis_ask(connection, connection->database, true, myco_buf_as_slice(&queue->commands),
         MYCO_REDIS_ATOMIC | (reads ? MYCO_REDIS_READS : 0), send_queue, on_executed);
@@ -171,6 +180,8 @@ static void on_versions(const struct myco_result *result, void *data)
         myco_resp_bytes(&queue->watched, myco_bytes(queue->commands.data + key->at, key->size));
         myco_resp_bytes(
             &queue->watched, myco_bytes(digits, (size_t)((const char *)in.at - digits) - 2));
+        if (whole && version && !queue->watched_septum)
+            queue->watched_septum = connection->asked_septum;
         queue->watched_count++;
     }
     myco_resp_reader_free(&reader);
@@ -232,6 +243,10 @@ static const char *find_obstacle(const struct redis_connection *connection,
     if (flushes && ~redis_rights_of(connection)->writes << (64 - database_count))
         return "without permission to write to all databases";
     if (runs_here(command) && !flushes) return NULL;
+    if (redis_spans_databases(connection, command, arguments, count)) return NULL;
+    if (queue->spans_databases)
+        return "after SWAPDB, MOVE or COPY to another database in a transaction: send it after "
+               "EXEC";
     if (!is_cluster && queue->count && queue->target != connection->database)
         return "here, because a transaction can use only one database";
     if (queue->changes_scripts && redis_names[command].flags & REDIS_NO_SCRIPT &&
@@ -277,7 +292,9 @@ static void keep(struct redis_connection *connection, enum redis_command command
     queue->reply_count++;
     queue->needs |= redis_needs(connection->server, command, arguments, count);
     myco_resp_text(&connection->out, "QUEUED");
-    if (runs_here(command)) {
+    bool spans_databases = redis_spans_databases(connection, command, arguments, count);
+    queue->spans_databases |= spans_databases;
+    if (runs_here(command) || spans_databases) {
         keep_local(connection, command, arguments, bytes);
         if (command != REDIS_DO_flushall) return;
         bytes = myco_str("*1\r\n$7\r\nflushdb\r\n"); /* This database is flushed atomically. */

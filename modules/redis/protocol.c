@@ -12,6 +12,18 @@
 
 /* ── at the core ── */
 
+void redis_on_result(const struct myco_result *result, void *data)
+{
+    struct redis_connection *connection = data;
+    if (result->status != MYCO_EFENCED) {
+        connection->answered(result, connection);
+    } else if (redis_answered(connection)) {
+        /* The first attempt has used up any CLIENT CACHING YES. Tracking too much is harmless. */
+        connection->tracking.is_exception = connection->tracking.mode == REDIS_TRACKS_OPTIN;
+        connection->again(connection);
+    }
+}
+
 static void ask_now(struct redis_connection *connection, struct myco_septum *septum,
     struct myco_slice commands, unsigned flags)
 {
@@ -19,6 +31,7 @@ static void ask_now(struct redis_connection *connection, struct myco_septum *sep
     bool is_for_bundle = connection->at && !connection->at_alone && connection->is_heard;
     connection->at_alone = true; /* what is left of it, too */
     connection->asked = true;
+    connection->asked_septum = septum;
     if (connection->tracking.mode)
         redis_tracking_note(
             connection, connection->asked_database, commands, flags & MYCO_REDIS_ATOMIC);
@@ -32,10 +45,15 @@ static void ask_now(struct redis_connection *connection, struct myco_septum *sep
     if (is_for_bundle && redis_bundle_add(connection, septum, flags)) return;
     if (connection->at) connection->run_ns = uv_hrtime();
     int rc = server->calls->run(
-        septum, commands, flags, server->options.timeout_ms, connection->answered, connection);
+        septum, commands, flags, server->options.timeout_ms, redis_on_result, connection);
     if (rc == 0) return;
     struct myco_result refused = {.status = rc, .message = server->calls->strerror(rc)};
-    connection->answered(&refused, connection);
+    redis_on_result(&refused, connection);
+}
+
+void redis_ask_same(struct redis_connection *connection, struct myco_slice commands, unsigned flags)
+{
+    ask_now(connection, connection->asked_septum, commands, flags);
 }
 
 void redis_ask(struct redis_connection *connection, unsigned number, bool makes,
@@ -48,11 +66,8 @@ void redis_ask(struct redis_connection *connection, unsigned number, bool makes,
     connection->asked_database = number;
     connection->again = again;
     connection->answered = answered;
-    /* A restore may have replaced the septum with a new one of the same name. */
-    if (database->septum && server->calls->deleted(database->septum))
-        redis_database_forget(server, number);
-    if (database->septum) {
-        ask_now(connection, database->septum, commands, flags);
+    if (redis_database_septum(server, number)) {
+        ask_now(connection, database->septum, commands, flags | MYCO_REDIS_BY_NAME);
         return;
     }
     connection->waits_for = (int)number;
@@ -364,12 +379,26 @@ static void note_commands(
 
 enum step { GO_ON, SEND_RUN, STOP };
 
+bool redis_spans_databases(const struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count)
+{
+    int64_t number;
+    if (command != REDIS_DO_copy) return command == REDIS_DO_move || command == REDIS_DO_swapdb;
+    for (uint32_t i = 3; i + 1 < count && !connection->server->options.is_cluster; i++)
+        if (redis_is_word(arguments[i], "db") && myco_resp_number(arguments[i + 1], &number) &&
+            number != connection->database)
+            return true;
+    return false;
+}
+
 /* Whether it goes to the primary together with those around it. */
 static bool is_for_run(const struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count)
 {
     if (command >= REDIS_FIRST_TALK || connection->queue.open) return false;
     if (redis_is_of_node(connection, command)) return false;
+    if (command == REDIS_DO_copy)
+        return !redis_spans_databases(connection, command, arguments, count);
     unsigned flags = redis_names[command].flags;
     return !(flags & REDIS_HERE) &&
            !(flags & REDIS_WAITS && redis_waits(command, arguments, count));

@@ -42,7 +42,7 @@ static void on_replies(const struct myco_result *result, void *data)
         if (!result->status) own.value = myco_resp_take_replies(&replies, count);
         done -= own.count;
         member->server->bundle_ns = took_ns;
-        member->answered(&own, member);
+        redis_on_result(&own, member);
     }
     myco_free(bundle);
 }

@@ -144,6 +144,8 @@ struct redis_queue {
     unsigned database;       /* of what is watched */
     struct myco_buf watched; /* keys and versions, as arguments of one command */
     uint32_t watched_count;
+    struct myco_septum *watched_septum; /* that the versions belong to; NULL: no key existed */
+    bool spans_databases; /* A command for which redis_spans_databases() is true was queued. */
     unsigned first_database, target; /* selected at MULTI; of the commands for the primary */
     bool changes_scripts;
     /* The commands that this node runs itself once the primary has replied. Each is stored as the
@@ -259,6 +261,7 @@ struct redis_connection {
     uint64_t commands;
     struct redis_queue queue;
     unsigned asked_database;
+    struct myco_septum *asked_septum;     /* of the last request; SWAPDB does not change it */
     uint64_t large_reply, large_reply_at; /* the id of the reply being fetched, or 0; the offset */
     int64_t listeners;                    /* of the message that it publishes */
     struct redis_walk walk;
@@ -316,6 +319,14 @@ void redis_answer(struct redis_server *server, uint64_t id, struct myco_slice re
 void redis_ask(struct redis_connection *connection, unsigned database, bool makes,
     struct myco_slice commands, unsigned flags, void (*again)(struct redis_connection *connection),
     myco_result_cb answered);
+/* Sends further commands to the septum of the last request, even if it was swapped since. */
+void redis_ask_same(
+    struct redis_connection *connection, struct myco_slice commands, unsigned flags);
+/* Passes a result to the connection's `answered`, or calls `again` if the database was swapped. */
+void redis_on_result(const struct myco_result *result, void *data);
+/* Returns whether the command uses a second database, so that this node must coordinate it. */
+bool redis_spans_databases(const struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count);
 /* May its client run this command in that database? No: it hears why. */
 bool redis_may(struct redis_connection *connection, enum redis_command command, unsigned needs);
 /* Returns the permissions that a command needs with these arguments. Its arity must fit. */
@@ -436,6 +447,8 @@ void redis_feed_start(struct redis_server *server, unsigned database); /* if it 
 bool redis_feeds_look(struct redis_server *server); /* ends those not used; true: look again */
 /* Its septum is gone: who needs it next opens it anew. */
 void redis_database_forget(struct redis_server *server, unsigned database);
+/* Returns NULL if the database must be opened first, also after a deletion, restore or swap. */
+struct myco_septum *redis_database_septum(struct redis_server *server, unsigned database);
 
 /* ── blocking_commands.c ── */
 

@@ -9,15 +9,17 @@ local diagnostics <const> = require "redis.diagnostics"
 local facts <const> = require "redis.info_and_config"
 local health <const> = require "redis.health"
 local loop <const> = require "mycorrizal.io.loop"
+local move <const> = require "redis.move"
 local reply <const> = require "redis.reply"
 local scripts <const> = require "redis.scripts"
 local sentinel <const> = require "redis.sentinel"
 local settings <const> = require "redis.config_command"
+local swapdb <const> = require "redis.swapdb"
 
 local OK <const> = reply.text "OK"
 
 local M <const> = {}
-for _, part in ipairs { cluster, diagnostics, health, scripts, sentinel, settings } do
+for _, part in ipairs { cluster, diagnostics, health, move, scripts, sentinel, settings, swapdb } do
   for name, command in pairs(part.commands) do M[name] = command end
 end
 

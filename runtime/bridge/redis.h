@@ -36,6 +36,7 @@ struct myco_redis_calls {
     size_t (*receivers)(struct myco *node, struct myco_slice channel, bool is_shard);
     int (*pubsub)(struct myco *node, const struct myco_slice *arguments, size_t count,
         myco_result_cb cb, void *data);
+    bool (*swapped)(const struct myco_septum *septum);
 };
 
 #endif

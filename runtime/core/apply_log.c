@@ -159,6 +159,8 @@ static void on_election(const struct myco_election_record *election, void *data)
 
 static void on_septum(struct myco_septum_record *septum, void *data)
 {
+    const struct myco_core *core = data;
+    if (core->events.on_buried) core->events.on_buried(core->events.data);
     CORE_TELL(septum, data, septum);
     core_refresh_soon(data);
 }

@@ -83,7 +83,7 @@ struct myco_core_events {
     void (*on_replied)(
         uint64_t from, uint64_t request, const struct myco_result *result, void *data);
     void (*on_lost)(uint64_t peer, void *data);
-    void (*on_buried)(void *data); /* septa may have been deleted; may be NULL */
+    void (*on_buried)(void *data); /* septa may have been deleted or renamed; may be NULL */
     /* This node may lack the current gossip keys, and the peer at `addr` may have them. Pass the
      * reply to core_keys_learn(). May be NULL. */
     void (*on_keys_wanted)(const struct myco_addr *addr, void *data);

@@ -121,6 +121,8 @@ static void write_life(struct myco_buf *out)
     options.ttl_ms = 5;
     myco_command_septum_alter(&body, "t", 0, &options);
     add(out, MYCO_COMMAND_SEPTUM_ALTER, 1, 10, &body);
+    myco_command_septum_swap(&body, "s", "t");
+    add(out, MYCO_COMMAND_SEPTUM_SWAP, 1, 0, &body);
     myco_command_septum_delete(&body, 2);
     add(out, MYCO_COMMAND_SEPTUM_DELETE, 1, 14, &body);
     myco_command_place(&body, 1, 0, targets, 2);

@@ -52,6 +52,11 @@ extern "C" {
 /* Flag for myco_redis(): reject PUBSUB, also inside scripts. */
 #define MYCO_REDIS_NO_PUBSUB (1u << 17)
 
+/* Flag for myco_redis(): run the commands only if the septum still has the name with which the
+ * handle was opened. Otherwise, no command runs, and the status is MYCO_EFENCED. See
+ * myco_redis_swap(). */
+#define MYCO_REDIS_BY_NAME (1u << 29)
+
 /* Runs RESP-encoded Redis commands in order on the primary of a single-shard septum (hyphae=1).
  * `result->value` contains the RESP replies. `result->count` is the number of bytes at the start of
  * `commands` that were processed. Commands after the first `result->count` bytes did not run, so
@@ -67,6 +72,19 @@ extern "C" {
  * MYCO_EBUSY. `cb` may run before this function returns. */
 MYCO_API int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Atomically exchanges the names of two single-shard septa, for the Redis command SWAPDB. Open
+ * handles keep referring to the same data. Fails with MYCO_EINVAL if the septa have different
+ * options or a write-behind writer, and with MYCO_ENOTFOUND if one does not exist. If `timeout_ms`
+ * is 0, the node's default timeout applies. Call this function only on the event-loop thread. On
+ * any other thread, it fails with MYCO_EBUSY. `cb` may run before this function returns. */
+MYCO_API int myco_redis_swap(struct myco *node, const char *first, const char *second,
+    unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Returns true if this node knows that the septum no longer has the name with which the handle was
+ * opened. To follow the name, open a new handle with myco_septum(). May be called from any
+ * thread. */
+MYCO_API bool myco_redis_swapped(const struct myco_septum *septum);
 
 /* Reads keys like the GET command, without waiting. The function can read keys only if this node is
  * the septum's primary. Returns how many keys were read, counting from the start of `keys`. To read

@@ -72,7 +72,7 @@ int node_post_message(
     struct myco *node, const struct myco_msg *msg, myco_result_cb cb, void *cb_data);
 /* Fails the calls that wait for a job, and stops renewing jobs. Call it when the node is closing. */
 void node_workers_stop(struct myco *node);
-/* The handle of a septum, one for each; lives as long as the node. */
+/* The handle of a septum, one for each ID and name; lives as long as the node. */
 struct myco_septum *node_septum(struct myco *node, uint64_t id, const char *name);
 void node_septa_buried(void *node); /* some may have been deleted: of the core */
 /* The core's call that opens one of its kind, and gives its id as `version`. */

@@ -35,7 +35,7 @@ struct myco_septum {
     struct myco *node;
     struct myco_septum *next;
     uint64_t id;
-    bool deleted;             /* atomic */
+    bool deleted, renamed;    /* atomic */
     struct core_gates *gates; /* atomic; NULL until the loop answered a get */
     char name[MYCO_STATE_NAME_MAX + 1];
 };

@@ -99,6 +99,7 @@
         "Adds policies that assign workflows to daemons and roll out new versions")                \
     X(DELETION, 24, 1, "deletion", "Lets septa (buckets) and streams be deleted permanently")      \
     X(REDIS, 36, 1, "redis", "Adds Redis commands, which run on the primary node of their keys")   \
+    X(SWAP, 29, 1, "swap", "Adds the Redis command SWAPDB, which exchanges two septa's names")     \
     X(TYPES, 25, 1, "types", "Lets a key hold a hash, list, set or sorted set")                    \
     X(COMPARE_REPLICAS, 39, 1, "compare_replicas",                                                 \
         "Compares a node's data with its replicas after a restart, to detect lost writes")         \

@@ -75,15 +75,31 @@ local function read(self)
   local size = tonumber(rest)
   if sign == "$" and size >= 0 then return '"' .. take(self, size + 2):sub(1, -3) .. '"' end
   if not ("*~%>"):find(sign, 1, true) or size < 0 then return head end
-  local items = {}
+  local items = { sign = sign }
   for i = 1, sign == "%" and size * 2 or size do items[i] = read(self) end
-  return ("%s[%s]"):format(sign, table.concat(items, " "))
+  return items
+end
+
+--- Returns the text of a reply of read_tree().
+---@param reply string|table
+---@return string
+function M.show(reply)
+  if type(reply) == "string" then return reply end
+  local items = {}
+  for i, item in ipairs(reply) do items[i] = M.show(item) end
+  return ("%s[%s]"):format(reply.sign, table.concat(items, " "))
+end
+
+--- Like read(), but an aggregate is a list, whose field `sign` is its type.
+---@return string|table
+function Client:read_tree()
+  return task.deadline(60, read, self) or error("no reply", 2)
 end
 
 --- The next reply: +OK, :1, "value", $-1, -ERR text, *[:1 "a"].
 ---@return string
 function Client:read()
-  return task.deadline(60, read, self) or error("no reply", 2)
+  return M.show(task.deadline(60, read, self) or error("no reply", 2))
 end
 
 --- The next line alone, such as the header of a large array.

@@ -29,7 +29,7 @@ local REDIS <const> = {
     decrby eval evalsha fcall georadius georadiusbymember geosearchstore getdel getex getset hincrby hincrbyfloat incr
     incrby incrbyfloat lmove lmpop lpop pfmerge rename renamenx rpop rpoplpush sdiffstore setbit sinterstore smove sort
     spop sunionstore xautoclaim xclaim xreadgroup zdiffstore zincrby zinterstore zmpop zpopmax zpopmin zrangestore
-    zunionstore]],
+    zunionstore move swapdb]],
 }
 
 --- The permissions of each Redis command, separated by commas.

@@ -8,7 +8,7 @@
 static const struct myco_redis_calls calls = {sizeof calls, myco_redis, myco_strerror, myco_errname,
     myco_watch_keys, myco_unwatch, myco_publish_now, myco_publish_async, myco_subscribe_with,
     myco_unsubscribe, myco_flush_async, myco_redis_place, myco_id, myco_redis_peek,
-    myco_septum_deleted, myco_redis_receivers, myco_redis_pubsub};
+    myco_septum_deleted, myco_redis_receivers, myco_redis_pubsub, myco_redis_swapped};
 
 /* redis_calls(node): struct myco_redis_calls *, the loop on which they may be called, struct myco * */
 static int redis_calls(lua_State *L)
@@ -55,6 +55,52 @@ static int redis_run(lua_State *L)
         L, myco_redis(septum, commands, flags, timeout_ms, on_replies, call), call);
 }
 
+static int push_transaction(lua_State *L, const void *payload)
+{
+    const struct myco_result *result = payload;
+    if (result->status) return myco__push_failure(L, result->status, result->message);
+    lua_pushlstring(L, result->value.data, result->value.size);
+    lua_pushinteger(L, (lua_Integer)result->version);
+    return 2;
+}
+
+static void on_transaction(const struct myco_result *result, void *call)
+{
+    myco__call_finish(call, push_transaction, result);
+}
+
+/* redis_transact(septum, commands, reads, by_name, timeout_ms, callback): the reply of EXEC, and the
+ * version of the keys that were written */
+static int redis_transact(lua_State *L)
+{
+    struct myco_septum *septum = myco__check_septum(L, 1);
+    struct myco_slice commands = myco__check_slice(L, 2);
+    unsigned flags = MYCO_REDIS_ATOMIC | (lua_toboolean(L, 3) ? MYCO_REDIS_READS : 0) |
+                     (lua_toboolean(L, 4) ? MYCO_REDIS_BY_NAME : 0);
+    unsigned timeout_ms = myco__optional_ms(L, 5);
+    struct myco__call *call = myco__call_new(L, 6);
+    return myco__started(
+        L, myco_redis(septum, commands, flags, timeout_ms, on_transaction, call), call);
+}
+
+/* redis_swap(node, first, second, timeout_ms, callback): a number when it is done */
+static int redis_swap(lua_State *L)
+{
+    struct myco *node = myco__check_node(L, 1);
+    const char *first = myco__check_text(L, 2), *second = myco__check_text(L, 3);
+    unsigned timeout_ms = myco__optional_ms(L, 4);
+    struct myco__call *call = myco__call_new(L, 5);
+    return myco__started(
+        L, myco_redis_swap(node, first, second, timeout_ms, myco__give_version, call), call);
+}
+
+/* redis_swapped(septum) */
+static int redis_swapped(lua_State *L)
+{
+    lua_pushboolean(L, myco_redis_swapped(myco__check_septum(L, 1)));
+    return 1;
+}
+
 /* redis_check_septum(name, options): why such a septum cannot be a database; nothing if it can */
 static int redis_check_septum(lua_State *L)
 {
@@ -73,4 +119,5 @@ static int redis_check_septum(lua_State *L)
 
 const luaL_Reg myco__bind_redis[] = {{"redis_check_septum", redis_check_septum},
     {"redis_calls", redis_calls}, {"septum_pointer", septum_pointer}, {"redis_run", redis_run},
-    {NULL, NULL}};
+    {"redis_transact", redis_transact}, {"redis_swap", redis_swap},
+    {"redis_swapped", redis_swapped}, {NULL, NULL}};

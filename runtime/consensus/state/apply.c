@@ -414,6 +414,7 @@ int myco_state_apply(
     case MYCO_COMMAND_RESHARD: return myco__apply_reshard(&apply);
     case MYCO_COMMAND_SEPTUM_ALTER: return myco__apply_septum_alter(&apply);
     case MYCO_COMMAND_SEPTUM_DELETE: return myco__apply_septum_delete(&apply);
+    case MYCO_COMMAND_SEPTUM_SWAP: return myco__apply_septum_swap(&apply);
     case MYCO_COMMAND_SEPTUM_RESTORE: return myco__apply_septum_restore(&apply);
     case MYCO_COMMAND_STORE: return myco__apply_store(&apply);
     case MYCO_COMMAND_WRITER: return myco__apply_writer(&apply);

@@ -104,6 +104,7 @@ void myco__sharding_load(struct myco_state *state, struct myco_reader *in);
 void myco__restore_feature(struct myco_state *state, enum myco_feature feature);
 int myco__apply_septum_alter(struct myco__apply *apply);
 int myco__apply_septum_delete(struct myco__apply *apply);
+int myco__apply_septum_swap(struct myco__apply *apply);
 /* In definitions: written among the policies. False: what comes next is none of them. */
 int myco__apply_subjects(struct myco__apply *apply);
 void myco__streams_define(const struct myco_state *state, struct myco_buf *out);

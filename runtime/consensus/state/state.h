@@ -69,6 +69,7 @@
     X(STORE, 112, STORE_IDENTITY)          /* binds, claims or releases the object store */        \
     X(SEPTUM_RESTORE, 113, STORE_IDENTITY) /* creates a septum from a backup */                    \
     X(SEPTUM_DELETE, 42, DELETION)         /* it is gone, with all that was in it; its id stays */ \
+    X(SEPTUM_SWAP, 116, SWAP)              /* exchanges the names of two septa */                  \
     X(SEPTUM_SHARDED, 114, SHARDING)       /* creates a septum with a sharding table */            \
     X(RESHARD, 115, RESHARD)               /* starts, advances or cancels a resharding */          \
     X(WRITER, 109, BACKING)                /* registers or removes a write-behind writer */        \
@@ -421,6 +422,7 @@ void myco_command_septum_sharded(
 const struct myco_policy_version *myco_state_sharding_policy(
     const struct myco_state *state, const char *name, const struct myco_septum_options *options);
 void myco_command_septum_delete(struct myco_buf *out, uint64_t id);
+void myco_command_septum_swap(struct myco_buf *out, const char *first, const char *second);
 /* In place of all that the stream had; "": none. */
 void myco_command_subjects(struct myco_buf *out, const char *stream, const char *subjects);
 /* One pattern after the other of such a text, which *at goes through; false: no more. */

@@ -297,6 +297,11 @@ static void attempt(struct core_op *op)
         core_op_fail(op, MYCO_ENOTSUP, "key-value operations are not supported on a stream");
         return;
     }
+    if (op->what == MYCO_REQUEST_REDIS &&
+        !core_redis_has_name(core, op->septum, op->put.if_version)) {
+        core_op_fail(op, MYCO_EFENCED, REDIS_RENAMED);
+        return;
+    }
     if (core_op_lacks_feature(op)) return; /* features become active soon after the birth */
     char why[160];
     int rc =

@@ -60,6 +60,7 @@
  * - septum.deleted: A septum was deleted.
  * - septum.differs: A program opened an existing septum and requested different options. The septum
  *   keeps its existing options.
+ * - septum.renamed: The Redis command SWAPDB gave a septum the name of another one.
  * - policy.applied: A new version of a policy became active.
  * - policy.rolled_back: A policy was rolled back to an earlier version.
  * - policy.failed: An active policy failed when it was evaluated, and the cluster rolled it back
@@ -106,6 +107,7 @@
     X(SEPTUM_CREATED, "septum.created", INFO, "mycel", EVENTS_CLUSTER)                             \
     X(SEPTUM_DELETED, "septum.deleted", INFO, "mycel", EVENTS_CLUSTER)                             \
     X(SEPTUM_DIFFERS, "septum.differs", WARN, "mycel", EVENTS_CLUSTER)                             \
+    X(SEPTUM_RENAMED, "septum.renamed", INFO, "mycel", EVENTS_CLUSTER)                             \
     X(POLICY_APPLIED, "policy.applied", INFO, "policy", EVENTS_CLUSTER)                            \
     X(POLICY_ROLLED_BACK, "policy.rolled_back", INFO, "policy", EVENTS_CLUSTER)                    \
     X(POLICY_FAILED, "policy.failed", WARN, "policy", EVENTS_CLUSTER)                              \

@@ -10,6 +10,7 @@
 
 /* The primaries of a septum's hyphae as they were seen last. */
 struct witness_septum {
+    char name[MYCO_STATE_NAME_MAX + 1];
     uint32_t hyphae;
     uint64_t primaries[];
 };

@@ -12,14 +12,27 @@ static struct witness_septum *septum_of(
     struct witness_septum *known = myco_map_get(&core->look->witness->septa, septum->id);
     if (known) return known;
     known = myco_alloc(sizeof *known + septum->options.hyphae * sizeof *known->primaries);
+    memcpy(known->name, septum->name, sizeof known->name);
     known->hyphae = septum->options.hyphae;
     myco_map_put(&core->look->witness->septa, septum->id, known);
     return known;
 }
 
+static void report_rename(
+    struct myco_core *core, struct witness_septum *known, const struct myco_septum_record *septum)
+{
+    struct chronicle_note note = chronicle_note(MYCO_EVENT_SEPTUM_RENAMED, septum->name);
+    if (core->joined)
+        chronicle_tell(
+            core->look->chronicle, &note, "septum %s was renamed to %s", known->name, septum->name);
+    memcpy(known->name, septum->name, sizeof known->name);
+}
+
 void witness_septum(struct myco_core *core, const struct myco_septum_record *septum)
 {
-    if (myco_map_get(&core->look->witness->septa, septum->id)) return;
+    struct witness_septum *known = myco_map_get(&core->look->witness->septa, septum->id);
+    if (known && strcmp(known->name, septum->name) != 0) report_rename(core, known, septum);
+    if (known) return;
     septum_of(core, septum);
     if (!core->joined || septum->hidden) return;
     const char *kind = septum->options.kind == MYCO_SEPTUM_DURABLE ? "durable" : "cache";

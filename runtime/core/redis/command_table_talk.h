@@ -40,6 +40,7 @@
     X(module, -2, 0, 0, 0, 0, server,                                                              \
         "Returns an empty list, because Redis modules are not supported")                          \
     X(monitor, 1, 0, 0, 0, 0, server, "Streams the commands that this node receives")              \
+    X(move, 3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, generic, "Moves a key to another database")      \
     X(multi, 1, REDIS_FAST, 0, 0, 0, transactions, "Begins a transaction")                         \
     X(psubscribe, -2, REDIS_LISTENS, 0, 0, 0, pubsub,                                              \
         "Subscribes to channels that match patterns")                                              \
@@ -57,6 +58,7 @@
     X(ssubscribe, -2, REDIS_LISTENS, 1, -1, 1, pubsub, "Subscribes to shard channels")             \
     X(subscribe, -2, REDIS_LISTENS, 0, 0, 0, pubsub, "Subscribes to channels")                     \
     X(sunsubscribe, -1, 0, 1, -1, 1, pubsub, "Unsubscribes from shard channels")                   \
+    X(swapdb, 3, REDIS_WRITE | REDIS_FAST, 0, 0, 0, server, "Exchanges two databases")             \
     X(unsubscribe, -1, 0, 0, 0, 0, pubsub, "Unsubscribes from channels")                           \
     X(wait, 3, 0, 0, 0, 0, generic,                                                                \
         "Returns the number of replicas that have received the acknowledged writes")               \

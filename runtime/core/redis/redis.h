@@ -28,6 +28,11 @@ static inline int redis_busy_status(unsigned flags)
 int core_serve_redis(struct myco_core *core, struct core_hypha *copy, struct myco_slice commands,
     unsigned flags, const struct core_token *token);
 
+/* A request with MYCO_REDIS_BY_NAME carries a hash of the septum's name in its field `if_version`.
+ * Returns whether this node knows the septum by that name. The hash 0 matches any name. */
+bool core_redis_has_name(const struct myco_core *core, uint64_t septum, uint64_t name_hash);
+#define REDIS_RENAMED "the septum was renamed by SWAPDB: open it again"
+
 size_t core_redis_peek(struct myco_core *core, uint64_t septum, const struct myco_slice *keys,
     size_t count, struct myco_slice *values);
 struct myco_redis_place core_redis_place(struct myco_core *core, uint64_t septum);

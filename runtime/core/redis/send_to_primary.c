@@ -32,6 +32,17 @@ static bool read_here(struct myco_core *core, uint64_t id, struct myco_slice com
            core_serve_redis(core, copy, commands, flags, &direct.token) == 0;
 }
 
+static uint64_t hash_name(const struct myco_core *core, uint64_t id)
+{
+    const struct myco_septum_record *septum = myco_state_septum(core->state, id);
+    return septum ? myco_hash(septum->name, strlen(septum->name)) | 1 : 0;
+}
+
+bool core_redis_has_name(const struct myco_core *core, uint64_t septum, uint64_t name_hash)
+{
+    return !name_hash || name_hash == hash_name(core, septum);
+}
+
 void myco_core_redis(struct myco_core *core, uint64_t septum, struct myco_slice commands,
     unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
@@ -42,6 +53,7 @@ void myco_core_redis(struct myco_core *core, uint64_t septum, struct myco_slice 
     op->writes = !reads;
     op->needs = MYCO_FEATURE_REDIS;
     op->limit = flags | REDIS_CALLER_WAITS;
+    if (flags & MYCO_REDIS_BY_NAME) op->put.if_version = hash_name(core, septum);
     myco_buf_bytes(&op->value, commands.data, commands.size);
     struct core_hypha *copy;
     prompt = prompt && core_serve_table(core, septum, 0, &copy) == 0;

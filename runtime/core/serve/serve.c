@@ -507,7 +507,10 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
         rc = core_serve_stream(copy, key, value, &options.fence, &token, NULL);
         if (rc == 0) return;
     } else if (rc == 0 && what == MYCO_REQUEST_REDIS) {
-        rc = core_serve_redis(core, copy, value, limit, &token);
+        /* If only one of the two nodes has applied a SWAPDB, the caller retries. */
+        rc = core_redis_has_name(core, septum, options.if_version)
+                 ? core_serve_redis(core, copy, value, limit, &token)
+                 : MYCO_EUNAVAILABLE;
         if (rc == 0) return;
     } else if (rc == 0 && what == MYCO_REQUEST_IMPORT) {
         rc = core_serve_import(copy, key, value, &token);

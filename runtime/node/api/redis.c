@@ -14,9 +14,33 @@ int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned 
         return node_refuse(
             MYCO_EBUSY, "this function must be called on the node's event-loop thread");
     if (!node->core || node->closing) return node_refuse(MYCO_ECLOSED, "the node is closing");
+    if (flags & MYCO_REDIS_BY_NAME && myco_redis_swapped(septum))
+        return node_refuse(MYCO_EFENCED, REDIS_RENAMED);
     myco_core_redis(
         node->core, septum->id, commands, flags, timeout_ms, cb ? cb : node_ignore_result, data);
     return 0;
+}
+
+int myco_redis_swap(struct myco *node, const char *first, const char *second, unsigned timeout_ms,
+    myco_result_cb cb, void *data)
+{
+    struct myco_buf body = {0};
+    NODE_REQUIRE(first, myco_err_said());
+    NODE_REQUIRE(second, myco_err_said());
+    if (node_is_forked(node)) return MYCO_EFORKED;
+    if (!node_on_loop(node))
+        return node_refuse(
+            MYCO_EBUSY, "this function must be called on the node's event-loop thread");
+    if (!node->core || node->closing) return node_refuse(MYCO_ECLOSED, "the node is closing");
+    myco_command_septum_swap(&body, first, second);
+    myco_core_submit(node->core, MYCO_COMMAND_SEPTUM_SWAP, &body, timeout_ms,
+        cb ? cb : node_ignore_result, data);
+    return 0;
+}
+
+bool myco_redis_swapped(const struct myco_septum *septum)
+{
+    return __atomic_load_n(&septum->renamed, __ATOMIC_RELAXED);
 }
 
 size_t myco_redis_peek(struct myco_septum *septum, const struct myco_slice *keys, size_t count,

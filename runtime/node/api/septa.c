@@ -11,7 +11,7 @@ struct myco_septum *node_septum(struct myco *node, uint64_t id, const char *name
 {
     pthread_mutex_lock(&node->mutex);
     struct myco_septum *septum = node->septa;
-    while (septum && septum->id != id) septum = septum->next;
+    while (septum && (septum->id != id || strcmp(septum->name, name) != 0)) septum = septum->next;
     if (!septum) {
         septum = myco_alloc(sizeof *septum);
         septum->node = node;
@@ -24,16 +24,29 @@ struct myco_septum *node_septum(struct myco *node, uint64_t id, const char *name
     return septum;
 }
 
+static int check_name(struct myco *node, void *handle)
+{
+    struct myco_septum *septum = handle;
+    const struct myco_septum_record *record = myco_state_septum(node->core->state, septum->id);
+    if (record)
+        __atomic_store_n(
+            &septum->renamed, strcmp(record->name, septum->name) != 0, __ATOMIC_RELAXED);
+    return 0;
+}
+
 /* While the core is being opened nobody has a handle yet. */
 void node_septa_buried(void *data)
 {
     struct myco *node = data;
     if (!node->core) return;
     pthread_mutex_lock(&node->mutex);
-    for (struct myco_septum *septum = node->septa; septum; septum = septum->next)
+    for (struct myco_septum *septum = node->septa; septum; septum = septum->next) {
+        if (myco_septum_deleted(septum)) continue;
+        check_name(node, septum);
         if (myco_state_septum_gone(node->core->state, septum->id) &&
             !myco_state_septum_current(node->core->state, septum->id))
             __atomic_store_n(&septum->deleted, true, __ATOMIC_RELAXED);
+    }
     pthread_mutex_unlock(&node->mutex);
 }
 
@@ -128,6 +141,7 @@ int myco_septum(struct myco *node, const char *name, const char *spec, struct my
         return rc;
     }
     *septum = node_septum(node, waiter.result.version, name);
+    node_call(node, check_name, *septum); /* A swap may have preceded the handle. */
     return 0;
 }
 

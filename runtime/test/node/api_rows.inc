@@ -254,6 +254,8 @@ CALL(myco_backup_async, MYCO_ENOTSUP, NODE, 0, 0, DONE(on_result), DATA)
 
 /* Redis */
 CALL(myco_redis, 0, LOOP_ONLY(SEPTUM), myco_str("*2\r\n$3\r\nGET\r\n$1\r\nk\r\n"), 0, 0, INLINE_DONE(on_result), DATA)
+CALL(myco_redis_swap, MYCO_ENOTFOUND, LOOP_ONLY(NODE), NAME("absent"), NAME("missing"), 0, INLINE_DONE(on_result), DATA)
+CHECK(myco_redis_swapped, !myco_redis_swapped(SEPTUM))
 CHECK(myco_redis_peek, myco_redis_peek(LOOP_ONLY(SEPTUM), &PUT.key, 1, &(struct myco_slice){0}) == 0 || !STALE)
 CHECK(myco_redis_place, (myco_redis_place(LOOP_ONLY(SEPTUM)).primary == 0) == STALE)
 CHECK(myco_redis_receivers, myco_redis_receivers(LOOP_ONLY(NODE), myco_str("news"), false) == 0)

@@ -1,0 +1,66 @@
+-- SWAPDB exchanges the names of two septa, with one command in the Raft log.
+--
+-- Nodes apply that command at different times. Each request therefore carries the name under which its node knows the
+-- septum, and a primary serves it only if it knows the same name (MYCO_REDIS_BY_NAME). Once both primaries have applied
+-- the swap, no node can use the old names, not even a node that was paused or cut off.
+
+local core <const> = require "mycorrizal.core"
+local databases <const> = require "redis.databases"
+local loop <const> = require "mycorrizal.io.loop"
+local reply <const> = require "redis.reply"
+local storage <const> = require "redis.script_storage"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = { commands = {} }
+
+-- Returns true once the primary of a database agrees with this node about the septum's name.
+local function confirm(self, database)
+  local deadline_ms <const> = loop.now_ms() + self.timeout_ms
+  repeat
+    local septum <const> = databases.find(self, database, true)
+    if not septum then return false end
+    local replied <const>, _, code = databases.transact(self, septum, { { "ping" } }, { reads = true, by_name = true })
+    if replied then return true end
+  until code ~= "EFENCED" or loop.now_ms() >= deadline_ms -- EFENCED: another swap has followed
+  return false
+end
+
+local function swap(self, first, second)
+  for _, database in ipairs { first, second } do
+    local septum <const>, message, code = databases.find(self, database, true)
+    if not septum then return storage.failure(message, code) end
+  end
+  local done <const>, message, code = task.await(core.redis_swap, self.node.handle, self.septa[first + 1],
+    self.septa[second + 1], self.timeout_ms)
+  if not done then
+    return storage.failure("cannot swap the databases: " .. message, code == "ECLOSED" and "EUNKNOWN" or code)
+  end
+  if confirm(self, first) and confirm(self, second) then return reply.text "OK" end
+  return storage.failure("a primary has not confirmed the swap", "EUNKNOWN")
+end
+
+function M.commands.swapdb(self, client, first_text, second_text)
+  if self.doors then return reply.error "ERR SWAPDB is not allowed in cluster mode" end
+  local first <const>, second <const> = databases.parse_index(first_text), databases.parse_index(second_text)
+  if not first then return reply.error "ERR invalid first DB index" end
+  if not second then return reply.error "ERR invalid second DB index" end
+  if not self.septa[first + 1] or not self.septa[second + 1] then return reply.error "ERR DB index is out of range" end
+  local both <const> = 1 << first | 1 << second
+  if client.reads & client.writes & both ~= both then
+    return reply.error "NOPERM 'swapdb' requires permission to read and write both databases"
+  end
+  return first == second and reply.text "OK" or swap(self, first, second)
+end
+
+--- Reopens swapped databases for blocked and tracking clients, which send no command that would notice the swap.
+--- Runs until its task is cancelled.
+---@param self redis.server
+function M.follow(self)
+  for event in self.node.hypha:events { from = -1, follow = true } do
+    for i, name in ipairs(event.kind == "septum.renamed" and self.septa or {}) do
+      if name == event.subject then databases.open(self, i - 1, false) end
+    end
+  end
+end
+
+return M

@@ -1,0 +1,159 @@
+-- Commands that use two databases, on three nodes.
+
+local cluster_module <const> = require "spec.support.cluster"
+local door <const> = require "spec.support.redis_nodes"
+local helper <const> = require "spec.support.helper"
+local resp <const> = require "spec.support.resp"
+local task <const> = require "mycorrizal.task"
+
+describe("two Redis databases on three nodes", function()
+  local cluster, addresses, zero, one
+  local opened = {}
+
+  local function connect(name, database)
+    local client <const> = resp.connect(addresses[name])
+    opened[#opened + 1] = client
+    assert.equal("+OK", client:ask("select", database))
+    return client
+  end
+
+  local function pulse(...)
+    local ended <const> = cluster:pulse("a", ...)
+    assert.equal(0, ended.status, ended.err)
+    return ended.out
+  end
+
+  local function options(name) return ('listen = "%s", timeout = "30s", events = "KEg"'):format(addresses[name]) end
+
+  local function until_listening(name)
+    helper.wait_until("the listener", 60, function() return pcall(connect, name, 0) end)
+  end
+
+  local function start_cluster()
+    cluster, addresses = cluster_module.new({ "a", "b", "c" }, { expect = 3 }), {}
+    for i, port in ipairs(cluster_module.free_ports(3)) do addresses[cluster.names[i]] = "127.0.0.1:" .. port end
+    door.start_all(cluster, options)
+  end
+
+  local function close_cluster()
+    if cluster then cluster:close() end
+    cluster = nil
+  end
+
+  before_each(function()
+    if not cluster then start_cluster() end
+    zero, one = connect("a", 0), connect("b", 1)
+    assert.equal("+OK", zero:ask "flushall")
+  end)
+
+  after_each(function()
+    while opened[1] do table.remove(opened):close() end
+  end)
+
+  teardown(close_cluster)
+
+  it("are swapped for every node as soon as SWAPDB replies", function()
+    zero:ask("set", "k", 0)
+    one:ask("set", "k", 1)
+    local clients <const> = { connect("a", 0), connect("b", 0), connect("c", 0) }
+    for round = 1, 21 do
+      assert.equal("+OK", clients[round % 3 + 1]:ask("swapdb", 0, 1))
+      for _, client in ipairs(clients) do client:send(resp.command { "get", "k" }:rep(5)) end
+      for _, client in ipairs(clients) do
+        for _ = 1, 5 do assert.equal(('"%d"'):format(round % 2), client:read()) end
+      end
+    end
+    assert.equal("1", pulse("get", "redis0", "k"))
+  end)
+
+  it("are swapped for a node that was paused during SWAPDB", function()
+    zero:ask("set", "k", "old")
+    one:ask("set", "k", "new")
+    local primaries <const> = door.primary(cluster, "a", "redis0") .. door.primary(cluster, "a", "redis1")
+    local paused <const> = ("abc"):match("[^" .. primaries .. "]")
+    local stale <const>, other <const> = connect(paused, 0), connect(primaries:sub(1, 1), 0)
+    assert.equal('"old"', stale:ask("get", "k"))
+    cluster.nodes[paused].process:kill "sigstop"
+    local command <const> = resp.command { "get", "k" }
+    stale:send(command:sub(1, 1)) -- The node will read this socket before it reads the Raft log.
+    local is_answered <const>, replied <const> = pcall(other.ask, other, "swapdb", 0, 1)
+    stale:send(command:sub(2))
+    cluster.nodes[paused].process:kill "sigcont"
+    assert.same({ true, "+OK" }, { is_answered, replied })
+    assert.equal('"new"', stale:read())
+  end)
+
+  it("apply each write once while they are swapped", function()
+    local writer <const> = task.spawn(function()
+      for _ = 1, 100 do assert.matches("^:", one:ask("incr", "n")) end
+    end)
+    for _ = 1, 20 do assert.equal("+OK", zero:ask("swapdb", 0, 1)) end
+    writer:join()
+    assert.equal(100, zero:ask("incrby", "n", 0):sub(2) + one:ask("incrby", "n", 0):sub(2))
+  end)
+
+  it("serve blocked clients, and invalidate caches, after SWAPDB", function()
+    local worker <const>, cache <const> = connect("c", 0), connect("b", 0)
+    one:ask("rpush", "jobs", "first")
+    worker:send(resp.command { "blpop", "jobs", "0" })
+    door.until_blocked(connect("c", 0), 1)
+    cache:ask("hello", 3)
+    cache:ask("client", "tracking", "on", "bcast", "prefix", "k")
+    assert.equal("+OK", zero:ask("swapdb", 0, 1))
+    assert.equal('*["jobs" "first"]', worker:read())
+    assert.equal('>["invalidate" _]', cache:read())
+    zero:ask("set", "k", "v")
+    assert.equal('>["invalidate" *["k"]]', cache:read())
+  end)
+
+  it("abort a transaction if a watched key exists in either swapped database", function()
+    for _, case in ipairs { { "in0", "*-1", zero }, { "in1", "*-1", one }, { "nowhere", "*[+PONG]" } } do
+      if case[3] then case[3]:ask("set", case[1], "v") end
+      zero:ask("watch", case[1])
+      assert.equal("+OK", one:ask("swapdb", 0, 1))
+      zero:ask "multi"
+      zero:ask "ping"
+      assert.equal(case[2], zero:ask "exec", case[1])
+    end
+  end)
+
+  it("reject a transaction whose commands would run out of order", function()
+    zero:ask "multi"
+    assert.equal("+QUEUED", zero:ask("swapdb", 0, 1))
+    assert.matches("not allowed after SWAPDB", zero:ask("get", "k"))
+    assert.matches("EXECABORT", zero:ask "exec")
+  end)
+
+  it("are not swapped if their options differ", function()
+    pulse("septum", "create", "redis5", "--hyphae", "1")
+    assert.matches("^%-ERR .*different options", zero:ask("swapdb", 0, 5))
+  end)
+
+  it("stay swapped after all nodes have crashed", function()
+    zero:ask("set", "k", "v")
+    assert.equal("+OK", zero:ask("swapdb", 0, 2))
+    for _, name in ipairs(cluster.names) do cluster:stop(name, "sigkill") end
+    door.start_all(cluster, options)
+    for _, name in ipairs(cluster.names) do
+      until_listening(name)
+      assert.equal("$-1", connect(name, 0):ask("get", "k"))
+      assert.equal('"v"', connect(name, 2):ask("get", "k"))
+    end
+  end)
+
+  it("require permissions on both, which stay with the database numbers", function()
+    finally(close_cluster)
+    one:ask("set", "k", "v")
+    pulse("role", "set", "first", "--", "mycel:read:redis0", "mycel:write:redis0")
+    local admin <const> = connect("a", 0)
+    assert.equal("+OK", admin:ask("auth", "root", pulse("user", "set", "root", "--role", "admin"):match "root:(%S+)"))
+    assert.equal("+OK", zero:ask("auth", "ada", pulse("user", "set", "ada", "--role", "first"):match "ada:(%S+)"))
+    assert.matches("^%-NOPERM", zero:ask("swapdb", 0, 1))
+    assert.matches("^%-NOPERM", zero:ask("move", "k", 1))
+    assert.matches("^%-NOPERM", zero:ask("copy", "k", "k", "db", 1))
+    assert.equal("+OK", admin:ask("swapdb", 0, 1))
+    assert.equal('"v"', zero:ask("get", "k"))
+    zero:ask("select", 1)
+    assert.matches("^%-NOPERM", zero:ask("get", "k"))
+  end)
+end)

@@ -26,7 +26,7 @@ local OF_COMMAND <const> = {
   flushall = { "keyspace", "dangerous" }, flushdb = { "keyspace", "dangerous" }, swapdb = { "keyspace", "dangerous" },
   sort = { "set", "sortedset", "list", "dangerous" }, sort_ro = { "set", "sortedset", "list", "dangerous" },
   asking = { "connection" }, readonly = { "connection" }, readwrite = { "connection" }, command = { "connection" },
-  wait = { "connection", "blocking" },
+  wait = { "connection", "blocking" }, restore = { "keyspace", "dangerous" },
 }
 
 --- Returns the categories of a command.

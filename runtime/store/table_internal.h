@@ -99,6 +99,9 @@ struct myco__entry *myco__entry_new(struct myco__slabs *slabs, struct myco_slice
 /* table_usage.c: the new entry of a key; former may be NULL. */
 void myco__hint_begin(
     struct myco_table *table, struct myco__entry *entry, const struct myco__entry *former);
+/* Overwrites the hint of an item. A negative number selects the value that a new entry has. */
+void myco__hint_set(const struct myco_table *table, const struct myco_table_item *item,
+    int64_t idle_s, int64_t usage);
 
 /* ── Index: table_index.c ────────────────────────────────────────────────────────────────────── */
 

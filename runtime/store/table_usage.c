@@ -69,6 +69,16 @@ void myco__hint_begin(
     if (known != NULL) use(table, hint, noise(table));
 }
 
+void myco__hint_set(const struct myco_table *table, const struct myco_table_item *item,
+    int64_t idle_s, int64_t usage)
+{
+    if (item->hint == NULL) return;
+    /* Half of the clock's range remains, so that the idle time does not wrap around soon. */
+    uint32_t idle = idle_s < 0 ? 0 : idle_s > SECONDS / 2 ? SECONDS / 2 : (uint32_t)idle_s;
+    uint32_t hint = (uint32_t)(usage < 0 ? USAGE_NEW : usage) << 24;
+    __atomic_store_n(item->hint, hint | ((load(&table->clock) - idle) & SECONDS), __ATOMIC_RELAXED);
+}
+
 uint32_t myco_table_idle(const struct myco_table *table, const struct myco_table_item *item)
 {
     return item->hint != NULL ? (load(&table->clock) - load(item->hint)) & SECONDS : UINT32_MAX;

@@ -19,11 +19,11 @@ local REDIS <const> = {
     scard script sdiff sinter sintercard sismember smembers smismember sort_ro srandmember sscan strlen substr sunion
     touch ttl type watch xinfo xlen xpending xrange xread xrevrange zcard zcount zdiff zinter zintercard zlexcount
     zmscore zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan
-    zscore zunion]],
+    zscore zunion dump]],
   -- These reply with at most a status, a count or a length. SET with GET, and ZADD with INCR, also need mycel:read.
   ["mycel:write"] = [[append del expire expireat flushall flushdb geoadd hdel hmset hset hsetnx linsert lpush lpushx
     lrem lset ltrim mset msetnx persist pexpire pexpireat pfadd psetex rpush rpushx sadd set setex setnx setrange srem
-    unlink xack xadd xdel xgroup xsetid xtrim zadd zrem zremrangebylex zremrangebyrank zremrangebyscore]],
+    unlink xack xadd xdel xgroup xsetid xtrim zadd zrem zremrangebylex zremrangebyrank zremrangebyscore restore]],
   -- These return stored data, or compute what they write from it.
   ["mycel:read, mycel:write"] = [[bitfield bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin copy decr
     decrby eval evalsha fcall georadius georadiusbymember geosearchstore getdel getex getset hincrby hincrbyfloat incr

@@ -74,6 +74,7 @@ enum redis_flag {
     X(dbsize, 1, REDIS_READ | REDIS_FAST | REDIS_WHOLE, 0, 0, 0, server,                           \
         "Returns the number of keys")                                                              \
     X(del, -2, REDIS_WRITE, 1, -1, 1, generic, "Deletes keys")                                     \
+    X(dump, 2, REDIS_READ, 1, 1, 1, generic, "Returns the serialized value of a key")              \
     X(exists, -2, REDIS_READ | REDIS_FAST, 1, -1, 1, generic,                                      \
         "Returns how many of the given keys exist")                                                \
     X(expire, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, generic, "Sets the TTL of a key in seconds")  \
@@ -95,6 +96,8 @@ enum redis_flag {
     X(rename, 3, REDIS_WRITE, 1, 2, 1, generic, "Renames a key")                                   \
     X(renamenx, 3, REDIS_WRITE | REDIS_FAST, 1, 2, 1, generic,                                     \
         "Renames a key if the new name does not exist")                                            \
+    X(restore, -4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, generic,                                    \
+        "Creates a key from a serialized value")                                                   \
     X(scan, -2, REDIS_READ | REDIS_WHOLE, 0, 0, 0, generic,                                        \
         "Iterates over the keys with a cursor")                                                    \
     X(touch, -2, REDIS_READ | REDIS_FAST, 1, -1, 1, generic,                                       \
@@ -104,6 +107,9 @@ enum redis_flag {
     X(unlink, -2, REDIS_WRITE | REDIS_FAST, 1, -1, 1, generic, "Deletes keys")                     \
     /* clear CURSOR: deletes some keys; where to go on */                                          \
     X(clear, 2, REDIS_WRITE | REDIS_HIDDEN, 0, 0, 0, server, "")                                   \
+    /* For pulse export and pulse import: see dump.c and restore.c. */                             \
+    X(dumprecord, 2, REDIS_READ | REDIS_HIDDEN, 1, 1, 1, generic, "")                              \
+    X(restorepart, 6, REDIS_WRITE | REDIS_GROWS | REDIS_HIDDEN, 1, 1, 1, generic, "")              \
     /* versions KEY …: of each key its version, 0 when it is absent */                           \
     X(versions, -2, REDIS_READ | REDIS_HIDDEN, 1, -1, 1, transactions, "")                         \
     /* unchanged KEY VERSION …: else the whole transaction is refused */                         \

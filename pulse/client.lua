@@ -195,6 +195,7 @@ end
 -- ── Requests that talk ──
 
 ---@class pulse.way bytes to a request, and from it
+---@field reply table? the final reply, once the request has ended
 ---@field private client pulse.client
 ---@field private intake myco.intake
 ---@field private id integer
@@ -228,7 +229,8 @@ function Client:talk(request)
   local way = setmetatable({ client = self, intake = intake.new() }, Way)
   local first = task.await(function(callback)
     local function done(reply)
-      way.intake:finish(reply.error)
+      way.reply = reply
+      way.intake:finish(reply.error or "the request has ended")
       callback(reply)
     end
     local message, code

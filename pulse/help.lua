@@ -40,7 +40,7 @@ local FOOT <const> = "A septum (plural: septa) is a key-value bucket, and a hyph
 
 -- The first words of all commands, by what they are about.
 local TOPICS <const> = {
-  { "Keys and values", "get put del incr append touch expire take commit process count scan load import watch" },
+  { "Keys and values", "get put del incr append touch expire take commit process count scan load import export watch" },
   { "Buckets and shards", "septa septum hyphae hypha hot why trace" },
   { "Messages", "pub sub request topics services delayed cron" },
   { "Streams and jobs", "streams stream consumers lag fetch replay dlq jobs" },

@@ -50,7 +50,8 @@ end
 ---@param name string
 ---@return string?
 function M.refusal(self, client, name)
-  local who <const> = { name = client.user, since = client.since ~= 0 and client.since or nil, from = "redis" }
+  local who <const> = client.who -- set for pulse import
+    or { name = client.user, since = client.since ~= 0 and client.since or nil, from = "redis" }
   if self.node.access:may(who, "mycel", "write", name, name) then return nil end
   return reply.error(("NOPERM this command affects all databases, and requires the permission "
     .. "mycel:write:%s"):format(name))

@@ -57,10 +57,17 @@ function M.start(...)
 end
 
 --- Starts Valkey, which scripts/tools/valkey installs.
+---@param ... string the server's arguments
 ---@return spec.redis
-function M.start_valkey()
+function M.start_valkey(...) return M.start_program("build/valkey/bin/valkey-server", ...) end
+
+--- Starts the server at this path.
+---@param path string
+---@param ... string the server's arguments
+---@return spec.redis
+function M.start_program(path, ...)
   local self = setmetatable({ folder = helper.new_folder(), port = tostring(clusters.free_ports(1)[1]) }, Redis)
-  self.url, self.arguments, self.server = "redis://127.0.0.1:" .. self.port, {}, "build/valkey/bin/valkey-server"
+  self.url, self.arguments, self.server = "redis://127.0.0.1:" .. self.port, { ... }, path
   self:go_on()
   return self
 end

@@ -6,7 +6,7 @@ local rights <const> = require "mycorrizal.admin.required_rights"
 local M <const> = {}
 
 --- They go on until the client ends them, or hangs up.
-M.ENDLESS = { events = true, log = true, campaign = true, lock = true, tunnel = true, import = true }
+M.ENDLESS = { events = true, log = true, campaign = true, lock = true, tunnel = true, import = true, export = true }
 
 -- So does this command.
 local LONG <const> = { ["workflow tap"] = true }

@@ -18,6 +18,7 @@ local COMMANDS <const> = {
   DBSIZE = false, SCAN = false, PTTL = false,
   DEL = true, PEXPIRE = true, SET = true, HSET = true, RPUSH = true, SADD = true, ZADD = true,
   XADD = true, XCLAIM = true, XDEL = true, XGROUP = true, XSETID = true, XTRIM = true,
+  HPEXPIRE = true, CLEAR = true, RESTOREPART = true,
 }
 
 -- ── Which septa ──

@@ -201,6 +201,20 @@ function M.databases(context) return require("mycorrizal.admin.import").database
 --- Runs the commands of `pulse import` on one of them, until the client ends it.
 function M.import(context, request) return require("mycorrizal.admin.import").serve(context, request) end
 
+--- Loads a Redis function library for `pulse import`.
+function M.import_library(context, request)
+  return require("mycorrizal.admin.redis_libraries").import(context, request)
+end
+
+--- Lists the septa that `pulse export` can read.
+function M.keyspaces(context) return require("mycorrizal.admin.export").keyspaces(context.node) end
+
+--- Sends the keys of one of those septa as RDB records.
+function M.export(context, request) return require("mycorrizal.admin.export").serve(context, request) end
+
+--- Returns the Redis function libraries as RDB records.
+function M.export_libraries(context) return require("mycorrizal.admin.redis_libraries").export(context) end
+
 -- The client of a script disconnects after the reply, which cancels its tasks. So the reply waits for them, except
 -- for those that were passed to keep().
 local function join_children(session)

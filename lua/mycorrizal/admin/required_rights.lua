@@ -101,6 +101,8 @@ local REQUESTS <const> = {
   campaign = "nodosum:write name", lock = "nodosum:write name",
   eval = "eval:run", complete = "eval:run", load = "mycel:write septum",
   databases = "mycel:read =septa", import = "mycel:read septum, mycel:write septum",
+  keyspaces = "mycel:read =septa", export = "mycel:read septum",
+  import_library = "mycel:write =_redis-functions", export_libraries = "mycel:read =_redis-functions",
 }
 
 -- Whoever may connect may say who they are, and ask another node, which judges them itself.

@@ -1,11 +1,15 @@
--- pulse import: the keys of a running Redis, until its clients are switched. How, is in mycorrizal.import.
+-- pulse import: copies the keys of a running Redis server, or of an RDB file. See mycorrizal.import.
 
 local SIGNALS <const> = { sigint = true, sigterm = true }
 local TIMEOUT_S <const> = 60 -- for an answer of the server
 
 local function settings_of(args, flags)
-  local settings <const>, message, code = require("mycorrizal.io.redis").parse_url(args.url, "--password-file")
+  local settings <const>, message, code = require("mycorrizal.io.redis").parse_url(args.source, "--password-file")
   if not settings then return nil, message, code end
+  if flags.database and settings.database and flags.database ~= settings.database then
+    return nil, "--database and the URL specify different databases", "EINVAL"
+  end
+  settings.database = settings.database or flags.database
   settings.ca, settings.timeout = flags.ca, TIMEOUT_S
   if flags["password-file"] then
     local file <close>, why = io.open(flags["password-file"], "rb")
@@ -19,7 +23,8 @@ end
 -- By the numbers of their databases.
 local function septa_of(context, settings, flags)
   if flags.into and not settings.database then
-    return nil, "--into requires a single database; specify it in the URL, as in redis://HOST/0", "EINVAL"
+    return nil, "--into requires a single database; specify it in the URL, as in redis://HOST/0, or with --database",
+      "EINVAL"
   end
   if flags.into then return { [settings.database] = flags.into } end
   local reply <const>, message, code = context.client:request { op = "databases" }
@@ -33,6 +38,9 @@ local function result_of(outcome, follows)
     lines[i] = ("imported database %d into septum %s: %d keys\n"):format(one.database, one.septum, one.keys)
   end
   if not lines[1] then lines[1] = "no database was copied\n" end
+  if (outcome.libraries or 0) > 0 then
+    lines[#lines + 1] = ("imported function libraries: %d\n"):format(outcome.libraries)
+  end
   if outcome.not_taken[1] then
     lines[#lines + 1] = ("not imported: %d (the keys and other items are listed above)\n"):format(#outcome.not_taken)
   end
@@ -44,7 +52,25 @@ local function result_of(outcome, follows)
   return { value = outcome, text = table.concat(lines), status = is_whole and 0 or 1 }
 end
 
+local function import_file(context, path, flags)
+  for _, name in ipairs { "follow", "password-file", "ca" } do
+    if flags[name] then return nil, ("--%s requires a redis:// URL instead of a file"):format(name), "EINVAL" end
+  end
+  local septa <const>, why, failure = septa_of(context, { database = flags.database }, flags)
+  if not septa then return nil, why, failure end
+  local outcome <const>, message, code = require("mycorrizal.import.rdb_file").run {
+    context = context, path = path, septa = septa, database = flags.database, replaces = flags.replace,
+  }
+  if not outcome then return nil, message, code end
+  return result_of(outcome)
+end
+
 local function import(context, args, flags)
+  if flags.database then
+    flags.database = math.tointeger(tonumber(tostring(flags.database):match "^%d+$"))
+    if not flags.database then return nil, "--database must be a number, such as 0", "EINVAL" end
+  end
+  if not args.source:find "^%a+://" then return import_file(context, args.source, flags) end
   local settings, message, code = settings_of(args, flags)
   if not settings then return nil, message, code end
   local septa
@@ -68,23 +94,27 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "import", summary = "Imports the keys of a running Redis or Valkey server.",
+    name = "import", summary = "Imports the keys of a running Redis or Valkey server, or of an RDB file.",
     doc = "Each database is imported into the septum (key-value bucket) that the redis module uses for that database. "
       .. "Progress and keys that cannot be imported are reported on stderr.\nTo migrate, wait until --follow has "
       .. "caught up, stop the clients that write to the server, press Ctrl-C, and restart the clients with the new "
       .. "address.",
-    args = { { "url", "redis://USER@HOST:PORT, or rediss:// for TLS. Append /NUMBER to import only one database." } },
+    args = {
+      {
+        "source", "An RDB file, or redis://USER@HOST:PORT (rediss:// for TLS). Append /NUMBER to a URL to import only "
+          .. "one database.",
+      },
+    },
     missing = "some data was not imported, or the server is still receiving writes",
     flags = {
       json = { false, "Print JSON." },
       follow = { false, "Keep importing changes until you press Ctrl-C." },
       replace = {
-        false, "Allow importing into septa (buckets) that already contain keys. Existing keys that are not on the "
-          .. "source server are deleted from the septum.",
+        false, "Allow importing into septa (buckets) that already contain keys. Existing keys that are not in the "
+          .. "source are deleted from the septum.",
       },
-      into = {
-        "SEPTUM", "Septum (key-value bucket) to import into. The URL must specify a single database.", names = "septa",
-      },
+      database = { "NUMBER", "Import only this database." },
+      into = { "SEPTUM", "Septum (key-value bucket) to import a single database into.", names = "septa" },
       ["password-file"] = { "FILE", "Read the server's password from this file." },
       ca = { "FILE", "CA certificates to trust. (default: the system's certificates)" },
     },

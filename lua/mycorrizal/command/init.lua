@@ -71,7 +71,7 @@ local FILES <const> = { -- in the order in which they are explained
   "watch",
   "gossip_keys",
   "load",
-  "import",
+  "import", "export",
   "pubsub",
   "scheduling",
   "failed",

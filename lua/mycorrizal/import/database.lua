@@ -103,15 +103,13 @@ local function copy_together(self, keys, kinds)
   for i, key in ipairs(keys) do put_whole(self, key, kinds[i], replies[2 * i - 1], replies[2 * i]) end
 end
 
-local function check_fields(self, key, words)
+local function put_field_lifetimes(self, key, words)
   local command <const> = { "HPTTL", key, "FIELDS", #words // 2 }
   for at = 1, #words, 2 do command[#command + 1] = words[at] end
   local lives <const> = self:ask { command }[1]
   if sources.refusal(lives) then return self:refuse(key, lives.err) end
-  for _, left in ipairs(lives) do
-    if left >= 0 then
-      return self.target:refuse(key, "the hash has fields with their own TTL, which is not supported")
-    end
+  for i, left in ipairs(lives) do -- A field that is gone (-2) is deleted by a TTL of 0.
+    if left ~= -1 then self.target:put(key, { "HPEXPIRE", key, math.max(left, 0), "FIELDS", 1, words[2 * i - 1] }) end
   end
 end
 
@@ -120,8 +118,8 @@ local function copy_pages(self, key, kind)
   repeat
     local page <const> = self:ask { { kind.scan, key, cursor, "COUNT", PAGE } }[1]
     if sources.refusal(page) then return self:refuse(key, page.err) end
-    if kind == TYPES.hash and self.fields_expire and page[2][1] then check_fields(self, key, page[2]) end
     put_elements(self.target, key, kind, page[2])
+    if kind == TYPES.hash and self.fields_expire and page[2][1] then put_field_lifetimes(self, key, page[2]) end
     cursor = page[1]
   until cursor == "0" or self.target.refused[key]
 end

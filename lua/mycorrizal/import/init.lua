@@ -50,12 +50,7 @@ end
 
 local function open_database(self, number)
   local target <const> = targets.open(self.context.client, self.septa[number])
-  local count <const> = target:call "DBSIZE"
-  if count > 0 and not self.replaces then
-    stop.now(("the septum %s already has %d keys: pass --replace to overwrite them with the contents of Redis database "
-      .. "%d"):format(
-      target.septum, count, number), "EEXISTS")
-  end
+  if not self.replaces then target:require_empty(number) end
   return databases.new(self.source, number, target, self.context.note)
 end
 
@@ -73,8 +68,7 @@ local function look_at_databases(self)
     if open[number] then
       open[number].fields_expire, total = facts.fields_expire, total + facts.count
     else
-      leave_out(self, "database " .. number,
-        "the redis module's `databases` option does not map this database to a septum (key-value bucket)")
+      leave_out(self, "database " .. number, targets.UNMAPPED)
     end
   end
   table.sort(self.databases, function(a, b) return a.number < b.number end)
@@ -150,6 +144,7 @@ end
 ---@class myco.import.outcome
 ---@field databases { database: integer, septum: string, keys: integer }[] what they have now
 ---@field not_taken { database: integer?, key: string?, what: string?, why: string }[]
+---@field libraries integer? function libraries that were imported from a file
 ---@field is_written_to boolean? the server, still; nil: it does not tell
 
 local function outcome(self, is_written_to)

@@ -10,10 +10,15 @@ local ENOUGH_SIZE <const> = 1 << 20 -- bytes of commands that gathered: then the
 local ENOUGH_WORDS <const> = 2000 -- likewise: the primary runs them in one turn of its loop, while its lease runs
 local WORD_SIZE <const> = 16 -- that a word takes beside its bytes, at most
 local COMMAND_SIZE_MAX <const> = 12 << 20 -- as for the clients of the module redis
+local ATTEMPTS <const> = 20 -- of idempotent commands, while primaries fail
+
+--- Why a database without a target is skipped.
+M.UNMAPPED = "the redis module's `databases` option does not map this database to a septum (key-value bucket)"
 
 ---@class myco.import.target
 ---@field septum string
 ---@field refused table<string, string> why, by key: of what was put since begin()
+---@field is_idempotent boolean? whether commands can be repeated after an unknown outcome
 ---@field private way pulse.way
 ---@field private reader myco.frame_reader
 ---@field private commands (string|number)[][]
@@ -23,10 +28,7 @@ local COMMAND_SIZE_MAX <const> = 12 << 20 -- as for the clients of the module re
 local Target <const> = {}
 Target.__index = Target
 
---- The replies to commands. It stops with EUNKNOWN where a primary died meanwhile.
----@param commands (string|number)[][]
----@return any[]
-function Target:ask(commands)
+local function ask_once(self, commands)
   local sent <const>, why = self.way:send(stop.unless(frame.encode { commands = commands }))
   if not sent then stop.now(why, "ENOTCONN") end
   while true do
@@ -38,6 +40,17 @@ function Target:ask(commands)
   end
 end
 
+--- The replies to commands. It stops with EUNKNOWN where a primary died meanwhile.
+---@param commands (string|number)[][]
+---@return any[]
+function Target:ask(commands)
+  for _ = 2, self.is_idempotent and ATTEMPTS or 1 do
+    local replies <const>, message, code = stop.catch(ask_once, self, commands)
+    if code ~= "EUNKNOWN" then return (stop.unless(replies, message, code)) end
+  end
+  return ask_once(self, commands)
+end
+
 --- The reply to one, of which an error stops.
 ---@param ... string|number
 ---@return any
@@ -45,6 +58,15 @@ function Target:call(...)
   local reply <const> = self:ask { { ... } }[1]
   if sources.refusal(reply) then stop.now(("%s: %s"):format(self.septum, reply.err), "EINVAL") end
   return reply
+end
+
+--- Stops the import if the septum has keys.
+---@param database integer the number of the source's database
+function Target:require_empty(database)
+  local count <const> = self:call "DBSIZE"
+  if count == 0 then return end
+  stop.now(("the septum %s already has %d keys: pass --replace to overwrite them with the contents of Redis database "
+    .. "%d"):format(self.septum, count, database), "EEXISTS")
 end
 
 --- Forgets what gathered, and what was refused.

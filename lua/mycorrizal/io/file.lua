@@ -38,12 +38,13 @@ end
 --- Opens a file.
 ---@param path string
 ---@param flags string as of io.open(): "r", "r+", "w", "wx", "a"
+---@param mode integer? permissions of a new file (default: 0644)
 ---@return integer? descriptor
 ---@return string? message
 ---@return string? code
-function M.open(path, flags)
+function M.open(path, flags, mode)
   -- Who is cancelled meanwhile would lose the descriptor.
-  local descriptor, message = task.shield(ask, uv.fs_open, path, flags, 420) -- 0644
+  local descriptor, message = task.shield(ask, uv.fs_open, path, flags, mode or 420) -- 0644
   if not descriptor then return failure("cannot open " .. path, message) end
   return descriptor
 end

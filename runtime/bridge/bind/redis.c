@@ -101,6 +101,19 @@ static int redis_swapped(lua_State *L)
     return 1;
 }
 
+/* redis_read_large(septum, request, fetches, timeout_ms, callback): like redis_run() for reads, with
+ * MYCO_REDIS_PIECES or MYCO_REDIS_FETCH. The reads do not count as accesses. */
+static int redis_read_large(lua_State *L)
+{
+    struct myco_septum *septum = myco__check_septum(L, 1);
+    struct myco_slice request = myco__check_slice(L, 2);
+    unsigned flags = MYCO_REDIS_READS | MYCO_REDIS_NO_TOUCH |
+                     (lua_toboolean(L, 3) ? MYCO_REDIS_FETCH : MYCO_REDIS_PIECES);
+    unsigned timeout_ms = myco__optional_ms(L, 4);
+    struct myco__call *call = myco__call_new(L, 5);
+    return myco__started(L, myco_redis(septum, request, flags, timeout_ms, on_replies, call), call);
+}
+
 /* redis_check_septum(name, options): why such a septum cannot be a database; nothing if it can */
 static int redis_check_septum(lua_State *L)
 {
@@ -120,4 +133,4 @@ static int redis_check_septum(lua_State *L)
 const luaL_Reg myco__bind_redis[] = {{"redis_check_septum", redis_check_septum},
     {"redis_calls", redis_calls}, {"septum_pointer", septum_pointer}, {"redis_run", redis_run},
     {"redis_transact", redis_transact}, {"redis_swap", redis_swap},
-    {"redis_swapped", redis_swapped}, {NULL, NULL}};
+    {"redis_swapped", redis_swapped}, {"redis_read_large", redis_read_large}, {NULL, NULL}};

@@ -101,6 +101,7 @@
     X(REDIS, 36, 1, "redis", "Adds Redis commands, which run on the primary node of their keys")   \
     X(SWAP, 29, 1, "swap", "Adds the Redis command SWAPDB, which exchanges two septa's names")     \
     X(TYPES, 25, 1, "types", "Lets a key hold a hash, list, set or sorted set")                    \
+    X(FIELD_TTL, 26, 1, "field_ttl", "Lets the fields of a hash expire individually")              \
     X(COMPARE_REPLICAS, 39, 1, "compare_replicas",                                                 \
         "Compares a node's data with its replicas after a restart, to detect lost writes")         \
     X(RESERVED_OFFSETS, 54, 1, "reserved_offsets",                                                 \

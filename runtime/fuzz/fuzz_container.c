@@ -7,11 +7,14 @@
 #include "base/hash.h"
 #include "fuzz.h"
 #include "store/btree.h"
+#include "store/hash_expiry.h"
 #include "store/table_internal.h"
+
+#define NOW_MS 3
 
 struct seen {
     const struct myco_container *container;
-    uint64_t count, size;
+    uint64_t count, size, expired;
 };
 
 static bool see(const struct myco__element *element, void *data)
@@ -28,17 +31,20 @@ static bool see(const struct myco__element *element, void *data)
     if (seen->container->type == MYCO_TYPE_STREAM)
         assert(myco_container_lower(seen->container, element->key) == place);
     seen->count++;
+    seen->expired += myco_hash_field_expired(seen->container, element->key, NOW_MS);
     seen->size += myco__stored_size(element);
     return true;
 }
 
 static void check(const struct myco_container *container)
 {
-    struct seen seen = {container, 0, 0};
+    struct seen seen = {.container = container};
     if (container == NULL) return;
     assert(container->count > 0);
     myco_container_each(container, 0, see, &seen);
     assert(seen.count == container->count);
+    assert(seen.expired == myco_hash_expired_count(container, NOW_MS));
+    assert((seen.expired == seen.count) == myco__expired(myco_key_deadline(container, 0), NOW_MS));
     assert(container->type == MYCO_TYPE_STREAM || seen.size == myco_container_size(container));
 }
 
@@ -111,7 +117,7 @@ static void sample(struct myco_buf *out, enum myco_type type)
         if (type == MYCO_TYPE_LIST)
             myco_edit_insert(&edits, i % 3 ? -1 : 0, element.key);
         else
-            myco_edit_put(&edits, &element);
+            myco_edit_put_expiring(&edits, &element, type == MYCO_TYPE_HASH ? i % 7 : 0);
         if (i % 20 == 19) add(out, &edits);
     }
     myco_edits_begin(&edits, type);

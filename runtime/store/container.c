@@ -5,6 +5,7 @@
 
 #include "base/hash.h"
 #include "store/container_internal.h"
+#include "store/hash_expiry.h"
 
 const char *myco_type_name(unsigned type)
 {
@@ -39,6 +40,7 @@ uint64_t myco_container_size(const struct myco_container *container)
 uint64_t myco_container_bytes(const struct myco_container *container)
 {
     uint64_t members = container->flat ? 0 : myco__trees_of(container)->members.size;
+    if (myco_hash_has_expiry(container)) members += myco__expiring_hash_of(container)->by_time.size;
     return myco_container_size(container) + members;
 }
 
@@ -203,6 +205,9 @@ uint64_t myco_container_digest(const struct myco_container *container)
     if (container == NULL) return 0;
     uint64_t digest = myco_hash_mix(container->type, container->spread);
     myco_container_each(container, 0, add_to_digest, &digest);
+    if (myco_hash_has_expiry(container))
+        myco__tree_each(
+            myco__expiring_hash_of(container)->by_time.chunk, 0, add_to_digest, &digest);
     return digest;
 }
 
@@ -216,7 +221,8 @@ uint64_t myco_container_digest(const struct myco_container *container)
  *     SPREAD                            of a state: what the container once was larger than
  *     CLEAR                             nothing is left
  *     FROM          element             only as the first edit: start from the value of that key
- *     PATCH         place │ element     of a string: the element's value is written at that offset */
+ *     PATCH         place │ element     of a string: the element's value is written at that offset
+ *     PUT_EXPIRING  place │ element     of a hash: a PUT whose place is the field's expiry time */
 
 void myco_number_write(struct myco_buf *edits, uint64_t number)
 {
@@ -322,7 +328,7 @@ void myco_edit_remove(struct myco_buf *edits, int64_t place, uint64_t count)
 
 struct part {
     struct myco_buf *edits;
-    enum myco_type type;
+    const struct myco_container *container;
     size_t size;
     uint64_t place;
 };
@@ -330,12 +336,13 @@ struct part {
 static bool write_one(const struct myco__element *element, void *data)
 {
     struct part *part = data;
-    if (part->type == MYCO_TYPE_LIST)
+    if (part->container->type == MYCO_TYPE_LIST)
         myco_edit_insert(part->edits, -1, element->value);
-    else if (part->type == MYCO_TYPE_STRING)
+    else if (part->container->type == MYCO_TYPE_STRING)
         myco_edit_patch(part->edits, part->place * MYCO__PAGE_SIZE, element->value);
     else
-        myco_edit_put(part->edits, element);
+        myco_edit_put_expiring(
+            part->edits, element, myco_hash_field_expiry(part->container, element->key));
     part->place++;
     return part->edits->size < part->size;
 }
@@ -343,7 +350,7 @@ static bool write_one(const struct myco__element *element, void *data)
 uint64_t myco_container_write(
     const struct myco_container *container, uint64_t from, size_t size, struct myco_buf *edits)
 {
-    struct part part = {edits, container->type, edits->size + size, from};
+    struct part part = {edits, container, edits->size + size, from};
     myco_edits_begin(edits, container->type);
     if (container->spread && from == 0) myco_buf_u8(edits, MYCO__EDIT_SPREAD);
     myco_container_each(container, from, write_one, &part);

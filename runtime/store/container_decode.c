@@ -16,7 +16,7 @@ const uint8_t *myco__step_read(const uint8_t *at, const uint8_t *end, struct myc
     *step = (struct myco__step){.what = (enum myco__edit)at[0]};
     at++;
     bool placed = (step->what >= MYCO__EDIT_INSERT && step->what <= MYCO__EDIT_REMOVE) ||
-                  step->what == MYCO__EDIT_PATCH;
+                  step->what == MYCO__EDIT_PATCH || step->what == MYCO__EDIT_PUT_EXPIRING;
     if (placed) at = read_place(at, end, &step->place);
     bool bare = step->what == MYCO__EDIT_SPREAD || step->what == MYCO__EDIT_CLEAR;
     if (at == NULL || bare) return at;
@@ -43,6 +43,8 @@ static bool step_fits(enum myco_type type, const struct myco__step *step, bool f
     switch (step->what) {
     case MYCO__EDIT_PUT:
     case MYCO__EDIT_DROP: return !list && !string && element_fits(type, step);
+    case MYCO__EDIT_PUT_EXPIRING:
+        return type == MYCO_TYPE_HASH && step->place > 0 && element_fits(type, step);
     case MYCO__EDIT_INSERT:
     case MYCO__EDIT_SET: return list && element_fits(type, step);
     case MYCO__EDIT_REMOVE: return list || stream || type == MYCO_TYPE_SORTED;
@@ -57,7 +59,7 @@ static bool step_fits(enum myco_type type, const struct myco__step *step, bool f
     return false;
 }
 
-bool myco_edits_right(struct myco_slice edits)
+static inline bool are_valid(struct myco_slice edits, bool allows_ttls)
 {
     const uint8_t *begin = edits.data;
     if (edits.size == 0 || *begin > MYCO_TYPE_STREAM) return false;
@@ -66,8 +68,14 @@ bool myco_edits_right(struct myco_slice edits)
         bool first = at == begin + 1;
         at = myco__step_read(at, end, &step);
         if (at == NULL || !step_fits(myco_edits_type(edits), &step, first)) return false;
+        if (!allows_ttls && step.what == MYCO__EDIT_PUT_EXPIRING) return false;
     }
     return true;
+}
+
+bool myco_edits_right(struct myco_slice edits)
+{
+    return are_valid(edits, true);
 }
 
 static bool begins_with(struct myco_slice edits, enum myco__edit what)
@@ -82,7 +90,7 @@ bool myco_edits_anew(struct myco_slice edits)
 
 bool myco_edits_public(struct myco_slice edits)
 {
-    return myco_edits_right(edits) && myco_edits_type(edits) != MYCO_TYPE_STRING &&
+    return are_valid(edits, false) && myco_edits_type(edits) != MYCO_TYPE_STRING &&
            !begins_with(edits, MYCO__EDIT_FROM);
 }
 

@@ -8,6 +8,7 @@
  * Edits work on trees. A result that fits into one leaf is stored flat, in one allocation. */
 #include "base/assert.h"
 #include "store/container_internal.h"
+#include "store/hash_expiry.h"
 #include "store/table_internal.h"
 
 #define STEP_COST     30 /* of one change to a tree, in units of about 10 ns */
@@ -17,7 +18,8 @@
 
 struct editor {
     struct myco__chunks *chunks;
-    struct myco__trees trees; /* holds its chunks */
+    struct myco__trees trees;  /* holds its chunks */
+    struct myco__link by_time; /* see struct myco__expiring_hash */
     size_t *budget;
 };
 
@@ -37,6 +39,10 @@ static void clear(struct editor *editor)
 {
     myco__chunk_drop(editor->chunks, editor->trees.tree.chunk);
     myco__chunk_drop(editor->chunks, editor->trees.members.chunk);
+    if (editor->by_time.chunk != NULL) {
+        myco__chunk_drop(editor->chunks, editor->by_time.chunk);
+        editor->by_time = (struct myco__link){0};
+    }
     editor->trees = (struct myco__trees){.head = {.type = editor->trees.head.type}};
 }
 
@@ -126,6 +132,61 @@ static int edit_keyed(struct editor *editor, const struct myco__element *element
         if (rc != 0 || !indexed) return rc;
     }
     return myco__tree_splice(editor->chunks, keys, order, &cursor, there, drops ? NULL : element);
+}
+
+/* ── The TTLs of hash fields ─────────────────────────────────────────────────────────────────── */
+
+static int remove_expiry(struct editor *editor, struct myco_slice field)
+{
+    struct myco__link *by_field = &editor->trees.members;
+    uint8_t score[MYCO_SCORE_SIZE] = {0};
+    struct myco__element scored = {field, myco_bytes(score, sizeof(score))}, found;
+    struct myco__cursor cursor;
+    uint64_t expires_ms;
+    if (!seek(by_field, MYCO__BY_HASH, &scored, &cursor, &found)) return 0;
+    memcpy(&expires_ms, found.value.data, sizeof(expires_ms));
+    myco_score_bytes((double)expires_ms, score);
+    spend(editor, STEP_COST);
+    int rc = myco__tree_splice(editor->chunks, by_field, MYCO__BY_HASH, &cursor, true, NULL);
+    return rc != 0 ? rc : remove_in_order(editor, &editor->by_time, MYCO__BY_SCORE, &scored);
+}
+
+/* A score rounds only times that are more than 285,000 years away. */
+static int add_expiry(struct editor *editor, struct myco_slice field, uint64_t expires_ms)
+{
+    uint8_t score[MYCO_SCORE_SIZE] = {0};
+    struct myco__element exact = {field, myco_bytes(&expires_ms, sizeof(expires_ms))};
+    struct myco__element scored = {field, myco_bytes(score, sizeof(score))};
+    myco_score_bytes((double)expires_ms, score);
+    int rc = put_in_order(editor, &editor->trees.members, MYCO__BY_HASH, &exact);
+    return rc != 0 ? rc : put_in_order(editor, &editor->by_time, MYCO__BY_SCORE, &scored);
+}
+
+/* As edit_keyed(), and the key loses its TTL. */
+static int replace_keyed(struct editor *editor, const struct myco__element *element, bool drops)
+{
+    int rc = editor->by_time.chunk != NULL ? remove_expiry(editor, element->key) : 0;
+    return rc != 0 ? rc : edit_keyed(editor, element, drops);
+}
+
+static uint64_t expiry_at(const struct myco__link *by_time, uint64_t place)
+{
+    struct myco__cursor cursor;
+    struct myco__element element;
+    myco__tree_seek_place(by_time, place, &cursor, &element);
+    return (uint64_t)myco_score_of(element.value);
+}
+
+static int close_expiring_hash(struct editor *editor, struct myco_container **container)
+{
+    const struct myco__link *by_time = &editor->by_time;
+    struct myco__expiring_hash *hash = myco__slabs_alloc(editor->chunks->slabs, sizeof(*hash));
+    if (hash == NULL) return MYCO_ENOMEM;
+    *hash = (struct myco__expiring_hash){editor->trees, *by_time, expiry_at(by_time, 0), 0};
+    if (by_time->count == editor->trees.tree.count)
+        hash->empty_ms = expiry_at(by_time, by_time->count - 1);
+    *container = &hash->trees.head;
+    return 0;
 }
 
 /* ── Places ──────────────────────────────────────────────────────────────────────────────────── */
@@ -218,8 +279,9 @@ static int patch(struct editor *editor, uint64_t offset, struct myco_slice bytes
 
 /* ── Containers ──────────────────────────────────────────────────────────────────────────────── */
 
-static size_t allocated_size(const struct myco_container *container)
+size_t myco__container_header_size(const struct myco_container *container)
 {
+    if (myco_hash_has_expiry(container)) return sizeof(struct myco__expiring_hash);
     return container->flat ? sizeof(*container) + container->flat_size : sizeof(struct myco__trees);
 }
 
@@ -235,6 +297,10 @@ static int open_trees(struct editor *editor, struct myco_container *former)
         editor->trees = *myco__trees_of(former);
         myco__chunk_hold(editor->trees.tree.chunk);
         myco__chunk_hold(editor->trees.members.chunk);
+        if (myco_hash_has_expiry(former)) {
+            editor->by_time = myco__expiring_hash_of(former)->by_time;
+            myco__chunk_hold(editor->by_time.chunk);
+        }
     }
     myco__container_drop(editor->chunks, former);
     return rc;
@@ -250,9 +316,10 @@ static int close_trees(struct editor *editor, struct myco_container **container)
     if (trees->tree.count > UINT32_MAX) return MYCO_ENOMEM;
     head->count = (uint32_t)trees->tree.count;
     head->refs = 1;
+    if (editor->by_time.chunk != NULL) return close_expiring_hash(editor, container);
     head->flat = !head->spread && top->level == 0 && !top->packed && top->size <= MYCO__LEAF_SIZE;
     head->flat_size = (head->flat ? top->size : 0) & 0x3ffu;
-    *container = myco__slabs_alloc(editor->chunks->slabs, allocated_size(head));
+    *container = myco__slabs_alloc(editor->chunks->slabs, myco__container_header_size(head));
     if (*container == NULL) return MYCO_ENOMEM;
     if (!head->flat) {
         memcpy(*container, trees, sizeof(*trees));
@@ -267,9 +334,13 @@ static int close_trees(struct editor *editor, struct myco_container **container)
 static int apply(struct editor *editor, const struct myco__step *step, uint64_t *removed)
 {
     switch (step->what) {
-    case MYCO__EDIT_PUT: return edit_keyed(editor, &step->element, false);
+    case MYCO__EDIT_PUT: return replace_keyed(editor, &step->element, false);
+    case MYCO__EDIT_PUT_EXPIRING: {
+        int rc = replace_keyed(editor, &step->element, false);
+        return rc != 0 ? rc : add_expiry(editor, step->element.key, (uint64_t)step->place);
+    }
     case MYCO__EDIT_DROP: {
-        int rc = edit_keyed(editor, &step->element, true);
+        int rc = replace_keyed(editor, &step->element, true);
         if (rc == 0 && editor->trees.tree.count == 0) clear(editor);
         return rc;
     }
@@ -334,19 +405,24 @@ bool myco__container_compact(struct myco__chunks *chunks, struct myco_container 
 {
     if (container->flat) return true;
     struct myco__trees *trees = (struct myco__trees *)(void *)container;
-    uint64_t count = container->count;
-    if (*progress < count && !myco__tree_compact(chunks, &trees->tree, progress, budget, moved))
+    struct myco__link *all[] = {&trees->tree, &trees->members, NULL};
+    uint64_t begin = 0;
+    if (myco_hash_has_expiry(container))
+        all[2] = &((struct myco__expiring_hash *)(void *)container)->by_time;
+    for (size_t i = 0; i < sizeof(all) / sizeof(*all) && all[i] != NULL; begin += all[i++]->count) {
+        uint64_t place = *progress > begin ? *progress - begin : 0;
+        if (place >= all[i]->count || myco__tree_compact(chunks, all[i], &place, budget, moved))
+            continue;
+        *progress = begin + place;
         return false;
-    uint64_t place = *progress > count ? *progress - count : 0;
-    bool whole = myco__tree_compact(chunks, &trees->members, &place, budget, moved);
-    *progress = count + place;
-    return whole;
+    }
+    return true;
 }
 
 struct myco_container *myco__container_relocated(
     struct myco__chunks *chunks, const struct myco_container *container)
 {
-    size_t size = allocated_size(container);
+    size_t size = myco__container_header_size(container);
     if (!myco__slabs_evacuating(chunks->slabs, container, size)) return NULL;
     struct myco_container *copy = myco__slabs_alloc(chunks->slabs, size);
     if (copy == NULL) return NULL;
@@ -355,6 +431,7 @@ struct myco_container *myco__container_relocated(
     if (copy->flat) return copy;
     myco__chunk_hold(myco__trees_of(copy)->tree.chunk);
     myco__chunk_hold(myco__trees_of(copy)->members.chunk);
+    if (myco_hash_has_expiry(copy)) myco__chunk_hold(myco__expiring_hash_of(copy)->by_time.chunk);
     return copy;
 }
 
@@ -373,7 +450,9 @@ void myco__container_drop(struct myco__chunks *chunks, struct myco_container *co
     if (!container->flat) {
         myco__chunk_drop(chunks, myco__trees_of(container)->tree.chunk);
         myco__chunk_drop(chunks, myco__trees_of(container)->members.chunk);
+        if (myco_hash_has_expiry(container))
+            myco__chunk_drop(chunks, myco__expiring_hash_of(container)->by_time.chunk);
     }
-    myco__slabs_free(chunks->slabs, container, allocated_size(container));
+    myco__slabs_free(chunks->slabs, container, myco__container_header_size(container));
     if (chunks->dead != NULL) myco__chunks_free_some(chunks, &budget);
 }

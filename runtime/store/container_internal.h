@@ -14,6 +14,7 @@ enum myco__edit { /* for ever */
     MYCO__EDIT_CLEAR,
     MYCO__EDIT_FROM,
     MYCO__EDIT_PATCH,
+    MYCO__EDIT_PUT_EXPIRING,
 };
 
 #define MYCO__PAGE_SIZE (MYCO__LEAF_SIZE - 3) /* bytes of a string in one element: a full leaf */
@@ -44,6 +45,24 @@ static inline const struct myco__trees *myco__trees_of(const struct myco_contain
 {
     return (const struct myco__trees *)(const void *)container;
 }
+
+/* A hash in which some field has a TTL. It is never flat. `trees.members` maps each such field to
+ * its expiry time, as a uint64_t. */
+struct myco__expiring_hash {
+    struct myco__trees trees;
+    struct myco__link by_time; /* the same fields, with their expiry times as scores */
+    uint64_t first_ms;         /* the earliest of those times */
+    uint64_t empty_ms;         /* the latest, or 0 if some field has no TTL */
+};
+
+static inline const struct myco__expiring_hash *myco__expiring_hash_of(
+    const struct myco_container *container)
+{
+    return (const struct myco__expiring_hash *)(const void *)container;
+}
+
+/* The size of the container's own allocation, which includes the elements of a flat one. */
+size_t myco__container_header_size(const struct myco_container *container);
 
 static inline struct myco__run myco__flat_run(const struct myco_container *container)
 {

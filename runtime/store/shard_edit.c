@@ -4,6 +4,7 @@
  * comes of it beside the record: the next edit goes on from there, committed or not. The commit
  * puts it into the table. Whoever only follows, or starts again, applies the same edits to what its
  * table has. Both take a container that had expired by the record's time for none. */
+#include "store/hash_expiry.h"
 #include "store/shard_internal.h"
 #include "store/table_internal.h"
 #include "store/table_lookup.h"
@@ -39,6 +40,7 @@ static struct former find_former(
         if (item.container == NULL) former.string = item.value;
         former.expires_ms = item.expires_ms;
     }
+    former.expires_ms = myco_key_deadline(former.container, former.expires_ms);
     if (myco__expired(former.expires_ms, time_ms)) {
         former.container = NULL;
         former.string = myco_bytes(NULL, 0);

@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "store/hash_expiry.h"
 #include "store/table_lookup.h"
 
 #define EXPECTED_MAX 8 /* entries that a record replaces, asked of the memory when it is made */
@@ -121,7 +122,7 @@ static struct present find_present(struct myco_hypha *hypha, struct myco_slice k
         present.there = true;
         present.version = present.item.version;
     }
-    uint64_t expires_ms = present.there ? present.item.expires_ms : 0;
+    uint64_t expires_ms = present.there ? myco_item_deadline(&present.item) : 0;
     present.expired = expires_ms != 0 && expires_ms <= myco_hypha_log_time_ms(hypha);
     return present;
 }

@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "store/container.h"
+#include "store/hash_expiry.h"
 #include "store/table_internal.h"
 
 /* ── Entries ─────────────────────────────────────────────────────────────────────────────────── */
@@ -35,16 +36,14 @@ struct myco__entry *myco__entry_new(struct myco__slabs *slabs, struct myco_slice
 
 /* ── Numbers ─────────────────────────────────────────────────────────────────────────────────── */
 
-static size_t entry_bytes(const struct myco__entry *entry)
-{
-    const struct myco_container *container = myco__entry_container(entry);
-    return myco__entry_size(entry) + (container != NULL ? myco_container_bytes(container) : 0);
-}
-
 /* Other threads may look at count and size: stores that don't tear. */
 static void table_account(struct myco_table *table, const struct myco__entry *entry, long sign)
 {
-    size_t size = (size_t)sign * entry_bytes(entry);
+    const struct myco_container *container = myco__entry_container(entry);
+    size_t size = myco__entry_size(entry);
+    if (container != NULL) size += myco_container_bytes(container);
+    if (myco_hash_has_expiry(container)) table->expiring_hashes += (uint32_t)sign;
+    size *= (size_t)sign;
     __atomic_store_n(&table->count, table->count + (size_t)sign, __ATOMIC_RELAXED);
     __atomic_store_n(&table->size, table->size + size, __ATOMIC_RELAXED);
     if (myco__entry_head(entry).expires_ms != 0) table->expiring_count += (size_t)sign;
@@ -62,7 +61,7 @@ size_t myco_table_bytes(const struct myco_table *table)
 
 bool myco_table_expires(const struct myco_table *table)
 {
-    return table->expiring_count > 0;
+    return table->expiring_count > 0 || table->expiring_hashes > 0;
 }
 
 /* ── Writing ─────────────────────────────────────────────────────────────────────────────────── */
@@ -207,6 +206,7 @@ void myco_table_clear(struct myco_table *table)
     __atomic_store_n(&table->count, 0, __ATOMIC_RELAXED);
     __atomic_store_n(&table->size, 0, __ATOMIC_RELAXED);
     table->expiring_count = 0;
+    table->expiring_hashes = 0;
     table->sweep_at = 0;
     myco__domain_retire_table(table->domain, shell);
 }

@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "store/btree.h"
+#include "store/hash_expiry.h"
 #include "store/table_internal.h"
 
 /* ── All ─────────────────────────────────────────────────────────────────────────────────────── */
@@ -98,13 +99,13 @@ struct live_count {
 static bool count_live(const struct myco_table_item *item, void *data)
 {
     struct live_count *live = data;
-    if (!myco__expired(item->expires_ms, live->now_ms)) live->count++;
+    if (!myco_item_expired(item, live->now_ms)) live->count++;
     return true;
 }
 
 size_t myco_table_count_live(const struct myco_table *table, uint64_t now_ms)
 {
-    if (table->expiring_count == 0) return table->count;
+    if (!myco_table_expires(table)) return table->count;
     struct live_count live = {now_ms, 0};
     myco_table_each(table, count_live, &live);
     return live.count;
@@ -137,7 +138,7 @@ static bool page_wants(const struct page *page, const struct myco_table_item *it
     if (item->key.size < page->prefix.size) return false;
     if (page->prefix.size > 0 && memcmp(item->key.data, page->prefix.data, page->prefix.size) != 0)
         return false;
-    if (myco__expired(item->expires_ms, page->now_ms)) return false;
+    if (myco_item_expired(item, page->now_ms)) return false;
     if (page->has_after && key_compare(item->key, page->after) <= 0) return false;
     return page->count < page->capacity || key_compare(item->key, page->heap[0].key) < 0;
 }

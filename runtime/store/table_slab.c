@@ -386,6 +386,14 @@ void *myco__slabs_alloc(struct myco__slabs *slabs, size_t size)
     return slab != NULL ? item_take(slabs, slab) : NULL;
 }
 
+size_t myco__slabs_item_size(size_t size)
+{
+    uint32_t item_size;
+    if (size > MYCO__SLAB_ITEM_MAX) return size;
+    class_of(size, &item_size);
+    return item_size;
+}
+
 void myco__slabs_free(struct myco__slabs *slabs, void *memory, size_t size)
 {
     if (size > MYCO__SLAB_ITEM_MAX) {

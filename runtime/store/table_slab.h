@@ -2,6 +2,7 @@
 #ifndef MYCO_STORE_TABLE_SLAB_H
 #define MYCO_STORE_TABLE_SLAB_H
 
+#include <stddef.h>
 #include <stdint.h>
 
 struct myco_domain;
@@ -9,5 +10,8 @@ struct myco_domain;
 /* Bytes of freed items in slabs that are still in use. They are resident, and new items of the same
  * size reuse them. */
 uint64_t myco_domain_reusable_bytes(struct myco_domain *domain);
+
+/* The bytes that an allocation of this size occupies. */
+size_t myco__slabs_item_size(size_t size);
 
 #endif

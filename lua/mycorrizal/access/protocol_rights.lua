@@ -19,17 +19,18 @@ local REDIS <const> = {
     scard script sdiff sinter sintercard sismember smembers smismember sort_ro srandmember sscan strlen substr sunion
     touch ttl type watch xinfo xlen xpending xrange xread xrevrange zcard zcount zdiff zinter zintercard zlexcount
     zmscore zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan
-    zscore zunion dump]],
+    zscore zunion hexpiretime hpexpiretime hpttl httl memory dump]],
   -- These reply with at most a status, a count or a length. SET with GET, and ZADD with INCR, also need mycel:read.
   ["mycel:write"] = [[append del expire expireat flushall flushdb geoadd hdel hmset hset hsetnx linsert lpush lpushx
     lrem lset ltrim mset msetnx persist pexpire pexpireat pfadd psetex rpush rpushx sadd set setex setnx setrange srem
-    unlink xack xadd xdel xgroup xsetid xtrim zadd zrem zremrangebylex zremrangebyrank zremrangebyscore restore]],
+    unlink xack xadd xdel xgroup xsetid xtrim zadd zrem zremrangebylex zremrangebyrank zremrangebyscore restore
+    hexpire hexpireat hpersist hpexpire hpexpireat hsetex]],
   -- These return stored data, or compute what they write from it.
   ["mycel:read, mycel:write"] = [[bitfield bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin copy decr
     decrby eval evalsha fcall georadius georadiusbymember geosearchstore getdel getex getset hincrby hincrbyfloat incr
     incrby incrbyfloat lmove lmpop lpop pfmerge rename renamenx rpop rpoplpush sdiffstore setbit sinterstore smove sort
     spop sunionstore xautoclaim xclaim xreadgroup zdiffstore zincrby zinterstore zmpop zpopmax zpopmin zrangestore
-    zunionstore move swapdb]],
+    zunionstore move swapdb hgetdel hgetex]],
 }
 
 --- The permissions of each Redis command, separated by commas.

@@ -27,6 +27,7 @@
 #include "core/serve/direct_reads.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
+#include "store/hash_expiry.h"
 
 #define WAIT_MS      10000 /* a watch is answered after it, even if there is nothing */
 #define UNUSED_MS    60000 /* then a septum that nobody reads is not kept any more */
@@ -226,7 +227,7 @@ static bool in_copy(struct core_hypha *copy, const struct myco_septum_record *se
     core_gate_lend(core, op->septum, op->hypha, myco_hypha_table(copy->hypha), CORE_GATE_COPY,
         myco_hypha_kept_ms(copy->hypha));
     if (!myco_table_find(myco_hypha_table(copy->hypha), myco_buf_as_slice(&op->key), &item) ||
-        (item.expires_ms && item.expires_ms <= now)) {
+        myco_item_expired(&item, now)) {
         result->status = MYCO_ENOTFOUND;
         result->message = myco_strerror(MYCO_ENOTFOUND);
         return true;

@@ -3,7 +3,11 @@
 #define MYCO_CORE_REDIS_NAMES_TYPES_H
 
 #define REDIS_CONTAINERS(X)                                                                        \
-    REDIS_COLLECTIONS(X) REDIS_COMBINED(X) REDIS_STREAMS(X) REDIS_BITS(X) REDIS_PLACES(X)
+    REDIS_COLLECTIONS(X)                                                                           \
+    REDIS_HASH_EXPIRY(X)                                                                           \
+    REDIS_COMBINED(X) REDIS_STREAMS(X) REDIS_BITS(X) REDIS_PLACES(X) REDIS_MEMORY(X)
+
+#define REDIS_MEMORY(X) X(memory, -2, REDIS_READ, 2, 2, 1, server, "Reports memory usage")
 
 #define REDIS_COLLECTIONS(X)                                                                       \
     X(hdel, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, hash, "Deletes fields of a hash")               \
@@ -114,6 +118,30 @@
     X(zscan, -3, REDIS_READ, 1, 1, 1, sorted_set,                                                  \
         "Iterates over the members of a set or sorted set with a cursor")                          \
     X(zscore, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set, "Returns the score of a member")
+
+#define REDIS_HASH_EXPIRY(X)                                                                       \
+    X(hexpire, -6, REDIS_WRITE | REDIS_FAST, 1, 1, 1, hash,                                        \
+        "Sets the TTL of hash fields in seconds")                                                  \
+    X(hexpireat, -6, REDIS_WRITE | REDIS_FAST, 1, 1, 1, hash,                                      \
+        "Sets the expiry time of hash fields in Unix seconds")                                     \
+    X(hexpiretime, -5, REDIS_READ | REDIS_FAST, 1, 1, 1, hash,                                     \
+        "Returns the expiry time of hash fields in Unix seconds")                                  \
+    X(hgetdel, -5, REDIS_WRITE | REDIS_FAST, 1, 1, 1, hash,                                        \
+        "Returns the values of hash fields, and deletes the fields")                               \
+    X(hgetex, -5, REDIS_WRITE | REDIS_FAST, 1, 1, 1, hash,                                         \
+        "Returns the values of hash fields, and sets their TTL")                                   \
+    X(hpersist, -5, REDIS_WRITE | REDIS_FAST, 1, 1, 1, hash, "Removes the TTL of hash fields")     \
+    X(hpexpire, -6, REDIS_WRITE | REDIS_FAST, 1, 1, 1, hash,                                       \
+        "Sets the TTL of hash fields in milliseconds")                                             \
+    X(hpexpireat, -6, REDIS_WRITE | REDIS_FAST, 1, 1, 1, hash,                                     \
+        "Sets the expiry time of hash fields in Unix milliseconds")                                \
+    X(hpexpiretime, -5, REDIS_READ | REDIS_FAST, 1, 1, 1, hash,                                    \
+        "Returns the expiry time of hash fields in Unix milliseconds")                             \
+    X(hpttl, -5, REDIS_READ | REDIS_FAST, 1, 1, 1, hash,                                           \
+        "Returns the TTL of hash fields in milliseconds")                                          \
+    X(hsetex, -6, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, hash,                           \
+        "Sets hash fields and their TTL")                                                          \
+    X(httl, -5, REDIS_READ | REDIS_FAST, 1, 1, 1, hash, "Returns the TTL of hash fields in seconds")
 
 #define REDIS_COMBINED(X)                                                                          \
     X(lcs, -3, REDIS_READ, 1, 2, 1, string,                                                        \

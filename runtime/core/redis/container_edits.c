@@ -2,6 +2,7 @@
  * logged, and the container that results from them. The first edit of a key copies one path of the
  * committed container; later edits change the run's own version in place. */
 #include "core/redis/containers.h"
+#include "core/redis/hash_expiry.h"
 #include "core/redis/work_budget.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
@@ -44,6 +45,8 @@ void redis_edits_release(struct redis_run *run)
     for (struct redis_edited *edited = run->keyspace.edited; edited; edited = edited->next)
         myco__container_drop(chunks_of(run), edited->container);
     run->keyspace.edited = NULL;
+    if (run->keyspace.unexpired) myco__container_drop(chunks_of(run), run->keyspace.unexpired);
+    run->keyspace.unexpired = NULL;
 }
 
 /* On failure the container is dropped, and the run's status has the reason. */
@@ -76,6 +79,25 @@ const struct myco_container *redis_drafted(struct redis_run *run, const struct m
     edited->container = NULL;
     edited->applied = apply(run, &editing, write->value) ? write->value.size : STALE;
     return edited->container = editing.container;
+}
+
+bool redis_hide_expired(struct redis_run *run, const struct myco_container **container)
+{
+    struct myco_buf edits = {0};
+    if (!myco_hash_has_expired_fields(*container, run->now_ms)) return true;
+    struct myco__editing editing = {.container = hold(*container)};
+    while (myco_hash_has_expired_fields(editing.container, run->now_ms)) {
+        myco_buf_clear(&edits);
+        myco_edits_begin(&edits, MYCO_TYPE_HASH);
+        myco_edit_drop_expired(&edits, editing.container, run->now_ms, UINT64_MAX);
+        if (edits.failed) run->status = MYCO_ENOMEM;
+        editing.at = 0;
+        if (!apply(run, &editing, myco_buf_as_slice(&edits))) break;
+    }
+    myco_buf_free(&edits);
+    myco__container_drop(chunks_of(run), run->keyspace.unexpired);
+    *container = run->keyspace.unexpired = editing.container;
+    return !run->status;
 }
 
 static bool copy_bytes(struct redis_run *run, char *to, struct myco_slice from)

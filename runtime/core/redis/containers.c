@@ -10,8 +10,10 @@
 #include "base/hash.h"
 #include "base/locale.h"
 #include "core/internal.h"
+#include "core/redis/hash_expiry.h"
 #include "core/redis/random_elements.h"
 #include "core/redis/work_budget.h"
+#include "core/serve/maintenance.h"
 
 const char *redis_type_name(const struct redis_entry *entry)
 {
@@ -28,6 +30,15 @@ bool redis_open(struct redis_call *call, struct myco_slice key, enum myco_type t
     if (!there || (entry.container && entry.container->type == type)) return true;
     myco_resp_error(call->out, REDIS_WRONGTYPE);
     return false;
+}
+
+bool redis_open_unexpired(struct redis_call *call, struct myco_slice key, enum myco_type type,
+    const struct myco_container **container)
+{
+    if (!redis_open(call, key, type, container)) return false;
+    if (!myco_hash_has_expired_fields(*container, call->run->now_ms)) return true;
+    core_expire_hurry(call->run->copy, key);
+    return redis_hide_expired(call->run, container);
 }
 
 /* ── replies ── */
@@ -264,7 +275,7 @@ void redis_random(struct redis_call *call, enum myco_type type, const char *word
         myco_resp_error(call->out, "ERR value is out of range");
         return;
     }
-    if (!redis_open(call, call->arguments[1], type, &container)) return;
+    if (!redis_open_unexpired(call, call->arguments[1], type, &container)) return;
     uint64_t all = redis_count(container);
     if (!counts && !all) {
         myco_resp_null(call->out, call->run->version);
@@ -310,6 +321,8 @@ static bool scan_one(const struct myco__element *element, void *data)
     scanning->next = mark;
     if (is_enough || !redis_work(scanning->run, 20 + element->value.size / 32)) return false;
     scanning->seen++;
+    if (myco_hash_field_expired(scanning->container, element->key, scanning->run->now_ms))
+        return true;
     if (scanning->pattern.data &&
         !redis_glob_matches(scanning->run, scanning->pattern, element->key))
         return true;

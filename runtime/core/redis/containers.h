@@ -12,6 +12,9 @@ const char *redis_type_name(const struct redis_entry *entry); /* "zset" */
  * reply says so. */
 bool redis_open(struct redis_call *call, struct myco_slice key, enum myco_type type,
     const struct myco_container **container);
+/* The same, for a command that reads by position: a hash comes without its expired fields. */
+bool redis_open_unexpired(struct redis_call *call, struct myco_slice key, enum myco_type type,
+    const struct myco_container **container);
 /* Applies `edits` (taken), which were begun with the key's type. *next is the result, and may be NULL.
  * The key's former container and its elements are invalid afterwards, because it may have been edited
  * in place. Returns false if the reply or the run's status has the reason. */

@@ -41,12 +41,11 @@ bool redis_time_word(struct myco_slice word, unsigned *how)
 
 enum condition { IF_NONE = 1, IF_SOME = 2, IF_LATER = 4, IF_EARLIER = 8 };
 
-/* Behind key and time. false: the reply says what is wrong. */
-static bool read_conditions(const struct redis_call *call, unsigned *conditions)
+bool redis_read_expiry_conditions(const struct redis_call *call, uint32_t end, unsigned *conditions)
 {
     static const char *const words[] = {"nx", "xx", "gt", "lt"};
     *conditions = 0;
-    for (uint32_t i = 3; i < call->count; i++) {
+    for (uint32_t i = 3; i < end; i++) {
         unsigned word = 0;
         while (word < 4 && !redis_is_word(call->arguments[i], words[word])) word++;
         if (word == 4) {
@@ -68,7 +67,7 @@ static bool read_conditions(const struct redis_call *call, unsigned *conditions)
 }
 
 /* One that never expires does so later than all others. */
-static bool holds(unsigned conditions, uint64_t before, uint64_t after)
+bool redis_expiry_conditions_hold(unsigned conditions, uint64_t before, uint64_t after)
 {
     if (conditions & IF_NONE && before) return false;
     if (conditions & IF_SOME && !before) return false;
@@ -82,10 +81,11 @@ static void expire(struct redis_call *call, unsigned how)
     struct redis_entry entry;
     uint64_t expires_ms;
     unsigned conditions;
-    if (!read_conditions(call, &conditions) || !redis_read_time(call, 2, how, false, &expires_ms))
+    if (!redis_read_expiry_conditions(call, call->count, &conditions) ||
+        !redis_read_time(call, 2, how, false, &expires_ms))
         return;
     bool sets = redis_look(run, call->arguments[1], &entry) &&
-                holds(conditions, entry.expires_ms, expires_ms);
+                redis_expiry_conditions_hold(conditions, entry.expires_ms, expires_ms);
     if (sets && !redis_set_expiry(call, call->arguments[1], &entry, expires_ms)) return;
     myco_resp_integer(call->out, sets);
 }

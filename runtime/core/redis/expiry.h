@@ -13,6 +13,11 @@ bool redis_read_time(const struct redis_call *call, uint32_t argument, unsigned 
     uint64_t *expires_ms);
 /* "EX", "PXAT", …: how the number behind it is one. false: it is another word. */
 bool redis_time_word(struct myco_slice word, unsigned *how);
+/* Parses NX, XX, GT and LT, which follow the key and the time, up to the argument `end`. Returns
+ * false after an error reply. */
+bool redis_read_expiry_conditions(
+    const struct redis_call *call, uint32_t end, unsigned *conditions);
+bool redis_expiry_conditions_hold(unsigned conditions, uint64_t before, uint64_t after);
 static inline bool redis_is_over(const struct redis_run *run, uint64_t expires_ms)
 {
     return expires_ms && expires_ms <= run->now_ms;

@@ -4,21 +4,13 @@
 #include <stdio.h>
 
 #include "core/redis/containers.h"
+#include "core/redis/hash_expiry.h"
 #include "core/redis/range_reply.h"
 #include "core/redis/work_budget.h"
 
 static bool open_hash(struct redis_call *call, const struct myco_container **hash)
 {
     return redis_open(call, call->arguments[1], MYCO_TYPE_HASH, hash);
-}
-
-static bool find(
-    const struct myco_container *hash, struct myco_slice field, struct myco_slice *value)
-{
-    struct myco__element element;
-    if (!hash || !myco_container_find(hash, field, &element, NULL)) return false;
-    *value = element.value;
-    return true;
 }
 
 static void put(struct myco_buf *edits, struct myco_slice field, struct myco_slice value)
@@ -33,7 +25,7 @@ static void reply_field(
     const struct redis_call *call, const struct myco_container *hash, struct myco_slice field)
 {
     struct myco_slice value = {NULL, 0};
-    if (find(hash, field, &value))
+    if (redis_hash_find(call->run, hash, field, &value))
         myco_resp_bytes(call->out, value);
     else
         myco_resp_null(call->out, call->run->version);
@@ -60,7 +52,7 @@ void redis_do_hexists(struct redis_call *call)
     const struct myco_container *hash;
     struct myco_slice value;
     if (open_hash(call, &hash))
-        myco_resp_integer(call->out, find(hash, call->arguments[2], &value));
+        myco_resp_integer(call->out, redis_hash_find(call->run, hash, call->arguments[2], &value));
 }
 
 void redis_do_hstrlen(struct redis_call *call)
@@ -68,20 +60,21 @@ void redis_do_hstrlen(struct redis_call *call)
     const struct myco_container *hash;
     struct myco_slice value = {NULL, 0};
     if (!open_hash(call, &hash)) return;
-    find(hash, call->arguments[2], &value);
+    redis_hash_find(call->run, hash, call->arguments[2], &value);
     myco_resp_integer(call->out, (int64_t)value.size);
 }
 
 void redis_do_hlen(struct redis_call *call)
 {
     const struct myco_container *hash;
-    if (open_hash(call, &hash)) myco_resp_integer(call->out, (int64_t)redis_count(hash));
+    if (open_hash(call, &hash))
+        myco_resp_integer(call->out, (int64_t)redis_hash_count(call->run, hash));
 }
 
 static void reply_all(struct redis_call *call, enum redis_style style)
 {
     const struct myco_container *hash;
-    if (!open_hash(call, &hash)) return;
+    if (!redis_open_unexpired(call, call->arguments[1], MYCO_TYPE_HASH, &hash)) return;
     if (style == REDIS_STYLE_FIELDS)
         myco_resp_map(call->out, redis_count(hash), call->run->version);
     else
@@ -128,12 +121,12 @@ static int64_t set_fields(struct redis_call *call)
         return -1;
     }
     if (!open_hash(call, &hash)) return -1;
-    int64_t before = (int64_t)redis_count(hash);
+    int64_t before = (int64_t)redis_hash_count(call->run, hash);
     myco_edits_begin(&edits, MYCO_TYPE_HASH);
     for (uint32_t i = 2; i < call->count && redis_work_argument(call, i); i += 2)
         put(&edits, call->arguments[i], call->arguments[i + 1]);
     if (!redis_edit(call, call->arguments[1], &edits, &hash)) return -1;
-    return (int64_t)redis_count(hash) - before;
+    return (int64_t)redis_hash_count(call->run, hash) - before;
 }
 
 void redis_do_hset(struct redis_call *call)
@@ -147,12 +140,13 @@ void redis_do_hmset(struct redis_call *call)
     if (set_fields(call) >= 0) myco_resp_text(call->out, "OK");
 }
 
-static bool set_field(struct redis_call *call, struct myco_slice value)
+static bool set_field(
+    struct redis_call *call, const struct myco_container *hash, struct myco_slice value)
 {
-    const struct myco_container *hash;
+    struct myco__element field = {call->arguments[2], value};
     struct myco_buf edits = {0};
     myco_edits_begin(&edits, MYCO_TYPE_HASH);
-    put(&edits, call->arguments[2], value);
+    redis_put_keeping_ttl(call->run, hash, &field, &edits);
     return redis_edit(call, call->arguments[1], &edits, &hash);
 }
 
@@ -161,8 +155,8 @@ void redis_do_hsetnx(struct redis_call *call)
     const struct myco_container *hash;
     struct myco_slice value;
     if (!open_hash(call, &hash)) return;
-    bool there = find(hash, call->arguments[2], &value);
-    if (there || set_field(call, call->arguments[3])) myco_resp_integer(call->out, !there);
+    bool there = redis_hash_find(call->run, hash, call->arguments[2], &value);
+    if (there || set_field(call, hash, call->arguments[3])) myco_resp_integer(call->out, !there);
 }
 
 void redis_do_hdel(struct redis_call *call)
@@ -174,7 +168,8 @@ void redis_do_hdel(struct redis_call *call)
     uint64_t before = redis_count(hash);
     myco_edits_begin(&edits, MYCO_TYPE_HASH);
     for (uint32_t i = 2; i < call->count && redis_work_argument(call, i); i++)
-        if (find(hash, call->arguments[i], &value)) myco_edit_drop(&edits, call->arguments[i]);
+        if (redis_hash_find(call->run, hash, call->arguments[i], &value))
+            myco_edit_drop(&edits, call->arguments[i]);
     if (edits.size == 1)
         myco_buf_free(&edits);
     else if (!redis_edit(call, call->arguments[1], &edits, &hash))
@@ -189,7 +184,8 @@ void redis_do_hincrby(struct redis_call *call)
     int64_t number = 0, more;
     char text[24];
     if (!redis_integer(call, 3, &more) || !open_hash(call, &hash)) return;
-    if (find(hash, call->arguments[2], &value) && !myco_resp_number(value, &number)) {
+    if (redis_hash_find(call->run, hash, call->arguments[2], &value) &&
+        !myco_resp_number(value, &number)) {
         myco_resp_error(call->out, "ERR hash value is not an integer");
         return;
     }
@@ -198,7 +194,7 @@ void redis_do_hincrby(struct redis_call *call)
         return;
     }
     int size = snprintf(text, sizeof text, "%" PRId64, number);
-    if (set_field(call, myco_bytes(text, (size_t)size))) myco_resp_integer(call->out, number);
+    if (set_field(call, hash, myco_bytes(text, (size_t)size))) myco_resp_integer(call->out, number);
 }
 
 void redis_do_hincrbyfloat(struct redis_call *call)
@@ -211,9 +207,9 @@ void redis_do_hincrbyfloat(struct redis_call *call)
         return;
     }
     if (!open_hash(call, &hash)) return;
-    bool there = find(hash, call->arguments[2], &value);
+    bool there = redis_hash_find(call->run, hash, call->arguments[2], &value);
     if (!redis_add_fraction(
             call, there ? &value : NULL, call->arguments[3], "ERR hash value is not a float", &sum))
         return;
-    if (set_field(call, sum)) myco_resp_bytes(call->out, sum);
+    if (set_field(call, hash, sum)) myco_resp_bytes(call->out, sum);
 }

@@ -3,6 +3,7 @@
 #include "core/redis/containers.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
+#include "store/hash_expiry.h"
 
 static int64_t count_there(struct redis_call *call)
 {
@@ -161,7 +162,7 @@ static const char *encoding_of(const struct redis_entry *entry)
     if (type == MYCO_TYPE_LIST)
         return myco_container_size(container) <= SMALL_LIST ? "listpack" : "quicklist";
     const char *large = type == MYCO_TYPE_SORTED ? "skiplist" : "hashtable";
-    if (container->count > SMALL_FIELDS) return large;
+    if (container->count > SMALL_FIELDS || myco_hash_has_expiry(container)) return large;
     myco_container_each(container, 0, measure, &smallness);
     if (smallness.has_large) return large;
     if (type == MYCO_TYPE_SET && !smallness.has_text) return "intset";

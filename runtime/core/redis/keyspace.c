@@ -9,6 +9,7 @@
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
 #include "core/shards/replicas.h"
+#include "store/hash_expiry.h"
 
 #define ALIGNMENT 16
 #define SHARED_MAX                                                                                 \
@@ -118,9 +119,11 @@ bool redis_look(struct redis_run *run, struct myco_slice key, struct redis_entry
         *entry = (struct redis_entry){.value = drafted->value,
             .expires_ms = drafted->expires_ms,
             .is_copy = drafted->cache_only};
-        if (edited) entry->value = myco_bytes(NULL, 0);
-        if (edited) entry->container = redis_drafted(run, drafted);
-        return edited ? entry->container != NULL : drafted->op == MYCO_OP_PUT;
+        if (!edited) return drafted->op == MYCO_OP_PUT;
+        entry->value = myco_bytes(NULL, 0);
+        entry->container = redis_drafted(run, drafted);
+        if (redis_is_over(run, myco_key_deadline(entry->container, 0))) entry->container = NULL;
+        return entry->container != NULL;
     }
     if (run->writes) {
         there = core_limits_latest(run->core, run->copy, key, &item);

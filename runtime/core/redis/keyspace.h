@@ -17,8 +17,9 @@ struct redis_keyspace {
     size_t made_size;
     char *spare; /* the unused beginning of the newest shared block */
     size_t spare_size;
-    struct redis_edited *edited; /* owns the containers that edits have produced */
-    struct myco_write *looked;   /* keys that it looked at */
+    struct redis_edited *edited;      /* owns the containers that edits have produced */
+    struct myco_container *unexpired; /* the result of redis_hide_expired(); held */
+    struct myco_write *looked;        /* keys that it looked at */
     uint32_t looked_count, looked_capacity;
     bool looked_at_more; /* than are noted there */
 };

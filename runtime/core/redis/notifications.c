@@ -12,6 +12,7 @@
 #include "core/redis/work_budget.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
+#include "store/hash_expiry.h"
 
 /* ── publishing ── */
 
@@ -88,14 +89,34 @@ static void add_event(struct myco_buf *told, const struct myco_septum_record *se
     myco_buf_bytes(told, key.data, key.size);
 }
 
+void redis_notify(struct redis_run *run, char class, const char *event, struct myco_slice key)
+{
+    if (run->has_events) add_event(&run->told, run->septum, class, event, key);
+}
+
+static void add_drop_events(struct myco_buf *told, const struct myco_septum_record *septum,
+    const struct core_hypha *copy, const struct myco_write *drop)
+{
+    struct myco_table_item item;
+    bool lost_last_field = drop->if_expired &&
+                           myco_table_find(myco_hypha_table(copy->hypha), drop->key, &item) &&
+                           myco_item_deadline(&item) != item.expires_ms;
+    if (lost_last_field || drop->op == MYCO_OP_EDIT)
+        add_event(told, septum, 'x', "hexpired", drop->key);
+    else if (drop->expires_ms)
+        add_event(told, septum, 'x', "expired", drop->key);
+    else
+        add_event(told, septum, 'e', "evicted", drop->key);
+    if (lost_last_field) add_event(told, septum, 'g', "del", drop->key);
+}
+
 int core_redis_drop(struct myco_core *core, struct core_hypha *copy, const struct myco_write *del)
 {
     const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
     struct core_token token = {0}; /* nobody waits */
     if (septum && septum->options.types && core_redis_has_events(core, septum)) {
         token.reply = myco_alloc(sizeof *token.reply);
-        add_event(&token.reply->told, septum, del->expires_ms ? 'x' : 'e',
-            del->expires_ms ? "expired" : "evicted", del->key);
+        add_drop_events(&token.reply->told, septum, copy, del);
         if (token.reply->told.failed) myco_buf_free(&token.reply->told);
     }
     int rc = core_give_token(core, copy, del, &token);
@@ -202,6 +223,7 @@ static void tell_writes(const struct redis_call *call, const struct event *event
 void redis_tell_events(const struct redis_call *call)
 {
     uint32_t at = 0;
+    if (call->run->told.size > call->run->told_before) return; /* it has used redis_notify() */
     if (!redis_draft_next(&call->run->draft, &at)) return;
     struct event event = event_of(call);
     if (!event.first) return;

@@ -7,5 +7,7 @@
 
 /* The events of a command that has just run, by what it wrote. */
 void redis_tell_events(const struct redis_call *call);
+/* For a command whose events do not follow from its writes. It must report all of them itself. */
+void redis_notify(struct redis_run *run, char class, const char *event, struct myco_slice key);
 
 #endif

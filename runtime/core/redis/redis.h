@@ -41,7 +41,8 @@ struct myco_redis_place core_redis_place(struct myco_core *core, uint64_t septum
 void core_redis_tell(struct myco_core *core, struct myco_slice told);
 /* Whether somebody listens to what happens to the keys of a septum. */
 bool core_redis_has_events(const struct myco_core *core, const struct myco_septum_record *septum);
-/* Deletes a key that has expired, or is evicted, and has that told. As core_give_token(). */
+/* Logs the deletion of an expired or evicted key, or an edit that drops expired hash fields, and
+ * sends its notifications. As core_give_token(). */
 int core_redis_drop(struct myco_core *core, struct core_hypha *copy, const struct myco_write *del);
 
 #endif

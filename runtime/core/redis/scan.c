@@ -7,6 +7,7 @@
 #include "core/redis/containers.h"
 #include "core/redis/work_budget.h"
 #include "core/shards/replicas.h"
+#include "store/hash_expiry.h"
 
 #define CURSOR_SHIFT 24
 #define COUNT        10    /* keys looked at for one SCAN that does not say how many */
@@ -26,7 +27,7 @@ static bool visit(const struct myco_table_item *item, void *data)
 {
     struct walk *walk = data;
     walk->seen++;
-    if (item->expires_ms && item->expires_ms <= walk->run->now_ms) return true;
+    if (myco_item_expired(item, walk->run->now_ms)) return true;
     struct redis_entry entry = {.container = item->container};
     if (walk->type.data && !redis_is_word(walk->type, redis_type_name(&entry))) return true;
     if (walk->pattern.data && !redis_glob_matches(walk->run, walk->pattern, item->key)) return true;
@@ -134,7 +135,7 @@ struct pick {
 static bool consider(const struct myco_table_item *item, void *data)
 {
     struct pick *pick = data;
-    if (item->expires_ms && item->expires_ms <= pick->run->now_ms) return true;
+    if (myco_item_expired(item, pick->run->now_ms)) return true;
     pick->dice = pick->dice * 6364136223846793005u + 1442695040888963407u;
     if ((pick->dice >> 33) % ++pick->seen == 0) pick->key = item->key;
     return true;

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "core/redis/containers.h"
+#include "core/redis/hash_expiry.h"
 #include "core/redis/string_value.h"
 #include "core/redis/work_budget.h"
 
@@ -68,13 +69,13 @@ static struct myco_slice look_up(
     if (!key) return nothing;
     memcpy(mempcpy(mempcpy(key, begin, before), element.data, element.size), star + 1, behind);
     struct redis_entry entry;
-    struct myco__element field;
+    struct myco_slice value;
     if (!redis_look(run, myco_bytes(key, before + element.size + behind), &entry)) return nothing;
     if (!arrow && !redis_string_flatten(run, &entry)) return nothing;
     if (!arrow && !entry.container) return entry.value.size ? entry.value : myco_str("");
     if (!arrow || !entry.container || entry.container->type != MYCO_TYPE_HASH) return nothing;
     struct myco_slice name = myco_bytes(arrow + 2, (size_t)(end - arrow - 2));
-    return myco_container_find(entry.container, name, &field, NULL) ? field.value : nothing;
+    return redis_hash_find(run, entry.container, name, &value) ? value : nothing;
 }
 
 /* ── the order ── */

@@ -1,5 +1,5 @@
 /* The expiry sweep. A primary deletes expired keys through its log, so that all copies agree. This
- * covers both a key's time to live and a septum's idle timeout.
+ * covers a key's time to live, a septum's idle timeout, and the TTLs of hash fields.
  *
  * Each pass over a table finds the earliest expiry, and nothing is swept before that time. After it,
  * three rules set the pace:
@@ -15,6 +15,9 @@
 #include "core/serve/maintenance.h"
 #include "core/serve/serve.h"
 #include "core/shards/active.h"
+#include "store/hash_expiry.h"
+#include "store/shard_time.h"
+#include "store/table_lookup.h"
 #include "store/table_scan.h"
 
 #define TICK_BUCKETS_MIN   16
@@ -29,6 +32,8 @@
 #define COST_PER_WRITE     16
 #define BATCH_MIN          2048
 #define BATCH_MAX          131072
+#define STEP_FIELDS        1024 /* Hash fields that one step drops. */
+#define FIELD_BYTES        64   /* A longer field counts as several. */
 #define IDLE_SLACK_MS      1000 /* Idle time is recorded in whole seconds. */
 
 static uint64_t smaller(uint64_t a, uint64_t b)
@@ -53,13 +58,18 @@ struct sample {
     uint64_t now_ms;
     struct myco_buf keys; /* The table must not change during a walk, so deletions come after it. */
     size_t seen, expired;
+    uint64_t fields; /* Hash fields that were dropped. */
+    bool unfinished; /* A hash still has expired fields. */
 };
+
+enum cause { BY_IDLE_TIME, BY_TTL, BY_FIELD_TTL };
 
 /* Uses from before this node became primary are unknown, so they count as that recent. */
 static uint64_t deadline_ms(const struct sample *sample, const struct myco_table_item *item)
 {
     const struct core_hypha *copy = sample->copy;
-    uint64_t deadline = item->expires_ms ? item->expires_ms : UINT64_MAX;
+    uint64_t deadline = myco_item_deadline(item);
+    if (!deadline) deadline = UINT64_MAX;
     if (!copy->expiry.idle_ms) return deadline;
     uint64_t idle_ms = (uint64_t)myco_table_idle(myco_hypha_table(copy->hypha), item) * 1000;
     uint64_t known_ms = sample->now_ms - smaller(copy->used_since_ms, sample->now_ms);
@@ -72,19 +82,59 @@ static bool collect(const struct myco_table_item *item, void *data)
 {
     struct sample *sample = data;
     struct core_expiry *expiry = &sample->copy->expiry;
-    uint64_t deadline = deadline_ms(sample, item);
+    uint64_t key_deadline = deadline_ms(sample, item);
+    uint64_t deadline = smaller(key_deadline, myco_hash_next_expiry(item->container));
     expiry->pass_next_ms = smaller(expiry->pass_next_ms, deadline);
     sample->seen++;
     if (deadline > sample->now_ms || core_backlog_holds(sample->copy, item)) return true;
     sample->expired++;
     myco_buf_slice(&sample->keys, item->key);
     myco_buf_u64(&sample->keys, item->version);
-    myco_buf_u8(&sample->keys, item->expires_ms && item->expires_ms <= sample->now_ms);
+    enum cause cause = myco_item_expired(item, sample->now_ms) ? BY_TTL : BY_IDLE_TIME;
+    myco_buf_u8(&sample->keys, (uint8_t)(key_deadline > sample->now_ms ? BY_FIELD_TTL : cause));
     return true;
 }
 
+static void add_to_batch(struct core_hypha *copy, uint64_t count)
+{
+    copy->expiry.batch_offset = myco_hypha_offset(copy->hypha);
+    copy->expiry.batch_left -= smaller(copy->expiry.batch_left, count);
+}
+
+static int log_field_drops(
+    struct sample *sample, struct myco_slice key, const struct myco_table_item *hash)
+{
+    struct myco_buf edits = {0};
+    uint64_t expired = myco_hash_expired_count(hash->container, sample->now_ms);
+    uint64_t allowed = STEP_FIELDS - smaller(sample->fields, STEP_FIELDS);
+    myco_edits_begin(&edits, MYCO_TYPE_HASH);
+    uint64_t count = myco_edit_drop_expired(&edits, hash->container, sample->now_ms, allowed);
+    struct myco_write write = {.op = MYCO_OP_EDIT,
+        .key = key,
+        .value = myco_buf_as_slice(&edits),
+        .expires_ms = hash->expires_ms};
+    int rc = edits.failed ? MYCO_ENOMEM : 0;
+    if (count && !rc) rc = core_redis_drop(sample->copy->core, sample->copy, &write);
+    if (count && !rc) add_to_batch(sample->copy, 1 + edits.size / FIELD_BYTES);
+    sample->fields += count + edits.size / FIELD_BYTES;
+    sample->unfinished |= count < expired;
+    myco_buf_free(&edits);
+    return rc;
+}
+
+/* Works on the latest value, because a busy hash always has a write that awaits its commit. */
+static int drop_fields(struct sample *sample, struct myco_slice key)
+{
+    struct myco_hypha *hypha = sample->copy->hypha;
+    struct myco_table_item latest;
+    myco_hypha_freeze_time(hypha);
+    int rc = myco_hypha_latest(hypha, key, &latest) ? log_field_drops(sample, key, &latest) : 0;
+    myco_hypha_thaw_time(hypha);
+    return rc;
+}
+
 /* Returns false if the shard accepts no more writes for now. */
-static bool delete_expired(const struct sample *sample)
+static bool delete_expired(struct sample *sample)
 {
     struct core_hypha *copy = sample->copy;
     struct myco_reader in = myco_reader(sample->keys.data, sample->keys.size);
@@ -92,7 +142,12 @@ static bool delete_expired(const struct sample *sample)
     while (myco_read_left(&in)) {
         struct myco_slice key = myco_read_slice(&in);
         uint64_t version = myco_read_u64(&in);
-        bool by_ttl = myco_read_u8(&in);
+        enum cause cause = (enum cause)myco_read_u8(&in);
+        if (cause == BY_FIELD_TTL) {
+            if (drop_fields(sample, key)) return false;
+            continue;
+        }
+        bool by_ttl = cause == BY_TTL;
         struct myco_table_item latest;
         myco_hypha_latest(copy->hypha, key, &latest);
         if (latest.version != version) continue; /* A newer write awaits its commit. */
@@ -104,8 +159,7 @@ static bool delete_expired(const struct sample *sample)
             .if_expired = by_ttl};
         if (core_redis_drop(copy->core, copy, &write)) return false;
         core_use(copy->core, copy->septum)->expirations++;
-        copy->expiry.batch_offset = myco_hypha_offset(copy->hypha);
-        copy->expiry.batch_left -= copy->expiry.batch_left > 0;
+        add_to_batch(copy, 1);
     }
     return true;
 }
@@ -119,28 +173,38 @@ static bool may_delete(struct core_hypha *copy)
     return true;
 }
 
-/* Sweeps a few buckets and returns the cost. */
+static void advance(const struct sample *sample, uint64_t cursor, uint64_t buckets)
+{
+    struct core_expiry *expiry = &sample->copy->expiry;
+    expiry->cursor = cursor;
+    expiry->urgent_cursor = 0;
+    expiry->buckets_due -= buckets;
+    if (sample->expired * EXPIRED_SHARE > sample->seen && expiry->buckets_due < SAMPLE_BUCKETS)
+        expiry->buckets_due = SAMPLE_BUCKETS;
+    if (cursor) return;
+    expiry->next_ms = expiry->pass_next_ms;
+    expiry->pass_next_ms = UINT64_MAX;
+    expiry->buckets_due = 0;
+}
+
+/* Sweeps a few buckets and returns the cost. They are swept again if a large hash needs more steps. */
 static uint64_t sweep_sample(struct core_hypha *copy)
 {
     struct core_expiry *expiry = &copy->expiry;
     struct sample sample = {.copy = copy, .now_ms = core_expiry_now(copy)};
     uint64_t buckets = 0, buckets_max = smaller(expiry->buckets_due, SAMPLE_BUCKETS);
+    const struct myco_table *table = myco_hypha_table(copy->hypha);
+    uint64_t cursor = expiry->cursor;
+    if (expiry->urgent_cursor) myco_table_walk(table, expiry->urgent_cursor, collect, &sample);
     do {
-        expiry->cursor =
-            myco_table_walk(myco_hypha_table(copy->hypha), expiry->cursor, collect, &sample);
-    } while (++buckets < buckets_max && expiry->cursor);
+        cursor = myco_table_walk(table, cursor, collect, &sample);
+    } while (++buckets < buckets_max && cursor);
     copy->core->copies->maintenance.swept_buckets += buckets;
-    expiry->buckets_due -= buckets;
-    if (sample.expired * EXPIRED_SHARE > sample.seen && expiry->buckets_due < SAMPLE_BUCKETS)
-        expiry->buckets_due = SAMPLE_BUCKETS;
-    if (!expiry->cursor) {
-        expiry->next_ms = expiry->pass_next_ms;
-        expiry->pass_next_ms = UINT64_MAX;
-        expiry->buckets_due = 0;
-    }
-    if (!delete_expired(&sample)) expiry->buckets_due = 0;
+    bool accepted = delete_expired(&sample);
+    if (!sample.unfinished || !accepted) advance(&sample, cursor, buckets);
+    if (!accepted) expiry->buckets_due = 0;
     myco_buf_free(&sample.keys);
-    return buckets + DELETE_COST * sample.expired;
+    return buckets + DELETE_COST * (sample.expired + sample.fields);
 }
 
 /* The copies take turns. One that cannot continue is queued again by a commit or a tick. */
@@ -167,6 +231,26 @@ static void enqueue(struct core_hypha *copy)
     if (myco_list_empty(&state->sweeping)) state->expiring_writes = 0;
     myco_list_append(&state->sweeping, &copy->expiry.link);
     myco_defer(copy->core->env, &state->sweep, sweep_step, copy->core);
+}
+
+void core_expire_hurry(struct core_hypha *copy, struct myco_slice key)
+{
+    copy->expiry.urgent_cursor = myco_table_place(key);
+    if (!copy->expiry.buckets_due) copy->expiry.buckets_due = 1;
+    enqueue(copy);
+}
+
+int core_expire_fields(struct core_hypha *copy, struct myco_slice key)
+{
+    struct sample sample = {.copy = copy, .now_ms = core_expiry_now(copy)};
+    struct myco_table_item latest;
+    if (!myco_hypha_latest(copy->hypha, key, &latest)) return 0;
+    if (myco_hash_expired_count(latest.container, sample.now_ms) <= STEP_FIELDS) {
+        int rc = drop_fields(&sample, key);
+        if (rc || !sample.unfinished) return rc;
+    }
+    core_expire_hurry(copy, key);
+    return MYCO_EUNAVAILABLE;
 }
 
 /* ── Pacing ── */
@@ -223,14 +307,26 @@ void core_expire_tick(struct core_hypha *copy)
     enqueue(copy);
 }
 
+/* The earliest expiry of the key or of one of its fields, or UINT64_MAX. */
+static uint64_t deadline_after(const struct core_hypha *copy, const struct myco_write *write)
+{
+    uint64_t deadline = write->expires_ms ? write->expires_ms : UINT64_MAX;
+    if (write->op != MYCO_OP_EDIT || myco_edits_type(write->value) != MYCO_TYPE_HASH)
+        return deadline;
+    const struct myco_table *table = myco_hypha_table(copy->hypha);
+    struct myco_table_item item;
+    if (!table->expiring_hashes || !myco_table_find(table, write->key, &item)) return deadline;
+    return smaller(deadline, myco_hash_next_expiry(item.container));
+}
+
 void core_expire_committed(struct core_hypha *copy, const struct myco_write *write)
 {
     struct core_expiry *expiry = &copy->expiry;
     if (!expiry->epoch) return;
     if (expiry->buckets_due && myco_hypha_committed(copy->hypha) >= expiry->batch_offset)
         enqueue(copy);
-    if (write->op == MYCO_OP_DEL || (!write->expires_ms && !expiry->idle_ms)) return;
-    uint64_t deadline = write->expires_ms ? write->expires_ms : UINT64_MAX;
+    uint64_t deadline = deadline_after(copy, write);
+    if (write->op == MYCO_OP_DEL || (deadline == UINT64_MAX && !expiry->idle_ms)) return;
     if (expiry->idle_ms) deadline = smaller(deadline, core_expiry_now(copy) + expiry->idle_ms);
     expiry->next_ms = smaller(expiry->next_ms, deadline);
     expiry->pass_next_ms = smaller(expiry->pass_next_ms, deadline);

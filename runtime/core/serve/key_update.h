@@ -66,7 +66,7 @@ struct core_latest {
     struct myco_buf room;        /* owned */
 };
 /* serve/key_update_apply.c: fills in the world; 0, ECORRUPT, ENOMEM. */
-int core_change_look(struct myco_core *core, const struct core_hypha *copy,
+int core_change_look(struct myco_core *core, struct core_hypha *copy,
     const struct myco_septum_record *septum, const struct myco_change *change,
     struct core_latest *latest, struct core_change_world *world);
 /* What the outcome writes, as it is to be stored: in `room` when it is a new value. ENOMEM. */

@@ -10,10 +10,12 @@
 #include "core/internal.h"
 #include "core/serve/backing.h"
 #include "core/serve/key_update.h"
+#include "core/serve/maintenance.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
 #include "core/shards/replicas.h"
 #include "store/container.h"
+#include "store/hash_expiry.h"
 
 void core_reply_free(struct core_reply *reply)
 {
@@ -74,7 +76,7 @@ static bool needs_value(enum myco_change_kind kind)
            kind != MYCO_CHANGE_EXPIRE && kind < MYCO_CHANGE_EDIT;
 }
 
-int core_change_look(struct myco_core *core, const struct core_hypha *copy,
+int core_change_look(struct myco_core *core, struct core_hypha *copy,
     const struct myco_septum_record *septum, const struct myco_change *change,
     struct core_latest *latest, struct core_change_world *world)
 {
@@ -83,6 +85,11 @@ int core_change_look(struct myco_core *core, const struct core_hypha *copy,
         .types = septum->options.types,
         .value_size_max = core->options.value_size_max};
     if (!core_limits_latest(core, copy, change->key, &latest->item)) return 0;
+    bool sees_fields = change->kind == MYCO_CHANGE_EDIT || change->kind == MYCO_CHANGE_ELEMENTS;
+    if (sees_fields && myco_hash_has_expired_fields(latest->item.container, world->now_ms)) {
+        int rc = core_expire_fields(copy, change->key);
+        if (rc || !core_limits_latest(core, copy, change->key, &latest->item)) return rc;
+    }
     world->item = &latest->item;
     world->is_copy = core_backing_is_copy(copy, septum, world->item);
     world->has_loader_expiry = core_backing_has_loader_expiry(septum, world->item->loaded);

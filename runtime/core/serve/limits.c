@@ -22,6 +22,7 @@
 #include "core/shards/active.h"
 #include "core/shards/replicas.h"
 #include "store/container.h"
+#include "store/hash_expiry.h"
 
 /* Bounds one stall of the event loop, not the rate: each write evicts for itself, and one that needs
  * more victims is retried. */
@@ -125,7 +126,7 @@ static int drop(
     struct myco_core *core, struct core_hypha *copy, const struct myco_table_item *item, bool idle)
 {
     uint64_t now = core_expiry_now(copy);
-    bool expired = item->expires_ms && item->expires_ms <= now;
+    bool expired = myco_item_expired(item, now);
     struct myco_write write = {.op = MYCO_OP_DEL,
         .key = item->key,
         .expires_ms = expired || idle ? now : 0,
@@ -161,14 +162,20 @@ bool core_idle_report_due(struct core_hypha *copy, struct myco_table_item *item)
     return true;
 }
 
+/* Reads the clock only for a key that can expire. */
+static inline bool has_expired(const struct core_hypha *copy, const struct myco_table_item *item)
+{
+    uint64_t deadline_ms = myco_item_deadline(item);
+    return deadline_ms && deadline_ms <= core_expiry_now(copy);
+}
+
 bool core_limits_find(struct myco_core *core, struct core_hypha *copy, struct myco_slice key,
     struct myco_table_item *item)
 {
     struct myco_table *table = myco_hypha_table(copy->hypha);
     const struct myco_septum_options *options = options_of(core, copy);
     struct core_use *use = core_use(core, copy->septum);
-    bool found = myco_table_find(table, key, item) &&
-                 (!item->expires_ms || item->expires_ms > core_expiry_now(copy));
+    bool found = myco_table_find(table, key, item) && !has_expired(copy, item);
     if (found && options && is_idle(copy, options, item)) found = false;
     if (found && !item->hint && myco_table_hinted(table)) /* from before: gets one */
         found = put_again(table, key, item) == 0 && myco_table_find(table, key, item);
@@ -182,8 +189,7 @@ bool core_limits_peek(struct myco_core *core, struct core_hypha *copy, struct my
     struct myco_table_item *item)
 {
     const struct myco_septum_options *options = options_of(core, copy);
-    return myco_table_find(myco_hypha_table(copy->hypha), key, item) &&
-           (!item->expires_ms || item->expires_ms > core_expiry_now(copy)) &&
+    return myco_table_find(myco_hypha_table(copy->hypha), key, item) && !has_expired(copy, item) &&
            !(options && is_idle(copy, options, item));
 }
 
@@ -254,7 +260,7 @@ static uint64_t worth(const struct pick *pick, const struct myco_table_item *ite
 {
     const struct myco_table *table = myco_hypha_table(pick->copy->hypha);
     uint64_t age = myco_table_idle(table, item), rare = 255;
-    if (item->expires_ms && item->expires_ms <= pick->now_ms) return UINT64_MAX;
+    if (myco_item_expired(item, pick->now_ms)) return UINT64_MAX;
     if (!pick->lru) rare -= myco_table_usage(table, item, pick->decay_s);
     return rare << 32 | age;
 }

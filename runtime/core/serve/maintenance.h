@@ -12,6 +12,7 @@ struct core_expiry {
     uint64_t next_ms;      /* No key expires earlier. */
     uint64_t pass_next_ms; /* The value that next_ms takes when the current pass ends. */
     uint64_t cursor;
+    uint64_t urgent_cursor; /* The position of the key of core_expire_hurry(), or 0. */
     uint64_t buckets_due;
     uint64_t written_bytes; /* Of expiring keys, since the last tick. */
     uint64_t written_count; /* Of expiring keys, since the last batch of deletions began. */
@@ -52,6 +53,11 @@ bool core_maintenance_busy(const struct core_hypha *copy);
 
 void core_expire_tick(struct core_hypha *copy);
 void core_expire_committed(struct core_hypha *copy, const struct myco_write *write);
+/* Makes the sweep visit this hash next, because its expired fields slow down a reader. */
+void core_expire_hurry(struct core_hypha *copy, struct myco_slice key);
+/* Drops the expired fields from the latest value of a key. Returns EUNAVAILABLE if they are too
+ * many for one step: the sweep then continues with them, and the caller's client retries. */
+int core_expire_fields(struct core_hypha *copy, struct myco_slice key);
 /* Discards the sweep's state, after the table or the septum's options have changed. */
 void core_expire_reset(struct core_hypha *copy);
 /* The time until a key may have to be deleted: 0 means now, and UINT64_MAX means never. */

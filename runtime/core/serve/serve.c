@@ -19,6 +19,7 @@
 #include "core/shards/active.h"
 #include "core/stream/stream.h"
 #include "store/container.h"
+#include "store/hash_expiry.h"
 
 #define PAGE_BYTES_MAX (512u * 1024) /* of one answer to a scan */
 
@@ -357,7 +358,7 @@ struct counted {
 static bool count_one(const struct myco_table_item *item, void *data)
 {
     struct counted *counted = data;
-    bool alive = !item->expires_ms || item->expires_ms > counted->now_ms;
+    bool alive = !myco_item_expired(item, counted->now_ms);
     if (alive && item->key.size >= counted->prefix.size &&
         memcmp(item->key.data, counted->prefix.data, counted->prefix.size) == 0)
         counted->count++;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/shards/replicas.h"
+#include "store/hash_expiry.h"
 
 #define STEP_BUCKETS 2048
 #define PASSES_MAX   1024
@@ -48,7 +49,7 @@ static void keep_smallest(struct core_pass *pass)
 static bool matches(const struct core_pass *pass, const struct myco_table_item *item)
 {
     const struct myco_buf *prefix = &pass->prefix;
-    if (item->expires_ms && item->expires_ms <= pass->now_ms) return false;
+    if (myco_item_expired(item, pass->now_ms)) return false;
     if (item->key.size < prefix->size) return false;
     if (prefix->size && memcmp(item->key.data, prefix->data, prefix->size) != 0) return false;
     if (compare(item->key, myco_buf_as_slice(&pass->after)) <= 0) return false;

@@ -1,0 +1,83 @@
+/* The TTLs of hash fields. Times are milliseconds of the log's clock, and 0 means no TTL.
+ *
+ * An expired field stays in its container until the primary drops it through the log, so readers
+ * must skip it. A hash whose fields have all expired counts as an expired key.
+ *
+ * Only the table's writer may call these functions. */
+#ifndef MYCO_STORE_HASH_EXPIRY_H
+#define MYCO_STORE_HASH_EXPIRY_H
+
+#include "store/container_internal.h"
+#include "store/table.h"
+
+/* Whether the container, which may be NULL, is a hash in which some field has a TTL. The functions
+ * below accept any container, too. */
+static inline bool myco_hash_has_expiry(const struct myco_container *container)
+{
+    return container != NULL && !container->flat && container->type == MYCO_TYPE_HASH &&
+           myco__trees_of(container)->members.chunk != NULL;
+}
+
+uint64_t myco__hash_find_expiry(const struct myco_container *hash, struct myco_slice field);
+uint64_t myco__hash_count_expired(const struct myco_container *hash, uint64_t now_ms);
+
+static inline uint64_t myco_hash_field_expiry(
+    const struct myco_container *hash, struct myco_slice field)
+{
+    return myco_hash_has_expiry(hash) ? myco__hash_find_expiry(hash, field) : 0;
+}
+
+/* The earliest expiry time of a field, or UINT64_MAX. */
+static inline uint64_t myco_hash_next_expiry(const struct myco_container *hash)
+{
+    return myco_hash_has_expiry(hash) ? myco__expiring_hash_of(hash)->first_ms : UINT64_MAX;
+}
+
+static inline bool myco_hash_has_expired_fields(const struct myco_container *hash, uint64_t now_ms)
+{
+    return myco_hash_has_expiry(hash) && myco__expiring_hash_of(hash)->first_ms <= now_ms;
+}
+
+static inline bool myco_hash_field_expired(
+    const struct myco_container *hash, struct myco_slice field, uint64_t now_ms)
+{
+    if (!myco_hash_has_expired_fields(hash, now_ms)) return false;
+    uint64_t expires_ms = myco__hash_find_expiry(hash, field);
+    return expires_ms != 0 && expires_ms <= now_ms;
+}
+
+static inline uint64_t myco_hash_expired_count(const struct myco_container *hash, uint64_t now_ms)
+{
+    return myco_hash_has_expired_fields(hash, now_ms) ? myco__hash_count_expired(hash, now_ms) : 0;
+}
+
+/* Like myco_edit_put(), which removes a field's TTL. A time other than 0 must not exceed INT64_MAX,
+ * and requires the cluster feature `field_ttl`. */
+void myco_edit_put_expiring(
+    struct myco_buf *edits, const struct myco__element *element, uint64_t expires_ms);
+
+/* Appends edits that drop expired fields, oldest first, and returns their number. Stops at
+ * `count_max` fields, or before a further field would take `edits` beyond 64 KiB. */
+uint64_t myco_edit_drop_expired(
+    struct myco_buf *edits, const struct myco_container *hash, uint64_t now_ms, uint64_t count_max);
+
+/* The time at which a key disappears, through its own TTL or with its last field. 0 means never. */
+static inline uint64_t myco_key_deadline(const struct myco_container *value, uint64_t expires_ms)
+{
+    if (!myco_hash_has_expiry(value)) return expires_ms;
+    uint64_t empty_ms = myco__expiring_hash_of(value)->empty_ms;
+    return empty_ms != 0 && (expires_ms == 0 || empty_ms < expires_ms) ? empty_ms : expires_ms;
+}
+
+static inline uint64_t myco_item_deadline(const struct myco_table_item *item)
+{
+    return myco_key_deadline(item->container, item->expires_ms);
+}
+
+static inline bool myco_item_expired(const struct myco_table_item *item, uint64_t now_ms)
+{
+    uint64_t deadline_ms = myco_item_deadline(item);
+    return deadline_ms != 0 && deadline_ms <= now_ms;
+}
+
+#endif

@@ -137,9 +137,6 @@ void rdb_write_string(struct myco_buf *out, struct myco_slice string);
 void rdb_write_score(struct myco_buf *out, double score);
 void rdb_write_id(struct myco_buf *out, struct rdb_id id);     /* as two lengths */
 void rdb_write_raw_id(struct myco_buf *out, struct rdb_id id); /* as 16 bytes */
-/* Reserves space for a length that is not known yet, and returns its position. */
-size_t rdb_reserve_length(struct myco_buf *out);
-void rdb_patch_length(struct myco_buf *out, size_t at, uint32_t length);
 
 /* Writes the entries of a stream, which are stored in listpacks that are called nodes. */
 struct rdb_entry_writer {

@@ -29,14 +29,15 @@ void rdb_write_length(struct myco_buf *out, uint64_t length)
     }
 }
 
-size_t rdb_reserve_length(struct myco_buf *out)
+/* Reserves space for a length that is not known yet, and returns its position. */
+static size_t reserve_length(struct myco_buf *out)
 {
     size_t at = out->size;
     rdb_write_length(out, UINT32_MAX);
     return at;
 }
 
-void rdb_patch_length(struct myco_buf *out, size_t at, uint32_t length)
+static void patch_length(struct myco_buf *out, size_t at, uint32_t length)
 {
     uint32_t bytes = htobe32(length);
     if (!out->failed) memcpy(out->data + at + 1, &bytes, sizeof bytes);
@@ -140,7 +141,7 @@ static void end_node(struct rdb_entry_writer *writer)
 
 void rdb_entries_begin(struct rdb_entry_writer *writer, struct myco_buf *out)
 {
-    *writer = (struct rdb_entry_writer){.out = out, .node_count_at = rdb_reserve_length(out)};
+    *writer = (struct rdb_entry_writer){.out = out, .node_count_at = reserve_length(out)};
 }
 
 void rdb_entries_add(struct rdb_entry_writer *writer, struct rdb_id id, struct myco_slice fields)
@@ -165,7 +166,7 @@ void rdb_entries_add(struct rdb_entry_writer *writer, struct rdb_id id, struct m
 void rdb_entries_end(struct rdb_entry_writer *writer)
 {
     end_node(writer);
-    rdb_patch_length(writer->out, writer->node_count_at, writer->node_count);
+    patch_length(writer->out, writer->node_count_at, writer->node_count);
     myco_buf_free(&writer->node);
     myco_buf_free(&writer->names);
 }

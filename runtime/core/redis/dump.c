@@ -2,6 +2,7 @@
 #include "core/redis/dump.h"
 
 #include "base/rdb.h"
+#include "core/redis/hash_expiry.h"
 #include "core/redis/stream.h"
 #include "core/redis/string_value.h"
 
@@ -61,6 +62,10 @@ static bool write_element(const struct myco__element *element, void *data)
         rdb_write_string(out, type == MYCO_TYPE_LIST ? element->value : element->key);
     if (type == MYCO_TYPE_SORTED) rdb_write_score(out, myco_score_of(element->value));
     if (type == MYCO_TYPE_HASH) rdb_write_string(out, element->value);
+    if (dump->code == RDB_HASH_TTL_VALKEY) {
+        uint64_t expires_ms = myco_hash_field_expiry(dump->entry.container, element->key);
+        myco_buf_u64(out, expires_ms ? expires_ms : UINT64_MAX);
+    }
     return ++dump->place < dump->end && out->size < dump->step_end && !out->failed;
 }
 
@@ -153,7 +158,8 @@ static bool open_key(struct redis_call *call, struct dump *dump)
 {
     *dump = (struct dump){.run = call->run};
     if (redis_look(call->run, call->arguments[1], &dump->entry))
-        return redis_string_flatten(call->run, &dump->entry);
+        return redis_string_flatten(call->run, &dump->entry) &&
+               redis_hide_expired(call->run, &dump->entry.container);
     myco_resp_null(call->out, call->run->version);
     return false;
 }
@@ -169,6 +175,7 @@ static void write_typed_value(struct redis_call *call, struct dump *dump, bool w
     const struct myco_container *container = dump->entry.container;
     size_t code_at = dump->out.size;
     dump->code = container ? codes[container->type] : RDB_STRING;
+    if (myco_hash_has_expiry(container)) dump->code = RDB_HASH_TTL_VALKEY;
     myco_buf_u8(&dump->out, 0);
     if (with_key) rdb_write_string(&dump->out, call->arguments[1]);
     if (!container) {

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "core/redis/channels.h"
 #include "core/redis/containers.h"
+#include "core/redis/dump.h"
 #include "core/redis/redis.h"
 #include "core/redis/subscriber_counts.h"
 #include "core/redis/work_budget.h"
@@ -34,6 +35,10 @@ void core_redis_tell(struct myco_core *core, struct myco_slice told)
     struct myco_reader in = myco_reader(told.data, told.size);
     while (myco_read_left(&in)) {
         struct myco_slice subject = myco_read_slice(&in), data = myco_read_slice(&in);
+        if (!subject.size) {
+            redis_restore_usage(core, data);
+            continue;
+        }
         struct myco_msg msg = {.subject = subject, .data = data};
         struct telling *telling = myco_alloc(sizeof *telling + myco_msg_size(&msg));
         myco_msg_copy(&telling->publishing.msg, &msg, telling->bytes);
@@ -138,7 +143,7 @@ static const struct event {
     {"renamenx", 'g', "rename_from", "rename_to"}, {"hmset", 'h', "hset"}, {"hsetnx", 'h', "hset"},
     {"lpushx", 'l', "lpush"}, {"rpushx", 'l', "rpush"}, {"rpoplpush", 'l', "rpop", "lpush"},
     {"sort", 'l', "sortstore"}, {"smove", 's', "srem", "sadd"}, {"zincrby", 'z', "zincr"},
-    {"geoadd", 'z', "zadd"}};
+    {"geoadd", 'z', "zadd"}, {"restorepart", 'g', "restore"}};
 
 static char class_of(const char *family)
 {

@@ -5,6 +5,7 @@
 #include "base/rdb.h"
 #include "core/redis/dump.h"
 #include "core/redis/expiry.h"
+#include "core/redis/hash_expiry.h"
 #include "core/redis/stream.h"
 #include "core/shards/replicas.h"
 #include "store/table_internal.h"
@@ -66,8 +67,10 @@ static bool add_element(struct builder *builder, const struct rdb_item *item)
         break;
     case MYCO_TYPE_HASH:
         if (redis_is_over(call->run, item->number)) return true;
-        if (item->number) return redis_refuse(call, "ERR hash field TTLs are not supported");
-        myco_edit_put(edits, &(struct myco__element){item->name, item->value});
+        if (item->number > INT64_MAX) return redis_refuse(call, BAD_DATA);
+        if (item->number && !redis_may_expire_fields(call)) return false;
+        myco_edit_put_expiring(
+            edits, &(struct myco__element){item->name, item->value}, item->number);
         break;
     case MYCO_TYPE_SET: myco_edit_put(edits, &(struct myco__element){.key = item->name}); break;
     default: return put_string(builder, item->value);
@@ -244,6 +247,19 @@ static bool read_payload(struct builder *builder, struct myco_slice payload)
     return ok;
 }
 
+/* Usage is not replicated, and belongs to the table's entry, which exists only after the commit.
+ * It therefore waits among the run's messages, as one without a subject. */
+static void queue_usage(struct redis_run *run, struct myco_slice key, const struct options *options)
+{
+    if (options->idle_s < 0 && options->frequency < 0) return;
+    myco_buf_str(&run->told, "");
+    myco_buf_u32(&run->told, (uint32_t)(3 * sizeof(uint64_t) + key.size));
+    myco_buf_u64(&run->told, run->copy->septum);
+    myco_buf_u64(&run->told, (uint64_t)options->idle_s);
+    myco_buf_u64(&run->told, (uint64_t)options->frequency);
+    myco_buf_bytes(&run->told, key.data, key.size);
+}
+
 void redis_restore_usage(struct myco_core *core, struct myco_slice queued)
 {
     struct myco_reader in = myco_reader(queued.data, queued.size);
@@ -272,6 +288,7 @@ void redis_do_restore(struct redis_call *call)
     }
     if (!read_ttl(call, options.is_absolute, &expires_ms)) return;
     if (exists) redis_del(run, builder.key);
+    queue_usage(run, builder.key, &options);
     finish(&builder, read_payload(&builder, call->arguments[3]) && save_value(&builder, true) &&
                          set_expiry(&builder, expires_ms));
     if (!exists && redis_is_over(run, expires_ms)) redis_undo(run);

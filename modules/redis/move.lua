@@ -111,15 +111,15 @@ end
 -- Only a COPY that names another database arrives here. The primary runs all others.
 function M.commands.copy(self, client, key, new_key, ...)
   local options <const> = { ... }
-  local at, to, replaces, refusal = 1, client.database, nil, nil
+  local at, to, replaces = 1, client.database, nil
   while options[at] do
     local option <const> = options[at]:lower()
     if option == "replace" then
       replaces, at = true, at + 1
     elseif option == "db" and options[at + 1] then
-      to, refusal = read_destination(self, options[at + 1])
-      if not to then return refusal end
-      at = at + 2
+      local index <const>, refusal <const> = read_destination(self, options[at + 1])
+      if not index then return refusal end
+      to, at = index, at + 2
     else
       return reply.error "ERR syntax error"
     end

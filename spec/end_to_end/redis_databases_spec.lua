@@ -129,6 +129,65 @@ describe("two Redis databases on three nodes", function()
     assert.matches("^%-ERR .*different options", zero:ask("swapdb", 0, 5))
   end)
 
+  it("move and copy a key with its TTL and its events", function()
+    local listener <const> = connect("c", 0)
+    zero:ask("zadd", "z", 1, "a")
+    zero:ask("pexpireat", "z", 4000000000123)
+    listener:ask("psubscribe", "__keyevent@*_[tf]*")
+    assert.equal(":1", zero:ask("copy", "z", "copy", "db", 1))
+    assert.equal(":1", zero:ask("move", "z", 1))
+    assert.equal(":0", zero:ask("exists", "z"))
+    assert.equal(":4000000000123", one:ask("pexpiretime", "z"))
+    local events <const> = {}
+    for i = 1, 3 do events[i] = listener:read():match '@(%d__:[%l_]+)"' end
+    table.sort(events)
+    assert.same({ "0__:move_from", "1__:copy_to", "1__:move_to" }, events)
+  end)
+
+  it("keep a key that is too large to move", function()
+    local words <const> = {}
+    for i = 1, 1 << 17 do words[i] = string.pack("j", math.random(0)) end
+    local megabyte <const> = table.concat(words)
+    for _ = 1, 13 do zero:ask("rpush", "large", megabyte) end
+    assert.matches("^%-ERR .*12 MiB", zero:ask("move", "large", 1))
+    assert.same({ ":13", ":0" }, { zero:ask("llen", "large"), one:ask("exists", "large") })
+  end)
+
+  it("neither lose nor repeat a write that races with MOVE", function()
+    local writer <const> = connect("c", 0)
+    for round = 1, 30 do
+      local key <const> = "n" .. round
+      writer:ask("incr", key)
+      zero:send(resp.command { "move", key, "1" })
+      for _ = 1, 4 do writer:ask("incr", key) end
+      assert.equal(":1", zero:read())
+      assert.equal(5, zero:ask("incrby", key, 0):sub(2) + one:ask("incrby", key, 0):sub(2))
+    end
+  end)
+
+  for _, septum in ipairs { "redis0", "redis1" } do
+    it("lose no key if the primary of " .. septum .. " dies during MOVE", function()
+      finally(close_cluster)
+      local CLIENTS <const>, KEYS <const> = 12, 240
+      for key = 1, KEYS do zero:send(resp.command { "set", tostring(key), "v" }) end
+      for _ = 1, KEYS do assert.equal("+OK", zero:read()) end
+      one:ask "dbsize"
+      local primaries <const>, movers <const> = {}, {}
+      for _, name in ipairs { "redis0", "redis1" } do primaries[name] = door.primary(cluster, "a", name) end
+      for i = 1, CLIENTS do movers[i] = connect(cluster.names[i % 3 + 1], 0) end
+      for key = 1, KEYS do movers[key % CLIENTS + 1]:send(resp.command { "move", tostring(key), "1" }) end
+      assert.equal(":1", movers[1]:read())
+      cluster:stop(primaries[septum], "sigkill")
+      local survivor <const> = primaries[septum] == "a" and "b" or "a"
+      zero, one = connect(survivor, 0), connect(survivor, 1)
+      for _, mover in ipairs(movers) do
+        mover:send(resp.command { "quit" })
+        helper.wait_until("the moves to end", 120, function() return mover:is_over() end)
+      end
+      for key = 1, KEYS do assert(zero:ask("get", key) == '"v"' or one:ask("get", key) == '"v"', key) end
+    end)
+  end
+
   it("stay swapped after all nodes have crashed", function()
     zero:ask("set", "k", "v")
     assert.equal("+OK", zero:ask("swapdb", 0, 2))

@@ -148,6 +148,10 @@
         "Returns the longest common subsequence of two strings")                                   \
     X(lmpop, -4, REDIS_WRITE, 0, 0, 0, list,                                                       \
         "Removes and returns elements of the first non-empty list")                                \
+    /* RESTORE and DEL as steps of MOVE and COPY: move.c */                                        \
+    X(copy_to, -4, REDIS_WRITE | REDIS_GROWS | REDIS_HIDDEN, 1, 1, 1, generic, "")                 \
+    X(move_to, -4, REDIS_WRITE | REDIS_GROWS | REDIS_HIDDEN, 1, 1, 1, generic, "")                 \
+    X(move_from, 2, REDIS_WRITE | REDIS_HIDDEN, 1, 1, 1, generic, "")                              \
     X(sort, -2, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, generic,                                       \
         "Sorts a list, set or sorted set, and returns or stores the result")                       \
     X(sort_ro, -2, REDIS_READ, 1, 1, 1, generic,                                                   \

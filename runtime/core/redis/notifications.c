@@ -143,7 +143,8 @@ static const struct event {
     {"renamenx", 'g', "rename_from", "rename_to"}, {"hmset", 'h', "hset"}, {"hsetnx", 'h', "hset"},
     {"lpushx", 'l', "lpush"}, {"rpushx", 'l', "rpush"}, {"rpoplpush", 'l', "rpop", "lpush"},
     {"sort", 'l', "sortstore"}, {"smove", 's', "srem", "sadd"}, {"zincrby", 'z', "zincr"},
-    {"geoadd", 'z', "zadd"}, {"restorepart", 'g', "restore"}};
+    {"geoadd", 'z', "zadd"}, {"move_from", 'g', "move_from", "move_from"},
+    {"restorepart", 'g', "restore"}};
 
 static char class_of(const char *family)
 {

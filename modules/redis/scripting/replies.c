@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/resp.h"
+#include "core/redis/score_text.h"
 #include "redis/scripting/engine.h"
 
 int64_t engine_whole(double number)
@@ -16,13 +17,7 @@ int64_t engine_whole(double number)
 struct myco_slice engine_number_text(double number, char text[32])
 {
     if (isnan(number)) return myco_str("nan");
-    bool whole = fabs(number) <= 0x1p62 && number == floor(number);
-    int size = whole ? snprintf(text, 32, "%" PRId64, (int64_t)number) : 0;
-    for (int digits = 15; !whole && digits <= 17; digits++) {
-        size = snprintf(text, 32, "%.*g", digits, number);
-        if (strtod(text, NULL) == number) break;
-    }
-    return myco_bytes(text, (size_t)size);
+    return redis_score_text(number == 0 ? 0 : number, text); /* without the sign of -0 */
 }
 
 int engine_field(lua_State *L, int table, const char *name)

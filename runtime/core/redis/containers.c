@@ -2,7 +2,6 @@
 #include "core/redis/containers.h"
 
 #include <errno.h>
-#include <float.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,13 +11,22 @@
 #include "core/internal.h"
 #include "core/redis/hash_expiry.h"
 #include "core/redis/random_elements.h"
+#include "core/redis/subcommands.h"
 #include "core/redis/work_budget.h"
 #include "core/serve/maintenance.h"
 
+static const char *const type_names[] = {"string", "hash", "list", "set", "zset", "stream"};
+
+bool redis_is_type_name(struct myco_slice name)
+{
+    for (size_t i = 0; i < sizeof type_names / sizeof *type_names; i++)
+        if (redis_is_word(name, type_names[i])) return true;
+    return false;
+}
+
 const char *redis_type_name(const struct redis_entry *entry)
 {
-    static const char *const names[] = {"string", "hash", "list", "set", "zset", "stream"};
-    return names[entry->container ? entry->container->type : MYCO_TYPE_STRING];
+    return type_names[entry->container ? entry->container->type : MYCO_TYPE_STRING];
 }
 
 bool redis_open(struct redis_call *call, struct myco_slice key, enum myco_type type,
@@ -72,18 +80,10 @@ bool redis_count_either_way(const struct redis_call *call, uint32_t argument, in
                                   "-9223372036854775807 and 9223372036854775807"));
 }
 
-static void refuse_subcommand(const struct redis_call *call, const char *why)
-{
-    char name[16] = "";
-    const char *lower = redis_names[call->command].name;
-    for (size_t i = 0; lower[i] && i + 1 < sizeof name; i++) name[i] = (char)(lower[i] & ~32);
-    myco_resp_error(
-        call->out, "ERR %s '%.*s'. Try %s HELP.", why, REDIS_SHOWN(call->arguments[1]), name);
-}
-
 bool redis_refuse_options(const struct redis_call *call)
 {
-    refuse_subcommand(call, "unknown subcommand or wrong number of arguments for");
+    redis_refuse_subcommand(call->out, call->command, call->arguments[1],
+        "unknown subcommand or wrong number of arguments for");
     return false;
 }
 
@@ -100,16 +100,10 @@ static void reply_help(const struct redis_call *call, const struct redis_subcomm
 
 void redis_run_subcommand(struct redis_call *call, const struct redis_subcommand *all)
 {
-    static const struct redis_subcommand help = {.name = "help", .arity = 2};
     const struct redis_subcommand *it = all;
+    if (!redis_check_subcommand(call->out, call->command, call->arguments, call->count)) return;
     while (it->name && !redis_is_word(call->arguments[1], it->name)) it++;
-    if (redis_is_word(call->arguments[1], help.name)) it = &help;
     if (!it->name)
-        refuse_subcommand(call, "unknown subcommand");
-    else if (it->arity < 0 ? (int)call->count < -it->arity : (int)call->count != it->arity)
-        myco_resp_error(call->out, "ERR wrong number of arguments for '%s|%s' command",
-            redis_names[call->command].name, it->name);
-    else if (it == &help)
         reply_help(call, all);
     else
         it->run(call);
@@ -132,57 +126,11 @@ int redis_compare(struct myco_slice a, struct myco_slice b)
     return order ? order : (a.size > b.size) - (a.size < b.size);
 }
 
-static bool is_whole(double score)
-{
-    return fabs(score) <= 0x1p62 && score == (double)(int64_t)score;
-}
-
-static struct myco_slice whole_text(double score, char text[40])
-{
-    char digits[20], *first = digits + sizeof digits;
-    size_t sign = signbit(score) != 0;
-    uint64_t left = (uint64_t)fabs(score);
-    do *--first = (char)('0' + left % 10);
-    while ((left /= 10) > 0);
-    size_t size = (size_t)(digits + sizeof digits - first);
-    text[0] = '-';
-    memcpy(text + sign, first, size);
-    text[sign + size] = 0;
-    return myco_bytes(text, sign + size);
-}
-
-/* As few digits as say the same number, with an exponent where there would be many zeros. */
-struct myco_slice redis_score_text(double score, char text[40])
-{
-    if (isinf(score)) return myco_str(score > 0 ? "inf" : "-inf");
-    if (is_whole(score)) return whole_text(score, text);
-    for (int digits = fabs(score) < DBL_MIN ? 1 : 15; digits <= 17; digits++) {
-        snprintf(text, 40, "%.*e", digits - 1, score);
-        if (strtod(text, NULL) == score) break;
-    }
-    char *first = text + (score < 0), *end = strchr(text, 'e');
-    int exponent = (int)strtol(end + 1, NULL, 10);
-    while (end[-1] == '0') end--;
-    if (end[-1] == '.') end--;
-    int behind = end - first > 1 ? (int)(end - first) - 2 : 0; /* digits behind the first */
-    int zeros = exponent - behind;                             /* below 0: digits of a fraction */
-    if (zeros < 0 && (zeros > -7 || abs(exponent) < 4)) {
-        snprintf(text, 40, "%.*f", -zeros, score);
-    } else if (zeros >= 0 && zeros < 8) {
-        memmove(first + 1, first + 2, (size_t)behind);
-        memset(first + 1 + behind, '0', (size_t)zeros);
-        first[1 + exponent] = 0;
-    } else {
-        snprintf(end, 8, "e%+d", exponent % 1000);
-    }
-    return myco_str(text);
-}
-
 void redis_reply_score(const struct redis_call *call, double score)
 {
     char text[40];
-    if (is_whole(score)) {
-        myco_resp_double(call->out, whole_text(score, text), call->run->version);
+    if (redis_score_is_whole(score)) {
+        myco_resp_double(call->out, redis_score_text(score, text), call->run->version);
         return;
     }
     redis_work(call->run, 50);

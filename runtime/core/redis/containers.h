@@ -4,9 +4,11 @@
 #define MYCO_CORE_REDIS_TYPES_H
 
 #include "core/redis/run.h"
+#include "core/redis/score_text.h"
 #include "store/container.h"
 
 const char *redis_type_name(const struct redis_entry *entry); /* "zset" */
+bool redis_is_type_name(struct myco_slice name);
 
 /* What the key has, lent until the key is edited or the run ends; NULL: nothing. false: it is of another type, and the
  * reply says so. */
@@ -47,8 +49,7 @@ bool redis_count_either_way(const struct redis_call *call, uint32_t argument, in
 
 /* XGROUP CREATE …; HELP is there by itself. A list of them ends with one that has no name. */
 struct redis_subcommand {
-    const char *name;
-    int arity; /* as of commands */
+    const char *name; /* It must also be listed in subcommands.c. */
     redis_do *run;
     const char *help;
 };
@@ -57,8 +58,6 @@ bool redis_refuse_options(const struct redis_call *call); /* of a subcommand; fa
 
 /* A score as Redis writes it: "3", "2.5", "inf"; in version 3 as a double. */
 void redis_reply_score(const struct redis_call *call, double score);
-/* Its bytes. */
-struct myco_slice redis_score_text(double score, char text[40]);
 /* "1.5", "inf", "-inf"; with `open` (may be NULL) also "(1.5". false: it is none. */
 bool redis_read_score(struct myco_slice text, double *score, bool *open);
 

@@ -102,7 +102,8 @@ static bool read_copy_options(const struct redis_call *call, bool *replaces)
             return redis_refuse(call, REDIS_SYNTAX);
         if (!redis_integer(call, ++i, &database)) return false;
         if (database < 0 || database != call->run->database)
-            return redis_refuse(call, "ERR COPY works only within the selected database");
+            return redis_refuse(
+                call, "ERR COPY to another database is not allowed in scripts or in cluster mode");
     }
     return true;
 }
@@ -217,12 +218,11 @@ static void tell_use(struct redis_call *call)
 void redis_do_object(struct redis_call *call)
 {
     static const struct redis_subcommand all[] = {
-        {"encoding", 3, tell_encoding,
+        {"encoding", tell_encoding,
             "ENCODING <key>: the encoding that Redis would use for the value"},
-        {"freq", 3, tell_use, "FREQ <key>: the logarithmic access frequency, up to 255"},
-        {"idletime", 3, tell_use, "IDLETIME <key>: seconds since the last access"},
-        {"refcount", 3, tell_references,
-            "REFCOUNT <key>: always 1, because keys do not share values"},
+        {"freq", tell_use, "FREQ <key>: the logarithmic access frequency, up to 255"},
+        {"idletime", tell_use, "IDLETIME <key>: seconds since the last access"},
+        {"refcount", tell_references, "REFCOUNT <key>: always 1, because keys do not share values"},
         {0},
     };
     redis_run_subcommand(call, all);

@@ -63,7 +63,7 @@ static void reply_usage(struct redis_call *call)
 void redis_do_memory(struct redis_call *call)
 {
     static const struct redis_subcommand all[] = {
-        {"usage", -3, reply_usage,
+        {"usage", reply_usage,
             "USAGE <key> [SAMPLES <count>]: the bytes that the key occupies on its primary"},
         {0},
     };

@@ -23,6 +23,22 @@ struct walk {
     struct myco_slice type;    /* likewise */
 };
 
+/* Visits the keys that earlier commands of a transaction or script have written. The table does not
+ * have these writes yet. Only keys at the places [from, end) count; `end` 0 means no limit. */
+static void each_drafted(
+    struct redis_run *run, uint64_t from, uint64_t end, myco_table_cb cb, void *data)
+{
+    struct redis_entry entry;
+    for (uint32_t i = 0; i < run->draft.count; i++) {
+        struct myco_slice key = run->draft.writes[i].key;
+        if (!redis_work_bytes(run, 2, key.size)) return;
+        uint64_t place = myco_table_place(key);
+        if (place < from || (end && place >= end) || !redis_look(run, key, &entry)) continue;
+        struct myco_table_item item = {.key = key, .container = (void *)(uintptr_t)entry.container};
+        cb(&item, data);
+    }
+}
+
 static bool visit(const struct myco_table_item *item, void *data)
 {
     struct walk *walk = data;
@@ -36,14 +52,23 @@ static bool visit(const struct myco_table_item *item, void *data)
     return true;
 }
 
+static bool visit_stored(const struct myco_table_item *item, void *data)
+{
+    struct walk *walk = data;
+    if (!redis_draft_find(&walk->run->draft, item->key)) return visit(item, walk);
+    walk->seen++;
+    return true;
+}
+
 /* Whole buckets, until so many keys were seen. 0: that was all. */
 static uint64_t go_on(struct walk *walk, uint64_t cursor, uint32_t count)
 {
     const struct myco_table *table = myco_hypha_table(walk->run->copy->hypha);
     uint64_t place = cursor << CURSOR_SHIFT;
     do {
-        place = myco_table_walk(table, place, visit, walk);
+        place = myco_table_walk(table, place, visit_stored, walk);
     } while (place && walk->seen < count && walk->keys.size < CLEAR_SIZE);
+    each_drafted(walk->run, cursor << CURSOR_SHIFT, place, visit, walk);
     redis_work_bytes(walk->run, (uint64_t)walk->seen * 10, walk->keys.size);
     if (walk->keys.failed) walk->run->status = MYCO_ENOMEM;
     return place >> CURSOR_SHIFT;
@@ -83,6 +108,10 @@ void redis_do_scan(struct redis_call *call)
             walk.pattern = call->arguments[i + 1];
         } else if (has_next && redis_is_word(word, "type")) {
             walk.type = call->arguments[i + 1];
+            if (!redis_is_type_name(walk.type)) {
+                myco_resp_error(call->out, "ERR unknown type name '%.*s'", REDIS_SHOWN(walk.type));
+                return;
+            }
         } else if (has_next && redis_is_word(word, "count")) {
             if (!redis_integer(call, i + 1, &count)) return;
             if (count < 1) has_next = false;
@@ -141,12 +170,21 @@ static bool consider(const struct myco_table_item *item, void *data)
     return true;
 }
 
+static bool consider_stored(const struct myco_table_item *item, void *data)
+{
+    const struct pick *pick = data;
+    return redis_draft_find(&pick->run->draft, item->key) || consider(item, data);
+}
+
 void redis_do_randomkey(struct redis_call *call)
 {
     const struct myco_table *table = myco_hypha_table(call->run->copy->hypha);
     uint64_t dice = myco_random_u64(call->run->core->env);
     struct pick pick = {.run = call->run, .dice = dice};
-    myco_table_sample(table, dice >> 1, COUNT, consider, &pick);
+    size_t count = COUNT + (size_t)call->run->draft.count; /* The drafted keys may be deleted. */
+    if (!redis_work(call->run, 10 * count)) return;
+    myco_table_sample(table, dice >> 1, count, consider_stored, &pick);
+    each_drafted(call->run, 0, 0, consider, &pick);
     if (pick.key.size)
         myco_resp_bytes(call->out, pick.key);
     else

@@ -382,6 +382,7 @@ static bool read_range(const struct redis_call *call, uint32_t at, bool all, str
             return false;
         }
     }
+    if (range->by == BY_PLACE && range->max == -1) range->limited = false; /* Redis ignores it. */
     if (range->limited && range->by == BY_PLACE) {
         myco_resp_error(call->out, "ERR syntax error, LIMIT is only supported in combination with "
                                    "either BYSCORE or BYLEX");

@@ -486,12 +486,11 @@ void stream_advance(const struct stream *stream, struct stream_group *group, str
     group->last = id;
 }
 
-int64_t stream_lag(const struct stream *stream, const struct stream_group *group)
+bool stream_lag(const struct stream *stream, const struct stream_group *group, int64_t *lag)
 {
-    if (!stream->length) return 0;
     int64_t read = counts_on(stream, group) ? group->read : guess_read(stream, group->last);
-    if (read == STREAM_UNKNOWN) return STREAM_UNKNOWN;
-    return (uint64_t)read < stream->added ? (int64_t)(stream->added - (uint64_t)read) : 0;
+    *lag = stream->length ? (int64_t)(stream->added - (uint64_t)read) : 0;
+    return !stream->length || read != STREAM_UNKNOWN;
 }
 
 /* ── consumers ── */

@@ -105,7 +105,8 @@ void stream_put_group(struct stream *stream, const struct stream_group *group);
 void stream_drop_group(struct stream *stream, struct myco_slice name); /* with all that it has */
 /* The group has got the entry of that id, which follows its last one. */
 void stream_advance(const struct stream *stream, struct stream_group *group, struct stream_id id);
-int64_t stream_lag(const struct stream *stream, const struct stream_group *group); /* or unknown */
+/* Returns false if the lag is unknown. A wrong ENTRIESREAD can make it negative, as in Redis. */
+bool stream_lag(const struct stream *stream, const struct stream_group *group, int64_t *lag);
 
 struct stream_consumer {
     struct myco_slice group, name;

@@ -153,7 +153,11 @@ static void tell_progress(const struct stream *stream, const struct stream_group
 {
     tell_id(stream, "last-delivered-id", group->last);
     tell_if_known(stream, "entries-read", group->read);
-    tell_if_known(stream, "lag", stream_lag(stream, group));
+    int64_t lag;
+    if (stream_lag(stream, group, &lag))
+        tell_number(stream, "lag", lag);
+    else
+        tell_if_known(stream, "lag", STREAM_UNKNOWN);
 }
 
 static struct stream_span all_pending(
@@ -305,11 +309,11 @@ WITH_STREAM(describe_consumers)
 void redis_do_xgroup(struct redis_call *call)
 {
     static const struct redis_subcommand all[] = {
-        {"create", -5, do_create, "CREATE <key> <group> <id|$> [MKSTREAM] [ENTRIESREAD <count>]"},
-        {"createconsumer", 5, do_create_consumer, "CREATECONSUMER <key> <group> <consumer>"},
-        {"delconsumer", 5, do_delete_consumer, "DELCONSUMER <key> <group> <consumer>"},
-        {"destroy", 4, do_destroy, "DESTROY <key> <group>"},
-        {"setid", -5, do_set_id, "SETID <key> <group> <id|$> [ENTRIESREAD <count>]"},
+        {"create", do_create, "CREATE <key> <group> <id|$> [MKSTREAM] [ENTRIESREAD <count>]"},
+        {"createconsumer", do_create_consumer, "CREATECONSUMER <key> <group> <consumer>"},
+        {"delconsumer", do_delete_consumer, "DELCONSUMER <key> <group> <consumer>"},
+        {"destroy", do_destroy, "DESTROY <key> <group>"},
+        {"setid", do_set_id, "SETID <key> <group> <id|$> [ENTRIESREAD <count>]"},
         {0},
     };
     redis_run_subcommand(call, all);
@@ -318,9 +322,9 @@ void redis_do_xgroup(struct redis_call *call)
 void redis_do_xinfo(struct redis_call *call)
 {
     static const struct redis_subcommand all[] = {
-        {"consumers", 4, do_describe_consumers, "CONSUMERS <key> <group>"},
-        {"groups", 3, do_describe_groups, "GROUPS <key>"},
-        {"stream", -3, do_describe_stream, "STREAM <key> [FULL [COUNT <count>]]"},
+        {"consumers", do_describe_consumers, "CONSUMERS <key> <group>"},
+        {"groups", do_describe_groups, "GROUPS <key>"},
+        {"stream", do_describe_stream, "STREAM <key> [FULL [COUNT <count>]]"},
         {0},
     };
     redis_run_subcommand(call, all);

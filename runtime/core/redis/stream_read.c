@@ -138,7 +138,7 @@ static bool deliver_new(
         if (!reading->unacknowledged) stream_put_pending(stream, &pending);
     }
     stream_put_group(stream, &group);
-    consumer->active_ms = consumer->seen_ms;
+    if (!reading->unacknowledged) consumer->active_ms = consumer->seen_ms;
     return true;
 }
 

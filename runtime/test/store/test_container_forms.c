@@ -4,6 +4,7 @@
 
 #include "base/hash.h"
 #include "store/container_internal.h"
+#include "store/hash_expiry.h"
 #include "store/table_internal.h"
 #include "store/table_scan.h"
 #include "tap.h"
@@ -194,10 +195,12 @@ static void test_compaction(void)
     for (uint32_t key = 0; key < 20000; key++) {
         struct myco_buf edits = {0};
         struct myco_container *set;
-        myco_edits_begin(&edits, MYCO_TYPE_SET);
+        bool has_ttls = key % 13 == 0;
+        myco_edits_begin(&edits, has_ttls ? MYCO_TYPE_HASH : MYCO_TYPE_SET);
         for (uint64_t i = 0; i < (key % 3 ? 40 : 400); i++)
-            myco_edit_put(
-                &edits, &(struct myco__element){.key = myco_bytes(&(uint64_t){i + key}, 8)});
+            myco_edit_put_expiring(&edits,
+                &(struct myco__element){.key = myco_bytes(&(uint64_t){i + key}, 8)},
+                has_ttls ? i : 0);
         if (myco__container_edit(own, NULL, myco_buf_as_slice(&edits), &set) != 0 ||
             myco_table_put_container(table, myco_bytes(&key, sizeof key), set, 1, 0, NULL) != 0)
             bail_out("no memory");
@@ -226,6 +229,18 @@ static void test_compaction(void)
     myco_domain_free(domain);
 }
 
+static void test_ttl_edits(void)
+{
+    struct myco_buf edits = {0};
+    myco_edits_begin(&edits, MYCO_TYPE_HASH);
+    myco_edit_put_expiring(&edits, &(struct myco__element){.key = myco_str("field")}, INT64_MAX);
+    ok(myco_edits_right(myco_buf_as_slice(&edits)), "a hash field may have a TTL");
+    ok(!myco_edits_public(myco_buf_as_slice(&edits)), "applications cannot submit that edit");
+    edits.data[0] = MYCO_TYPE_SET;
+    ok(!myco_edits_right(myco_buf_as_slice(&edits)), "a set member may not have a TTL");
+    myco_buf_free(&edits);
+}
+
 int main(void)
 {
     size_t budget = SIZE_MAX;
@@ -235,6 +250,7 @@ int main(void)
     test_stream(false);
     test_string();
     test_compaction();
+    test_ttl_edits();
     myco__chunks_free_some(&chunks, &budget);
     myco__slabs_close(&slabs);
     return plan_done();

@@ -191,14 +191,17 @@ end
 
 --- Checks that the jobs that were acknowledged so far get done, except for at most `tolerated` of them.
 function Run:check_jobs(tolerated)
-  local acked <const> = self:reported "acked"
+  local acked <const>, missing = self:reported "acked", nil
+  self:wait_progress "beyond the jobs to check"
   self:wait_for("the completion of all acknowledged jobs", function()
-    local done <const>, missing <const> = self:reported "done", {}
+    local done <const> = self:reported "done"
+    missing = {}
     for number in pairs(acked) do
       if not done[number] then table.insert(missing, number) end
     end
     return #missing <= tolerated, "missing: " .. table.concat(missing, " ")
   end)
+  if missing[1] then print(("# %d of the acknowledged jobs did not run"):format(#missing)) end
 end
 
 --- Checks that the keys plain:N and script:N have the value N for each acknowledged item.

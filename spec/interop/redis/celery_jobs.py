@@ -8,7 +8,9 @@ import time
 from celery import Celery, signals
 
 setup, addresses = sys.argv[1:]
-scheme, options = ("sentinel", {"master_name": "mymaster"}) if setup == "sentinel" else ("redis", {})
+# By default, redis-py tries a dead sentinel ten more times before it asks the next one.
+sentinel = {"master_name": "mymaster", "sentinel_kwargs": {"retry": None}}
+scheme, options = ("sentinel", sentinel) if setup == "sentinel" else ("redis", {})
 url = ";".join(f"{scheme}://{address}" for address in addresses.split(","))
 app = Celery("jobs", broker=url, backend=url)
 app.conf.update(
@@ -18,10 +20,13 @@ app.conf.update(
     task_acks_late=True,
     worker_redirect_stdouts=False,
 )
+last_done = 0
 
 
 @app.task(name="job")
 def job(n):
+    global last_done
+    last_done = n
     os.write(1, b"done %d\n" % n)
     return n
 
@@ -33,7 +38,7 @@ def produce():
             os.write(1, b"acked %d\n" % n)
         except Exception as error:
             print(repr(error), file=sys.stderr)
-        time.sleep(0.05)
+        time.sleep(0.01 if n < last_done + 10 else 1)  # maintains a short backlog
 
 
 @signals.worker_ready.connect

@@ -2,9 +2,11 @@
 require "sidekiq/cli"
 
 $stdout.sync = true
+Redis.silence_deprecations = true if defined?(Redis)
 setup, addresses = ARGV
 nodes = addresses.split(",").map { |address| address.split(":") }.map { |host, port| { host: host, port: port.to_i } }
-redis = setup == "sentinel" ? { url: "redis://mymaster", sentinels: nodes } : { url: "redis://#{addresses}" }
+sentinel = { url: "redis://mymaster", name: "mymaster", sentinels: nodes }
+redis = setup == "sentinel" ? sentinel : { url: "redis://#{addresses}" }
 
 class Job
   include Sidekiq::Worker

@@ -17,7 +17,7 @@ describe("hash field TTLs", function()
 
   setup(function()
     folder = helper.new_folder()
-    node, address = nodes.start(folder, 'septum = "kind=cache types=yes"')
+    node, address = nodes.start(folder, 'septum = "kind=cache types=yes", timeout = "60s"')
     valkey = redis.start_valkey()
   end)
 
@@ -144,6 +144,20 @@ describe("hash field TTLs", function()
       return tonumber(ask(client, "memory usage large"):sub(2)) < 2000
     end)
     assert.equal('*["live" "1"]', ask(client, "hgetall large"))
+  end)
+
+  it("let the sweep go first when a reader meets many expired fields", function()
+    local client <close> = resp.connect(address)
+    ask(client, "hset crowded live 1")
+    for _, line in ipairs { "hkeys crowded", [[eval "return redis.pcall('hkeys', 'crowded')" 0]] } do
+      ask(client, "multi")
+      client:ask("eval", FILL, 1, "crowded", 12000, 1)
+      ask(client, "memory usage crowded")
+      local full <const> = tonumber(ask(client, "exec"):match ":(%d+)]$")
+      task.sleep(0.005)
+      assert.equal('*["live"]', ask(client, line))
+      assert.is_true(tonumber(ask(client, "memory usage crowded"):sub(2)) < full * 0.75)
+    end
   end)
 
   it("leave expired fields out of a streamed reply", function()

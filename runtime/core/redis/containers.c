@@ -24,6 +24,8 @@ bool redis_is_type_name(struct myco_slice name)
     return false;
 }
 
+#define HIDDEN_FIELDS_MAX 4096
+
 const char *redis_type_name(const struct redis_entry *entry)
 {
     return type_names[entry->container ? entry->container->type : MYCO_TYPE_STRING];
@@ -46,6 +48,13 @@ bool redis_open_unexpired(struct redis_call *call, struct myco_slice key, enum m
     if (!redis_open(call, key, type, container)) return false;
     if (!myco_hash_has_expired_fields(*container, call->run->now_ms)) return true;
     core_expire_hurry(call->run->copy, key);
+    /* Hiding more would lock the database for each such read, and so hold up the sweep. The client's
+     * node retries instead. The sweep cannot reach a value that only this run has. */
+    if (myco_hash_expired_count(*container, call->run->now_ms) > HIDDEN_FIELDS_MAX &&
+        !redis_draft_find(&call->run->draft, key)) {
+        call->run->status = MYCO_EUNAVAILABLE;
+        return false;
+    }
     return redis_hide_expired(call->run, container);
 }
 

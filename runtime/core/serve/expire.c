@@ -86,7 +86,8 @@ static bool collect(const struct myco_table_item *item, void *data)
     uint64_t deadline = smaller(key_deadline, myco_hash_next_expiry(item->container));
     expiry->pass_next_ms = smaller(expiry->pass_next_ms, deadline);
     sample->seen++;
-    if (deadline > sample->now_ms || core_backlog_holds(sample->copy, item)) return true;
+    if (deadline > sample->now_ms) return true;
+    if (key_deadline <= sample->now_ms && core_backlog_holds(sample->copy, item)) return true;
     sample->expired++;
     myco_buf_slice(&sample->keys, item->key);
     myco_buf_u64(&sample->keys, item->version);

@@ -26,7 +26,8 @@ local OF_COMMAND <const> = {
   flushall = { "keyspace", "dangerous" }, flushdb = { "keyspace", "dangerous" }, swapdb = { "keyspace", "dangerous" },
   sort = { "set", "sortedset", "list", "dangerous" }, sort_ro = { "set", "sortedset", "list", "dangerous" },
   asking = { "connection" }, readonly = { "connection" }, readwrite = { "connection" }, command = { "connection" },
-  wait = { "connection", "blocking" }, restore = { "keyspace", "dangerous" },
+  wait = { "connection", "blocking" }, waitaof = { "connection", "blocking" },
+  restore = { "keyspace", "dangerous" },
 }
 
 --- Returns the categories of a command.
@@ -35,7 +36,7 @@ local OF_COMMAND <const> = {
 function M.of(command)
   local family = OF_FAMILY[command.family]
   if family == nil then family = command.family end
-  local found = { table.unpack(OF_COMMAND[command.name] or { family or nil }) }
+  local found = { table.unpack(OF_COMMAND[command.parent or command.name] or { family or nil }) }
   if command.flags & READ ~= 0 then found[#found + 1] = "read" end
   if command.flags & WRITE ~= 0 then found[#found + 1] = "write" end
   if command.flags & WAITS ~= 0 then found[#found + 1] = "blocking" end

@@ -208,6 +208,8 @@ static void on_reply(const struct myco_result *result, void *data)
         if (!result->status && !begins(result->value, "-")) /* The primary dropped the ticket. */
             myco_buf_free(&connection->unawait);
         redis_reply(connection, result, 1);
+        redis_note_duration(connection, wait->name, myco_buf_as_slice(&wait->command),
+            uv_hrtime() - connection->timed_ns);
         finish(connection, true);
         return;
     }
@@ -229,6 +231,7 @@ static void ask(struct redis_connection *connection)
     if (wait->has_waited && connection->server->calls->swapped(connection->asked_septum))
         return_ticket(connection);
     wait->is_stale = false;
+    connection->timed_ns = uv_hrtime(); /* Only the last attempt counts as latency. */
     if (connection->unawait.size && !wait->is_plain) wrap(connection, "awaiting", &wrapped);
     redis_ask(connection, connection->database, true,
         myco_buf_as_slice(wrapped.size && !wrapped.failed ? &wrapped : &wait->command),

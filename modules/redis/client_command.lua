@@ -7,23 +7,28 @@ local tracking <const> = require "redis.tracking"
 
 local OK <const> = reply.text "OK"
 
-local clients <const> = {
-  caching = tracking.caching, getredir = tracking.getredir, tracking = tracking.set, trackinginfo = tracking.info,
-}
+local clients <const> = {}
 
 local function is_name(text) return not text:find "[^!-~]" end
 
 local function is_listening(client) return client.channels + client.patterns + client.shards > 0 end
 
+local function last_command(client)
+  local defined <const> = subcommands.defined[client.last]
+  return defined and defined[client.subcommand] and client.last .. "|" .. client.subcommand or client.last or "NULL"
+end
+
 local function line_of(client)
   local flags <const> = (client.queued and "x" or "") .. ((client.waits or client.paused) and "b" or "")
     .. (is_listening(client) and "P" or "") .. (client.tracking ~= "off" and "t" or "")
     .. (client.monitors and "O" or "") .. ("e"):rep(client.no_evict) .. ("T"):rep(client.no_touch)
-  return ("id=%d addr=%s name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d watch=%d qbuf=%d "
-    .. "omem=%d cmd=%s user=%s resp=%d lib-name=%s lib-ver=%s"):format(client.id, client.address, client.name,
+  return ("id=%d addr=%s laddr=%s fd=%d name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d watch=%d "
+    .. "qbuf=%d omem=%d cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s tot-cmds=%d"):format(client.id,
+    client.address, client.local_address, client.fd, client.name,
     client.age, client.idle, flags == "" and "N" or flags, client.database, client.channels, client.patterns,
-    client.shards, client.queued or -1, client.watched, client.received, client.unread, client.last or "NULL",
-    client.user or "default", client.protocol, client.library, client.library_version)
+    client.shards, client.queued or -1, client.watched, client.received, client.unread, last_command(client),
+    client.user or "default", client.tracking == "off" and -1 or client.redirect, client.protocol, client.library,
+    client.library_version, client.commands)
 end
 
 local function is_of_type(client, type) return type:lower() == (is_listening(client) and "pubsub" or "normal") end
@@ -35,7 +40,7 @@ function clients.getname(_, client)
 end
 
 function clients.setname(self, client, name)
-  if not name or not is_name(name) then
+  if not is_name(name) then
     return reply.error "ERR Client names cannot contain spaces, newlines or special characters."
   end
   self.server:name(client.id, "name", name)
@@ -45,10 +50,8 @@ end
 local LIBRARY <const> = { ["lib-name"] = "library", ["lib-ver"] = "library_version" }
 
 function clients.setinfo(self, client, what, text)
-  local place <const> = LIBRARY[(what or ""):lower()]
-  if not place or not text then
-    return reply.error(("ERR Unrecognized option '%s'"):format((what or ""):sub(1, 64)))
-  end
+  local place <const> = LIBRARY[what:lower()]
+  if not place then return reply.error(("ERR Unrecognized option '%s'"):format(what:sub(1, 64))) end
   if not is_name(text) then
     return reply.error(("ERR %s cannot contain spaces, newlines or special characters."):format(what))
   end
@@ -56,7 +59,7 @@ function clients.setinfo(self, client, what, text)
   return OK
 end
 
-function clients.info(_, client) return reply.bytes(line_of(client) .. "\n") end
+function clients.info(self, client) return reply.bytes(line_of(self.server:clients(client.id)) .. "\n") end
 
 -- All; or TYPE type; or ID id…
 function clients.list(self, client, by, ...)
@@ -73,9 +76,9 @@ function clients.list(self, client, by, ...)
   return reply.bytes(table.concat(lines))
 end
 
-local FILTERS <const> = { addr = true, id = true, skipme = true, type = true, user = true }
+local FILTERS <const> = { addr = true, id = true, laddr = true, maxage = true, skipme = true, type = true, user = true }
 
--- ID id, ADDR address, USER name, TYPE type; or only an address. Which ones it means, and whether it is the old form;
+-- ID id, ADDR address and the other FILTERS; or only an address. Which ones it means, and whether it is the old form;
 -- nil: a filter is none.
 local function chosen(self, client, words)
   local wanted, found = {}, {}
@@ -84,11 +87,14 @@ local function chosen(self, client, words)
     if not FILTERS[words[i]:lower()] or not words[i + 1] then return nil end
     wanted[words[i]:lower()] = words[i + 1]
   end
+  local max_age <const> = subcommands.integer(wanted.maxage or "0")
+  if not max_age or wanted.maxage and max_age < 1 then return nil end
   local address <const> = wanted.address or wanted.addr
   local skips_me <const> = #words > 1 and (wanted.skipme or "yes"):lower() == "yes"
   for _, other in ipairs(self.server:clients()) do
     local is_meant <const> = (not address or other.address == address)
       and (not wanted.id or tostring(other.id) == wanted.id) and (not wanted.user or other.user == wanted.user)
+      and (not wanted.laddr or other.local_address == wanted.laddr) and other.age >= max_age
       and (not wanted.type or is_of_type(other, wanted.type))
     if is_meant and not (skips_me and other.id == client.id) then found[#found + 1] = other.id end
   end
@@ -96,7 +102,6 @@ local function chosen(self, client, words)
 end
 
 function clients.kill(self, client, ...)
-  if not ... then return reply.error "ERR syntax error" end
   if not self.who:may(client, "manage") then
     return reply.error "NOPERM CLIENT KILL requires the permission hypha:manage:clients"
   end
@@ -125,13 +130,8 @@ end
 
 -- ── Modes ──
 
-local function wrong_arguments(name)
-  return reply.error(("ERR wrong number of arguments for 'client|%s' command"):format(name))
-end
-
 for _, name in ipairs { "no-evict", "no-touch", "reply" } do
-  clients[name] = function(self, client, given, more)
-    if not given or more then return wrong_arguments(name) end
+  clients[name] = function(self, client, given)
     local word <const> = given:lower()
     if word ~= "on" and word ~= "off" and (name ~= "reply" or word ~= "skip") then
       return reply.error "ERR syntax error"
@@ -141,8 +141,7 @@ for _, name in ipairs { "no-evict", "no-touch", "reply" } do
   end
 end
 
-function clients.pause(self, client, timeout, mode, more)
-  if not timeout or more then return wrong_arguments "pause" end
+function clients.pause(self, client, timeout, mode)
   local ms <const>, word <const> = subcommands.integer(timeout), (mode or "all"):lower()
   if word ~= "all" and word ~= "write" then return reply.error "ERR CLIENT PAUSE mode must be WRITE or ALL" end
   if not ms then return reply.error "ERR timeout is not an integer or out of range" end
@@ -152,11 +151,32 @@ function clients.pause(self, client, timeout, mode, more)
   return refusal or OK
 end
 
-function clients.unpause(self, client, more)
-  if more then return wrong_arguments "unpause" end
+function clients.unpause(self, client)
   local refusal <const> = self.who:refuse_manager(client, "CLIENT UNPAUSE")
   if not refusal then self.server:pause "none" end
   return refusal or OK
 end
 
-return clients
+---@type redis.subcommands
+return {
+  caching = { min = 1, max = 1, answer = tracking.caching, doc = " YES|NO: Track or skip the next command's keys." },
+  getname = { max = 0, answer = clients.getname, doc = ": Return the connection's name." },
+  getredir = { max = 0, answer = tracking.getredir, doc = ": Return the client that receives the invalidations." },
+  id = { max = 0, answer = clients.id, doc = ": Return the connection's ID." },
+  info = { max = 0, answer = clients.info, doc = ": Describe this connection." },
+  kill = { min = 1, answer = clients.kill, doc = " ID|ADDR|LADDR|USER|TYPE|MAXAGE|SKIPME <value> ...: Close clients." },
+  list = { answer = clients.list, doc = " [TYPE <type> | ID <id> ...]: Describe the clients of this node." },
+  ["no-evict"] = { min = 1, max = 1, answer = clients["no-evict"], doc = " ON|OFF: Set a flag that has no effect." },
+  ["no-touch"] = { min = 1, max = 1, answer = clients["no-touch"], doc = " ON|OFF: Do not count reads as accesses." },
+  pause = { min = 1, max = 2, answer = clients.pause, doc = " <ms> [WRITE|ALL]: Hold the commands of all clients." },
+  reply = { min = 1, max = 1, answer = clients.reply, doc = " ON|OFF|SKIP: Enable or suppress replies." },
+  setinfo = { min = 2, max = 2, answer = clients.setinfo, doc = " LIB-NAME|LIB-VER <text>: Name the client library." },
+  setname = { min = 1, max = 1, answer = clients.setname, doc = " <name>: Name the connection." },
+  tracking = {
+    min = 1, answer = tracking.set,
+    doc = " ON|OFF [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN|OPTOUT] [NOLOOP]: Request invalidations.",
+  },
+  trackinginfo = { max = 0, answer = tracking.info, doc = ": Return the connection's tracking settings." },
+  unblock = { min = 1, max = 2, answer = clients.unblock, doc = " <id> [TIMEOUT|ERROR]: End a blocking command." },
+  unpause = { max = 0, answer = clients.unpause, doc = ": End CLIENT PAUSE." },
+}

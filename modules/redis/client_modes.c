@@ -30,12 +30,47 @@ void redis_pause(struct redis_server *server, enum redis_pause pause, uint64_t m
     uv_timer_start(&server->pause_timer, on_pause_end, ms, 0);
 }
 
-bool redis_pause_holds(const struct redis_connection *connection, enum redis_command command)
+bool redis_is_pausable(const struct redis_connection *connection, enum redis_command command)
 {
-    if (connection->server->pause == REDIS_PAUSES_ALL) return true;
-    if (command == REDIS_DO_exec) return connection->queue.needs & (REDIS_WRITE | REDIS_TELLS);
-    return command < REDIS_COMMAND_COUNT &&
+    if (command == REDIS_DO_exec) return connection->queue.is_pausable;
+    if (command == REDIS_DO_pfcount) return true; /* as in Redis, where it may write */
+    return connection->paused_script != REDIS_SCRIPT_READS &&
            redis_names[command].flags & (REDIS_WRITE | REDIS_TELLS);
+}
+
+bool redis_pause_holds(
+    struct redis_connection *connection, enum redis_command command, uint32_t count)
+{
+    if (command == REDIS_COMMAND_COUNT || !redis_arity_fits(command, count)) return false;
+    return connection->server->pause == REDIS_PAUSES_ALL || redis_is_pausable(connection, command);
+}
+
+static void on_script_checked(const struct myco_result *result, void *data)
+{
+    struct redis_connection *connection = data;
+    if (!redis_answered(connection)) return;
+    bool reads = !result->status && redis_is_word(result->value, ":1\r\n");
+    connection->paused_script = reads ? REDIS_SCRIPT_READS : REDIS_SCRIPT_WRITES;
+    redis_done(connection);
+}
+
+bool redis_pause_check_script(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments)
+{
+    if (connection->server->pause != REDIS_PAUSES_WRITES || connection->paused_script ||
+        !redis_runs_script(command))
+        return false;
+    size_t replied = connection->out.size;
+    bool may = redis_may(connection, command, connection->server->needs[command]);
+    connection->out.size = replied;
+    if (!may) return false;
+    struct myco_slice words[] = {myco_str("nowrites"), arguments[0], arguments[1]};
+    struct myco_buf request = {0};
+    myco_resp_command(&request, words, 3);
+    redis_ask(connection, connection->database, true, myco_buf_as_slice(&request), MYCO_REDIS_READS,
+        redis_done, on_script_checked);
+    myco_buf_free(&request);
+    return true;
 }
 
 /* ── CLIENT REPLY ── Replies are generated as usual, and then cut from the end of `out`. */

@@ -2,15 +2,21 @@
  *
  * A key is noted before its command is sent, so no change is missed; and what a client is to hear
  * while a command of it is under way comes behind the reply (redis_push()), so none is overtaken by
- * the older value. Where changes may have been missed, it hears that all is in doubt. */
+ * the older value. Where changes may have been missed, it hears that all is in doubt.
+ *
+ * NOLOOP recognises a client's own changes by their version, which arrives with the reply. A change
+ * that overtakes the reply is held until then. In any doubt, the invalidation is sent. */
 #include <string.h>
 
 #include "redis/server.h"
 
 #define CACHED_BYTES_MAX ((size_t)256 * 1024 * 1024) /* of all that is noted: then the oldest go */
+#define HELD_BYTES_MAX   (1024u * 1024)
+#define BATCH_KEYS       128 /* in one message */
 
-/* key NULL: all that it has. */
-static void invalidate(struct redis_connection *connection, const struct myco_slice *key)
+/* keys NULL: all that it has. */
+static void invalidate_keys(
+    struct redis_connection *connection, const struct myco_slice *keys, size_t count)
 {
     uint64_t redirect = connection->tracking.redirect;
     struct redis_connection *to =
@@ -27,12 +33,16 @@ static void invalidate(struct redis_connection *connection, const struct myco_sl
         out = redis_push(to, "message", 2);
         if (out) myco_resp_bytes(out, myco_str("__redis__:invalidate"));
     }
-    if (out && key) {
-        myco_resp_array(out, 1);
-        myco_resp_bytes(out, *key);
+    if (out && keys) {
+        myco_resp_command(out, keys, count);
     } else if (out) {
         myco_resp_null_array(out, to->version);
     }
+}
+
+static void invalidate(struct redis_connection *connection, const struct myco_slice *key)
+{
+    invalidate_keys(connection, key, 1);
 }
 
 /* All in it hear of it once, and the line is gone. */
@@ -50,19 +60,110 @@ static bool follows(const struct redis_connection *connection, unsigned database
     return connection->tracking.databases >> database & 1;
 }
 
-void redis_tracking_changed(struct redis_server *server, unsigned database, struct myco_slice key)
+/* Returns whether NOLOOP drops or holds the invalidation. The key then stays tracked, because the
+ * client may have read it again since its write. */
+static bool withholds(
+    struct redis_connection *connection, unsigned database, const struct myco_change_event *change)
 {
-    struct redis_line *line = redis_line_find(server, REDIS_CACHED, database, key);
-    if (line) invalidate_line(line);
-    MYCO_LIST_EACH (item, &server->lines[REDIS_PREFIX].all) {
-        struct myco_slice prefix = REDIS_LINE(item)->name;
-        if (prefix.size > key.size || memcmp(prefix.data, key.data, prefix.size) != 0) continue;
-        MYCO_LIST_EACH (place, &REDIS_LINE(item)->places) {
-            struct redis_connection *connection = REDIS_IN_LINE(place)->connection;
-            if (follows(connection, database) && redis_rights_of(connection)->reads >> database & 1)
-                invalidate(connection, &key);
+    struct redis_tracking *tracking = &connection->tracking;
+    const struct myco_septum *septum = connection->server->databases[database].septum;
+    if (!tracking->no_loop) return false;
+    for (size_t i = 0; i < REDIS_OWN_WRITES && i < tracking->own_count; i++)
+        if (tracking->own_septum == septum && tracking->own_versions[i] == change->version)
+            return true;
+    if (!connection->wants_report || connection->asked_septum != septum ||
+        tracking->held.size > HELD_BYTES_MAX ||
+        !myco_buf_reserve(&tracking->held, sizeof(uint64_t) + sizeof(uint32_t) + change->key.size))
+        return false;
+    myco_buf_u64(&tracking->held, change->version);
+    myco_buf_slice(&tracking->held, change->key);
+    return true;
+}
+
+static void notify_readers(struct redis_line *line, const struct myco_change_event *change)
+{
+    struct myco_list *next = line->places.next;
+    for (size_t left = line->count; left; left--) { /* The line is freed with its last place. */
+        struct redis_place *place = REDIS_IN_LINE(next);
+        next = next->next;
+        if (withholds(place->connection, line->database, change)) continue;
+        invalidate(place->connection, &change->key);
+        redis_line_leave(place);
+    }
+}
+
+/* Sends the keys with the prefix that one log record has changed as one message. */
+static void broadcast(
+    const struct redis_place *place, unsigned database, const struct myco_watch_page *page)
+{
+    struct redis_connection *connection = place->connection;
+    struct myco_slice prefix = place->line->name, keys[BATCH_KEYS];
+    size_t count = 0;
+    if (!follows(connection, database) || !(redis_rights_of(connection)->reads >> database & 1))
+        return;
+    for (size_t i = 0; i < page->count; i++) {
+        const struct myco_change_event *change = &page->events[i];
+        if (prefix.size <= change->key.size &&
+            memcmp(prefix.data, change->key.data, prefix.size) == 0 &&
+            !withholds(connection, database, change))
+            keys[count++] = change->key;
+        bool ends_record = i + 1 == page->count || change[1].version != change->version;
+        if (count == BATCH_KEYS || (count && ends_record)) {
+            invalidate_keys(connection, keys, count);
+            count = 0;
         }
     }
+}
+
+void redis_tracking_changed(
+    struct redis_server *server, unsigned database, const struct myco_watch_page *page)
+{
+    for (size_t i = 0; i < page->count; i++) {
+        struct redis_line *line =
+            redis_line_find(server, REDIS_CACHED, database, page->events[i].key);
+        if (line) notify_readers(line, &page->events[i]);
+    }
+    MYCO_LIST_EACH (line, &server->lines[REDIS_PREFIX].all)
+        MYCO_LIST_EACH (place, &REDIS_LINE(line)->places)
+            broadcast(REDIS_IN_LINE(place), database, page);
+}
+
+static void untrack(struct redis_connection *connection, struct myco_slice key)
+{
+    struct redis_place *place = redis_place_find(connection,
+        redis_line_find(connection->server, REDIS_CACHED, connection->asked_database, key));
+    if (place) redis_line_leave(place);
+}
+
+void redis_tracking_answered(struct redis_connection *connection, unsigned report, uint64_t version)
+{
+    struct redis_tracking *tracking = &connection->tracking;
+    bool wrote = report & REDIS_REPORT_WROTE;
+    if (wrote) {
+        if (tracking->own_septum != connection->asked_septum) tracking->own_count = 0;
+        tracking->own_septum = connection->asked_septum;
+        tracking->own_versions[tracking->own_count++ % REDIS_OWN_WRITES] = version;
+    }
+    struct myco_reader in = myco_reader(tracking->held.data, tracking->held.size);
+    while (myco_read_left(&in)) {
+        bool is_own = myco_read_u64(&in) == version && wrote;
+        struct myco_slice key = myco_read_slice(&in);
+        if (!is_own) invalidate(connection, &key);
+    }
+    in = myco_reader(tracking->script_keys.data, tracking->script_keys.size);
+    bool read_nothing = report && !(report & REDIS_REPORT_SCRIPT_READ);
+    while (read_nothing && !tracking->script_keys.failed && myco_read_left(&in))
+        untrack(connection, myco_read_slice(&in));
+    myco_buf_free(&tracking->held);
+    myco_buf_free(&tracking->script_keys);
+}
+
+void redis_tracking_trim(struct redis_server *server)
+{
+    const struct redis_roll *keys = &server->lines[REDIS_CACHED];
+    while (server->place_bytes[REDIS_CACHED] > CACHED_BYTES_MAX ||
+           (server->tracked_keys_max && keys->count > server->tracked_keys_max))
+        invalidate_line(REDIS_LINE(keys->all.next));
 }
 
 void redis_tracking_missed(struct redis_server *server, unsigned database, bool is_certain)
@@ -72,6 +173,7 @@ void redis_tracking_missed(struct redis_server *server, unsigned database, bool 
         if (!follows(connection, database) || !(is_certain || connection->tracking.has_read))
             continue;
         invalidate(connection, NULL);
+        connection->tracking.own_count = 0; /* A new primary of a cache may reuse versions. */
         redis_lines_leave(connection, REDIS_CACHED);
     }
 }
@@ -81,14 +183,18 @@ void redis_tracking_missed(struct redis_server *server, unsigned database, bool 
 static void note_keys(
     struct redis_connection *connection, unsigned database, const struct redis_commands *read)
 {
-    struct redis_server *server = connection->server;
+    struct myco_buf *script_keys = &connection->tracking.script_keys;
+    bool is_script = redis_runs_script(read->name);
+    if (!is_script) myco_buf_free(script_keys); /* This command may read the same keys. */
     struct redis_keys keys = redis_keys_of(read->name, read->arguments, read->count);
     for (uint32_t i = 0; i < redis_keys_count(keys); i++) {
         struct myco_slice key = read->arguments[redis_keys_at(keys, i)];
+        size_t before = connection->places[REDIS_CACHED].count;
         if (!redis_line_join(connection, REDIS_CACHED, database, key)) invalidate(connection, &key);
+        if (is_script && connection->places[REDIS_CACHED].count > before)
+            myco_buf_slice(script_keys, key);
     }
-    while (server->place_bytes[REDIS_CACHED] > CACHED_BYTES_MAX)
-        invalidate_line(REDIS_LINE(server->lines[REDIS_CACHED].all.next));
+    redis_tracking_trim(connection->server);
 }
 
 static void follow(struct redis_connection *connection, unsigned database)
@@ -110,7 +216,7 @@ void redis_tracking_note(
                          : tracking->mode == REDIS_TRACKS_OPTOUT
                              ? !tracking->is_exception
                              : tracking->mode == REDIS_TRACKS_ALL;
-        bool reads = name->flags & REDIS_READ || strcmp(name->family, "scripting") == 0;
+        bool reads = name->flags & REDIS_READ || redis_runs_script(read.name);
         if (name->flags & REDIS_HIDDEN) continue;
         tracking->has_read |= reads;
         if (reads && is_wanted) note_keys(connection, database, &read);
@@ -139,5 +245,7 @@ void redis_tracking_stop(struct redis_connection *connection)
     redis_lines_leave(connection, REDIS_PREFIX);
     for (unsigned i = 0; i < REDIS_DATABASES_MAX; i++)
         if (follows(connection, i)) redis_feed_leave(connection->server, i);
+    myco_buf_free(&connection->tracking.held);
+    myco_buf_free(&connection->tracking.script_keys);
     connection->tracking = (struct redis_tracking){0};
 }

@@ -1,9 +1,9 @@
 -- COMMAND: what commands there are, as clients and redis-cli ask for it.
 
 local categories <const> = require "redis.acl_categories"
+local key_flags <const> = require "redis.key_flags"
 local reply <const> = require "redis.reply"
-
-local M <const> = {}
+local subcommands <const> = require "redis.subcommands"
 
 -- As in command_table.h.
 local READ <const>, WRITE <const>, FAST <const>, GROWS <const>, EARLY <const> = 1, 2, 4, 8, 64
@@ -45,55 +45,90 @@ local function docs(command, protocol)
   })
 end
 
+-- Returns all commands and subcommands, such as "client|list". The list is also indexed by name.
+local function all_commands(self)
+  local all = {}
+  for _, command in ipairs(self.names) do
+    all[#all + 1] = command
+    for name, subcommand in pairs(subcommands.defined[command.name] or {}) do
+      local count <const> = subcommand.min or 0
+      all[#all + 1] = setmetatable({
+        name = command.name .. "|" .. name, parent = command.name, doc = subcommand.doc:match ": (.*)",
+        arity = subcommand.max == count and 2 + count or -2 - count,
+      }, { __index = command })
+    end
+  end
+  for _, command in ipairs(all) do all[command.name] = command end
+  return all
+end
+
 -- COMMAND LIST [FILTERBY MODULE name | ACLCAT category | PATTERN pattern]
-local function list(self, filterby, kind, argument, more)
+local function list(self, _, filterby, kind, argument, more)
   local is_filter <const> = argument and not more and filterby:lower() == "filterby"
   if filterby and not is_filter then return reply.error "ERR syntax error" end
   kind, argument = is_filter and kind:lower() or "pattern", argument or "*"
   if kind == "module" then return reply.array {} end
-  if kind == "aclcat" then return reply.strings(categories.members(self.names, argument) or {}) end
+  if kind == "aclcat" then return reply.strings(categories.members(all_commands(self), argument) or {}) end
   if kind ~= "pattern" then return reply.error "ERR syntax error" end
   local names = {}
-  for _, command in ipairs(self.names) do
+  for _, command in ipairs(all_commands(self)) do
     if self.native.fits(argument:lower(), command.name) then names[#names + 1] = command.name end
   end
   return reply.strings(names)
 end
 
---- Answers COMMAND.
----@param self redis.server
----@param protocol integer
----@param what string? in lower case
----@param ... string
----@return string
-function M.answer(self, protocol, what, ...)
-  local names <const> = self.names
-  local by_name, given, items = {}, { ... }, {}
-  for _, command in ipairs(names) do by_name[command.name] = command end
-  if what == "count" then return reply.integer(#names) end
-  if what == "list" then return list(self, ...) end
-  if what == "getkeys" then
-    if not by_name[(given[1] or ""):lower()] then return reply.error "ERR Invalid command specified" end
+-- Returns the subcommand GETKEYS or GETKEYSANDFLAGS.
+local function key_finder(with_flags)
+  return function(self, client, ...)
+    local words <const> = { ... }
+    local command <const> = all_commands(self)[words[1]:lower()]
+    if not command then return reply.error "ERR Invalid command specified" end
     local keys <const> = self.native.keys(...)
     if not keys then return reply.error "ERR Invalid number of arguments specified for command" end
-    return keys[1] and reply.strings(keys) or reply.error "ERR The command has no key arguments"
-  end
-  local chosen = names ---@type (table|false)[]
-  if given[1] then
-    chosen = {}
-    for i, name in ipairs(given) do chosen[i] = by_name[name:lower()] or false end
-  end
-  for _, command in ipairs(chosen) do
-    if what == "docs" then
-      if command then items[#items + 1], items[#items + 2] = reply.bytes(command.name), docs(command, protocol) end
-    elseif what == "info" or not what then
-      items[#items + 1] = command and info(command, protocol) or reply.null(protocol)
-    else
-      return reply.error(("ERR unknown subcommand '%s'. COMMAND supports COUNT, DOCS, GETKEYS, "
-        .. "INFO and LIST"):format(what))
+    local is_script <const> = command.moves and command.family == "scripting"
+    if not keys[1] and not is_script or command.family == "pubsub" then
+      return reply.error "ERR The command has no key arguments"
     end
+    if not with_flags then return reply.strings(keys) end
+    for i, key in ipairs(keys) do
+      local flags = {}
+      for flag in key_flags.of(command, words, i):gmatch "%S+" do flags[#flags + 1] = reply.text(flag) end
+      keys[i] = reply.array { reply.bytes(key), reply.set(client.protocol, flags) }
+    end
+    return reply.array(keys)
   end
-  return what == "docs" and reply.map(protocol, items) or reply.array(items)
 end
 
-return M
+-- Returns the named commands, with false for an unknown one. Without names, returns all commands.
+local function choose(self, names)
+  if not names[1] then return self.names end
+  local all <const>, chosen = all_commands(self), {}
+  for i, name in ipairs(names) do chosen[i] = all[name:lower()] or false end
+  return chosen
+end
+
+local function all_info(self, client, ...)
+  local items = {}
+  for i, command in ipairs(choose(self, { ... })) do
+    items[i] = command and info(command, client.protocol) or reply.null(client.protocol)
+  end
+  return reply.array(items)
+end
+
+local function all_docs(self, client, ...)
+  local items, protocol <const> = {}, client.protocol
+  for _, command in ipairs(choose(self, { ... })) do
+    if command then items[#items + 1], items[#items + 2] = reply.bytes(command.name), docs(command, protocol) end
+  end
+  return reply.map(protocol, items)
+end
+
+---@type redis.subcommands
+return {
+  count = { max = 0, answer = function(self) return reply.integer(#self.names) end, doc = ": Count the commands." },
+  docs = { answer = all_docs, doc = " [<name> ...]: Return the summaries of commands." },
+  getkeys = { min = 1, answer = key_finder(false), doc = " <command> [<arg> ...]: Return a command's keys." },
+  getkeysandflags = { min = 1, answer = key_finder(true), doc = " <command> [<arg> ...]: Return keys and their use." },
+  info = { answer = all_info, doc = " [<name> ...]: Return the arity, flags and key positions of commands." },
+  list = { answer = list, doc = " [FILTERBY ACLCAT|PATTERN|MODULE <value>]: List commands and subcommands." },
+}

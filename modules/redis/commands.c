@@ -1,4 +1,6 @@
 /* Commands that were judged before, read again. */
+#include <string.h>
+
 #include "base/mem.h"
 #include "redis/server.h"
 
@@ -36,6 +38,11 @@ void redis_commands_free(struct redis_commands *commands)
 {
     myco_resp_reader_free(&commands->reader);
     myco_free(commands->arguments);
+}
+
+bool redis_runs_script(enum redis_command command)
+{
+    return redis_keys_move(command) && strcmp(redis_names[command].family, "scripting") == 0;
 }
 
 size_t redis_count_commands(struct myco_slice bytes)

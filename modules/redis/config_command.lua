@@ -24,8 +24,7 @@ local function check(self, client, name, value)
   end
   local setting <const>, number <const> = diagnostics.SETTINGS[name], subcommands.integer(value)
   if not setting then
-    return reply.error("ERR CONFIG SET supports only notify-keyspace-events, slowlog-log-slower-than, slowlog-max-len "
-      .. "and latency-monitor-threshold: change other settings in the node's configuration")
+    return failure(name:sub(1, 128), "this setting is immutable or unsupported: use the node's configuration instead")
   end
   if not number then return failure(name, "argument couldn't be parsed into an integer") end
   if number < setting.min or number > setting.max then
@@ -38,11 +37,13 @@ local function set(self, client, ...)
   local words <const>, changes = { ... }, {}
   if #words % 2 == 1 then return reply.error "ERR syntax error" end
   for i = 1, #words, 2 do
-    local name <const> = words[i]:lower()
-    local refusal <const> = changes[name] and failure(name, "duplicate parameter")
-      or check(self, client, name, words[i + 1])
+    local name <const> = facts.ALIASES[words[i]:lower()] or words[i]:lower()
+    if changes[name] then return failure(name:sub(1, 128), "duplicate parameter") end
+    words[i], changes[name] = name, name ~= EVENTS and subcommands.integer(words[i + 1]) or words[i + 1]
+  end
+  for i = 1, #words, 2 do
+    local refusal <const> = check(self, client, words[i], words[i + 1])
     if refusal then return refusal end
-    changes[name] = name == EVENTS and words[i + 1] or subcommands.integer(words[i + 1])
   end
   diagnostics.configure(self, changes)
   if not changes[EVENTS] then return OK end

@@ -36,6 +36,7 @@ void redis_connection_free(struct redis_connection *connection)
     redis_wait_release(connection);
     myco_free(connection->name);
     myco_free(connection->library);
+    myco_free(connection->subcommand);
     myco_free(connection->library_version);
     myco_buf_free(&connection->timed);
     myco_buf_free(&connection->in);
@@ -257,6 +258,8 @@ void redis_connection_accept(struct redis_server *server)
     uv_tcp_nodelay(&connection->socket, 1);
     uv_tcp_keepalive(&connection->socket, 1, 300);
     note_client(connection);
+    redis_local_address(
+        &connection->socket, connection->local_address, sizeof connection->local_address);
     server->counts.connections++;
     if (server->connection_count > server->options.connections_max) {
         server->counts.refused++;

@@ -1,6 +1,7 @@
 /* Records command durations, and feeds the clients that ran MONITOR. */
 #include "redis/diagnostics.h"
 
+#include <ctype.h>
 #include <string.h>
 
 #include "base/mem.h"
@@ -141,12 +142,12 @@ void redis_timing_start(
     struct redis_connection *connection, enum redis_command command, struct myco_slice bytes)
 {
     unsigned flags = redis_names[command].flags;
+    connection->timed_command = command;
     if (connection->queue.open && command != REDIS_DO_exec) return;
     if (flags & REDIS_WAITS) return; /* Waiting for an element is not latency. */
     if (flags & REDIS_FAST && connection->server->diagnostics.slow_us) return;
     redis_buffer_take(connection->server, &connection->timed);
     myco_buf_bytes(&connection->timed, bytes.data, bytes.size);
-    connection->timed_command = command;
     connection->timed_ns = uv_hrtime();
 }
 
@@ -155,6 +156,63 @@ void redis_timing_end(struct redis_connection *connection)
     redis_note_duration(connection, connection->timed_command,
         myco_buf_as_slice(&connection->timed), uv_hrtime() - connection->timed_ns);
     redis_buffer_give(connection->server, &connection->timed);
+}
+
+/* ── Errors ── */
+
+static bool is_error(struct myco_slice reply)
+{
+    return reply.size && *(const char *)reply.data == '-';
+}
+
+static void count_error(struct redis_diagnostics *diagnostics, struct myco_slice reply)
+{
+    struct redis_error_code code = {0}, *codes = diagnostics->error_codes;
+    const unsigned char *text = reply.data;
+    unsigned at = 0;
+    for (size_t i = 1; i < reply.size && i < sizeof code.name && text[i] > ' '; i++)
+        code.name[i - 1] = (char)(isalnum(text[i]) ? text[i] : '_');
+    while (at < diagnostics->error_code_count && strcmp(codes[at].name, code.name) != 0) at++;
+    diagnostics->error_count++;
+    if (at == REDIS_ERROR_CODES_MAX) return;
+    if (at == diagnostics->error_code_count) codes[diagnostics->error_code_count++] = code;
+    codes[at].count++;
+}
+
+static void note_run_failures(struct redis_connection *connection, struct myco_slice replies)
+{
+    struct redis_diagnostics *diagnostics = &connection->server->diagnostics;
+    struct redis_commands run = redis_commands(myco_bytes(connection->in.data, connection->at));
+    for (size_t behind = 1; replies.size; behind++) {
+        struct myco_slice reply = myco_resp_take_replies(&replies, 1);
+        if (!is_error(reply)) continue;
+        for (; behind; behind--) redis_commands_next(&run);
+        diagnostics->commands[run.name].failed++;
+        count_error(diagnostics, reply);
+    }
+    redis_commands_free(&run);
+}
+
+void redis_note_failures(struct redis_connection *connection, struct myco_slice replies)
+{
+    struct redis_diagnostics *diagnostics = &connection->server->diagnostics;
+    if (connection->at && connection->at_count > 1) {
+        if (replies.size && memchr(replies.data, '-', replies.size))
+            note_run_failures(connection, replies);
+    } else if (is_error(replies)) {
+        diagnostics->commands[connection->at ? connection->last : connection->timed_command]
+            .failed++;
+        count_error(diagnostics, replies);
+    }
+}
+
+void redis_note_rejection(
+    struct redis_connection *connection, enum redis_command command, size_t at)
+{
+    struct redis_diagnostics *diagnostics = &connection->server->diagnostics;
+    const struct myco_buf *out = &connection->out;
+    diagnostics->commands[command].rejected++;
+    if (out->size > at) count_error(diagnostics, myco_bytes(out->data + at, out->size - at));
 }
 
 /* ── MONITOR ── */
@@ -176,8 +234,8 @@ static void put_quoted(struct myco_buf *line, struct myco_slice text)
     myco_buf_u8(line, '"');
 }
 
-void redis_monitors_feed(struct redis_connection *connection, enum redis_command command,
-    const struct myco_slice *arguments, uint32_t count)
+static void feed(struct redis_connection *connection, const char *origin,
+    enum redis_command command, const struct myco_slice *arguments, uint32_t count)
 {
     struct redis_server *server = connection->server;
     struct myco_buf line = {0};
@@ -186,7 +244,7 @@ void redis_monitors_feed(struct redis_connection *connection, enum redis_command
         return; /* Redis hides its administrative commands too. */
     uv_timeval64_t now = wall_clock();
     myco_buf_printf(&line, "+%lld.%06d [%u %s]", (long long)now.tv_sec, (int)now.tv_usec,
-        server->options.is_cluster ? 0 : connection->database, connection->address);
+        server->options.is_cluster ? 0 : connection->database, origin);
     for (uint32_t i = 0; i < count; i++) put_quoted(&line, shown(command, arguments, i));
     myco_buf_bytes(&line, "\r\n", 2);
     MYCO_MAP_EACH (struct redis_connection, monitor, &server->monitors) {
@@ -196,4 +254,18 @@ void redis_monitors_feed(struct redis_connection *connection, enum redis_command
         out->failed |= line.failed;
     }
     myco_buf_free(&line);
+}
+
+void redis_monitors_feed(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count)
+{
+    feed(connection, connection->address, command, arguments, count);
+}
+
+void redis_monitors_feed_script(struct redis_connection *connection, struct myco_slice calls)
+{
+    struct redis_commands call = redis_commands(calls);
+    while (connection->server->monitors.count && redis_commands_next(&call))
+        feed(connection, "lua", call.name, call.arguments, call.count);
+    redis_commands_free(&call);
 }

@@ -11,12 +11,14 @@
 
 #define REDIS_LATENCY_BUCKETS 28  /* Bucket i counts durations of up to 2^i microseconds. */
 #define REDIS_SPIKES_MAX      160 /* as in Redis */
+#define REDIS_ERROR_CODES_MAX                                                                      \
+    128 /* Scripts can invent codes. Further ones count only in the total. */
 
 struct redis_connection;
 struct redis_server;
 
 struct redis_command_stats {
-    uint64_t calls, total_us;
+    uint64_t calls, total_us, rejected, failed;
     uint64_t histogram[REDIS_LATENCY_BUCKETS];
 };
 
@@ -32,6 +34,12 @@ struct redis_diagnostics {
     } spikes[REDIS_SPIKES_MAX]; /* the oldest first */
     unsigned spike_count;
     uint64_t highest_spike_ms;
+    struct redis_error_code {
+        char name[32];
+        uint64_t count;
+    } error_codes[REDIS_ERROR_CODES_MAX];
+    unsigned error_code_count;
+    uint64_t error_count;
 };
 
 /* Records the duration of `commands`, of which the last one is `last`. */
@@ -43,6 +51,14 @@ void redis_timing_start(
 void redis_timing_end(struct redis_connection *connection);
 void redis_slow_log_trim(struct redis_diagnostics *diagnostics, uint64_t count);
 
+/* Counts the errors among the replies to the connection's run, or to its single command. */
+void redis_note_failures(struct redis_connection *connection, struct myco_slice replies);
+/* Counts a command that did not run. Its error is in the output buffer at offset `at`. */
+void redis_note_rejection(
+    struct redis_connection *connection, enum redis_command command, size_t at);
+
+/* Sends the commands that the connection's scripts have called to the clients that ran MONITOR. */
+void redis_monitors_feed_script(struct redis_connection *connection, struct myco_slice calls);
 /* Sends a command to the clients that ran MONITOR. */
 void redis_monitors_feed(struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count);

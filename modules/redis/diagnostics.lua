@@ -10,11 +10,14 @@ local EVENT <const> = "command" -- the only latency event
 
 -- ── Settings ──
 
---- The settings that CONFIG SET can change. The defaults are those of Redis.
+--- The settings that CONFIG SET can change. For the last three, 0 means no limit.
 M.SETTINGS = {
   ["slowlog-log-slower-than"] = { default = 10000, min = -1, max = math.maxinteger },
   ["slowlog-max-len"] = { default = 128, min = 0, max = math.maxinteger },
   ["latency-monitor-threshold"] = { default = 0, min = 0, max = 1 << 40 },
+  ["busy-reply-threshold"] = { default = 0, min = 0, max = math.maxinteger },
+  ["tracking-table-max-keys"] = { default = 0, min = 0, max = math.maxinteger },
+  timeout = { default = 0, min = 0, max = (1 << 31) - 1 },
 }
 
 --- Changes the given settings. The first call also sets the defaults.
@@ -25,6 +28,7 @@ function M.configure(self, changes)
   for name, setting in pairs(M.SETTINGS) do settings[name] = changes[name] or settings[name] or setting.default end
   self.server:thresholds(settings["slowlog-log-slower-than"], settings["slowlog-max-len"],
     settings["latency-monitor-threshold"])
+  self.server:limits(settings["busy-reply-threshold"], settings.timeout * 1000, settings["tracking-table-max-keys"])
 end
 
 -- ── SLOWLOG ──

@@ -32,7 +32,8 @@ static bool is_plain(struct redis_connection *connection)
     if (connection->queue.open || connection->tracking.mode || connection->no_touch ||
         connection->is_muted || connection->server->options.is_cluster ||
         connection->server->pause == REDIS_PAUSES_ALL || connection->server->monitors.count ||
-        !connection->server->diagnostics.slow_us || redis_listens(connection))
+        !connection->server->diagnostics.slow_us || connection->server->script_clients.count ||
+        redis_listens(connection))
         return false;
     bool may = redis_may(connection, REDIS_DO_get, connection->server->needs[REDIS_DO_get]);
     connection->out.size = replied;

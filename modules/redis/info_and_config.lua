@@ -10,7 +10,8 @@ local task <const> = require "mycorrizal.task"
 local M <const> = {}
 
 local SECTIONS <const> = {
-  "server", "clients", "memory", "persistence", "stats", "replication", "cpu", "commandstats", "cluster", "keyspace",
+  "server", "clients", "memory", "persistence", "stats", "replication", "cpu", "commandstats", "errorstats", "cluster",
+  "keyspace",
 }
 local TITLES <const> = { cpu = "CPU" }
 local COUNTERS <const> = { "keyspace_hits", "keyspace_misses", "expired_keys", "evicted_keys" }
@@ -89,6 +90,7 @@ function facts.clients(self)
   return {
     { "connected_clients", counts.open }, { "blocked_clients", counts.waiting }, { "maxclients", counts.most },
     { "pubsub_clients", counts.subscribers }, { "tracking_clients", counts.tracking },
+    { "total_blocking_keys", counts.awaited }, { "total_blocking_keys_on_nokey", counts.awaited_by_groups },
   }
 end
 
@@ -153,7 +155,8 @@ function facts.stats(self, request)
     { "total_net_input_bytes", counts.bytes_in }, { "total_net_output_bytes", counts.bytes_out },
     { "rejected_connections", counts.refused }, { "pubsub_channels", counts.channels },
     { "pubsub_patterns", counts.patterns }, { "pubsubshard_channels", counts.shards },
-    { "tracking_total_keys", counts.cached },
+    { "tracking_total_keys", counts.cached }, { "tracking_total_items", counts.cached_items },
+    { "tracking_total_prefixes", counts.prefixes }, { "total_error_replies", counts.errors },
     { "client_output_buffer_limit_disconnections", counts.slow }, { "total_gatherings", counts.gathered },
   }
   for _, name in ipairs(COUNTERS) do lines[#lines + 1] = { name, sum_counter(self, all, name) } end
@@ -177,9 +180,20 @@ function facts.commandstats(self)
   for i, stats in ipairs(self.server:command_stats()) do
     lines[i] = {
       "cmdstat_" .. stats.name,
-      ("calls=%d,usec=%d,usec_per_call=%.2f"):format(stats.calls, stats.total_us, stats.total_us / stats.calls),
+      ("calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d"):format(stats.calls, stats.total_us,
+        stats.total_us / math.max(stats.calls, 1), stats.rejected, stats.failed),
     }
   end
+  return lines
+end
+
+---@param self redis.server
+function facts.errorstats(self)
+  local lines = {}
+  for code, count in pairs(self.server:error_stats()) do
+    lines[#lines + 1] = { "errorstat_" .. code, "count=" .. count }
+  end
+  table.sort(lines, function(a, b) return a[1] < b[1] end)
   return lines
 end
 
@@ -235,6 +249,16 @@ function M.info(self, wanted)
   return table.concat(lines, "\r\n")
 end
 
+--- The former names of settings.
+M.ALIASES = { ["lua-time-limit"] = "busy-reply-threshold" }
+
+-- The thresholds by which OBJECT ENCODING decides, in runtime/core/redis/keys.c.
+local ENCODINGS <const> = {
+  ["hash-max-listpack-entries"] = 512, ["hash-max-listpack-value"] = 64, ["list-max-listpack-size"] = -2,
+  ["set-max-intset-entries"] = 512, ["set-max-listpack-entries"] = 128, ["set-max-listpack-value"] = 64,
+  ["zset-max-listpack-entries"] = 128, ["zset-max-listpack-value"] = 64,
+}
+
 -- By the names that Redis has for it.
 local function settings(self)
   local host <const>, port <const> = self.address:match "^%[?(.-)%]?:(%d+)$"
@@ -243,9 +267,11 @@ local function settings(self)
     { "databases", self.doors and 1 or #self.septa },
     { "maxclients", self.server:counts().most }, { "maxmemory", metrics_of(self).mycorrizal_memory_limit_bytes },
     { "maxmemory-policy", policy_of(self) }, { "notify-keyspace-events", self.events }, { "port", port },
-    { "proto-max-bulk-len", self.value_max }, { "save", "" }, { "timeout", 0 },
+    { "proto-max-bulk-len", self.value_max }, { "save", "" },
   }
   for name, value in pairs(self.settings) do all[#all + 1] = { name, value } end
+  for alias, name in pairs(M.ALIASES) do all[#all + 1] = { alias, self.settings[name] } end
+  for name, value in pairs(ENCODINGS) do all[#all + 1] = { name, value } end
   table.sort(all, function(a, b) return a[1] < b[1] end)
   return all
 end

@@ -21,10 +21,9 @@ static bool on_page(const struct myco_watch_page *page, void *data)
     struct redis_database *database = data;
     struct redis_server *server = database->server;
     unsigned number = (unsigned)(database - server->databases);
-    for (size_t i = 0; i < page->count; i++) {
+    for (size_t i = 0; i < page->count; i++)
         redis_waits_changed(server, number, page->events[i].key);
-        redis_tracking_changed(server, number, page->events[i].key);
-    }
+    redis_tracking_changed(server, number, page);
     if (page->status && page->status != MYCO_ECOMPACTED)
         redis_database_forget(server, number);
     else if (page->status || !page->count) /* without either it begins only now */

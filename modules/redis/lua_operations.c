@@ -70,6 +70,18 @@ static int set_thresholds(lua_State *L)
     return 0;
 }
 
+/* limits(busy reply threshold in ms, idle timeout in ms, tracked keys) */
+static int set_limits(lua_State *L)
+{
+    struct redis_server *server = redis_check_server(L);
+    server->busy_ms = (uint64_t)luaL_checkinteger(L, 2);
+    server->idle_ms = (uint64_t)luaL_checkinteger(L, 3);
+    server->tracked_keys_max = (uint64_t)luaL_checkinteger(L, 4);
+    redis_tracking_trim(server);
+    if (server->idle_ms) redis_server_watch(server);
+    return 0;
+}
+
 /* slow_log(count): at most this many encoded entries, the newest first; and the log's length */
 static int push_slow_log(lua_State *L)
 {
@@ -109,11 +121,13 @@ static int push_command_stats(lua_State *L)
     lua_newtable(L);
     for (int i = 0; i < REDIS_COMMAND_COUNT; i++) {
         const struct redis_command_stats *stats = &diagnostics->commands[i];
-        if (!stats->calls) continue;
+        if ((!stats->calls && !stats->rejected) || redis_names[i].flags & REDIS_HIDDEN) continue;
         lua_createtable(L, REDIS_LATENCY_BUCKETS, 3);
         lua_pushstring(L, redis_names[i].name);
         lua_setfield(L, -2, "name");
         set_integer(L, "calls", stats->calls);
+        set_integer(L, "rejected", stats->rejected);
+        set_integer(L, "failed", stats->failed);
         set_integer(L, "total_us", stats->total_us);
         for (int bucket = 0; bucket < REDIS_LATENCY_BUCKETS; bucket++) {
             lua_pushinteger(L, (lua_Integer)stats->histogram[bucket]);
@@ -121,6 +135,73 @@ static int push_command_stats(lua_State *L)
         }
         lua_rawseti(L, -2, ++count);
     }
+    return 1;
+}
+
+/* error_stats(): the number of error replies by code */
+static int push_error_stats(lua_State *L)
+{
+    const struct redis_diagnostics *diagnostics = &redis_check_server(L)->diagnostics;
+    lua_newtable(L);
+    for (unsigned i = 0; i < diagnostics->error_code_count; i++)
+        set_integer(L, diagnostics->error_codes[i].name, diagnostics->error_codes[i].count);
+    return 1;
+}
+
+static void count_clients(lua_State *L, struct redis_server *server)
+{
+    size_t waiting = 0, subscribers = 0, tracking = 0, cached_items = 0;
+    MYCO_LIST_EACH (link, &server->connections) {
+        const struct redis_connection *connection =
+            MYCO_CONTAINER(link, struct redis_connection, link);
+        waiting += connection->wait.has_waited || connection->is_paused;
+        subscribers += redis_listens(connection);
+        tracking += connection->tracking.mode != REDIS_TRACKS_NOTHING;
+        cached_items += connection->places[REDIS_CACHED].count;
+    }
+    set_integer(L, "waiting", waiting);
+    set_integer(L, "subscribers", subscribers);
+    set_integer(L, "tracking", tracking);
+    set_integer(L, "cached_items", cached_items);
+}
+
+/* Counts the keys whose deletion would unblock a client. */
+static size_t count_group_keys(struct redis_server *server)
+{
+    size_t count = 0;
+    MYCO_LIST_EACH (line, &server->lines[REDIS_AWAITED].all) {
+        bool has_group = false;
+        MYCO_LIST_EACH (place, &REDIS_LINE(line)->places)
+            has_group |= REDIS_IN_LINE(place)->connection->wait.name == REDIS_DO_xreadgroup;
+        count += has_group;
+    }
+    return count;
+}
+
+/* counts(): the listener's counters and gauges, by name */
+static int push_counts(lua_State *L)
+{
+    struct redis_server *server = redis_check_server(L);
+    lua_createtable(L, 0, 4);
+    set_integer(L, "connections", server->counts.connections);
+    set_integer(L, "open", server->connection_count);
+    set_integer(L, "refused", server->counts.refused);
+    set_integer(L, "commands", server->counts.commands);
+    set_integer(L, "node", server->self);
+    set_integer(L, "most", server->options.connections_max);
+    set_integer(L, "bytes_in", server->counts.bytes_in);
+    set_integer(L, "bytes_out", server->counts.bytes_out);
+    set_integer(L, "shards", server->lines[REDIS_SHARD].count);
+    set_integer(L, "slow", server->counts.slow);
+    set_integer(L, "gathered", server->counts.gathered);
+    set_integer(L, "channels", server->lines[REDIS_CHANNEL].count);
+    set_integer(L, "patterns", server->lines[REDIS_PATTERN].count);
+    set_integer(L, "cached", server->lines[REDIS_CACHED].count);
+    set_integer(L, "prefixes", server->lines[REDIS_PREFIX].count);
+    set_integer(L, "awaited", server->lines[REDIS_AWAITED].count);
+    set_integer(L, "awaited_by_groups", count_group_keys(server));
+    set_integer(L, "errors", server->diagnostics.error_count);
+    count_clients(L, server);
     return 1;
 }
 
@@ -138,6 +219,7 @@ static int reset(lua_State *L)
         diagnostics->highest_spike_ms = diagnostics->spike_count = 0;
     } else {
         server->counts = (struct redis_counts){0};
+        diagnostics->error_count = diagnostics->error_code_count = 0;
         for (int i = 0; i <= REDIS_COMMAND_COUNT; i++)
             diagnostics->commands[i] = (struct redis_command_stats){0};
     }
@@ -156,4 +238,5 @@ int redis_push_cpu_seconds(lua_State *L)
 const luaL_Reg redis_operation_methods[] = {{"healthy", note_healthy}, {"notify", notify},
     {"mode", set_mode}, {"pause", set_pause}, {"thresholds", set_thresholds},
     {"slow_log", push_slow_log}, {"spikes", push_spikes}, {"command_stats", push_command_stats},
+    {"error_stats", push_error_stats}, {"counts", push_counts}, {"limits", set_limits},
     {"reset", reset}, {NULL, NULL}};

@@ -357,15 +357,16 @@ static int set_protocol(lua_State *L)
     return 0;
 }
 
-/* name(id, what, text): "name", "library" or "library_version" */
+/* name(id, what, text): "name", "library", "library_version" or "subcommand" */
 static int set_name(lua_State *L)
 {
-    static const char *const names[] = {"name", "library", "library_version", NULL};
+    static const char *const names[] = {"name", "library", "library_version", "subcommand", NULL};
     struct redis_connection *connection = find_connection(L);
     int which = luaL_checkoption(L, 3, NULL, names);
     const char *text = luaL_checkstring(L, 4);
     if (!connection) return 0;
-    char **places[] = {&connection->name, &connection->library, &connection->library_version};
+    char **places[] = {&connection->name, &connection->library, &connection->library_version,
+        &connection->subcommand};
     myco_free(*places[which]);
     *places[which] = myco_strdup(text);
     return 0;
@@ -391,7 +392,7 @@ static int unblock(lua_State *L)
 static const char *const modes[] = {
     "off", "on", "optin", "optout", "bcast", NULL}; /* redis_tracks */
 
-/* track(id, mode, redirect or 0, prefix…) */
+/* track(id, mode, redirect or 0, noloop, prefix…) */
 static int track(lua_State *L)
 {
     struct redis_connection *connection = find_connection(L);
@@ -399,7 +400,8 @@ static int track(lua_State *L)
     if (connection && !mode) redis_tracking_stop(connection);
     if (!connection || !mode) return 0;
     redis_tracking_start(connection, mode, (uint64_t)luaL_checkinteger(L, 4));
-    for (int i = 5; i <= lua_gettop(L); i++) {
+    connection->tracking.no_loop = lua_toboolean(L, 5);
+    for (int i = 6; i <= lua_gettop(L); i++) {
         struct myco_slice prefix;
         prefix.data = luaL_checklstring(L, i, &prefix.size);
         if (!redis_line_join(connection, REDIS_PREFIX, 0, prefix))
@@ -466,11 +468,16 @@ static void push_connection(lua_State *L, const struct redis_connection *connect
     set_field(L, "no_touch", connection->no_touch);
     set_field(L, "no_evict", connection->no_evict);
     if (myco_map_get(&connection->server->monitors, connection->id)) set_field(L, "monitors", 1);
+    if (connection->tracking.no_loop) set_field(L, "no_loop", 1);
+    if (connection->tracking.is_exception) set_field(L, "caching", 1);
     if (connection->is_paused) set_field(L, "paused", 1);
     set_text(L, "tracking", modes[connection->tracking.mode]);
     if (connection->wait.has_waited) set_text(L, "waits", redis_names[connection->wait.name].name);
     set_text(L, "address", connection->address);
+    set_text(L, "local_address", connection->local_address);
+    set_field(L, "fd", (uint64_t)connection->fd);
     set_text(L, "name", connection->name);
+    set_text(L, "subcommand", connection->subcommand);
     set_text(L, "library", connection->library);
     set_text(L, "library_version", connection->library_version);
     if (connection->is_known) set_text(L, "user", connection->user);
@@ -497,41 +504,6 @@ static int push_clients(lua_State *L)
         push_connection(L, MYCO_CONTAINER(link, struct redis_connection, link));
         lua_rawseti(L, -2, ++count);
     }
-    return 1;
-}
-
-/* counts(): { node =, most =, connections =, open =, refused =, commands =, slow =, gathered =, waiting =, channels =, patterns =, cached = } */
-static int push_counts(lua_State *L)
-{
-    const struct redis_server *server = redis_check_server(L);
-    lua_createtable(L, 0, 4);
-    set_field(L, "connections", server->counts.connections);
-    set_field(L, "open", server->connection_count);
-    set_field(L, "refused", server->counts.refused);
-    set_field(L, "commands", server->counts.commands);
-    set_field(L, "node", server->self);
-    set_field(L, "most", server->options.connections_max);
-    set_field(L, "bytes_in", server->counts.bytes_in);
-    set_field(L, "bytes_out", server->counts.bytes_out);
-    set_field(L, "shards", server->lines[REDIS_SHARD].count);
-    set_field(L, "slow", server->counts.slow);
-    set_field(L, "gathered", server->counts.gathered);
-    set_field(L, "channels", server->lines[REDIS_CHANNEL].count);
-    set_field(L, "patterns", server->lines[REDIS_PATTERN].count);
-    set_field(L, "cached", server->lines[REDIS_CACHED].count);
-    size_t waiting = 0, subscribers = 0, tracking = 0;
-    for (const struct myco_list *at = server->connections.next; at != &server->connections;
-         at = at->next) {
-        const struct redis_connection *connection =
-            MYCO_CONTAINER(at, struct redis_connection, link);
-        subscribers += redis_listens(connection);
-        tracking += connection->tracking.mode != REDIS_TRACKS_NOTHING;
-    }
-    set_field(L, "subscribers", subscribers);
-    set_field(L, "tracking", tracking);
-    for (const struct myco_list *at = server->waiting.next; at != &server->waiting; at = at->next)
-        waiting++;
-    set_field(L, "waiting", waiting);
     return 1;
 }
 
@@ -672,8 +644,8 @@ int luaopen_redis(lua_State *L)
         {"events", choose_events}, {"unblock", unblock}, {"track", track}, {"except", except},
         {"prefixes", push_prefixes}, {"strangers", set_strangers}, {"needs", set_needs},
         {"answer", answer}, {"user", set_user}, {"protocol", set_protocol}, {"name", set_name},
-        {"kill", kill_connection}, {"clients", push_clients}, {"counts", push_counts}, {"ask", ask},
-        {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
+        {"kill", kill_connection}, {"clients", push_clients}, {"ask", ask}, {"close", close_server},
+        {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {{"open", open_server}, {"names", push_names},
         {"keys", push_keys}, {"slot", push_slot}, {"fits", fits},
         {"cpu_seconds", redis_push_cpu_seconds}, {NULL, NULL}};

@@ -17,8 +17,7 @@ void redis_queue_clear(struct redis_queue *queue)
     *queue = (struct redis_queue){0};
 }
 
-/* Ends a transaction whose commands did not run, which undoes a queued SELECT. */
-static void abandon(struct redis_connection *connection)
+void redis_queue_abandon(struct redis_connection *connection)
 {
     if (connection->queue.local_count && !connection->server->options.is_cluster)
         connection->database = connection->queue.first_database;
@@ -87,7 +86,7 @@ static void on_executed(const struct myco_result *result, void *data)
         start_reply(connection, myco_bytes(in.at, myco_read_left(&in)));
     } else {
         redis_reply(connection, result, 1);
-        abandon(connection);
+        redis_queue_abandon(connection);
     }
     redis_done(connection);
 }
@@ -100,7 +99,7 @@ static void send_queue(struct redis_connection *connection)
     if (septum && queue->watched_septum && septum != queue->watched_septum) {
         /* A key of another septum may have the same version by chance. */
         myco_resp_null_array(&connection->out, connection->version);
-        abandon(connection);
+        redis_queue_abandon(connection);
         redis_done(connection);
         return;
     }
@@ -154,7 +153,7 @@ static void execute(struct redis_connection *connection)
         send_queue(connection);
         return;
     }
-    abandon(connection);
+    redis_queue_abandon(connection);
 }
 
 /* ── WATCH ── */
@@ -219,7 +218,7 @@ static void watch(
 static bool runs_here(enum redis_command command)
 {
     return command >= REDIS_FIRST_TALK || command == REDIS_DO_info || command == REDIS_DO_select ||
-           command == REDIS_DO_pubsub;
+           command == REDIS_DO_pubsub || command == REDIS_DO_wait;
 }
 
 /* Returns why a command cannot be queued, or NULL. */
@@ -290,6 +289,7 @@ static void keep(struct redis_connection *connection, enum redis_command command
         return;
     }
     queue->reply_count++;
+    queue->is_pausable |= redis_is_pausable(connection, command);
     queue->needs |= redis_needs(connection->server, command, arguments, count);
     myco_resp_text(&connection->out, "QUEUED");
     bool spans_databases = redis_spans_databases(connection, command, arguments, count);
@@ -331,7 +331,7 @@ bool redis_queue_take(struct redis_connection *connection, enum redis_command co
     } else if (command == REDIS_DO_discard && !queue->open) {
         myco_resp_error(&connection->out, "ERR DISCARD without MULTI");
     } else if (command == REDIS_DO_discard || (command == REDIS_DO_unwatch && !queue->open)) {
-        abandon(connection);
+        redis_queue_abandon(connection);
         myco_resp_text(&connection->out, "OK");
     } else if (command == REDIS_DO_watch && queue->open) {
         myco_resp_error(&connection->out, "ERR WATCH inside MULTI is not allowed");

@@ -12,9 +12,29 @@
 
 /* ── at the core ── */
 
+static void take_report(struct redis_connection *connection, struct myco_result *result)
+{
+    struct redis_report report =
+        result->status ? (struct redis_report){0} : redis_report_take(&result->value);
+    connection->wants_report = false;
+    redis_monitors_feed_script(connection, report.script_calls);
+    if (connection->tracking.mode)
+        redis_tracking_answered(connection, report.flags, result->version);
+}
+
 void redis_on_result(const struct myco_result *result, void *data)
 {
     struct redis_connection *connection = data;
+    struct myco_result without_report;
+    if (connection->wants_report) {
+        without_report = *result;
+        take_report(connection, &without_report);
+        result = &without_report;
+    }
+    if (connection->script_ms) {
+        myco_map_del(&connection->server->script_clients, connection->id);
+        connection->script_ms = 0;
+    }
     if (result->status != MYCO_EFENCED) {
         connection->answered(result, connection);
     } else if (redis_answered(connection)) {
@@ -42,7 +62,13 @@ static void ask_now(struct redis_connection *connection, struct myco_septum *sep
     flags |= MYCO_REDIS_DATABASE(server->options.is_cluster ? 0 : connection->asked_database);
     if (connection->version == 3) flags |= MYCO_REDIS_VERSION_3;
     connection->run_ns = 0;
-    if (is_for_bundle && redis_bundle_add(connection, septum, flags)) return;
+    /* The writes of a bundle share one version, so NOLOOP could not tell whose they are. */
+    if (is_for_bundle && !connection->tracking.no_loop &&
+        redis_bundle_add(connection, septum, flags))
+        return;
+    if (server->busy_ms) redis_busy_note(connection, commands);
+    connection->wants_report = connection->tracking.mode || server->monitors.count;
+    if (connection->wants_report) flags |= REDIS_WANTS_REPORT;
     if (connection->at) connection->run_ns = uv_hrtime();
     int rc = server->calls->run(
         septum, commands, flags, server->options.timeout_ms, redis_on_result, connection);
@@ -254,6 +280,7 @@ void redis_answer(struct redis_server *server, uint64_t id, struct myco_slice re
         redis_connection_end(connection);
     else
         myco_buf_bytes(&connection->out, replies.data, replies.size);
+    redis_note_failures(connection, replies);
     redis_done(connection);
 }
 
@@ -339,7 +366,8 @@ static enum redis_command judge(struct redis_connection *connection, enum redis_
             redis_names[command].name);
     else if (enter(connection, command, arguments, count) &&
              redis_may(
-                 connection, command, redis_needs(connection->server, command, arguments, count)))
+                 connection, command, redis_needs(connection->server, command, arguments, count)) &&
+             !(connection->server->busy_ms && redis_busy_rejects(connection, command, arguments)))
         return command;
     connection->queue.spoiled = true; /* of a transaction, if there is one */
     return REDIS_COMMAND_COUNT;
@@ -372,12 +400,13 @@ static void note_commands(
     struct redis_connection *connection, enum redis_command command, size_t count)
 {
     connection->last = command;
+    connection->paused_script = REDIS_SCRIPT_UNCHECKED;
     connection->commands += count;
     connection->server->diagnostics.commands[command].calls += count;
     connection->server->counts.commands += count;
 }
 
-enum step { GO_ON, SEND_RUN, STOP };
+enum step { GO_ON, SEND_RUN, STOP, RETRY };
 
 bool redis_spans_databases(const struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count)
@@ -425,9 +454,14 @@ static void take_alone(struct redis_connection *connection, enum redis_command c
     const struct myco_slice *arguments, uint32_t count)
 {
     struct myco_slice bytes = {connection->in.data, connection->reader.at};
+    size_t replied = connection->out.size;
+    uint64_t errors = connection->server->diagnostics.error_count;
     redis_timing_start(connection, command, bytes);
     if (!redis_queue_take(connection, command, arguments, count, bytes))
         redis_run_locally(connection, command, arguments, count, bytes);
+    if (connection->out.size > replied && errors == connection->server->diagnostics.error_count)
+        redis_note_failures(
+            connection, myco_bytes(connection->out.data + replied, connection->out.size - replied));
     if (connection->timed.size && !connection->busy) redis_timing_end(connection);
 }
 
@@ -459,15 +493,18 @@ static enum step take_command(struct redis_connection *connection)
     bool runs = is_for_run(connection, command, arguments, count);
     if (!runs && connection->at) {
         step = SEND_RUN; /* replies are in order */
-    } else if (connection->server->pause && redis_pause_holds(connection, command)) {
-        connection->is_paused = !connection->at;
-        step = connection->at ? SEND_RUN : STOP;
+    } else if (connection->server->pause && redis_pause_holds(connection, command, count)) {
+        step = connection->at                                             ? SEND_RUN
+               : redis_pause_check_script(connection, command, arguments) ? RETRY
+                                                                          : STOP;
+        connection->is_paused = step == STOP;
     } else if (!connection->is_free &&
                (command == REDIS_DO_publish || command == REDIS_DO_spublish)) {
         redis_later(connection, REDIS_DUE_TALK);
         step = STOP;
     } else {
         size_t replied = connection->out.size;
+        enum redis_command given = command;
         command = judge(connection, command, arguments, count);
         if (connection->server->monitors.count && command != REDIS_COMMAND_COUNT)
             redis_monitors_feed(connection, command, arguments, count);
@@ -477,7 +514,10 @@ static enum step take_command(struct redis_connection *connection)
         } else if (runs && command != REDIS_COMMAND_COUNT) {
             add_to_run(connection, command);
         } else {
-            if (command != REDIS_COMMAND_COUNT) take_alone(connection, command, arguments, count);
+            if (command != REDIS_COMMAND_COUNT)
+                take_alone(connection, command, arguments, count);
+            else
+                redis_note_rejection(connection, given, replied);
             drop_command(connection);
         }
         if (step == GO_ON) note_commands(connection, command, 1);
@@ -544,7 +584,11 @@ static enum step take(struct redis_connection *connection)
     } else if (found == MYCO_RESP_INLINE) {
         step = take_lines(connection) ? GO_ON : STOP;
     } else if (found == MYCO_RESP_BAD) {
-        myco_resp_error(&connection->out, "ERR Protocol error: %s", reader->why);
+        if (strcmp(reader->why, "expected '$'") == 0)
+            myco_resp_error(&connection->out, "ERR Protocol error: %s, got '%c'", reader->why,
+                ((const char *)rest.data)[reader->at]);
+        else
+            myco_resp_error(&connection->out, "ERR Protocol error: %s", reader->why);
         redis_connection_end(connection);
     }
     return step == GO_ON && connection->at >= RUN_MAX ? SEND_RUN : step;

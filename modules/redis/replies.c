@@ -34,6 +34,7 @@ void redis_reply(
     if (!result->status) {
         redis_buffer_take(connection->server, &connection->out);
         myco_buf_bytes(&connection->out, result->value.data, result->value.size);
+        redis_note_failures(connection, result->value);
         return;
     }
     if (result->status == MYCO_ECLOSED) /* the node does, or its septum was deleted */
@@ -44,7 +45,11 @@ void redis_reply(
         redis_connection_end(connection);
         return;
     }
+    size_t replied = connection->out.size;
     while (count--) myco_resp_error(&connection->out, "%s %s", code_of(result->status), message);
+    if (connection->out.size > replied)
+        redis_note_failures(
+            connection, myco_bytes(connection->out.data + replied, connection->out.size - replied));
 }
 
 bool redis_read_head(struct myco_reader *in, char sign, int64_t *number)

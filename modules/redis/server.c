@@ -27,6 +27,7 @@ void redis_server_drop(struct redis_server *server)
     while (server->spare_count) myco_buf_free(&server->spares[--server->spare_count]);
     myco_map_free(&server->by_id);
     myco_map_free(&server->monitors);
+    myco_map_free(&server->script_clients);
     redis_slow_log_trim(&server->diagnostics, 0);
     myco_map_free(&server->lines_by_hash);
     myco_free(server);
@@ -45,13 +46,23 @@ static void on_connection(uv_stream_t *socket, int status)
 
 /* ── clients that take nothing ── */
 
+/* As in Redis, the idle timeout spares clients that are waiting for something. */
+static bool has_timed_out(const struct redis_connection *connection, uint64_t now)
+{
+    const struct redis_server *server = connection->server;
+    return server->idle_ms && now - connection->last_ms > server->idle_ms && !connection->busy &&
+           !connection->is_paused && !connection->sent_ms && !redis_listens(connection) &&
+           !myco_map_get(&server->monitors, connection->id);
+}
+
 static void look(uv_timer_t *timer)
 {
     struct redis_server *server = timer->data;
     uint64_t now = uv_now(server->loop);
-    unsigned waiting = 0;
+    unsigned waiting = server->idle_ms != 0; /* The idle timeout keeps the timer running. */
     MYCO_LIST_EACH (link, &server->connections) {
         struct redis_connection *connection = MYCO_CONTAINER(link, struct redis_connection, link);
+        if (has_timed_out(connection, now)) redis_connection_close(connection);
         if (!connection->sent_ms) continue;
         size_t unsent = uv_stream_get_write_queue_size((uv_stream_t *)&connection->socket);
         if (unsent != connection->unsent) connection->sent_ms = now;
@@ -82,12 +93,12 @@ static int read_address(
               : 0;
 }
 
-static void note_address(struct redis_server *server)
+void redis_local_address(const uv_tcp_t *socket, char *text, size_t text_size)
 {
     struct sockaddr_storage bound;
     int size = sizeof bound;
     char host[INET6_ADDRSTRLEN] = "";
-    uv_tcp_getsockname(&server->socket, (struct sockaddr *)&bound, &size);
+    if (uv_tcp_getsockname(socket, (struct sockaddr *)&bound, &size)) return;
     bool is_six = bound.ss_family == AF_INET6;
     if (is_six)
         uv_ip6_name((struct sockaddr_in6 *)&bound, host, sizeof host);
@@ -95,7 +106,7 @@ static void note_address(struct redis_server *server)
         uv_ip4_name((struct sockaddr_in *)&bound, host, sizeof host);
     int port = ntohs(is_six ? ((struct sockaddr_in6 *)&bound)->sin6_port
                             : ((struct sockaddr_in *)&bound)->sin_port);
-    snprintf(server->address, sizeof server->address, is_six ? "[%s]:%d" : "%s:%d", host, port);
+    snprintf(text, text_size, is_six ? "[%s]:%d" : "%s:%d", host, port);
 }
 
 static int listen_at(
@@ -106,7 +117,7 @@ static int listen_at(
     if (rc)
         return myco_err(err, code_of(rc), "cannot listen on %s port %d: %s", server->options.host,
             server->options.port, uv_strerror(rc));
-    note_address(server);
+    redis_local_address(&server->socket, server->address, sizeof server->address);
     server->options.host = NULL; /* it was lent */
     return 0;
 }

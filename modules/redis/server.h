@@ -18,6 +18,7 @@
 #include "base/resp.h"
 #include "bridge/redis.h"
 #include "core/redis/command_table.h"
+#include "core/redis/run_report.h"
 #include "listener/tls.h"
 #include "redis/batch_delay.h"
 #include "redis/diagnostics.h"
@@ -125,6 +126,8 @@ struct redis_server {
     uint64_t next_ticket;      /* of blocked clients */
     uint64_t bundle_ns;        /* the duration of the bundle that is being answered */
     struct myco_map monitors;  /* connections, by ID */
+    struct myco_map script_clients; /* connections that wait for a script, by ID: busy_scripts.c */
+    uint64_t busy_ms, idle_ms, tracked_keys_max; /* settings of CONFIG SET; 0: no limit */
     struct redis_diagnostics diagnostics;
     struct myco_buf spares[REDIS_SPARES_MAX];
     unsigned spare_count;
@@ -148,6 +151,7 @@ struct redis_queue {
     bool spans_databases; /* A command for which redis_spans_databases() is true was queued. */
     unsigned first_database, target; /* selected at MULTI; of the commands for the primary */
     bool changes_scripts;
+    bool is_pausable; /* CLIENT PAUSE WRITE holds its EXEC. */
     /* The commands that this node runs itself once the primary has replied. Each is stored as the
      * number of the primary's commands before it, and a slice. */
     struct myco_buf local;
@@ -192,13 +196,21 @@ enum redis_tracks {
     REDIS_TRACKS_PREFIXES
 };
 
+#define REDIS_OWN_WRITES 8 /* that NOLOOP remembers until their changes arrive */
+
 /* What a client caches: client_tracking.c. */
 struct redis_tracking {
     enum redis_tracks mode;
     bool is_exception; /* CLIENT CACHING was said for the next command */
     bool has_read;
-    uint64_t redirect;  /* the connection that hears of it; 0: this one */
-    uint64_t databases; /* whose feeds it uses, a bit each */
+    uint64_t redirect;           /* the connection that hears of it; 0: this one */
+    uint64_t databases;          /* whose feeds it uses, a bit each */
+    struct myco_buf script_keys; /* slices: tracked only because a script in flight declares them */
+    bool no_loop;
+    const struct myco_septum *own_septum; /* of `own_versions` */
+    uint64_t own_versions[REDIS_OWN_WRITES], own_count;
+    struct myco_buf
+        held; /* changes that the request in flight may have made: u64 version, slice key */
 };
 
 enum redis_due { REDIS_DUE_TALK = 1, REDIS_DUE_WALK = 2, REDIS_DUE_WAIT = 4, REDIS_DUE_CLOSE = 8 };
@@ -243,9 +255,12 @@ struct redis_connection {
     bool is_known; /* it said who it is */
     uint64_t user_since;
     char user[REDIS_TEXT_MAX];
-    char *name, *library, *library_version; /* owned; NULL: not set */
+    char *name, *library, *library_version, *subcommand; /* owned; NULL: not set */
     bool no_touch, no_evict, is_paused;
-    bool has_modes; /* CLIENT REPLY or the reply of EXEC needs attention between commands. */
+    enum { REDIS_SCRIPT_UNCHECKED, REDIS_SCRIPT_READS, REDIS_SCRIPT_WRITES } paused_script;
+    bool wants_report;  /* for the request in flight: run_report.h */
+    uint64_t script_ms; /* when it was added to server->script_clients; or 0 */
+    bool has_modes;     /* CLIENT REPLY or the reply of EXEC needs attention between commands. */
     enum redis_replies replies;
     bool is_muted; /* Everything in `out` beyond `unmuted_size` is discarded. */
     size_t unmuted_size;
@@ -256,7 +271,7 @@ struct redis_connection {
     uint64_t timed_ns;
     uint64_t ticket;         /* of its blocking command: core/redis/blocked_clients.h */
     struct myco_buf unawait; /* removes the ticket from the primary's queues */
-    char address[64];
+    char address[64], local_address[64];
     enum redis_command last;
     uint64_t commands;
     struct redis_queue queue;
@@ -286,6 +301,8 @@ void redis_server_close(struct redis_server *server); /* `closed` follows; then 
 void redis_server_opened(struct redis_server *server, unsigned database, struct myco_septum *septum,
     int status, const char *why);
 struct redis_connection *redis_server_find(struct redis_server *server, uint64_t id); /* or NULL */
+/* Writes the local HOST:PORT of a socket. */
+void redis_local_address(const uv_tcp_t *socket, char *text, size_t text_size);
 void redis_server_drop(struct redis_server *server);  /* a handle of it is closed */
 void redis_server_watch(struct redis_server *server); /* there is something to look after */
 
@@ -342,11 +359,25 @@ void redis_run_locally(struct redis_connection *connection, enum redis_command c
 void redis_pause(struct redis_server *server, enum redis_pause pause, uint64_t ms);
 void redis_unpause(struct redis_server *server);
 /* During a pause, returns whether the command must wait. */
-bool redis_pause_holds(const struct redis_connection *connection, enum redis_command command);
+bool redis_pause_holds(
+    struct redis_connection *connection, enum redis_command command, uint32_t count);
+/* Returns whether CLIENT PAUSE WRITE applies to the connection's current command. */
+bool redis_is_pausable(const struct redis_connection *connection, enum redis_command command);
+/* Asks the primary whether a held script has the flag no-writes. Returns false if there is no need. */
+bool redis_pause_check_script(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments);
 void redis_replies_set(struct redis_connection *connection, enum redis_replies mode);
 void redis_replies_discard(struct redis_connection *connection); /* if it is muted */
 /* Updates the muting between two commands. Returns false if the run must be sent first. */
 bool redis_replies_review(struct redis_connection *connection);
+
+/* ── busy_scripts.c ── */
+
+/* Starts timing the request that is being sent, if it contains a script. */
+void redis_busy_note(struct redis_connection *connection, struct myco_slice commands);
+/* Replies BUSY and returns true if a script on the connection's database is overdue. */
+bool redis_busy_rejects(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments);
 
 /* ── request_batching.c ── */
 
@@ -389,6 +420,7 @@ struct redis_commands redis_commands(struct myco_slice bytes); /* borrows them u
 bool redis_commands_next(struct redis_commands *commands);     /* false: there are no more */
 void redis_commands_free(struct redis_commands *commands);
 size_t redis_count_commands(struct myco_slice bytes);
+bool redis_runs_script(enum redis_command command); /* EVAL, FCALL and their variants */
 
 /* ── deferred_work.c ── */
 
@@ -407,6 +439,8 @@ void redis_pushes_release(struct redis_connection *connection); /* nothing is un
 bool redis_queue_take(struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count, struct myco_slice bytes);
 void redis_queue_clear(struct redis_queue *queue); /* also what is watched */
+/* Ends a transaction whose commands did not run, which undoes a queued SELECT. */
+void redis_queue_abandon(struct redis_connection *connection);
 /* Appends the next part of the reply of EXEC. The connection may be busy afterwards. */
 void redis_queue_continue_reply(struct redis_connection *connection);
 
@@ -474,7 +508,13 @@ void redis_tracking_stop(struct redis_connection *connection);
 /* Before these are sent; is_one: as a transaction. */
 void redis_tracking_note(struct redis_connection *connection, unsigned database,
     struct myco_slice commands, bool is_one);
-void redis_tracking_changed(struct redis_server *server, unsigned database, struct myco_slice key);
+/* Called with the report of each request of a tracking client, before its replies are sent. */
+void redis_tracking_answered(
+    struct redis_connection *connection, unsigned report, uint64_t version);
+void redis_tracking_changed(
+    struct redis_server *server, unsigned database, const struct myco_watch_page *page);
+/* Invalidates the oldest keys until the limits are met. */
+void redis_tracking_trim(struct redis_server *server);
 /* Changes were missed; or, when that is not certain, those that came before its feed began. */
 void redis_tracking_missed(struct redis_server *server, unsigned database, bool is_certain);
 

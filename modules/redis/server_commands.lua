@@ -15,16 +15,13 @@ local scripts <const> = require "redis.scripts"
 local sentinel <const> = require "redis.sentinel"
 local settings <const> = require "redis.config_command"
 local swapdb <const> = require "redis.swapdb"
+local subcommands <const> = require "redis.subcommands"
 
 local OK <const> = reply.text "OK"
 
 local M <const> = {}
 for _, part in ipairs { cluster, diagnostics, health, move, scripts, sentinel, settings, swapdb } do
   for name, command in pairs(part.commands) do M[name] = command end
-end
-
-local function unknown(command, what)
-  return reply.error(("ERR unknown subcommand '%s' of %s"):format(what:sub(1, 64), command))
 end
 
 -- ── Who it is ──
@@ -56,7 +53,7 @@ local function greet(self, client, words)
   end
   local now <const> = self.server:clients(client.id)
   if self.node.access:is_secured() and not (now and now.user) then return reply.error(UNKNOWN_CLIENT) end
-  local named <const> = name and clients.setname(self, client, name)
+  local named <const> = name and clients.setname.answer(self, client, name)
   if named ~= OK then return named end
 end
 
@@ -77,22 +74,19 @@ function M.hello(self, client, version, ...)
   })
 end
 
-function M.client(self, client, what, ...)
-  local answer <const> = clients[what:lower()]
-  return answer and answer(self, client, ...) or unknown("CLIENT", what)
-end
+M.client = subcommands.command("client", clients)
 
 -- ── What there is ──
 
 function M.info(self, _, ...) return reply.bytes(facts.info(self, { ... })) end
 
-function M.command(self, client, what, ...)
-  return describe.answer(self, client.protocol, what and what:lower(), ...)
-end
+local describe_commands <const> = subcommands.command("command", describe)
 
-function M.module(_, _, what)
-  return what:lower() == "list" and reply.array {} or unknown("MODULE", what)
-end
+function M.command(self, client, what, ...) return describe_commands(self, client, what or "info", ...) end
+
+M.module = subcommands.command("module", {
+  list = { max = 0, answer = function() return reply.array {} end, doc = ": Return an empty list of modules." },
+})
 
 -- What was acknowledged is at all copies that are in sync: there is nothing to wait for.
 function M.wait(self, client, copies, timeout)
@@ -122,17 +116,25 @@ function acl.users(self, client)
     "read") and reply.strings(names) or reply.error("NOPERM listing users requires the permission hypha:read:clients")
 end
 
-function acl.cat(self, _, category, more)
-  if more then return reply.error "ERR wrong number of arguments for 'acl|cat' command" end
+function acl.cat(self, _, category)
   if not category then return reply.strings(categories.NAMES) end
   local names <const> = categories.members(self.names, category)
   return names and reply.strings(names) or reply.error(("ERR Unknown category '%s'"):format(category:sub(1, 128)))
 end
 
-function M.acl(self, client, what, ...)
-  local answer <const> = acl[what:lower()]
-  if answer then return answer(self, client, ...) end
-  return reply.error "ERR unsupported ACL subcommand: manage users and permissions with `pulse user` and `pulse role`"
+function acl.genpass(_, _, given)
+  local bits <const> = subcommands.integer(given or "256")
+  if not bits or bits < 1 or bits > 4096 then return reply.error "ERR ACL GENPASS takes from 1 to 4096 bits" end
+  local source <close> = assert(io.open("/dev/urandom", "rb"))
+  local bytes <const> = assert(source:read((bits + 3) // 4))
+  return reply.bytes((bytes:gsub(".", function(byte) return ("%x"):format(byte:byte() & 15) end)))
 end
+
+M.acl = subcommands.command("acl", {
+  cat = { max = 1, answer = acl.cat, doc = " [<category>]: List the categories, or the commands in one." },
+  genpass = { max = 1, answer = acl.genpass, doc = " [<bits>]: Return a random password (default: 256 bits)." },
+  users = { max = 0, answer = acl.users, doc = ": List the users." },
+  whoami = { max = 0, answer = acl.whoami, doc = ": Return the connection's user." },
+}, reply.error "ERR unsupported ACL subcommand: manage users and permissions with `pulse user` and `pulse role`")
 
 return M

@@ -6,24 +6,32 @@ local M <const> = {}
 
 ---@alias redis.subcommands table<string, { min: integer?, max: integer?, doc: string, answer: function }>
 
+--- The subcommands of every command that M.command() has defined, by the command's name.
+---@type table<string, redis.subcommands>
+M.defined = {}
+
 --- A command of subcommands, with HELP. min, max: arguments behind the name of one.
 ---@param command string
 ---@param subcommands redis.subcommands
+---@param unknown string? the reply to other subcommands
 ---@return function
-function M.command(command, subcommands)
+function M.command(command, subcommands, unknown)
   local lines = {}
   for name, subcommand in pairs(subcommands) do lines[#lines + 1] = reply.text(name:upper() .. subcommand.doc) end
   table.sort(lines)
   table.insert(lines, 1, reply.text(command:upper() .. " <subcommand> [<arg> ...]. Subcommands are:"))
-  local help <const> = { max = 0, answer = function() return reply.array(lines) end }
+  subcommands.help = { max = 0, doc = ": List the subcommands.", answer = function() return reply.array(lines) end }
+  M.defined[command] = subcommands
   return function(self, client, name, ...)
-    local subcommand <const>, count = name:lower() == "help" and help or subcommands[name:lower()], select("#", ...)
+    local subcommand <const>, count = subcommands[name:lower()], select("#", ...)
     if not subcommand then
-      return reply.error(("ERR unknown subcommand '%s'. Try %s HELP."):format(name:sub(1, 128), command:upper()))
+      return unknown
+        or reply.error(("ERR unknown subcommand '%s'. Try %s HELP."):format(name:sub(1, 128), command:upper()))
     end
     if count < (subcommand.min or 0) or count > (subcommand.max or count) then
       return reply.error(("ERR wrong number of arguments for '%s|%s' command"):format(command, name:lower()))
     end
+    self.server:name(client.id, "subcommand", name:lower())
     return subcommand.answer(self, client, ...)
   end
 end

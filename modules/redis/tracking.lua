@@ -48,14 +48,20 @@ local function find_fault(self, client, said)
   if said.prefixes[1] and not said.bcast then return "ERR PREFIX option requires BCAST mode to be enabled" end
   if said.bcast and (said.optin or said.optout) then return "ERR OPTIN and OPTOUT are not compatible with BCAST" end
   if said.optin and said.optout then return "ERR You can't use OPTIN and OPTOUT at the same time" end
-  if client.tracking ~= "off" and client.tracking ~= said.mode then
+  local is_opposite <const> = client.tracking == "optin" and said.optout or client.tracking == "optout" and said.optin
+  if is_opposite or client.tracking ~= "off" and (client.tracking == "bcast") ~= (said.mode == "bcast") then
     return "ERR You can't switch the mode before disabling tracking for this client"
   end
   if #said.prefixes + #former > PREFIXES_MAX then
     return ("ERR a client can track at most %d prefixes"):format(PREFIXES_MAX)
   end
   local longer <const>, shorter = find_overlap(said.prefixes, former)
-  return longer and ("ERR Prefix '%s' overlaps with another prefix '%s'"):format(longer:sub(1, 64), shorter:sub(1, 64))
+  for _, given in ipairs(said.prefixes) do
+    if given == longer or given == shorter then
+      return ("ERR Prefix '%s' overlaps with another prefix '%s'"):format(given:sub(1, 64),
+        (given == longer and shorter or longer):sub(1, 64))
+    end
+  end
 end
 
 function M.set(self, client, switch, ...)
@@ -69,7 +75,7 @@ function M.set(self, client, switch, ...)
   local fault <const> = find_fault(self, client, said)
   if fault then return reply.error(fault) end
   databases.open(self, client.database, true)
-  self.server:track(client.id, said.mode, said.redirect or 0, table.unpack(said.prefixes))
+  self.server:track(client.id, said.mode, said.redirect or 0, said.noloop, table.unpack(said.prefixes))
   databases.ask(self, client.database, "PING") -- behind the first question of the watch: it stands now
   return OK
 end
@@ -79,7 +85,8 @@ function M.caching(self, client, word)
   if not exceptions[client.tracking] then
     return reply.error "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT"
   end
-  if (word or ""):lower() ~= exceptions[client.tracking] then
+  if word:lower() ~= "yes" and word:lower() ~= "no" then return reply.error "ERR syntax error" end
+  if word:lower() ~= exceptions[client.tracking] then
     return reply.error("ERR the current tracking mode allows only CLIENT CACHING "
       .. exceptions[client.tracking]:upper())
   end
@@ -92,6 +99,13 @@ function M.getredir(_, client) return reply.integer(client.tracking == "off" and
 function M.info(self, client)
   local flags <const> = { reply.bytes(client.tracking == "off" and "off" or "on") }
   if client.tracking ~= "off" and client.tracking ~= "on" then flags[2] = reply.bytes(client.tracking) end
+  if client.caching then
+    flags[#flags + 1] = reply.bytes(client.tracking == "optin" and "caching-yes" or "caching-no")
+  end
+  if client.no_loop then flags[#flags + 1] = reply.bytes "noloop" end
+  if client.redirect ~= 0 and not self.server:clients(client.redirect) then
+    flags[#flags + 1] = reply.bytes "broken_redirect"
+  end
   return reply.map(client.protocol, {
     reply.bytes "flags", reply.set(client.protocol, flags), reply.bytes "redirect", M.getredir(self, client),
     reply.bytes "prefixes", reply.strings(self.server:prefixes(client.id)),

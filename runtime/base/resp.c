@@ -135,7 +135,7 @@ static bool read_argument(
     *found = MYCO_RESP_MORE;
     if (reader->at >= bytes.size) return false;
     if (((const char *)bytes.data)[reader->at] != '$') {
-        *found = refuse(reader, "expected '$' before each argument");
+        *found = refuse(reader, "expected '$'");
         return false;
     }
     int there = quick_head_at(bytes, reader->at, &size, &next);

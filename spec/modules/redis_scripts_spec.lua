@@ -75,6 +75,8 @@ describe("scripts of Redis' clients", function()
       local theirs <const> = transcript("127.0.0.1:" .. real.port, protocol)
       local ours <const> = transcript(address, protocol)
       for i = 1, #theirs do
+        theirs[i] = theirs[i]:gsub("Lua redis lib command", "Command") -- These errors have Valkey's wording.
+          :gsub("Unknown Redis command", "Unknown command"):gsub("calling Redis command", "calling command")
         if theirs[i] ~= ours[i] then differences[#differences + 1] = theirs[i] .. "\nours: " .. ours[i] end
       end
     end
@@ -160,7 +162,7 @@ describe("scripts of Redis' clients", function()
       ["local function f() return (('a'):gsub('a', f)) end; return f()"] = "C stack overflow",
       ["getmetatable('').__index = {}"] = "readonly table",
       ["table.insert(redis, 1)"] = "readonly table",
-      ["return redis.call('doubt')"] = "Unknown Redis command",
+      ["return redis.call('doubt')"] = "Unknown command",
     } do
       assert.matches("^%-ERR.*" .. error, client:ask("eval", script, 0), script)
     end

@@ -235,6 +235,7 @@ describe("server commands of the redis module", function()
     assert.is_true(anonymous:is_over())
     for _, line in ipairs {
       "monitor", "slowlog get", "slowlog reset", "latency reset", "client pause 1", "config resetstat",
+      "script kill", "function kill", "config set timeout 1",
       "config set slowlog-max-len 1", [[eval "return redis.call('pubsub','numpat')" 0]],
     } do
       assert.matches("^%-NOPERM", app:ask(table.unpack(resp.words(line))), line)

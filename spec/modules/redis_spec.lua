@@ -187,9 +187,11 @@ sys.stdout.buffer.write(client.makefile("rb").read())]]
     local there <const>, missing <const> = file:read("a"):match "| Commands |(.-)\n\n.*| Unsupported |(.-)\n\n"
     local listed, known = {}, {}
     for name in there:gmatch "`([%u_]+)`" do listed[name:lower()] = true end
-    for name in client:ask("command", "list"):gmatch '"(.-)"' do known[name] = true end
+    for name in client:ask("command", "list"):gmatch '"([%l_]+)"' do known[name] = true end
     assert.same(known, listed)
-    for name in missing:gmatch "`([%u_]+)`" do assert.matches("unknown command '" .. name, client:ask(name)) end
+    for name in missing:gsub("(\n|.-|)[^\n]*", "%1"):gmatch "`([%u_]+)`" do -- only the first column
+      assert.matches("unknown command '" .. name, client:ask(name))
+    end
   end)
 
   it("does what redis-cli asks", function()

@@ -19,7 +19,7 @@ local REDIS <const> = {
     scard script sdiff sinter sintercard sismember smembers smismember sort_ro srandmember sscan strlen substr sunion
     touch ttl type watch xinfo xlen xpending xrange xread xrevrange zcard zcount zdiff zinter zintercard zlexcount
     zmscore zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan
-    zscore zunion hexpiretime hpexpiretime hpttl httl memory dump]],
+    waitaof zscore zunion hexpiretime hpexpiretime hpttl httl memory dump]],
   -- These reply with at most a status, a count or a length. SET with GET, and ZADD with INCR, also need mycel:read.
   ["mycel:write"] = [[append del expire expireat flushall flushdb geoadd hdel hmset hset hsetnx linsert lpush lpushx
     lrem lset ltrim mset msetnx persist pexpire pexpireat pfadd psetex rpush rpushx sadd set setex setnx setrange srem

@@ -63,7 +63,7 @@ static bool command(lua_State *L)
         count ? NULL : "Please specify at least one argument for this redis lib call";
     for (int i = 0; i < count && !wrong; i++)
         if (!read_argument(L, i + 1, &arguments[i]))
-            wrong = "Lua redis lib command arguments must be strings or integers";
+            wrong = "Command arguments must be strings or integers";
     if (wrong) {
         push_refusal(L, wrong);
         return false;

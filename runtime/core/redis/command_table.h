@@ -188,6 +188,8 @@ static inline uint32_t redis_keys_count(struct redis_keys keys)
 /* The argument that is the key of that number, from 0 on. */
 static inline uint32_t redis_keys_at(struct redis_keys keys, uint32_t number)
 {
+    if (keys.also && keys.also < keys.first) /* ZUNIONSTORE names its destination first. */
+        return number ? keys.first + (number - 1) * keys.step : keys.also;
     return number < keys.count ? keys.first + number * keys.step : keys.also;
 }
 

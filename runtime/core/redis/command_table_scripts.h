@@ -20,6 +20,8 @@
     X(killscript, 2, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, scripting, "")                            \
     /* runningfunction: the field running_script of FUNCTION STATS */                              \
     X(runningfunction, 1, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, scripting, "")                       \
+    /* nowrites EVAL|EVALSHA|FCALL SCRIPT: 1 if the script has the flag no-writes, else 0 */       \
+    X(nowrites, 3, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, scripting, "")                              \
     /* doubt: scripts or functions were changed */                                                 \
     X(doubt, 1, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, scripting, "")
 

@@ -18,6 +18,10 @@
     X(info, -1, REDIS_HERE, 0, 0, 0, server, "Returns server information and statistics")             \
     X(pubsub, -2, REDIS_HERE | REDIS_LISTENS, 0, 0, 0, pubsub,                                        \
         "Reports the subscriptions of all nodes")                                                     \
+    X(wait, 3, REDIS_HERE, 0, 0, 0, generic,                                                          \
+        "Returns the number of replicas that have received the acknowledged writes")                  \
+    X(waitaof, 4, 0, 0, 0, 0, generic,                                                                \
+        "Returns the number of disks that have the acknowledged writes")                              \
     X(select, 2, REDIS_HERE | REDIS_FAST, 0, 0, 0, connection, "Selects the database")
 
 /* The node that the client is connected to answers these. */
@@ -60,8 +64,6 @@
     X(sunsubscribe, -1, 0, 1, -1, 1, pubsub, "Unsubscribes from shard channels")                   \
     X(swapdb, 3, REDIS_WRITE | REDIS_FAST, 0, 0, 0, server, "Exchanges two databases")             \
     X(unsubscribe, -1, 0, 0, 0, 0, pubsub, "Unsubscribes from channels")                           \
-    X(wait, 3, 0, 0, 0, 0, generic,                                                                \
-        "Returns the number of replicas that have received the acknowledged writes")               \
     X(watch, -2, REDIS_FAST, 1, -1, 1, transactions,                                               \
         "Aborts the next transaction if any of the given keys changes")
 

@@ -19,6 +19,7 @@
 #include "core/redis/notifications.h"
 #include "core/redis/prefetch.h"
 #include "core/redis/redis.h"
+#include "core/redis/run_report.h"
 #include "core/redis/script_cache.h"
 #include "core/redis/work_budget.h"
 #include "core/serve/serve.h"
@@ -42,6 +43,7 @@ void redis_run_free(struct redis_run *run)
     redis_run_release(run);
     myco_buf_free(&run->reply);
     myco_buf_free(&run->told);
+    if (run->report) myco_buf_free(&run->script_calls);
 }
 
 bool redis_integer(const struct redis_call *call, uint32_t argument, int64_t *number)
@@ -235,6 +237,7 @@ void redis_run_begin(struct redis_run *run, struct myco_core *core, struct core_
         .writes = !(flags & MYCO_REDIS_READS),
         .atomic = flags & MYCO_REDIS_ATOMIC,
         .work_max = INLINE_WORK,
+        .report = flags & REDIS_WANTS_REPORT ? REDIS_REPORT_PRESENT : 0,
         .in_pieces = flags & MYCO_REDIS_PIECES,
         .no_touch = flags & MYCO_REDIS_NO_TOUCH,
         .hides_subscribers = flags & MYCO_REDIS_NO_PUBSUB,
@@ -269,6 +272,10 @@ static int commit(struct redis_run *run, struct myco_slice commands, unsigned fl
     struct myco_core *core = run->core;
     uint64_t kept =
         run->in_pieces && run->reply.size > REDIS_REPLY_MAX ? redis_large_reply_keep(run) : 0;
+    if (run->report)
+        redis_report_prepend(&run->reply,
+            (struct redis_report){run->report | (run->draft.count ? REDIS_REPORT_WROTE : 0),
+                myco_buf_as_slice(&run->script_calls)});
     int rc = redis_commit(run, atomic ? commands.size : taken.done, token);
     if (rc && kept) redis_large_reply_drop(core, kept);
     return rc;

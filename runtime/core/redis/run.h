@@ -38,8 +38,10 @@ struct redis_run {
     bool in_pieces;                  /* its caller can fetch a large reply */
     struct myco_buf reply;
     struct redis_range
-        *reply_rest;      /* elements that follow a large reply, not encoded yet; or NULL */
-    struct myco_buf told; /* what is published once it is committed: notifications.h */
+        *reply_rest;              /* elements that follow a large reply, not encoded yet; or NULL */
+    struct myco_buf told;         /* what is published once it is committed: notifications.h */
+    unsigned report;              /* flags of run_report.h; 0: the caller wants no report */
+    struct myco_buf script_calls; /* for the report */
     struct redis_draft draft;
     struct redis_keyspace keyspace;
     /* private */

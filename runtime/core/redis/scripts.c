@@ -8,6 +8,7 @@
 
 #include "base/err.h"
 #include "core/redis/long_run.h"
+#include "core/redis/run_report.h"
 #include "core/redis/script_cache.h"
 #include "core/shards/replicas.h"
 
@@ -102,8 +103,9 @@ static bool is_ready(struct redis_call *call)
 struct running {
     struct redis_script_host host;
     struct redis_run *run;
-    bool reads;  /* and may not write */
-    size_t size; /* of the arguments of its commands, which stay until the run ends */
+    bool reads;        /* and may not write */
+    bool is_elsewhere; /* It has selected another database. */
+    size_t size;       /* of the arguments of its commands, which stay until the run ends */
     struct myco_buf reply;
 };
 
@@ -119,6 +121,9 @@ static const char *refusal(const struct running *running, enum redis_command com
         return "This Redis command is not allowed from script";
     if (running->reads && redis_names[command].flags & REDIS_WRITE)
         return "Write commands are not allowed from read-only scripts.";
+    if (running->is_elsewhere && redis_names[command].flags & (REDIS_READ | REDIS_WRITE))
+        return "a script cannot use the keys of another database, because databases are stored on "
+               "different nodes";
     return NULL;
 }
 
@@ -139,23 +144,45 @@ static const struct myco_slice *copy_arguments(
     return copies;
 }
 
+static void report_call(struct redis_run *run, enum redis_command command, uint32_t count,
+    const struct myco_slice *arguments)
+{
+    size_t before = run->script_calls.size;
+    if (redis_names[command].flags & REDIS_READ) run->report |= REDIS_REPORT_SCRIPT_READ;
+    myco_resp_command(&run->script_calls, arguments, count);
+    if (run->script_calls.size > REDIS_REPORT_CALLS_MAX) run->script_calls.size = before;
+}
+
+/* As in a transaction, SELECT succeeds, and the data commands that follow it fail. A script that
+ * ignored a failed SELECT would write to the wrong database. */
+static bool selects_database(struct running *running, struct myco_slice given)
+{
+    int64_t number;
+    if (!myco_resp_number(given, &number) || number < 0) return false;
+    running->is_elsewhere = number != running->run->database;
+    return true;
+}
+
 static bool host_call(struct redis_script_host *host, unsigned version, uint32_t count,
     const struct myco_slice *arguments, struct myco_slice *reply)
 {
     struct running *running = MYCO_CONTAINER(host, struct running, host);
     struct redis_run *run = running->run;
     enum redis_command command = redis_find_command(arguments[0]);
-    const char *why = !is_known(command) ? "Unknown Redis command called from script"
+    const char *why = !is_known(command) ? "Unknown command called from script"
                       : !redis_arity_fits(command, count)
-                          ? "Wrong number of args calling Redis command from script"
+                          ? "Wrong number of args calling command from script"
                           : refusal(running, command);
     myco_buf_clear(&running->reply);
     if (why) {
         myco_resp_error(&running->reply, "ERR %s", why);
+    } else if (command == REDIS_DO_select && selects_database(running, arguments[1])) {
+        myco_resp_text(&running->reply, "OK");
     } else {
         unsigned clients = run->version;
         arguments = copy_arguments(running, count, arguments);
         if (!arguments) return false;
+        if (run->report) report_call(run, command, count, arguments);
         run->version = version;
         redis_run_call(run, &running->reply, count, arguments);
         run->version = clients;
@@ -244,6 +271,7 @@ static bool work(struct redis_call *call, struct redis_job *job, redis_engine_jo
              inline_ns = INLINE_MS * UINT64_C(1000000);
     bool may_restart = !run->long_run && !compiles && limit_ns > inline_ns;
     if (may_restart) limit_ns = inline_ns;
+    size_t reported = run->script_calls.size;
     job->host = &running.host;
     job->limit_ns = spent_ns < limit_ns ? limit_ns - spent_ns : 0;
     enum redis_outcome outcome = !job->limit_ns ? REDIS_TOO_LONG
@@ -255,6 +283,7 @@ static bool work(struct redis_call *call, struct redis_job *job, redis_engine_jo
     if (outcome == REDIS_TOO_LONG && may_restart && !run->status) run->status = REDIS_OVER_BUDGET;
     if (outcome > REDIS_FAILED) {
         redis_undo(run);
+        run->script_calls.size = reported;
         if (!yields) redis_close_engine(room);
         explain(call, outcome, compiles);
     }
@@ -405,16 +434,21 @@ void redis_do_eval(struct redis_call *call)
     if (script) run_script(call, &job, script);
 }
 
+static struct redis_script *find_script(struct redis_run *run, struct myco_slice digest)
+{
+    char sha[REDIS_SHA_SIZE + 1] = "";
+    const unsigned char *given = digest.data;
+    size_t size = digest.size == REDIS_SHA_SIZE ? REDIS_SHA_SIZE : 0;
+    for (size_t i = 0; i < size && isxdigit(given[i]); i++) sha[i] = (char)(given[i] | 32);
+    return sha[REDIS_SHA_SIZE - 1] ? redis_shelf_script(run, sha) : NULL;
+}
+
 void redis_do_evalsha(struct redis_call *call)
 {
     struct redis_job job;
-    char sha[REDIS_SHA_SIZE + 1] = "";
-    const unsigned char *given = call->arguments[1].data;
-    size_t size = call->arguments[1].size == REDIS_SHA_SIZE ? REDIS_SHA_SIZE : 0;
-    if (size && !read_keys(call, REDIS_NO_INTEGER, &job)) return;
-    for (size_t i = 0; i < size && isxdigit(given[i]); i++) sha[i] = (char)(given[i] | 32);
-    struct redis_script *script =
-        sha[REDIS_SHA_SIZE - 1] ? redis_shelf_script(call->run, sha) : NULL;
+    if (call->arguments[1].size == REDIS_SHA_SIZE && !read_keys(call, REDIS_NO_INTEGER, &job))
+        return;
+    struct redis_script *script = find_script(call->run, call->arguments[1]);
     if (script)
         run_script(call, &job, script);
     else
@@ -451,6 +485,23 @@ void redis_do_evalsha_ro(struct redis_call *call)
 void redis_do_fcall_ro(struct redis_call *call)
 {
     redis_do_fcall(call);
+}
+
+void redis_do_nowrites(struct redis_call *call)
+{
+    enum redis_command command = redis_find_command(call->arguments[1]);
+    struct myco_slice given = call->arguments[2];
+    struct shebang shebang = {0};
+    if (command == REDIS_DO_fcall) {
+        const struct redis_function *function = redis_shelf_function(call->run, given);
+        if (function) shebang.flags = function->flags;
+    } else if (command == REDIS_DO_evalsha) {
+        const struct redis_script *script = find_script(call->run, given);
+        if (script && !read_shebang(call, myco_buf_as_slice(&script->source), &shebang)) return;
+    } else if (!read_shebang(call, given, &shebang)) {
+        return;
+    }
+    myco_resp_integer(call->out, (shebang.flags & REDIS_SCRIPT_NO_WRITES) != 0);
 }
 
 /* ── SCRIPT KILL, FUNCTION KILL and FUNCTION STATS ── These run while a long script is paused. */

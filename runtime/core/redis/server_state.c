@@ -1,4 +1,5 @@
 /* What a primary reports about its database for INFO, and the server commands that scripts call. */
+#include "core/redis/redis.h"
 #include "core/redis/run.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
@@ -57,6 +58,40 @@ void redis_do_info(struct redis_call *call)
     myco_resp_bytes(call->out, myco_buf_as_slice(&text));
     call->out->failed |= text.failed;
     myco_buf_free(&text);
+}
+
+/* WAIT and WAITAOF never wait, because a write is replicated before it is acknowledged. */
+static bool check_wait_arguments(const struct redis_call *call)
+{
+    int64_t number = 0;
+    for (uint32_t i = 1; i < call->count; i++)
+        if (!redis_integer(call, i, &number)) return false;
+    if (number < 0) myco_resp_error(call->out, "ERR timeout is negative");
+    return number >= 0;
+}
+
+void redis_do_wait(struct redis_call *call)
+{
+    if (check_wait_arguments(call))
+        myco_resp_integer(
+            call->out, core_redis_place(call->run->core, call->run->copy->septum).replicas);
+}
+
+void redis_do_waitaof(struct redis_call *call)
+{
+    const struct redis_run *run = call->run;
+    bool syncs = run->septum->options.level == MYCO_LEVEL_DISK;
+    if (!check_wait_arguments(call)) return;
+    if (!syncs && !redis_is_word(call->arguments[1], "0")) {
+        myco_resp_error(call->out,
+            "ERR WAITAOF cannot be used when numlocal is set, because this database "
+            "acknowledges writes before fsync: use a durable septum");
+        return;
+    }
+    myco_resp_array(call->out, 2);
+    myco_resp_integer(call->out, syncs);
+    myco_resp_integer(
+        call->out, syncs ? core_redis_place(run->core, run->copy->septum).replicas : 0);
 }
 
 void redis_do_select(struct redis_call *call)

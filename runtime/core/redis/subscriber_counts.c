@@ -159,6 +159,12 @@ void redis_describe_subscribers(const struct myco_bus *bus, const struct myco_sl
         }
     } else if (redis_is_word(what, "numpat") && count == 2) {
         myco_resp_integer(out, (int64_t)list_names(bus, REDIS_COUNTS_OF_PATTERNS, NULL, &names));
+    } else if (redis_is_word(what, "help") && count == 2) {
+        myco_resp_array(out, 4);
+        myco_resp_text(out, "PUBSUB <subcommand> [<arg> ...]. Subcommands are:");
+        myco_resp_text(out, "CHANNELS|SHARDCHANNELS [<pattern>]: List the active channels.");
+        myco_resp_text(out, "NUMSUB|SHARDNUMSUB [<channel> ...]: Count their subscribers.");
+        myco_resp_text(out, "NUMPAT: Count the subscribed patterns.");
     } else {
         myco_resp_error(out, "ERR unknown subcommand or wrong number of arguments: PUBSUB "
                              "supports CHANNELS, NUMPAT, NUMSUB, SHARDCHANNELS and SHARDNUMSUB");

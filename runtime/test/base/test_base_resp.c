@@ -66,8 +66,7 @@ static void test_bad(void)
     } cases[] = {{"*x\r\n", "bad: invalid multibulk length"},
         {"*101\r\n", "bad: invalid multibulk length"},
         {"*1\r\n$-1\r\n", "bad: invalid bulk length"},
-        {"*1\r\n$+1\r\n", "bad: invalid bulk length"},
-        {"*1\r\n:1\r\n", "bad: expected '$' before each argument"},
+        {"*1\r\n$+1\r\n", "bad: invalid bulk length"}, {"*1\r\n:1\r\n", "bad: expected '$'"},
         {"*1\r\n$99999999999999999999999999999999999999999", "bad: invalid bulk length"}};
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
         is_str(read_all(myco_str(cases[i].text), 1000, 5), cases[i].shown, "%.6s is refused",

@@ -1,0 +1,53 @@
+-- How commands use their keys, for COMMAND GETKEYSANDFLAGS.
+
+local M <const> = {}
+
+local WRITE <const> = 2 -- as in command_table.h
+
+-- The flags of a command's first key. If the other keys have different flags, those follow the semicolon.
+-- A command that is not listed has "RO access" if it only reads, and otherwise "RW access update".
+local GROUPS <const> = {
+  ["RO"] = [[exists hexists hlen hstrlen llen memory object scard sismember strlen touch type watch xlen zcard]],
+  ["RM delete"] = "del unlink",
+  ["OW update"] = "mset psetex restore set setex",
+  ["OW insert"] = "msetnx setnx",
+  ["RW insert"] = "append hsetex hsetnx linsert lpush lpushx pfadd rpush rpushx sadd",
+  ["RW update"] = [[expire expireat geoadd hexpire hexpireat hmset hpersist hpexpire hpexpireat hset lset persist
+    pexpire pexpireat setrange xack xadd xclaim xgroup xsetid zadd]],
+  ["RW delete"] = "hdel lrem ltrim srem xautoclaim xdel xtrim zrem zremrangebylex zremrangebyrank zremrangebyscore",
+  ["RW access"] = "hgetex pfcount",
+  ["RO access"] = "bitfield xreadgroup",
+  ["RW access delete"] = [[blmpop blpop brpop bzmpop bzpopmax bzpopmin getdel hgetdel lmpop lpop rpop spop zmpop zpopmax
+    zpopmin]],
+  ["RW access delete; RW insert"] = "blmove brpoplpush lmove rpoplpush smove",
+  ["RW access delete; OW update"] = "rename",
+  ["RW access delete; OW insert"] = "renamenx",
+  ["RW access insert; RO access"] = "pfmerge",
+  ["RO access; OW update"] = "copy georadius georadiusbymember sort",
+  ["OW update; RO access"] = [[bitop geosearchstore sdiffstore sinterstore sunionstore zdiffstore zinterstore
+    zrangestore zunionstore]],
+}
+
+-- With these options, a command has the flags "RW access update".
+local OPTIONS <const> = { set = { from = 4, get = true }, bitfield = { from = 3, set = true, incrby = true } }
+
+local BY_NAME <const> = {}
+for flags, names in pairs(GROUPS) do
+  for name in names:gmatch "%S+" do BY_NAME[name] = flags end
+end
+
+--- Returns the flags of one of a command's keys, separated by spaces.
+---@param command table an entry of the server's `names`
+---@param words string[] the command and its arguments
+---@param index integer of the key among the command's keys
+---@return string
+function M.of(command, words, index)
+  local flags = BY_NAME[command.name] or command.flags & WRITE == 0 and "RO access" or "RW access update"
+  local options <const> = OPTIONS[command.name]
+  for i = options and options.from or #words + 1, #words do
+    if options[words[i]:lower()] == true then flags = "RW access update" end
+  end
+  return flags:match(index == 1 and "^[^;]+" or "[^;]+$")
+end
+
+return M

@@ -313,7 +313,14 @@ static bool read_scan(const struct redis_call *call, enum myco_type type, struct
     return true;
 }
 
-/* One that fits into a chunk comes whole; others go on where an element stands whatever is edited. */
+/* A single chunk has no cursor positions. Programs also rely on Redis ignoring COUNT for its compact
+ * encodings. */
+static bool is_scanned_whole(const struct myco_container *container)
+{
+    return !container->spread || redis_compact_encoding(container);
+}
+
+/* The cursor is an element's position, which edits of the collection do not change. */
 void redis_scan_container(struct redis_call *call, enum myco_type type)
 {
     struct scanning scanning = {.run = call->run, .valued = type != MYCO_TYPE_SET};
@@ -329,7 +336,7 @@ void redis_scan_container(struct redis_call *call, enum myco_type type)
     struct redis_run as_text = {
         .version = 2, .work_max = UINT64_MAX}; /* scores are text here, in both versions */
     scanning.call = (struct redis_call){.run = &as_text, .out = &replies};
-    if (scanning.container && !scanning.container->spread) scanning.count = UINT64_MAX;
+    if (scanning.container && is_scanned_whole(scanning.container)) scanning.count = UINT64_MAX;
     bool over = !scanning.container || myco_container_walk(scanning.container,
                                            (uint64_t)cursor << MARK_SHIFT, scan_one, &scanning);
     int size = snprintf(text, sizeof text, "%llu", over ? 0 : (unsigned long long)scanning.next);

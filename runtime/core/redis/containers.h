@@ -65,6 +65,10 @@ uint64_t redis_dice(struct redis_run *run, uint64_t all); /* 0 … all-1 */
 /* KEY [count [word]]: elements by chance; the word has their values come, too. */
 void redis_random(struct redis_call *call, enum myco_type type, const char *word);
 
+/* Returns "listpack" or "intset" if Redis would use that encoding for a hash, set or sorted set.
+ * Returns NULL for a larger collection. */
+const char *redis_compact_encoding(const struct myco_container *container);
+
 /* KEY cursor [MATCH pattern] [COUNT count]: of hashes, sets and sorted sets. */
 void redis_scan_container(struct redis_call *call, enum myco_type type);
 

@@ -150,10 +150,19 @@ static bool measure(const struct myco__element *element, void *data)
     return !smallness->has_large;
 }
 
+const char *redis_compact_encoding(const struct myco_container *container)
+{
+    struct smallness smallness = {false, false};
+    if (container->count > SMALL_FIELDS || myco_hash_has_expiry(container)) return NULL;
+    myco_container_each(container, 0, measure, &smallness);
+    if (smallness.has_large) return NULL;
+    if (container->type == MYCO_TYPE_SET && !smallness.has_text) return "intset";
+    return container->type == MYCO_TYPE_HASH || container->count <= SMALL_COUNT ? "listpack" : NULL;
+}
+
 static const char *encoding_of(const struct redis_entry *entry)
 {
     const struct myco_container *container = entry->container;
-    struct smallness smallness = {false, false};
     int64_t number;
     if (!container && myco_resp_number(entry->value, &number)) return "int";
     if (!container) return entry->value.size <= SMALL_STRING ? "embstr" : "raw";
@@ -162,12 +171,9 @@ static const char *encoding_of(const struct redis_entry *entry)
     if (type == MYCO_TYPE_STREAM) return "stream";
     if (type == MYCO_TYPE_LIST)
         return myco_container_size(container) <= SMALL_LIST ? "listpack" : "quicklist";
-    const char *large = type == MYCO_TYPE_SORTED ? "skiplist" : "hashtable";
-    if (container->count > SMALL_FIELDS || myco_hash_has_expiry(container)) return large;
-    myco_container_each(container, 0, measure, &smallness);
-    if (smallness.has_large) return large;
-    if (type == MYCO_TYPE_SET && !smallness.has_text) return "intset";
-    return type == MYCO_TYPE_HASH || container->count <= SMALL_COUNT ? "listpack" : large;
+    const char *compact = redis_compact_encoding(container);
+    if (compact) return compact;
+    return type == MYCO_TYPE_SORTED ? "skiplist" : "hashtable";
 }
 
 /* false: there is no such key, and the reply says so. */

@@ -221,6 +221,28 @@ function facts.keyspace(self, request)
   return lines
 end
 
+--- Answers MEMORY STATS, with those fields of Redis that the node measures.
+---@param self redis.server
+---@param protocol integer
+---@return string
+function M.memory_stats(self, protocol)
+  local memory <const> = {}
+  for _, fact in ipairs(facts.memory(self)) do memory[fact[1]] = fact[2] end
+  local used <const>, peak <const> = memory.used_memory, memory.used_memory_peak
+  local function ratio(part, whole)
+    local text <const> = ("%.4f"):format(part / math.max(whole, 1))
+    return protocol == 3 and (",%s\r\n"):format(text) or reply.bytes(text)
+  end
+  return reply.map(protocol, {
+    reply.bytes "peak.allocated", reply.integer(peak),
+    reply.bytes "total.allocated", reply.integer(used),
+    reply.bytes "dataset.bytes", reply.integer(memory.used_memory_dataset),
+    reply.bytes "peak.percentage", ratio(100 * used, peak),
+    reply.bytes "fragmentation", ratio(memory.used_memory_rss, used),
+    reply.bytes "fragmentation.bytes", reply.integer(memory.used_memory_rss - used),
+  })
+end
+
 --- Runs CONFIG RESETSTAT.
 ---@param self redis.server
 function M.reset(self)

@@ -215,8 +215,10 @@ static void watch(
 
 /* ── what is said of them ── */
 
-static bool runs_here(enum redis_command command)
+static bool runs_here(
+    enum redis_command command, const struct myco_slice *arguments, uint32_t count)
 {
+    if (redis_is_memory_stats(command, arguments, count)) return true;
     return command >= REDIS_FIRST_TALK || command == REDIS_DO_info || command == REDIS_DO_select ||
            command == REDIS_DO_pubsub || command == REDIS_DO_wait;
 }
@@ -229,10 +231,10 @@ static const char *find_obstacle(const struct redis_connection *connection,
     bool is_cluster = connection->server->options.is_cluster,
          flushes = command == REDIS_DO_flushall;
     unsigned database_count = connection->server->options.database_count;
-    bool changes_protocol = command == REDIS_DO_auth || command == REDIS_DO_hello ||
-                            command == REDIS_DO_monitor ||
-                            (command == REDIS_DO_client && redis_is_word(arguments[1], "reply")) ||
-                            (runs_here(command) && strstr(redis_names[command].name, "subscribe"));
+    bool changes_protocol =
+        command == REDIS_DO_auth || command == REDIS_DO_hello || command == REDIS_DO_monitor ||
+        (command == REDIS_DO_client && redis_is_word(arguments[1], "reply")) ||
+        (runs_here(command, arguments, count) && strstr(redis_names[command].name, "subscribe"));
     if (changes_protocol || redis_is_of_node(connection, command) || (flushes && is_cluster))
         return "in transactions";
     if (flushes && count > 1 &&
@@ -241,7 +243,7 @@ static const char *find_obstacle(const struct redis_connection *connection,
         return "with these arguments";
     if (flushes && ~redis_rights_of(connection)->writes << (64 - database_count))
         return "without permission to write to all databases";
-    if (runs_here(command) && !flushes) return NULL;
+    if (runs_here(command, arguments, count) && !flushes) return NULL;
     if (redis_spans_databases(connection, command, arguments, count)) return NULL;
     if (queue->spans_databases)
         return "after SWAPDB, MOVE or COPY to another database in a transaction: send it after "
@@ -294,7 +296,7 @@ static void keep(struct redis_connection *connection, enum redis_command command
     myco_resp_text(&connection->out, "QUEUED");
     bool spans_databases = redis_spans_databases(connection, command, arguments, count);
     queue->spans_databases |= spans_databases;
-    if (runs_here(command) || spans_databases) {
+    if (runs_here(command, arguments, count) || spans_databases) {
         keep_local(connection, command, arguments, bytes);
         if (command != REDIS_DO_flushall) return;
         bytes = myco_str("*1\r\n$7\r\nflushdb\r\n"); /* This database is flushed atomically. */

@@ -426,6 +426,7 @@ static bool is_for_run(const struct redis_connection *connection, enum redis_com
 {
     if (command >= REDIS_FIRST_TALK || connection->queue.open) return false;
     if (redis_is_of_node(connection, command)) return false;
+    if (redis_is_memory_stats(command, arguments, count)) return false;
     if (command == REDIS_DO_copy)
         return !redis_spans_databases(connection, command, arguments, count);
     unsigned flags = redis_names[command].flags;

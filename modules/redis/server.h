@@ -350,6 +350,13 @@ bool redis_may(struct redis_connection *connection, enum redis_command command, 
 unsigned redis_needs(const struct redis_server *server, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count);
 
+/* Unlike MEMORY USAGE, this subcommand concerns the client's node. */
+static inline bool redis_is_memory_stats(
+    enum redis_command command, const struct myco_slice *arguments, uint32_t count)
+{
+    return command == REDIS_DO_memory && count == 2 && redis_is_word(arguments[1], "stats");
+}
+
 /* Runs a command on this node. Its arity and permissions were checked. */
 void redis_run_locally(struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count, struct myco_slice bytes);

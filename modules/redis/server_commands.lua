@@ -82,6 +82,9 @@ function M.info(self, _, ...) return reply.bytes(facts.info(self, { ... })) end
 
 local describe_commands <const> = subcommands.command("command", describe)
 
+-- The primary of the database runs the other subcommands of MEMORY.
+function M.memory(self, client) return facts.memory_stats(self, client.protocol) end
+
 function M.command(self, client, what, ...) return describe_commands(self, client, what or "info", ...) end
 
 M.module = subcommands.command("module", {

@@ -24,6 +24,18 @@ describe("MEMORY", function()
     helper.remove(folder)
   end)
 
+  it("STATS reports the node's memory, also in a transaction", function()
+    local function dataset() return tonumber(ask("memory stats"):match '"dataset.bytes" :(%d+)') end
+    local before <const> = dataset()
+    client:ask("set", "megabyte", ("v"):rep(1 << 20))
+    helper.wait_until("the dataset to grow", 30, function() return dataset() > before + 1000000 end)
+    for _, line in ipairs { "hello 3", "multi", "memory stats" } do ask(line) end
+    local replied <const> = ask "exec"
+    ask "hello 2"
+    assert.matches('"fragmentation" ,%d+%.%d+', replied)
+    assert.matches("not allowed in scripts", client:ask("eval", "return redis.call('memory', 'stats')", 0))
+  end)
+
   it("USAGE checks its arguments", function()
     assert.equal("$-1", ask "memory usage missing")
     assert.equal("-ERR wrong number of arguments for 'memory|usage' command", ask "memory usage")

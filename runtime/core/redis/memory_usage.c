@@ -1,4 +1,4 @@
-/* MEMORY USAGE. */
+/* MEMORY USAGE. The client's node answers MEMORY STATS. */
 #include "core/redis/containers.h"
 #include "core/redis/work_budget.h"
 #include "core/serve/serve.h"
@@ -60,9 +60,15 @@ static void reply_usage(struct redis_call *call)
         myco_resp_null(call->out, run->version);
 }
 
+static void reject_stats(struct redis_call *call)
+{
+    redis_refuse(call, "ERR MEMORY STATS is not allowed in scripts: send it as a command");
+}
+
 void redis_do_memory(struct redis_call *call)
 {
     static const struct redis_subcommand all[] = {
+        {"stats", reject_stats, "STATS: the memory usage of this node"},
         {"usage", reply_usage,
             "USAGE <key> [SAMPLES <count>]: the bytes that the key occupies on its primary"},
         {0},

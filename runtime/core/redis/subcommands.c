@@ -10,7 +10,7 @@ struct syntax {
 };
 
 static const struct syntax *const subcommands[REDIS_COMMAND_COUNT] = {
-    [REDIS_DO_memory] = (const struct syntax[]){{"usage", -3}, {"help", 2}, {0}},
+    [REDIS_DO_memory] = (const struct syntax[]){{"stats", 2}, {"usage", -3}, {"help", 2}, {0}},
     [REDIS_DO_object] = (const struct syntax[]){{"encoding", 3}, {"freq", 3}, {"idletime", 3},
         {"refcount", 3}, {"help", 2}, {0}},
     [REDIS_DO_xgroup] = (const struct syntax[]){{"create", -5}, {"createconsumer", 5},

@@ -118,6 +118,7 @@ static void broadcast(
 void redis_tracking_changed(
     struct redis_server *server, unsigned database, const struct myco_watch_page *page)
 {
+    server->databases[database].pages++;
     for (size_t i = 0; i < page->count; i++) {
         struct redis_line *line =
             redis_line_find(server, REDIS_CACHED, database, page->events[i].key);
@@ -128,17 +129,64 @@ void redis_tracking_changed(
             broadcast(REDIS_IN_LINE(place), database, page);
 }
 
-static void untrack(struct redis_connection *connection, struct myco_slice key)
+static struct redis_place *find_tracked(struct redis_connection *connection, struct myco_slice key)
 {
-    struct redis_place *place = redis_place_find(connection,
+    return redis_place_find(connection,
         redis_line_find(connection->server, REDIS_CACHED, connection->asked_database, key));
-    if (place) redis_line_leave(place);
 }
 
-void redis_tracking_answered(struct redis_connection *connection, unsigned report, uint64_t version)
+static void track(struct redis_connection *connection, struct myco_slice key)
+{
+    if (!redis_line_join(connection, REDIS_CACHED, connection->asked_database, key))
+        invalidate(connection, &key);
+}
+
+static void invalidate_untracked(struct redis_connection *connection, struct myco_slice key)
+{
+    if (!find_tracked(connection, key)) invalidate(connection, &key);
+}
+
+static void each_read_key(struct redis_connection *connection, struct myco_slice commands,
+    void (*visit)(struct redis_connection *connection, struct myco_slice key))
+{
+    struct redis_commands call = redis_commands(commands);
+    while (redis_commands_next(&call)) {
+        if (!(redis_names[call.name].flags & REDIS_READ) ||
+            !redis_arity_fits(call.name, call.count))
+            continue;
+        struct redis_keys keys = redis_keys_of(call.name, call.arguments, call.count);
+        for (uint32_t i = 0; i < redis_keys_count(keys); i++)
+            visit(connection, call.arguments[redis_keys_at(keys, i)]);
+    }
+    redis_commands_free(&call);
+}
+
+/* Replaces the keys that scripts declared with those that they read. An undeclared key was not
+ * tracked while the request was in flight, so any change during that time may have affected it. */
+static void track_script_reads(struct redis_connection *connection, struct redis_report report)
+{
+    const struct redis_tracking *tracking = &connection->tracking;
+    struct myco_reader declared =
+        myco_reader(tracking->script_keys.data, tracking->script_keys.size);
+    if (report.flags & REDIS_REPORT_TRUNCATED || tracking->script_keys.failed) {
+        invalidate(connection, NULL);
+        return;
+    }
+    if (tracking->pages_before != connection->server->databases[connection->asked_database].pages)
+        each_read_key(connection, report.script_calls, invalidate_untracked);
+    while (myco_read_left(&declared)) {
+        struct redis_place *place = find_tracked(connection, myco_read_slice(&declared));
+        if (place) redis_line_leave(place);
+    }
+    each_read_key(connection, report.script_calls, track);
+    redis_tracking_trim(connection->server);
+}
+
+void redis_tracking_answered(
+    struct redis_connection *connection, struct redis_report report, uint64_t version)
 {
     struct redis_tracking *tracking = &connection->tracking;
-    bool wrote = report & REDIS_REPORT_WROTE;
+    bool wrote = report.flags & REDIS_REPORT_WROTE;
     if (wrote) {
         if (tracking->own_septum != connection->asked_septum) tracking->own_count = 0;
         tracking->own_septum = connection->asked_septum;
@@ -150,10 +198,8 @@ void redis_tracking_answered(struct redis_connection *connection, unsigned repor
         struct myco_slice key = myco_read_slice(&in);
         if (!is_own) invalidate(connection, &key);
     }
-    in = myco_reader(tracking->script_keys.data, tracking->script_keys.size);
-    bool read_nothing = report && !(report & REDIS_REPORT_SCRIPT_READ);
-    while (read_nothing && !tracking->script_keys.failed && myco_read_left(&in))
-        untrack(connection, myco_read_slice(&in));
+    if (tracking->tracks_script && report.flags) track_script_reads(connection, report);
+    tracking->tracks_script = false;
     myco_buf_free(&tracking->held);
     myco_buf_free(&tracking->script_keys);
 }
@@ -185,12 +231,14 @@ static void note_keys(
 {
     struct myco_buf *script_keys = &connection->tracking.script_keys;
     bool is_script = redis_runs_script(read->name);
+    connection->tracking.tracks_script |= is_script;
+    connection->tracking.pages_before = connection->server->databases[database].pages;
     if (!is_script) myco_buf_free(script_keys); /* This command may read the same keys. */
     struct redis_keys keys = redis_keys_of(read->name, read->arguments, read->count);
     for (uint32_t i = 0; i < redis_keys_count(keys); i++) {
         struct myco_slice key = read->arguments[redis_keys_at(keys, i)];
         size_t before = connection->places[REDIS_CACHED].count;
-        if (!redis_line_join(connection, REDIS_CACHED, database, key)) invalidate(connection, &key);
+        track(connection, key);
         if (is_script && connection->places[REDIS_CACHED].count > before)
             myco_buf_slice(script_keys, key);
     }

@@ -188,6 +188,9 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *room)
     connection->is_heard = true;
     if (connection->in.failed)
         redis_connection_close(connection);
+    else if (size && connection->tracking.mode)
+        /* Changes are reported one iteration after their commit. Let their invalidations go first. */
+        redis_later(connection, REDIS_DUE_TALK);
     else if (size)
         redis_talk_freely(connection);
     connection->is_heard = false;

@@ -18,8 +18,7 @@ static void take_report(struct redis_connection *connection, struct myco_result 
         result->status ? (struct redis_report){0} : redis_report_take(&result->value);
     connection->wants_report = false;
     redis_monitors_feed_script(connection, report.script_calls);
-    if (connection->tracking.mode)
-        redis_tracking_answered(connection, report.flags, result->version);
+    if (connection->tracking.mode) redis_tracking_answered(connection, report, result->version);
 }
 
 void redis_on_result(const struct myco_result *result, void *data)

@@ -38,6 +38,7 @@ struct redis_database {
     struct myco_watch *watch; /* of its keys; NULL: none */
     unsigned users;           /* of that */
     uint64_t used_ms;
+    uint64_t pages; /* of changes that the watch has delivered */
 };
 
 /* Databases that somebody may read, or write: a bit each. */
@@ -206,6 +207,8 @@ struct redis_tracking {
     uint64_t redirect;           /* the connection that hears of it; 0: this one */
     uint64_t databases;          /* whose feeds it uses, a bit each */
     struct myco_buf script_keys; /* slices: tracked only because a script in flight declares them */
+    bool tracks_script;          /* The request in flight has a script whose reads are tracked. */
+    uint64_t pages_before;       /* of its database, when that request was sent */
     bool no_loop;
     const struct myco_septum *own_septum; /* of `own_versions` */
     uint64_t own_versions[REDIS_OWN_WRITES], own_count;
@@ -517,7 +520,7 @@ void redis_tracking_note(struct redis_connection *connection, unsigned database,
     struct myco_slice commands, bool is_one);
 /* Called with the report of each request of a tracking client, before its replies are sent. */
 void redis_tracking_answered(
-    struct redis_connection *connection, unsigned report, uint64_t version);
+    struct redis_connection *connection, struct redis_report report, uint64_t version);
 void redis_tracking_changed(
     struct redis_server *server, unsigned database, const struct myco_watch_page *page);
 /* Invalidates the oldest keys until the limits are met. */

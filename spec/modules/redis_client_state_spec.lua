@@ -72,14 +72,23 @@ describe("a Redis client", function()
     end)
   end
 
-  on_both("tracks a script's keys only if the script reads", function(client, other)
+  on_both("tracks the keys that a script reads, whichever it declares", function(client, other)
     ask(client, "hello 3")
     ask(client, "client tracking on")
     ask(client, "get cached")
     ask(client, "eval 'return 1' 2 unread cached")
-    client:ask("eval", "return redis.call('get', KEYS[1])", 1, "read")
+    client:ask("eval", "return redis.call('get', 'read')", 1, "unread")
     for _, key in ipairs { "unread", "read", "cached" } do other:ask("set", key, 1) end
     assert.same({ invalidation "read", invalidation "cached" }, { client:read(), client:read() })
+  end)
+
+  on_both("is not told of a write that was acknowledged before its read", function(client, other)
+    ask(client, "hello 3")
+    ask(client, "client tracking on")
+    for i = 1, 200 do
+      other:ask("set", "fresh" .. i, "v")
+      assert.equal('"v"', client:ask("get", "fresh" .. i))
+    end
   end)
 
   on_both("loses tracked keys beyond tracking-table-max-keys", function(client, other)
@@ -151,6 +160,20 @@ describe("a Redis client", function()
     ask(other, "xadd orders * item tea")
     client:read()
     assert.matches('"calls" :1', ask(other, "latency histogram xreadgroup"))
+  end)
+
+  on_both("is notified when a read or a claim creates a consumer", function(client, other)
+    ask(other, "xgroup create parcels couriers $ mkstream")
+    ask(other, "config set notify-keyspace-events Kt")
+    ask(client, "subscribe __keyspace@0__:parcels")
+    for _ = 1, 2 do
+      ask(other, "xreadgroup group couriers ada streams parcels >")
+      ask(other, "xautoclaim parcels couriers bob 0 0")
+    end
+    ask(other, "xadd parcels * to london")
+    for _, event in ipairs { "xgroup-createconsumer", "xgroup-createconsumer", "xadd" } do
+      assert.equal(event, client:read():match '"([^"]+)"%]$')
+    end
   end)
 
   on_both("sees the commands of scripts in MONITOR", function(client, other)

@@ -77,6 +77,7 @@ describe("scripts of Redis' clients", function()
       for i = 1, #theirs do
         theirs[i] = theirs[i]:gsub("Lua redis lib command", "Command") -- These errors have Valkey's wording.
           :gsub("Unknown Redis command", "Unknown command"):gsub("calling Redis command", "calling command")
+          :gsub("(→ %-ERR.*)redis%.register_function", "%1server.register_function")
         if theirs[i] ~= ours[i] then differences[#differences + 1] = theirs[i] .. "\nours: " .. ours[i] end
       end
     end

@@ -14,7 +14,7 @@ static unsigned read_flags(lua_State *L)
     static const char *const names[] = {REDIS_SCRIPT_FLAGS, NULL};
     unsigned flags = 0;
     if (!lua_istable(L, -1))
-        engine_raise(L, "flags argument to redis.register_function must be a table representing "
+        engine_raise(L, "flags argument to server.register_function must be a table representing "
                         "function flags");
     for (int i = 1; lua_rawgeti(L, -1, i), !lua_isnil(L, -1); i++) {
         const char *name = lua_isstring(L, -1) ? lua_tostring(L, -1) : "";
@@ -40,8 +40,9 @@ static unsigned read_named(lua_State *L)
 {
     unsigned flags = 0;
     if (!lua_istable(L, 1))
-        engine_raise(L, "calling redis.register_function with a single argument is only applicable "
-                        "to Lua table (representing named arguments).");
+        engine_raise(L,
+            "calling server.register_function with a single argument is only applicable "
+            "to Lua table (representing named arguments).");
     lua_settop(L, NAMED);
     lua_pushvalue(L, 1);
     lua_replace(L, NAMED);
@@ -49,28 +50,28 @@ static unsigned read_named(lua_State *L)
     lua_replace(L, NAME);
     for (lua_pushnil(L); lua_next(L, NAMED);) {
         if (!lua_isstring(L, -2))
-            engine_raise(L, "named argument key given to redis.register_function is not a string");
+            engine_raise(L, "named argument key given to server.register_function is not a string");
         const char *key = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "";
         if (strcasecmp(key, "function_name") == 0) {
             take(L, NAME, lua_isstring(L, -1),
-                "function_name argument given to redis.register_function must be a string");
+                "function_name argument given to server.register_function must be a string");
         } else if (strcasecmp(key, "description") == 0) {
             take(L, DESCRIPTION, lua_isstring(L, -1),
-                "description argument given to redis.register_function must be a string");
+                "description argument given to server.register_function must be a string");
         } else if (strcasecmp(key, "callback") == 0) {
             take(L, CALLBACK, lua_isfunction(L, -1),
-                "callback argument given to redis.register_function must be a function");
+                "callback argument given to server.register_function must be a function");
         } else if (strcasecmp(key, "flags") == 0) {
             flags = read_flags(L);
             lua_pop(L, 1);
         } else {
-            engine_raise(L, "unknown argument given to redis.register_function");
+            engine_raise(L, "unknown argument given to server.register_function");
         }
     }
     if (lua_isnil(L, NAME))
-        engine_raise(L, "redis.register_function must get a function name argument");
+        engine_raise(L, "server.register_function must get a function name argument");
     if (lua_isnil(L, CALLBACK))
-        engine_raise(L, "redis.register_function must get a callback argument");
+        engine_raise(L, "server.register_function must get a callback argument");
     return flags;
 }
 
@@ -92,15 +93,15 @@ int engine_register_function(lua_State *L)
     int count = lua_gettop(L);
     if (!engine->loads)
         return engine_raise(
-            L, "redis.register_function can only be called on FUNCTION LOAD command");
+            L, "server.register_function can only be called on FUNCTION LOAD command");
     if (count < 1 || count > 2)
-        return engine_raise(L, "wrong number of arguments to redis.register_function");
+        return engine_raise(L, "wrong number of arguments to server.register_function");
     unsigned flags = count == 1 ? read_named(L) : 0;
     lua_settop(L, DESCRIPTION);
     if (!lua_isstring(L, NAME))
-        return engine_raise(L, "first argument to redis.register_function must be a string");
+        return engine_raise(L, "first argument to server.register_function must be a string");
     if (!lua_isfunction(L, CALLBACK))
-        return engine_raise(L, "second argument to redis.register_function must be a function");
+        return engine_raise(L, "second argument to server.register_function must be a function");
     name.data = lua_tolstring(L, NAME, &name.size);
     description.data = lua_tolstring(L, DESCRIPTION, &description.size);
     if (!name.size || strspn(name.data, NAME_HAS) != name.size)

@@ -15,8 +15,8 @@
 
 enum {
     REDIS_REPORT_PRESENT = 1,
-    REDIS_REPORT_WROTE = 2,       /* The result's version is that of the run's own writes. */
-    REDIS_REPORT_SCRIPT_READ = 4, /* A script called a command that reads keys. */
+    REDIS_REPORT_WROTE = 2,     /* The result's version is that of the run's own writes. */
+    REDIS_REPORT_TRUNCATED = 4, /* Some commands were omitted. */
 };
 
 struct redis_report {

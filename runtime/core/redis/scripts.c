@@ -144,13 +144,14 @@ static const struct myco_slice *copy_arguments(
     return copies;
 }
 
-static void report_call(struct redis_run *run, enum redis_command command, uint32_t count,
-    const struct myco_slice *arguments)
+static void report_call(struct redis_run *run, uint32_t count, const struct myco_slice *arguments)
 {
-    size_t before = run->script_calls.size;
-    if (redis_names[command].flags & REDIS_READ) run->report |= REDIS_REPORT_SCRIPT_READ;
-    myco_resp_command(&run->script_calls, arguments, count);
-    if (run->script_calls.size > REDIS_REPORT_CALLS_MAX) run->script_calls.size = before;
+    struct myco_buf *calls = &run->script_calls;
+    size_t before = calls->size;
+    myco_resp_command(calls, arguments, count);
+    if (calls->size <= REDIS_REPORT_CALLS_MAX && !calls->failed) return;
+    calls->size = before;
+    run->report |= REDIS_REPORT_TRUNCATED;
 }
 
 /* As in a transaction, SELECT succeeds, and the data commands that follow it fail. A script that
@@ -182,7 +183,7 @@ static bool host_call(struct redis_script_host *host, unsigned version, uint32_t
         unsigned clients = run->version;
         arguments = copy_arguments(running, count, arguments);
         if (!arguments) return false;
-        if (run->report) report_call(run, command, count, arguments);
+        if (run->report) report_call(run, count, arguments);
         run->version = version;
         redis_run_call(run, &running->reply, count, arguments);
         run->version = clients;

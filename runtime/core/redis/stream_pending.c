@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "core/redis/notifications.h"
 #include "core/redis/stream.h"
 
 #define AUTOCLAIM_COUNT 100
@@ -195,6 +196,8 @@ static void claim(struct stream *stream, struct claiming *claiming, struct strea
 static void end_claims(struct stream *stream, struct claiming *claiming, size_t at)
 {
     if (claiming->count) claiming->consumer.active_ms = claiming->consumer.seen_ms;
+    if (!claiming->known)
+        redis_notify(stream->call->run, 't', "xgroup-createconsumer", stream->key);
     if (claiming->count || !claiming->known) stream_put_consumer(stream, &claiming->consumer);
     redis_reply_before(stream->call->out, at, false, claiming->count, stream->call->run->version);
     stream_save(stream);

@@ -1,6 +1,7 @@
 /* XREAD and XREADGROUP. Neither waits here: when there is nothing the node of the client asks again
  * after the next write of a key. So who finds nothing writes nothing, but its name the first time:
  * readers would wake each other for ever. */
+#include "core/redis/notifications.h"
 #include "core/redis/stream.h"
 
 struct reading {
@@ -183,6 +184,7 @@ static bool read_stream(struct stream *stream, const struct reading *reading, ui
         stream, arguments[reading->group], arguments[reading->group + 1], &consumer);
     bool found = has_id ? deliver_again(stream, reading, &consumer, id) > 0
                         : deliver_new(stream, reading, &consumer);
+    if (!known) redis_notify(stream->call->run, 't', "xgroup-createconsumer", stream->key);
     if (found || !known) stream_put_consumer(stream, &consumer);
     stream_save(stream);
     return found || has_id;

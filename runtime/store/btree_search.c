@@ -57,7 +57,9 @@ bool myco__run_seek(struct myco__run run, enum myco__order order, uint64_t rank,
     uint16_t starts[MYCO__LEAF_SIZE];
     struct myco__element seen;
     const uint8_t *at = run.bytes;
-    bool by_key_alone = order != MYCO__BY_SCORE, found = false;
+    /* A scan seeks a rank with an empty key, which must not match an empty member elsewhere. */
+    bool by_key_alone = order == MYCO__BY_HASH ? key.size > 0 : order != MYCO__BY_SCORE,
+         found = false;
     uint32_t low = 0, high = (uint32_t)run.count;
     for (; low < high; low++) {
         starts[low] = (uint16_t)(at - run.bytes);

@@ -6,6 +6,7 @@
  * others. Their replies are then inserted into the primary's reply. */
 #include <string.h>
 
+#include "core/redis/subcommands.h"
 #include "redis/server.h"
 
 void redis_queue_clear(struct redis_queue *queue)
@@ -278,6 +279,10 @@ static void keep(struct redis_connection *connection, enum redis_command command
     const struct myco_slice *arguments, uint32_t count, struct myco_slice bytes)
 {
     struct redis_queue *queue = &connection->queue;
+    if (!redis_check_subcommand(&connection->out, command, arguments, count)) {
+        queue->spoiled = true;
+        return;
+    }
     const char *obstacle = find_obstacle(connection, command, arguments, count);
     if (obstacle) {
         myco_resp_error(

@@ -119,7 +119,7 @@ static const char *refusal(const struct running *running, enum redis_command com
 {
     if (command >= REDIS_FIRST_TALK || redis_names[command].flags & REDIS_NO_SCRIPT)
         return "This Redis command is not allowed from script";
-    if (running->reads && redis_names[command].flags & REDIS_WRITE)
+    if (running->reads && redis_names[command].flags & (REDIS_WRITE | REDIS_TELLS))
         return "Write commands are not allowed from read-only scripts.";
     if (running->is_elsewhere && redis_names[command].flags & (REDIS_READ | REDIS_WRITE))
         return "a script cannot use the keys of another database, because databases are stored on "

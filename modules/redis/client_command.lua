@@ -108,6 +108,7 @@ function clients.kill(self, client, ...)
   local found <const>, is_old = chosen(self, client, { ... })
   if not found then return reply.error "ERR syntax error" end
   if is_old and not found[1] then return reply.error "ERR No such client" end
+  for _, id in ipairs(found) do self.server:stop_reading(id) end
   -- Who ends itself still hears that it did.
   loop.defer(function()
     for _, id in ipairs(found) do self.server:kill(id) end

@@ -45,6 +45,15 @@ static int set_mode(lua_State *L)
     return 0;
 }
 
+/* stop_reading(id): the connection runs no further commands, except the rest of a transaction */
+static int stop_reading(lua_State *L)
+{
+    struct redis_connection *connection =
+        redis_server_find(redis_check_server(L), (uint64_t)luaL_checkinteger(L, 2));
+    if (connection && !connection->queue.is_replying) redis_connection_end(connection);
+    return 0;
+}
+
 /* pause("none", "write" or "all", ms) */
 static int set_pause(lua_State *L)
 {
@@ -239,4 +248,4 @@ const luaL_Reg redis_operation_methods[] = {{"healthy", note_healthy}, {"notify"
     {"mode", set_mode}, {"pause", set_pause}, {"thresholds", set_thresholds},
     {"slow_log", push_slow_log}, {"spikes", push_spikes}, {"command_stats", push_command_stats},
     {"error_stats", push_error_stats}, {"counts", push_counts}, {"limits", set_limits},
-    {"reset", reset}, {NULL, NULL}};
+    {"stop_reading", stop_reading}, {"reset", reset}, {NULL, NULL}};

@@ -191,6 +191,13 @@ describe("a Redis client", function()
     assert.is_true(client:is_over())
   end)
 
+  on_both("runs no command after CLIENT KILL has replied", function(client, other)
+    send(client, "client kill skipme no id " .. ask(client, "client id"):sub(2), "echo late", "set posthumous 1")
+    assert.equal(":1", client:read())
+    assert.has_error(function() client:read() end)
+    assert.equal(":0", ask(other, "exists posthumous"))
+  end)
+
   on_both("gets help, passwords and protocol errors", function(client)
     for name in ("ACL CLIENT COMMAND MODULE PUBSUB"):gmatch "%u+" do
       assert.matches(name .. " <subcommand>", client:ask(name, "help"))

@@ -4,6 +4,7 @@ local belongings <const> = require "mycorrizal.session_resources"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
 local known <const> = require "mycorrizal.unknown_options"
+local lists <const> = require "mycorrizal.list_argument"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -12,8 +13,8 @@ local value <const> = require "mycorrizal.value"
 local M <const> = {}
 
 local check_consume <const> = known("consume", {
-  "from", "since", "at", "filter", "retries", "dead_letters", "order",
-}, { "ack", "backoff", "backoff_max", "parallel", "in_flight", "pending", "idle" })
+  "from", "since", "at", "filter", "retries", "dead_letters", "order", "latest_at", "relayed",
+}, { "ack", "ack_steps", "backoff", "backoff_max", "parallel", "in_flight", "pending", "idle" })
 local check_fetch <const> = known("fetch", { "bytes" }, { "wait" })
 
 --- A message that was read from a stream.
@@ -71,6 +72,14 @@ function M.begin(options)
   if options.since then return "time", os.time() * 1000 - math.tointeger(text.duration_ms(options.since)) end
   if math.type(from) == "integer" then return "offset", from end
   return from or "start", 0
+end
+
+--- Returns a pattern, or a list of patterns, in the form that the C functions take.
+---@param filter string|string[]?
+---@return string?
+function M.filter_text(filter)
+  if type(filter) == "table" then return table.concat(lists.check("filter", filter), " ") end
+  return filter
 end
 
 local ACK_MS <const> = 30000 -- the default, as in C
@@ -155,7 +164,7 @@ local function work(consumer)
 end
 
 local DURATIONS <const> = { ack = "ack_ms", backoff = "backoff_ms", backoff_max = "backoff_ms_max", idle = "idle_ms" }
-local PLAIN <const> = { "filter", "dead_letters", "order", "in_flight", "pending" }
+local PLAIN <const> = { "latest_at", "dead_letters", "order", "in_flight", "pending" }
 
 local function group_options(options)
   local out = { attempts = options.retries and options.retries + 1 }
@@ -164,6 +173,10 @@ local function group_options(options)
     out[field] = options[name] and math.tointeger(text.duration_ms(options[name]))
   end
   for _, name in ipairs(PLAIN) do out[name] = options[name] end
+  out.filter, out.relayed, out.ack_steps_ms = M.filter_text(options.filter), options.relayed and 1 or 0, ""
+  for _, step in ipairs(lists.check("ack_steps", options.ack_steps or {})) do
+    out.ack_steps_ms = out.ack_steps_ms .. string.pack("I", text.duration_ms(step))
+  end
   return out
 end
 

@@ -1,5 +1,6 @@
 -- Streams that last: messages kept in order, read again, and shared by groups of consumers.
 
+local add_queries <const> = require "mycorrizal.stream_queries"
 local consumers <const> = require "mycorrizal.consumer"
 local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.fence"
@@ -13,10 +14,10 @@ local traces <const> = require "mycorrizal.traces"
 local value <const> = require "mycorrizal.value"
 
 local check_publish <const> = known("stream:publish", {
-  "key", "id", "headers", "if_next", "bytes", "fence",
+  "key", "id", "headers", "if_next", "bytes", "fence", "if_subject", "if_subject_last", "rollup",
 }, { "timeout" }, {})
 local check_publish_many <const> = known("stream:publish_many", {
-  "key", "id", "if_next", "bytes", "fence",
+  "key", "id", "if_next", "bytes", "fence", "if_subject", "if_subject_last", "rollup",
 }, { "timeout" }, { "headers" })
 local check_message <const> = known("a message of publish_many", {}, {}, { "key", "id", "headers" })
 local check_carry <const> = known("carry", { "upto", "bytes" }, { "timeout" }, {})
@@ -32,6 +33,7 @@ local check_read <const> = known("read", { "partition", "from", "since", "at", "
 local Stream <const> = {}
 Stream.__index = Stream
 Stream.__tostring = function(self) return ("stream %s"):format(self.name) end
+add_queries(Stream)
 
 -- ── Publishing and reading ──
 
@@ -43,10 +45,12 @@ Stream.__tostring = function(self) return ("stream %s"):format(self.name) end
 --- stored without encoding. The option `timeout` limits the duration of the call. The option `fence` is a fencing
 --- token: pass a lock, an election's `duty` object, a table with `name` and `epoch`, or the string "NAME:EPOCH". Fails
 --- with EFENCED if the fencing token is stale, because its lock or election has had a newer holder.
+--- The option `if_subject_last` is the expected offset of the newest message on this subject, or on the pattern
+--- `if_subject`. 0 expects none. With `rollup` set to "subject" or "all", the message replaces those earlier messages.
 ---@param subject string The message's subject.
 ---@param item any The value to store in the message.
 ---@param options { key: string?, id: string?, headers: table?, if_next: integer?, bytes: boolean?, timeout: any,
---- fence: any }? Options of the message, such as its partition `key` and its `id`. They are described above.
+--- fence: any, if_subject: string?, if_subject_last: integer?, rollup: string? }? The options described above.
 ---@return integer? offset the message's offset
 ---@return integer|string? partition the number of its partition, or the error message
 ---@return string? code
@@ -61,15 +65,15 @@ function Stream:publish(subject, item, options)
   if traced then begun, headers = traced:send("publish", subject, bytes, options, self.name) end
   local span <close> = begun
   return traces.outcome(span, task.await(core.stream_publish, self.handle, subject, bytes, options.key, options.id,
-    headers, options.if_next, text.optional_ms(options, "timeout"), name, epoch))
+    headers, options.if_next, text.optional_ms(options, "timeout"), name, epoch,
+    options.if_subject or options.if_subject_last and subject, options.if_subject_last, options.rollup))
 end
 
 --- Appends several messages atomically, at consecutive offsets in one partition. Returns the offset of the first
 --- message. Each message is { subject, item, headers }. The options are those of publish(), and apply to all
 --- messages.
 ---@param messages { [1]: string, [2]: any, [3]: table? }[] Up to 1,024 messages, with at most 8 MiB in total.
----@param options { key: string?, id: string?, if_next: integer?, bytes: boolean?, timeout: any, fence: any }? The same
---- options as for stream:publish(), except `headers`. They apply to all messages.
+---@param options table? The options of stream:publish(), except `headers`. `if_subject_last` requires `if_subject`.
 ---@return integer? offset the first message's offset
 ---@return integer|string? partition the number of its partition, or the error message
 ---@return string? code
@@ -91,7 +95,8 @@ function Stream:publish_many(messages, options)
   if traced then begun, list = traced:send_many(self.name, list) end
   local span <close> = begun
   return traces.outcome(span, task.await(core.stream_publish_many, self.handle, list, options.key, options.id,
-    options.if_next, text.optional_ms(options, "timeout"), name, epoch))
+    options.if_next, text.optional_ms(options, "timeout"), name, epoch,
+    options.if_subject, options.if_subject_last, options.rollup))
 end
 
 --- Appends messages that the producer has numbered in sequence. Each message is stored exactly once, even if the
@@ -251,6 +256,7 @@ end
 ---
 --- - `partition`: the partition's number.
 --- - `first` and `last`: the offsets of the partition's oldest and newest messages.
+--- - `messages` and `trimmed`: the number of messages, and the offset up to which limits and trimming have deleted.
 --- - `first_ms`: the time at which the partition's oldest message was appended.
 --- - `bytes`: the partition's size in memory.
 --- - `stored` and `segments`: how much of the partition is in the object store, in bytes and in segments (stored
@@ -263,6 +269,7 @@ end
 --- - `name` and `members`: the group's name, and the names of the nodes on which its consumers run.
 --- - `floor`: the offset up to which the group has finished processing all messages.
 --- - `lag`: the number of messages that the group has not finished processing.
+--- - `reached`, `open`, `retried`: the highest offset handled, the unfinished messages up to it, and those that failed.
 --- - `given`: the number of messages that have been delivered but not yet acknowledged.
 --- - `waiting`: the number of messages that are waiting to be redelivered.
 --- - `held`: the number of messages that must wait for an earlier message, because the group delivers in order.
@@ -296,6 +303,7 @@ end
 --- the group is deleted after it has been unused for that long. The options `parallel` and `in_flight` apply only to
 --- this consumer, not to its whole group. All other options apply to the whole group. If consumers pass different
 --- values, the group uses those of the consumer that joined most recently.
+--- The manual's section on consumer groups describes the options `latest_at`, `ack_steps` and `relayed`.
 ---@param name string? The name of the consumer group.
 ---@param options table? Options of the consumer and its group, such as `filter` and `retries`. They are described
 --- above.
@@ -335,6 +343,7 @@ return function(methods)
   --- stream:trim(). With keep = "unread" or eviction = "none", a full stream rejects new messages with ENOSPC. The
   --- option `subjects` lists the subjects that the stream stores, such as { "orders.>" }. A message that is published
   --- on one of these subjects is first stored, and then delivered to subscribers.
+  --- With keep = "queue" or "interest", acknowledgements delete single messages. `per_subject` limits each subject.
   ---@param name string The name of the stream.
   ---@param options table? The options with which to create the stream if it does not exist.
   ---@return myco.stream?

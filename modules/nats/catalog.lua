@@ -1,8 +1,9 @@
--- What JetStream calls a stream: one of ours, or as KV_NAME the septum NAME. Whoever made it, it is there.
+-- Finds what JetStream calls a stream, whoever created it. The bucket KV_NAME is our stream of that name or, if there
+-- is none, the septum NAME. In both cases, it takes the permissions of the septum.
 --
 -- What clients said of it beyond our options is a note in the septum _nats, as their consumers are:
 --
---     ID/          { config, version, created_ms, deleted }, of the septum with that id
+--     ID/          { config, version, created_ms }, of the septum with that id
 --     ID/NAME      a consumer of it (consumer_api.lua)
 
 local Bucket <const> = require "nats.kv_bucket"
@@ -11,12 +12,13 @@ local fields <const> = require "nats.request_fields"
 local listing <const> = require "mycorrizal.shard_listing"
 local refusal <const> = require "nats.api_errors"
 local text <const> = require "mycorrizal.text"
+local wire <const> = require "nats.wire"
 
 local must <const> = refusal.must
 
 ---@class nats.source a stream or a bucket
 ---@field name string for JetStream
----@field own string ours
+---@field own string in permissions
 ---@field system "cytoplasm"|"mycel" of the rights on it
 ---@field record table as mycel:septa() has it
 ---@field options table<string, string>
@@ -66,7 +68,8 @@ end
 ---@return string?
 function Catalog.name_of(record)
   local is_stream <const> = options_of(record).stream == "yes"
-  if record.name:find "^_" or is_stream and record.name:find "^KV_" then return nil end
+  local bucket <const> = is_stream and record.name:match "^KV_(.*)"
+  if record.name:find "^_" or bucket and record.subjects ~= ("$KV.%s.>"):format(bucket) then return nil end
   return fields.is_name(record.name) and (is_stream and "" or "KV_") .. record.name or nil
 end
 
@@ -80,8 +83,6 @@ function Catalog.subjects_of(record)
   return subjects
 end
 
-local function limit(number) return number > 0 and number or -1 end
-
 -- As it was asked for, unless its options were changed since, by another way.
 local function config_of(source, kind)
   local record <const>, note <const> = source.record, source.note
@@ -89,8 +90,8 @@ local function config_of(source, kind)
   config.name, config.subjects = source.name, Catalog.subjects_of(record)
   if note and note.version == record.version then return config end
   config.max_age = record.ttl_ms * 1000000
-  config.max_msgs = limit(math.tointeger(source.options.entries))
-  config.max_bytes = limit(text.size_bytes(source.options.size))
+  config.max_msgs = wire.limit(math.tointeger(source.options.entries))
+  config.max_bytes = wire.limit(text.size_bytes(source.options.size))
   if record.replicas ~= 1 then config.num_replicas = math.min(record.replicas + 1, 5) end
   kind.describe(source.options, config)
   return config
@@ -102,7 +103,7 @@ end
 function Catalog:open(record)
   local name <const> = assert(Catalog.name_of(record))
   local own <const>, system <const> = Catalog.own(name)
-  local kind <const> = system == "mycel" and Bucket or Stream
+  local kind <const> = record.name == name and Stream or Bucket
   local source <const> = {
     node = self.node, name = name, own = own, system = system, record = record, options = options_of(record),
     key = ("%d/"):format(record.id),
@@ -112,6 +113,11 @@ function Catalog:open(record)
   return set(self, name, kind.open(source))
 end
 
+local function record_of(self, septum, name)
+  local record <const> = listing.septum(self.node, septum)
+  return record and Catalog.name_of(record) == name and record
+end
+
 --- As it is now, whichever node was told last; nil: there is none.
 ---@param name string
 ---@return nats.stream|nats.bucket?
@@ -119,8 +125,8 @@ function Catalog:find(name)
   set(self, name, nil)
   must(self.node.nodosum:sync())
   local own <const> = Catalog.own(name)
-  local record <const> = listing.septum(self.node, own)
-  if not record or Catalog.name_of(record) ~= name then return nil end
+  local record <const> = record_of(self, name, name) or own ~= name and record_of(self, own, name)
+  if not record then return nil end
   if record.hyphae == 1 then return self:open(record) end
   refusal.raise("bad_request",
     "%s has %d shards or partitions, but JetStream clients can use it only if it has exactly one",

@@ -2,7 +2,7 @@
 
 local Group <const> = require "nats.durable_consumer"
 local Served <const> = require "nats.consumer_registry"
-local Tally <const> = require "nats.pending_count"
+local advisories <const> = require "nats.advisories"
 local fields <const> = require "nats.request_fields"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
@@ -28,6 +28,7 @@ local FIXED <const> = {
 ---@field created_ms integer
 ---@field is_group boolean
 ---@field before integer the offset behind which it began
+---@field latest_at integer? up to this offset, it delivers only the newest message of each subject
 ---@field offset integer up to which it has delivered
 ---@field sequence integer how many it has delivered
 
@@ -62,28 +63,24 @@ end
 
 -- ── How far one is ──
 
-local function pending_of(source, consumer, offset, part)
-  if source.system == "mycel" then
-    local only_last <const> = consumer.config.deliver_policy == "last_per_subject"
-    return #source:list(consumer.filters, offset, { keys_only = true, only_last = only_last })
-  end
-  local tally <const> = Tally.new(source, consumer.filters)
-  tally:look(offset, part)
-  return tally:behind(offset)
-end
-
 local function add_progress(info, source, consumer)
   local part <const> = consumer.is_group and source:look() or nil
   local group <const> = part and Group.find(part, consumer.config.name)
   local offset, floor, open = consumer.offset, consumer.offset, 0
   if part and group then
-    open = group.given + group.waiting + group.held + group.dead
-    offset, floor = part.last - (group.lag - open), group.floor
-    info.num_ack_pending, info.num_redelivered = open, group.waiting
+    open = group.open or group.given + group.waiting + group.held + group.dead -- Older nodes report less.
+    offset, floor = group.reached or part.last - (group.lag - open), group.floor
+    info.num_ack_pending, info.num_redelivered = open, group.retried or group.waiting
   end
   info.delivered = { consumer_seq = consumer.sequence, stream_seq = offset }
   info.ack_floor = { consumer_seq = math.max(consumer.sequence - open, 0), stream_seq = floor }
-  info.num_pending = pending_of(source, consumer, offset, part)
+  info.num_pending = source:pending(consumer, offset)
+end
+
+local function add_pause(response, config)
+  local left_ms <const> = math.min(wire.ms_until(config.pause_until), math.maxinteger // 1000000)
+  response.paused, response.pause_remaining = left_ms > 0, left_ms > 0 and left_ms * 1000000 or nil
+  return response
 end
 
 local function info_of(request, consumer)
@@ -101,7 +98,7 @@ local function info_of(request, consumer)
     push_bound = config.deliver_subject and takers > 0 or nil,
   }
   add_progress(info, source, serving and serving.consumer or consumer)
-  return info
+  return add_pause(info, config)
 end
 
 function M.info(request, name) return info_of(request, noted(request, name) or raise "no_consumer") end
@@ -140,6 +137,8 @@ local function check_together(config)
   check(not (config.filter_subject and config.filter_subjects),
     "filter_subject and filter_subjects cannot be used together")
   check(config.idle_heartbeat or not config.flow_control, "flow_control requires idle_heartbeat")
+  check(#table.concat(config.filter_subjects or {}, " ") < 4096, "filter_subjects must not exceed 4,095 bytes in total")
+  if config.backoff and config.max_deliver > 0 and config.max_deliver < #config.backoff then raise "backoff" end
   local is_push <const> = config.deliver_subject ~= nil
   for _, name in ipairs(is_push and { "max_waiting", "max_batch", "max_expires", "max_bytes" }
     or { "deliver_group", "flow_control", "idle_heartbeat" }) do
@@ -155,7 +154,7 @@ local function config_of(given, name, is_durable)
     "the consumer name in the subject, 'name' and 'durable_name' must match")
   check(config.durable_name or not is_durable, "durable_name is missing")
   check_together(config)
-  config.name = name
+  config.name, config.ack_wait = name, config.backoff and config.backoff[1] or config.ack_wait
   if not config.deliver_subject then config.max_waiting = config.max_waiting or 512 end
   if not config.durable_name then config.inactive_threshold = config.inactive_threshold or 5000000000 end
   return config
@@ -170,13 +169,27 @@ local function filters_of(source, config)
   return filters
 end
 
--- A message goes once all groups are past it: so in a work queue one group has to take all.
-local function check_work_queue(source, consumer, others)
-  local subjects <const>, filters <const> = source.config.subjects, consumer.filters
-  check(consumer.config.ack_policy == "explicit", "a work queue requires ack_policy 'explicit'")
-  check(consumer.config.deliver_policy == "all", "a work queue requires deliver_policy 'all'")
-  check(others == 0, "a work queue supports only one consumer")
-  check(not filters[1] or json.encode(filters) == json.encode(subjects), "filters are not supported in a work queue")
+-- An acknowledgement deletes a message from a work queue, so no two consumers may want the same subject.
+local function check_work_queue(request, consumer)
+  local source <const>, filters <const> = request.source, consumer.filters
+  if source.config.retention ~= "workqueue" then return end
+  if consumer.config.ack_policy ~= "explicit" then raise "queue_ack" end
+  if consumer.config.deliver_policy ~= "all" then raise "queue_deliver" end
+  check(source.options.keep == "queue" or not filters[1] or json.encode(filters) == json.encode(source.config.subjects),
+    "this work queue does not support filters yet: drain it, and run pulse septum alter %s keep=queue", source.name)
+  for _, name in ipairs(M.names_of(request.jetstream.catalog, source)) do
+    local other <const> = name ~= consumer.config.name and noted(request, name)
+    if other and not filters[1] then raise "queue_unfiltered" end
+    for _, filter in ipairs(other and filters or {}) do
+      if wire.wants(other.filters, filter) then raise("queue_overlap", "see the consumer %s", name) end
+    end
+  end
+end
+
+local function advise(request, kind, name, event)
+  event = event or {}
+  event.stream, event.consumer = request.name, name
+  advisories.publish(request.jetstream, "CONSUMER." .. kind, event)
 end
 
 local function update(request, old, new)
@@ -185,7 +198,9 @@ local function update(request, old, new)
   check(not fixed, "the field %s cannot be updated", fixed)
   check((old.config.deliver_subject == nil) == (new.config.deliver_subject == nil),
     "a consumer cannot be changed between pull and push")
-  if request.source.config.retention == "workqueue" then check_work_queue(request.source, new, 0) end
+  check_work_queue(request, new)
+  new.before, new.latest_at = old.before, old.latest_at
+  if old.is_group then Group.open(request.source, new):close() end -- The group's filter decides what is retained.
   return must(request.jetstream.catalog:notes():update(request.source.key .. new.config.name, function(consumer)
     if not consumer or consumer.made ~= old.made then raise "no_consumer" end
     consumer.config, consumer.filters, consumer.edition = new.config, new.filters, consumer.edition + 1
@@ -194,9 +209,13 @@ local function update(request, old, new)
 end
 
 -- At once, so that it holds back what it has not got.
-local function add_group(source, consumer, notes)
-  local refused <const>, group <const> = refusal.catch(Group.open, source, consumer)
-  if not refused then return group:close() end
+local function add_group(request, consumer, notes)
+  local source <const> = request.source
+  local refused <const> = refusal.catch(function()
+    check_work_queue(request, consumer) -- Another consumer may have been added at the same time.
+    Group.open(source, consumer):close()
+  end)
+  if not refused then return end
   must(notes:del(source.key .. consumer.config.name))
   error(refused.cause == "ETOOBIG" and refusal.new("consumers",
     "a stream can have at most 256 consumers, counting those that are durable or use acknowledgements") or refused)
@@ -208,16 +227,17 @@ local function add(request, consumer)
   local others <const> = must(notes:count(source.key)) - (source.note and 1 or 0)
   local most <const> = source.config.max_consumers
   if others >= math.min(most > 0 and most or CONSUMERS_MAX, CONSUMERS_MAX) then raise "consumers" end
-  if source.config.retention == "workqueue" then check_work_queue(source, consumer, others) end
+  check_work_queue(request, consumer)
   local goes <const> = consumer.is_group and not consumer.config.durable_name
   if goes and Group.find(source:look(), consumer.config.name) then request:need "manage" end -- it takes that along
-  consumer.before = source:before(consumer.config, consumer.filters)
+  consumer.before, consumer.latest_at = source:before(consumer.config, consumer.filters)
   consumer.offset = consumer.before
   local key <const> = source.key .. consumer.config.name
   local done, message, code = notes:put(key, consumer, { if_absent = true, ttl = Served.ttl_of(consumer.config) })
   if code == "ECONFLICT" then return nil end
   must(done, message, code)
-  if consumer.is_group then add_group(source, consumer, notes) end
+  if consumer.is_group then add_group(request, consumer, notes) end
+  advise(request, "CREATED", consumer.config.name)
   return consumer
 end
 
@@ -228,7 +248,8 @@ local function create(request, name, is_durable)
   local new <const> = {
     stream = source.name, config = config, filters = filters_of(source, config), made = new_name(), edition = 0,
     created_ms = math.floor(loop.wall_ms()), sequence = 0,
-    is_group = source.system == "cytoplasm" and (config.ack_policy ~= "none" or config.durable_name ~= nil),
+    is_group = source.stream ~= nil
+      and (config.ack_policy ~= "none" or config.durable_name ~= nil or source.options.keep == "interest"),
   }
   need(request, new)
   -- Delivering is publishing, because every NATS subscriber of the subject receives the messages.
@@ -240,6 +261,7 @@ local function create(request, name, is_durable)
   if not consumer then
     old = old or noted(request, config.name) or raise("unavailable",
       "the consumer was deleted while it was being created")
+    config.pause_until = old.config.pause_until -- Only a pause request changes it.
     if asked.action == "create" and json.encode(old.config) ~= json.encode(config) then raise "consumer_exists" end
     consumer = update(request, old, new)
   end
@@ -250,11 +272,22 @@ function M.create(request, name) return create(request, name, false) end
 
 function M.create_durable(request, name) return create(request, name, true) end
 
+function M.pause(request, name)
+  local time <const> = fields.read(fields.PAUSE, request.data).pause_until
+  local old <const> = noted(request, name) or raise "no_consumer"
+  local new <const> = { config = fields.check(fields.CONSUMER, old.config, "consumer_config"), filters = old.filters }
+  new.config.pause_until = time
+  local is_paused <const> = info_of(request, update(request, old, new)).paused -- This node obeys before it responds.
+  advise(request, "PAUSE", name, { paused = is_paused, pause_until = time })
+  return add_pause({ pause_until = time or "0001-01-01T00:00:00Z" }, new.config)
+end
+
 function M.delete(request, name)
   local consumer <const>, key <const> = noted(request, name) or raise "no_consumer", request.source.key .. name
   if consumer.config.durable_name then request:need "manage" else need(request, consumer) end
   must(request.jetstream.catalog:notes():del(key))
   if consumer.is_group then Group.forget(request.source, name) end
+  advise(request, "DELETED", name)
   return { success = true }
 end
 
@@ -282,9 +315,10 @@ function M.next(request, name) pull(request, serving_of(request, name), request.
 local VERDICTS <const> = {
   [""] = "ack", ["+ACK"] = "ack", ["+NXT"] = "ack", ["+TERM"] = "ack", ["-NAK"] = "nack", ["+WPI"] = "working",
 }
+local ADVISORIES <const> = { ["-NAK"] = "MSG_NAKED", ["+TERM"] = "MSG_TERMINATED" }
 
 --- $JS.ACK.STREAM.CONSUMER.ATTEMPT.OFFSET.…; who asks hears once it is committed.
-function M.acknowledge(request, name, _, digits)
+function M.acknowledge(request, name, attempt, digits, sequence)
   local serving <const>, stream <const> = serving_of(request, name), request.source.stream
   local word <const>, rest <const> = request.data:match "^(%S*)%s*(.*)$"
   local offset <const>, policy <const> = math.tointeger(tonumber(digits or "")), serving.consumer.config.ack_policy
@@ -295,6 +329,12 @@ function M.acknowledge(request, name, _, digits)
   elseif policy ~= "none" then
     local delay <const> = word == "-NAK" and fields.read(fields.NAK, rest).delay or 0
     must(stream:settle(name, offset, VERDICTS[word], { after = wire.duration(wire.ms(delay)) }))
+    if ADVISORIES[word] then
+      advise(request, ADVISORIES[word], name, {
+        stream_seq = offset, consumer_seq = math.tointeger(sequence), deliveries = math.tointeger(attempt),
+        reason = word == "+TERM" and rest ~= "" and utf8.len(rest) and rest or nil,
+      })
+    end
   end
   if word == "+NXT" then return pull(request, serving, rest) end
   request:answer ""

@@ -144,7 +144,7 @@ local function hand_over(self)
 end
 
 local function step(self)
-  local kind <const> = self.source.system == "mycel" and Changes or self.consumer.is_group and Group or Reader
+  local kind <const> = self.source.septum and Changes or self.consumer.is_group and Group or Reader
   self.feed = self.feed or kind.open(self.source --[[@as any]], self.consumer)
   if not self.taken[1] then fill(self) end
   if self.is_stale then return end
@@ -162,12 +162,15 @@ local function note_trouble(self, refused)
   if trouble then task.sleep "200ms" end
 end
 
+-- The registry wakes a paused consumer once a second, as long as it has clients.
+local function is_paused(self) return wire.ms_until(self.consumer.config.pause_until) > 0 end
+
 local function work(self)
   local _ <close> = finally(function(raised)
     self.is_working = false
     if raised or self.is_stale then close_feed(self) else put_back(self) end
   end)
-  while self.takers:room() > 0 do
+  while self.takers:room() > 0 and not is_paused(self) do
     if self.is_stale then close_feed(self) end
     local refused <const> = refusal.catch(step, self)
     self.is_waiting = false
@@ -178,7 +181,7 @@ end
 --- Somebody has room, or has done something.
 function Serving:wake()
   self.used_ms = loop.now_ms()
-  if self.is_waiting then self.takers:drained() end
+  if self.is_waiting or is_paused(self) then self.takers:drained() end
   if self.is_working or self.takers:room() == 0 then return end
   self.is_working = true
   self.jetstream:start(work, self)
@@ -189,6 +192,7 @@ end
 local function renew_feed(self)
   self.is_stale = true
   if not self.is_working then return close_feed(self) end
+  put_back(self)
   if self.feed then self.feed:close() end -- which ends its waiting
 end
 

@@ -28,7 +28,8 @@ Served.__index = Served
 ---@param config table
 ---@return string|false
 function Served.ttl_of(config)
-  return config.inactive_threshold and wire.duration(wire.ms(config.inactive_threshold) + GRACE_MS) or false
+  if not config.inactive_threshold then return false end
+  return wire.duration(wire.ms_until(config.pause_until) + wire.ms(config.inactive_threshold) + GRACE_MS)
 end
 
 --- What serves it here, if anything does.

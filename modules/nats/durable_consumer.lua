@@ -2,10 +2,10 @@
 -- has clients of it is one member. So the partition knows what is settled, and C and Lua may share the work.
 
 local Stream <const> = require "nats.stream"
-local Tally <const> = require "nats.pending_count"
 local loop <const> = require "mycorrizal.io.loop"
 local refusal <const> = require "nats.api_errors"
 local task <const> = require "mycorrizal.task"
+local unindexed <const> = require "nats.unindexed"
 local wire <const> = require "nats.wire"
 
 local must <const> = refusal.must
@@ -16,24 +16,34 @@ local LEAVE_MS <const> = 2000 -- for the other nodes to hear that it is deleted
 ---@class nats.group: nats.feed
 ---@field private consumer nats.consumer
 ---@field private member myco.consumer
----@field private tally nats.tally
+---@field private stream nats.stream
+---@field private filters string[] to apply here, because older nodes support only one
+---@field private fetched nats.entry[] not yet returned by take()
 local Group <const> = {}
 Group.__index = Group
 
+local function put_back_fetched(self)
+  for _, entry in ipairs(self.fetched) do entry.msg:put_back() end
+  self.fetched = {}
+end
+
 function Group:take(count, wait_ms)
-  local entries <const>, consumer <const> = {}, self.consumer
+  local entries <const> = self.fetched
+  local _ <close> = refusal.finally(function() put_back_fetched(self) end)
   repeat
     local page <const> = must(self.member:fetch(count, { wait = wire.duration(wait_ms), bytes = true }))
     for _, msg in ipairs(page) do
-      if wire.wants(consumer.filters, msg.subject) then
+      if wire.wants(self.filters, msg.subject) then
         entries[#entries + 1] = Stream.entry_of(msg)
         entries[#entries].msg = msg
       else
-        msg:ack() -- a group has one filter at most
+        msg:ack()
       end
     end
   until entries[1] or not page[1] or wait_ms > 0
-  return self.tally:count(entries)
+  self.stream:set_pending(self.consumer, entries)
+  self.fetched = {}
+  return entries
 end
 
 function Group:given(entry)
@@ -42,7 +52,10 @@ end
 
 function Group.put_back(_, entry) entry.msg:put_back() end
 
-function Group:close() self.member:close() end
+function Group:close()
+  put_back_fetched(self)
+  self.member:close()
+end
 
 --- Makes the group, if there is none.
 ---@param stream nats.stream
@@ -50,15 +63,22 @@ function Group:close() self.member:close() end
 ---@return nats.group
 function Group.open(stream, consumer)
   local config <const>, filters <const> = consumer.config, consumer.filters
-  local idle_ms <const> = config.inactive_threshold and wire.ms(config.inactive_threshold)
+  local idle_ms <const> = not config.pause_until and config.inactive_threshold and wire.ms(config.inactive_threshold)
+  local is_upgraded <const>, steps <const> = not unindexed.applies(stream.node), {}
+  local filters_here <const> = filters[2] and not is_upgraded
+  for i, ns in ipairs(config.backoff or {}) do steps[i] = wire.duration(wire.ms(ns)) end
   local member <const> = must(stream.stream:consume(config.name, {
-    from = consumer.before + 1, filter = not filters[2] and filters[1] or nil,
+    from = consumer.before + 1, filter = filters[1] and not filters_here and filters or nil,
+    latest_at = consumer.latest_at, relayed = is_upgraded and config.ack_policy ~= "none", ack_steps = steps,
     ack = wire.duration(wire.ms(config.ack_wait)), backoff = "1ms", backoff_max = "1ms",
     retries = config.max_deliver > 0 and config.max_deliver - 1 or nil,
     pending = config.max_ack_pending > 0 and math.min(config.max_ack_pending, PENDING_MAX) or PENDING_MAX,
-    idle = idle_ms and wire.duration(idle_ms + wire.ms(config.ack_wait) // 2 + 3600000), -- if no node saw it expire
+    -- The group expires by itself if no node saw its consumer expire.
+    idle = idle_ms and wire.duration(idle_ms + wire.ms(config.ack_wait) // 2 + 3600000) or nil,
   }))
-  return setmetatable({ consumer = consumer, member = member, tally = Tally.new(stream, filters) }, Group)
+  return setmetatable({
+    consumer = consumer, member = member, stream = stream, filters = filters_here and filters or {}, fetched = {},
+  }, Group)
 end
 
 --- As stream:look() has it.

@@ -5,6 +5,7 @@
 
 local Catalog <const> = require "nats.catalog"
 local Served <const> = require "nats.consumer_registry"
+local advisories <const> = require "nats.advisories"
 local consumers <const> = require "nats.consumer_api"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
@@ -42,6 +43,7 @@ local ROUTES <const> = {
   ["API.CONSUMER.CREATE"] = { run = consumers.create, type = "consumer_create" },
   ["API.CONSUMER.DURABLE.CREATE"] = { run = consumers.create_durable, type = "consumer_create" },
   ["API.CONSUMER.DELETE"] = { run = consumers.delete, type = "consumer_delete" },
+  ["API.CONSUMER.PAUSE"] = { run = consumers.pause, type = "consumer_pause" },
   ["API.CONSUMER.INFO"] = { run = consumers.info, type = "consumer_info" },
   ["API.CONSUMER.NAMES"] = { run = consumers.names, type = "consumer_names" },
   ["API.CONSUMER.LIST"] = { run = consumers.list, type = "consumer_list" },
@@ -76,6 +78,7 @@ local UNKNOWN <const> = {
 ---@field private rights table<string, boolean>
 ---@field private rights_count integer
 ---@field private version integer? of what was agreed on about users
+---@field private exhausted myco.subscription?
 ---@field private trouble string? as it was said last
 local JetStream <const> = {}
 JetStream.__index = JetStream
@@ -292,6 +295,7 @@ end
 function JetStream:try(fn, ...) self:start(try, self, fn, ...) end
 
 local function tick(self, count)
+  self.exhausted = self.exhausted or advisories.follow(self)
   self.served:tick()
   self.catalog:renew()
   if count % TIDY_TICKS == 0 then self.served:tidy() end
@@ -307,17 +311,19 @@ end
 --- Before the server is closed.
 function JetStream:close()
   self.served:close()
+  if self.exhausted then self.exhausted:close() end
   self.server = nil
   for started in pairs(self.tasks) do started:cancel() end
 end
 
--- Puts and gets of a bucket without a history pass no Lua, as long as it is known as it is: kv_get_put.c.
+-- Puts and gets pass no Lua, except in a septum with a history, as long as the bucket is known as it is: kv_get_put.c.
 local function note_bucket(self, name, source)
   local own <const>, system <const> = Catalog.own(name)
   if not self.server or system ~= "mycel" then return end
   if not source or source.has_past then return self.server:bucket(own, nil) end
+  if source.stream then return self.server:bucket(own, core.stream_pointer(source.stream.handle)) end
   local most <const> = source.config.max_msg_size
-  self.server:bucket(own, core.septum_pointer(source.septum.handle), most > 0 and most or math.maxinteger)
+  self.server:bucket(own, nil, core.septum_pointer(source.septum.handle), most > 0 and most or math.maxinteger)
 end
 
 ---@param node myco.node

@@ -6,6 +6,9 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "nats/nats.h"
+#include "stream/subjects.h"
+
+#define EXPECTED_LAST "Nats-Expected-Last-Subject-Sequence"
 
 /* JetStream's numbers. */
 enum {
@@ -14,7 +17,8 @@ enum {
     TOO_LARGE = 10054,
     OTHER_STREAM = 10060,
     WRONG_LAST = 10071,
-    NOT_STORED = 10077
+    NOT_STORED = 10077,
+    ROLLUP_FAILED = 10111
 };
 
 struct keeping {
@@ -58,6 +62,7 @@ static void put_result(struct myco_buf *out, const struct myco_result *result)
     case MYCO_EEXISTS: put_error(out, 400, OTHER_STREAM, result->message); break;
     case MYCO_EINVAL: put_error(out, 400, BAD_REQUEST, result->message); break;
     case MYCO_ETOOBIG: put_error(out, 400, TOO_LARGE, result->message); break;
+    case MYCO_ENOTSUP: put_error(out, 500, ROLLUP_FAILED, result->message); break;
     case MYCO_ENOSPC: put_error(out, 503, NOT_STORED, result->message); break;
     default: put_error(out, 503, UNAVAILABLE, result->message);
     }
@@ -95,14 +100,14 @@ static void on_kept(const struct myco_result *result, void *data)
 
 struct conditions {
     char id[MYCO_SUBJECT_SIZE_MAX + 1];
-    uint64_t if_next;
+    char subject[MYCO_SUBJECT_SIZE_MAX + 1];
+    struct myco_stream_publish_options options;
 };
 
 static int refuse_unknown(struct myco_slice headers, struct myco_err *err)
 {
-    static const char *const names[] = {"Nats-Expected-Last-Msg-Id",
-        "Nats-Expected-Last-Subject-Sequence", "Nats-Rollup", "Nats-TTL", "Nats-Batch-Id",
-        "Nats-Schedule", "Nats-Incr"};
+    static const char *const names[] = {
+        "Nats-Expected-Last-Msg-Id", "Nats-TTL", "Nats-Batch-Id", "Nats-Schedule", "Nats-Incr"};
     struct myco_slice value;
     for (size_t i = 0; i < sizeof names / sizeof *names; i++)
         if (nats_header(headers, names[i], &value))
@@ -110,17 +115,41 @@ static int refuse_unknown(struct myco_slice headers, struct myco_err *err)
     return 0;
 }
 
+static bool is_text(struct myco_slice value, const char *text)
+{
+    return value.size == strlen(text) && memcmp(value.data, text, value.size) == 0;
+}
+
+static int read_subject_conditions(struct myco_slice headers, struct myco_slice subject,
+    struct conditions *read, struct myco_err *err)
+{
+    struct myco_slice value;
+    if (nats_header(headers, "Nats-Rollup", &value)) {
+        if (!is_text(value, "sub") && !is_text(value, "all"))
+            return myco_err(err, MYCO_ENOTSUP, "Nats-Rollup must be 'sub' or 'all'");
+        read->options.rollup = is_text(value, "sub") ? MYCO_ROLLUP_SUBJECT : MYCO_ROLLUP_ALL;
+    }
+    bool has_subject = nats_header(headers, EXPECTED_LAST "-Subject", &subject);
+    if (!nats_header(headers, EXPECTED_LAST, &value))
+        return has_subject ? myco_err(err, MYCO_EINVAL, "the header " EXPECTED_LAST " is missing")
+                           : 0;
+    if (!nats_read_number(value, &read->options.if_subject_last))
+        return myco_err(err, MYCO_EINVAL, EXPECTED_LAST " must be a number");
+    if (myco_subject_check(subject, true, err)) return MYCO_EINVAL;
+    read->options.if_subject = memcpy(read->subject, subject.data, subject.size);
+    return 0;
+}
+
 static int read_conditions(
     struct myco_slice headers, const char *stream, struct conditions *read, struct myco_err *err)
 {
     struct myco_slice value;
-    if (nats_header(headers, "Nats-Expected-Stream", &value) &&
-        (value.size != strlen(stream) || memcmp(value.data, stream, value.size) != 0))
+    if (nats_header(headers, "Nats-Expected-Stream", &value) && !is_text(value, stream))
         return myco_err(err, MYCO_EEXISTS, "expected stream does not match");
     if (nats_header(headers, "Nats-Expected-Last-Sequence", &value)) {
-        if (!nats_read_number(value, &read->if_next))
+        if (!nats_read_number(value, &read->options.if_next))
             return myco_err(err, MYCO_EINVAL, "Nats-Expected-Last-Sequence must be a number");
-        read->if_next++;
+        read->options.if_next++;
     }
     if (nats_header(headers, "Nats-Msg-Id", &value)) {
         if (value.size >= sizeof read->id || memchr(value.data, 0, value.size))
@@ -130,25 +159,25 @@ static int read_conditions(
     return refuse_unknown(headers, err);
 }
 
-void nats_keep(struct nats_client *client, const char *stream, const struct myco_msg *given,
-    struct myco_slice headers)
+void nats_keep(struct nats_server *server, struct nats_client *client, const char *stream,
+    const struct myco_msg *given, struct myco_slice headers)
 {
-    struct nats_server *server = client->server;
     struct keeping *keeping = myco_alloc(sizeof *keeping + given->reply.size + 1);
-    struct conditions conditions = {.id = ""};
+    struct conditions conditions = {.options = MYCO_STREAM_PUBLISH_OPTIONS_INIT};
     struct myco_msg msg = *given;
     struct myco_err err = {0};
     keeping->server = server;
-    keeping->client = client->door.id;
+    keeping->client = client ? client->door.id : 0;
     keeping->size = headers.size + msg.data.size;
     snprintf(keeping->stream, sizeof keeping->stream, "%s", stream);
     if (msg.reply.size) memcpy(keeping->reply, msg.reply.data, msg.reply.size);
     door_keep(server->door);
-    nats_begin(client, keeping->size, !msg.reply.size);
+    if (client) nats_begin(client, keeping->size, !msg.reply.size);
     int rc = headers.size ? read_conditions(headers, stream, &conditions, &err) : 0;
+    if (!rc && headers.size) rc = read_subject_conditions(headers, msg.subject, &conditions, &err);
     msg.id = conditions.id;
     if (!rc)
         rc = server->options.calls->keep(
-            server->options.node, &msg, conditions.if_next, on_kept, keeping, &err);
+            server->options.node, &msg, &conditions.options, on_kept, keeping, &err);
     if (rc) on_kept(&(struct myco_result){.status = rc, .message = err.message}, keeping);
 }

@@ -1,4 +1,5 @@
 -- A septum of one hypha as JetStream sees it: a key-value bucket. Keys and values are its own, revisions its versions.
+-- Buckets that NATS clients create are streams (stream.lua), unless an older version created them.
 
 local past <const> = require "nats.kv_history"
 local refusal <const> = require "nats.api_errors"
@@ -24,12 +25,8 @@ Bucket.__index = Bucket
 ---@param config table
 ---@return table
 function Bucket.options_for(config)
-  local subject <const> = ("$KV.%s.>"):format(config.name:sub(4))
-  if #config.subjects ~= 1 or config.subjects[1] ~= subject or config.retention ~= "limits" then
-    raise("stream_config", "a key-value bucket must have the single subject %s and the retention policy 'limits'",
-      subject)
-  end
-  if config.max_msgs_per_subject < 1 then raise("stream_config", "max_msgs_per_subject must be from 1 to 64") end
+  if config.max_msgs_per_subject > 64 then raise("stream_config", "max_msgs_per_subject must be from 1 to 64") end
+  if config.discard_new_per_subject then raise("stream_config", "a septum does not support discard_new_per_subject") end
   if config.max_msgs > 0 then raise("stream_config", "max_msgs is not supported in key-value buckets") end
   if config.discard == "old" and config.max_bytes > 0 then
     raise("stream_config", "discard 'old' is not supported in key-value buckets with max_bytes: use discard 'new'")
@@ -142,6 +139,15 @@ function Bucket:list(filters, after, how)
   return self:entries(items, filters, after, how and how.only_last)
 end
 
+--- The number of a consumer's entries after a version.
+---@param consumer nats.consumer
+---@param version integer
+---@return integer
+function Bucket:pending(consumer, version)
+  local only_last <const> = consumer.config.deliver_policy == "last_per_subject"
+  return #self:list(consumer.filters, version, { keys_only = true, only_last = only_last })
+end
+
 local function item_of(self, key)
   local data <const>, offset <const> = must(self.septum:get_bytes(key))
   return data and { data = data, offset = offset }
@@ -186,8 +192,10 @@ local function version_of(self)
   return must(watch:version())
 end
 
+---@param asked table the fields of a STREAM.INFO request
 ---@return table
-function Bucket:state()
+function Bucket:state(asked)
+  if asked.subjects_filter then raise("bad_request", "a septum does not support subjects_filter") end
   local items <const>, bytes, read = {}, 0, 0
   local is_whole <const> = self:scan(items, {}, { most = MEASURED_MAX })
   local entries <const> = self:entries(items, {}, 0)

@@ -1,7 +1,8 @@
-/* Puts and gets of buckets that have no history: from the client to the septum, and back. catalog.lua says which these
- * are. Whatever else is asked of a bucket, and whatever is refused, jetstream.lua answers. */
+/* Serves puts and gets without Lua, for buckets that are streams and for septa without a history.
+ * catalog.lua reports which these are. jetstream.lua answers all other requests to a bucket. */
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
 #include "base/hash.h"
 #include "base/mem.h"
@@ -13,6 +14,7 @@
 #define EXPECTED "NATS/1.0\r\nNats-Expected-Last-Subject-Sequence:"
 
 struct nats_bucket {
+    struct myco_stream *stream; /* Either this or the septum is NULL. */
     struct myco_septum *septum;
     size_t value_max;
     char name[];
@@ -34,13 +36,14 @@ static uint64_t key_of(struct myco_slice name)
     return myco_hash(name.data, name.size);
 }
 
-void nats_note_bucket(
-    struct nats_server *server, const char *name, struct myco_septum *septum, size_t value_max)
+void nats_note_bucket(struct nats_server *server, const char *name, struct myco_stream *stream,
+    struct myco_septum *septum, size_t value_max)
 {
     myco_free(myco_map_del(&server->buckets, key_of(myco_str(name))));
-    if (!septum) return;
+    if (!stream && !septum) return;
     size_t size = strlen(name) + 1;
     struct nats_bucket *bucket = myco_alloc(sizeof *bucket + size);
+    bucket->stream = stream;
     bucket->septum = septum;
     bucket->value_max = value_max;
     memcpy(bucket->name, name, size);
@@ -159,35 +162,68 @@ static void on_put(const struct myco_result *result, void *data)
     end(asked, !is_closed);
 }
 
-static void tell_value(
-    struct nats_subscription *inbox, const struct asked *asked, const struct myco_result *result)
+static void write_value_headers(
+    struct myco_buf *out, const struct asked *asked, const struct myco_kept *value)
 {
-    struct myco_buf *headers = &asked->server->block;
-    struct myco_msg msg = {.subject = asked->msg.reply};
     int size = (int)asked->bucket.size;
     const char *bucket = asked->bucket.data;
-    myco_buf_clear(headers);
-    if (result->status) {
-        myco_buf_printf(headers, "NATS/1.0 404 Message Not Found\r\n\r\n");
-    } else {
-        msg.data = result->value;
-        myco_buf_printf(headers,
-            "NATS/1.0\r\nNats-Stream: KV_%.*s\r\nNats-Subject: $KV.%.*s.%.*s\r\n"
-            "Nats-Sequence: %llu\r\nNats-Time-Stamp: 1970-01-01T00:00:00.001Z\r\n\r\n",
-            size, bucket, size, bucket, (int)asked->key.size, (const char *)asked->key.data,
-            (unsigned long long)result->version); /* the time is not known: as wire.lua says it */
-    }
-    if (!headers->failed) nats_deliver(inbox, &msg, myco_buf_as_slice(headers));
+    time_t seconds = (time_t)(value->time_ms / 1000);
+    struct tm date = {0};
+    gmtime_r(&seconds, &date);
+    nats_write_headers(out, &value->msg);
+    if (out->size >= 2)
+        out->size -= 2; /* The empty line that ends them. */
+    else
+        myco_buf_printf(out, "NATS/1.0\r\n");
+    myco_buf_printf(out,
+        "Nats-Stream: KV_%.*s\r\nNats-Subject: $KV.%.*s.%.*s\r\nNats-Sequence: %llu\r\n"
+        "Nats-Time-Stamp: %04d-%02d-%02dT%02d:%02d:%02d.%03uZ\r\n\r\n",
+        size, bucket, size, bucket, (int)asked->key.size, (const char *)asked->key.data,
+        (unsigned long long)value->position.offset, date.tm_year + 1900, date.tm_mon + 1,
+        date.tm_mday, date.tm_hour, date.tm_min, date.tm_sec, (unsigned)(value->time_ms % 1000));
 }
 
-static void on_got(const struct myco_result *result, void *data)
+static void on_selected(const struct myco_kept_page *page, void *data)
 {
     struct asked *asked = data;
     struct nats_client *client = client_of(asked);
     struct nats_subscription *inbox = client ? nats_listener(client, asked->msg.reply) : NULL;
-    bool is_known = !result->status || result->status == MYCO_ENOTFOUND;
-    if (inbox && is_known) tell_value(inbox, asked, result);
-    end(asked, is_known);
+    struct myco_buf *headers = &asked->server->block;
+    struct myco_msg msg = {.subject = asked->msg.reply};
+    if (inbox && !page->status) {
+        myco_buf_clear(headers);
+        if (page->count) {
+            msg.data = page->items->msg.data;
+            write_value_headers(headers, asked, page->items);
+        } else {
+            myco_buf_printf(headers, "NATS/1.0 404 Message Not Found\r\n\r\n");
+        }
+        if (!headers->failed) nats_deliver(inbox, &msg, myco_buf_as_slice(headers));
+    }
+    end(asked, !page->status);
+}
+
+/* A septum does not store the time of a write: see NO_TIME in wire.lua. */
+static void on_got(const struct myco_result *result, void *data)
+{
+    struct myco_kept value = {
+        .position.offset = result->version, .msg.data = result->value, .time_ms = 1};
+    struct myco_kept_page page = {.status = result->status == MYCO_ENOTFOUND ? 0 : result->status,
+        .items = &value,
+        .count = !result->status};
+    on_selected(&page, data);
+}
+
+static int get(const struct nats_bucket *bucket, struct asked *asked)
+{
+    const struct myco_nats_calls *calls = asked->server->options.calls;
+    char subject[MYCO_SUBJECT_SIZE_MAX + 1];
+    struct myco_stream_query newest = {
+        .size = sizeof newest, .filter = subject, .count = 1, .reverse = true};
+    if (bucket->septum) return calls->get(bucket->septum, asked->key, 0, on_got, asked);
+    snprintf(subject, sizeof subject, PUT "%s.%.*s", bucket->name, (int)asked->key.size,
+        (const char *)asked->key.data);
+    return calls->select(bucket->stream, &newest, on_selected, asked);
 }
 
 /* ── Taking ── */
@@ -200,14 +236,19 @@ bool nats_take_key(struct nats_client *client, const struct myco_msg *msg)
     bool is_put;
     if (client->is_in_line || !read_subject(msg->subject, &is_put, &name, &key)) return false;
     if (!nats_may_bucket(client, is_put, name)) return false;
+    if (is_put && nats_put(client->server, client, name, msg)) {
+        nats_done(client, msg->headers.size + msg->data.size);
+        return true;
+    }
     const struct nats_bucket *bucket = myco_map_get(&client->server->buckets, key_of(name));
     if (!bucket || !is_same(myco_str(bucket->name), name)) return false;
-    if (is_put && (msg->data.size > bucket->value_max || !read_condition(msg->headers, &options)))
+    if (is_put && (!bucket->septum || msg->data.size > bucket->value_max ||
+                      !read_condition(msg->headers, &options)))
         return false;
     struct asked *asked = ask(client, msg);
     if (!asked) return false;
     int rc = is_put ? calls->put(bucket->septum, key, msg->data, &options, on_put, asked)
-                    : calls->get(bucket->septum, key, 0, on_got, asked);
+                    : get(bucket, asked);
     if (rc) end(asked, false);
     return true;
 }

@@ -390,12 +390,24 @@ static int note_begun(lua_State *L)
     return 0;
 }
 
-/* bucket(name, septum or nil, bytes of its largest value): one whose puts and gets kv_get_put.c serves */
+/* bucket(name, stream or nil, septum or nil, bytes of its largest value): for kv_get_put.c */
 static int note_bucket(lua_State *L)
 {
     nats_note_bucket(check_server(L), luaL_checkstring(L, 2), lua_touserdata(L, 3),
-        (size_t)luaL_optinteger(L, 4, 0));
+        lua_touserdata(L, 4), (size_t)luaL_optinteger(L, 5, 0));
     return 0;
+}
+
+/* put(id, bucket, subject, reply, headers, data): as nats_put() */
+static int put(lua_State *L)
+{
+    struct nats_client *client = find_client(L);
+    struct myco_msg msg = {.subject = optional_slice(L, 4),
+        .reply = optional_slice(L, 5),
+        .headers = optional_slice(L, 6),
+        .data = optional_slice(L, 7)};
+    lua_pushboolean(L, nats_put(check_server(L), client, optional_slice(L, 3), &msg));
+    return 1;
 }
 
 /* deny(id, subject): it may not publish there, and waits for no answer */
@@ -502,10 +514,10 @@ int luaopen_nats(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"address", push_address}, {"inform", inform},
         {"counts", push_counts}, {"admit", admit}, {"refuse", refuse}, {"judge", judge},
-        {"clients", push_clients}, {"done", done}, {"begun", note_begun}, {"bucket", note_bucket},
-        {"deny", deny}, {"deny_subscription", deny_subscription}, {"listener", push_listener},
-        {"listeners", push_listeners}, {"unread", push_unread}, {"send", send_message},
-        {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
+        {"clients", push_clients}, {"done", done}, {"begun", note_begun}, {"put", put},
+        {"bucket", note_bucket}, {"deny", deny}, {"deny_subscription", deny_subscription},
+        {"listener", push_listener}, {"listeners", push_listeners}, {"unread", push_unread},
+        {"send", send_message}, {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {
         {"open", open_server}, {"is_subject", is_subject}, {"overlap", overlap}, {NULL, NULL}};
     http_listeners_share(L);

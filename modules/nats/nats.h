@@ -139,6 +139,11 @@ bool nats_may_bucket(struct nats_client *client, bool writes, struct myco_slice 
 void nats_publish(struct nats_client *client, struct myco_slice subject, struct myco_slice reply,
     struct myco_slice headers, struct myco_slice data);
 
+/* Stores a put, whose headers are as NATS writes them. Returns false if no stream backs the bucket.
+ * The caller has checked the permission. `client` is NULL if it has disconnected since. */
+bool nats_put(struct nats_server *server, struct nats_client *client, struct myco_slice bucket,
+    const struct myco_msg *put);
+
 /* To jetstream.lua; it was begun. */
 void nats_request(struct nats_client *client, const struct myco_msg *msg);
 
@@ -150,18 +155,18 @@ void nats_done(struct nats_client *client, size_t size);
 
 /* ── jetstream_publish.c ── */
 
-/* headers: those of msg, as NATS writes them. */
-void nats_keep(struct nats_client *client, const char *stream, const struct myco_msg *msg,
-    struct myco_slice headers);
+/* headers: those of msg, as NATS writes them. `client` may be NULL. */
+void nats_keep(struct nats_server *server, struct nats_client *client, const char *stream,
+    const struct myco_msg *msg, struct myco_slice headers);
 /* What became of a message, or a put, as JetStream says it; to its subscription that hears `reply`. */
 void nats_acknowledge(struct nats_client *client, struct myco_slice reply, const char *stream,
     const struct myco_result *result);
 
 /* ── kv_get_put.c ── */
 
-/* septum NULL: it is none for kv_get_put.c any more. */
-void nats_note_bucket(
-    struct nats_server *server, const char *name, struct myco_septum *septum, size_t value_max);
+/* A bucket is a stream or a septum. If both are NULL, kv_get_put.c forgets it. */
+void nats_note_bucket(struct nats_server *server, const char *name, struct myco_stream *stream,
+    struct myco_septum *septum, size_t value_max);
 void nats_forget_buckets(struct nats_server *server);
 /* A request that was begun, its headers as NATS writes them. false: it is for jetstream.lua. */
 bool nats_take_key(struct nats_client *client, const struct myco_msg *msg);

@@ -1,28 +1,22 @@
 -- What a consumer of a stream gets that is not durable and acknowledges nothing, as an ordered one: it only reads.
 
 local Stream <const> = require "nats.stream"
-local Tally <const> = require "nats.pending_count"
 local wire <const> = require "nats.wire"
 
 ---@class nats.reader: nats.feed
 ---@field private stream nats.stream
----@field private filters string[]
----@field private tally nats.tally
+---@field private consumer nats.consumer
 ---@field private offset integer
 local Reader <const> = {}
 Reader.__index = Reader
 
 function Reader:take(count, wait_ms)
-  local entries <const>, offset = {}, self.offset
-  repeat
-    local page <const> = self.stream:read(offset + 1, not self.filters[1] and count or nil, wait_ms)
-    for _, msg in ipairs(page) do
-      if wire.wants(self.filters, msg.subject) then entries[#entries + 1] = Stream.entry_of(msg) end
-    end
-    offset = page.next - 1
-  until entries[1] or not page[1] or wait_ms > 0
-  self.tally:count(entries)
-  self.offset = offset
+  local entries <const>, query <const> = {}, Stream.query_after(self.consumer, self.offset)
+  query.count, query.wait = count, wire.duration(wait_ms)
+  local page <const> = self.stream:select(query)
+  for i, msg in ipairs(page) do entries[i] = Stream.entry_of(msg) end
+  self.stream:set_pending(self.consumer, entries)
+  self.offset = page.next - 1
   return entries
 end
 
@@ -34,9 +28,7 @@ function Reader.close() end
 ---@param consumer nats.consumer
 ---@return nats.reader
 function Reader.open(stream, consumer)
-  return setmetatable({
-    stream = stream, filters = consumer.filters, tally = Tally.new(stream, consumer.filters), offset = consumer.offset,
-  }, Reader)
+  return setmetatable({ stream = stream, consumer = consumer, offset = consumer.offset }, Reader)
 end
 
 return Reader

@@ -125,6 +125,31 @@ static int read_headers(struct nats_client *client, struct myco_slice headers, s
     return rc;
 }
 
+bool nats_put(struct nats_server *server, struct nats_client *client, struct myco_slice bucket,
+    const struct myco_msg *put)
+{
+    const struct nats_options *options = &server->options;
+    const char *stream = options->calls->keeper(options->node, put->subject);
+    size_t prefix = strlen("KV_");
+    struct myco_msg msg = *put;
+    struct myco_err err;
+    if (!stream || strlen(stream) != prefix + bucket.size || memcmp(stream, "KV_", prefix) != 0 ||
+        memcmp(stream + prefix, bucket.data, bucket.size) != 0)
+        return false;
+    myco_buf_clear(&server->headers);
+    int rc = put->headers.size ? nats_read_headers(&server->headers, put->headers, NULL, &err) : 0;
+    msg.headers = myco_buf_as_slice(&server->headers);
+    if (!client) msg.reply.size = 0;
+    /* Subscribers receive the put, and may respond on its reply subject. */
+    if (msg.reply.size && !nats_may(client, true, msg.reply))
+        nats_deny(client, msg.reply);
+    else if (!rc)
+        nats_keep(server, client, stream, &msg, put->headers);
+    else if (client)
+        nats_error(client, "%s", err.message);
+    return true;
+}
+
 /* It did not go at once. */
 static int keep_or_wait(
     struct nats_client *client, const struct myco_msg *msg, struct myco_slice headers)
@@ -132,7 +157,7 @@ static int keep_or_wait(
     const struct nats_options *options = &client->server->options;
     const char *stream = options->calls->keeper(options->node, msg->subject);
     if (!stream) return wait(client, msg);
-    nats_keep(client, stream, msg, headers);
+    nats_keep(client->server, client, stream, msg, headers);
     return 0;
 }
 

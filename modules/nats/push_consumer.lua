@@ -85,9 +85,9 @@ end
 
 function Push.drained() end
 
-function Push:close(status)
+--- Sends no status, because clients would pass it to the application as an empty message.
+function Push:close()
   if self.stop_heartbeat then self.stop_heartbeat() end
-  for _, listener in ipairs(status and self.listeners or {}) do self.serving:say(listener, wire.status(status)) end
   self.listeners = {}
 end
 

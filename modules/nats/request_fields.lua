@@ -71,14 +71,23 @@ local COUNT <const> = integer(1, math.maxinteger)
 local LIMIT <const> = integer(-1, math.maxinteger, -1)
 local TIMER <const> = integer(1, TIMER_MAX)
 
+local function are_timers(list)
+  if type(list) ~= "table" or not json.is_array(list) or #list > 32 then return false end
+  for _, timer in ipairs(list) do
+    if not TIMER.fits(timer) then return false end
+  end
+  return true
+end
+
 M.STREAM = {
   name = NAME, description = TEXT, metadata = METADATA, subjects = PATTERNS,
   retention = one_of("limits", "interest", "workqueue"), discard = one_of("old", "new"),
   storage = one_of("file", "memory"), compression = one_of "none", num_replicas = integer(1, 5, 1),
   max_consumers = LIMIT, max_msgs = LIMIT, max_bytes = LIMIT, max_msg_size = LIMIT,
-  max_msgs_per_subject = integer(-1, 64, -1), max_age = integer(1, math.maxinteger, 0),
+  max_msgs_per_subject = LIMIT, discard_new_per_subject = FLAG, max_age = integer(1, math.maxinteger, 0),
   duplicate_window = integer(1, math.maxinteger, 120 * SECOND),
   deny_delete = FLAG, deny_purge = FLAG, allow_direct = FLAG, allow_rollup_hdrs = FLAG,
+  allow_msg_ttl = FLAG, -- The Python client sets it for every bucket. The header Nats-TTL is still rejected.
 }
 
 M.CONSUMER = {
@@ -87,7 +96,8 @@ M.CONSUMER = {
   opt_start_seq = COUNT, opt_start_time = TIME, filter_subject = PATTERN, filter_subjects = PATTERNS,
   ack_policy = one_of("none", "explicit", "all"), ack_wait = integer(1, TIMER_MAX, 30 * SECOND),
   max_deliver = integer(-1, 65534, -1), max_ack_pending = integer(-1, math.maxinteger, 1000),
-  replay_policy = one_of "instant", headers_only = FLAG, inactive_threshold = TIMER,
+  backoff = { fits = are_timers, is = "a list of at most 32 durations of up to 30 days" },
+  replay_policy = one_of "instant", headers_only = FLAG, inactive_threshold = TIMER, pause_until = TIME,
   max_waiting = integer(1, 65536), max_batch = COUNT, max_expires = COUNT, max_bytes = COUNT,
   deliver_subject = SUBJECT, deliver_group = TEXT, flow_control = FLAG,
   idle_heartbeat = integer(SECOND // 10, TIMER_MAX), num_replicas = integer(1, 5, 0), mem_storage = FLAG,
@@ -102,10 +112,11 @@ M.PULL = {
   idle_heartbeat = integer(SECOND // 10, TIMER_MAX),
 }
 M.LIST = { offset = integer(1, 1 << 31, 0), subject = PATTERN }
-M.INFO = { offset = COUNT, deleted_details = FLAG }
+M.INFO = { offset = COUNT, deleted_details = FLAG, subjects_filter = PATTERN }
 M.PURGE = { seq = COUNT, keep = COUNT, filter = PATTERN }
 M.GET = { seq = COUNT, last_by_subj = PATTERN, next_by_subj = PATTERN }
 M.DELETE = { seq = COUNT, no_erase = FLAG }
+M.PAUSE = { pause_until = TIME }
 M.NAK = { delay = TIMER }
 
 local function says_nothing(value)

@@ -1,13 +1,17 @@
 -- A stream of ours as JetStream sees it: sequences are the offsets of its one partition.
+-- The key-value bucket NAME is the stream KV_NAME, with one subject per key. Its revisions are offsets.
 
 local refusal <const> = require "nats.api_errors"
 local text <const> = require "mycorrizal.text"
+local unindexed <const> = require "nats.unindexed"
 local wire <const> = require "nats.wire"
 
 local must <const>, raise <const> = refusal.must, refusal.raise
 
-local PAGE <const> = 1024
-local DELETED_MAX <const> = 16384 -- single messages that are known to be gone, and so are not counted
+local DELETED_MAX <const> = 16384 -- The number of deleted sequences that a response lists.
+local INDEXED_MAX <const> = 100000 -- The number of messages that are indexed only to report num_subjects.
+local MESSAGE_MAX <const> = 8 * 1024 * 1024
+local KEEP <const> = { limits = "newest", interest = "interest", workqueue = "queue" }
 
 ---@class nats.stream: nats.source
 ---@field stream myco.stream
@@ -19,7 +23,8 @@ Stream.__index = Stream
 local function check_subjects(subjects)
   for _, subject in ipairs(subjects) do
     local first <const> = subject:match "^[^.]*"
-    if first:find "^_" or first == "$JS" or first == "$KV" or wire.meets({ subject }, "$JS.API.INFO") then
+    local is_api <const> = first == "$JS" and not subject:find "^%$JS%.EVENT%." or first == "$KV"
+    if first:find "^_" or is_api or wire.meets({ subject }, "$JS.API.INFO") then
       raise("stream_config", "the subject %s overlaps subjects that are reserved for JetStream or the cluster", subject)
     end
   end
@@ -27,22 +32,29 @@ end
 
 --- Our options for a configuration, beside those that buckets have, too.
 ---@param config table
+---@param node myco.node
+---@param existing nats.source?
 ---@return table
-function Stream.options_for(config)
-  for _, name in ipairs { "max_msgs_per_subject", "max_msg_size" } do
-    if config[name] > 0 then raise("stream_config", "the field %s is supported only in key-value buckets", name) end
+function Stream.options_for(config, node, existing)
+  if not config.name:find "^KV_." then check_subjects(config.subjects) end
+  if config.discard_new_per_subject and (config.discard ~= "new" or config.max_msgs_per_subject < 1) then
+    raise("stream_config", "discard_new_per_subject requires discard 'new' and max_msgs_per_subject")
   end
-  if config.allow_rollup_hdrs then
-    raise("stream_config", "allow_rollup_hdrs is supported only in key-value buckets")
+  if config.allow_rollup_hdrs and config.deny_purge then
+    raise("stream_config", "allow_rollup_hdrs cannot be combined with deny_purge")
   end
-  if config.retention ~= "limits" and config.discard == "old" and math.max(config.max_msgs, config.max_bytes) > 0 then
-    raise("stream_config", "discard 'old' is not supported with retention %s and a limit: use discard 'new'",
-      config.retention)
+  -- An existing stream retains its setting, because a change from "unread" could delete messages.
+  local keep <const> = existing and existing.options.keep
+    or config.retention ~= "limits" and unindexed.applies(node) and "unread" or KEEP[config.retention]
+  if keep == "unread" and config.discard == "old" and math.max(config.max_msgs, config.max_bytes) > 0 then
+    raise("stream_config", "a stream with keep=unread and a limit does not support discard 'old': use discard 'new'")
   end
-  check_subjects(config.subjects)
   return {
-    keep = config.retention == "limits" and "newest" or "unread",
+    keep = keep,
     eviction = config.discard == "new" and "none" or "auto", dedupe = wire.duration(wire.ms(config.duplicate_window)),
+    per_subject = math.max(config.max_msgs_per_subject, 0), rollup = config.allow_rollup_hdrs and "yes" or "no",
+    subject_eviction = config.discard_new_per_subject and "none" or "auto",
+    message_size = math.min(math.max(config.max_msg_size, 0), MESSAGE_MAX),
   }
 end
 
@@ -53,7 +65,13 @@ function Stream.describe(options, config)
   local dedupe_ms <const> = math.tointeger(text.duration_ms(options.dedupe))
   if dedupe_ms > 0 then config.duplicate_window = dedupe_ms * 1000000 end
   config.discard = options.eviction == "none" and "new" or "old"
-  if options.keep ~= "unread" then config.retention = "limits" end
+  config.max_msgs_per_subject = wire.limit(math.tointeger(options.per_subject))
+  config.max_msg_size = wire.limit(text.size_bytes(options.message_size))
+  config.allow_rollup_hdrs = options.rollup == "yes" or nil
+  config.discard_new_per_subject = options.subject_eviction == "none" or nil
+  for retention, keep in pairs(KEEP) do
+    if options.keep == keep then config.retention = retention end
+  end
   if options.keep == "unread" and config.retention == "limits" then config.retention = "interest" end
 end
 
@@ -61,7 +79,7 @@ end
 ---@return nats.stream
 function Stream.open(source)
   local self <const> = setmetatable(source, Stream) --[[@as nats.stream]]
-  self.stream = must(source.node.cytoplasm:stream(source.own))
+  self.stream = must(source.node.cytoplasm:stream(source.record.name))
   return self
 end
 
@@ -80,41 +98,48 @@ end
 ---@return table
 function Stream:look() return must(self.stream:look())[1] end
 
---- Messages from an offset on, and `next`.
----@param from integer
----@param count integer?
----@param wait_ms number?
+--- As stream:select(), with undecoded payloads. The filter is a list.
+---@param query table
 ---@return table
-function Stream:read(from, count, wait_ms)
-  return must(self.stream:read { from = from, count = count or PAGE, wait = wire.duration(wait_ms or 0), bytes = true })
+function Stream:select(query)
+  if unindexed.applies(self.node) then return unindexed.select(self.stream, query) end
+  query.bytes = true
+  return must(self.stream:select(query))
 end
 
-local function first_of(self, filters, from)
-  local count = filters[1] and PAGE or 1
-  repeat
-    local page <const> = self:read(from, count)
-    for _, msg in ipairs(page) do
-      if wire.wants(filters, msg.subject) then return msg end
-    end
-    from = page.next
-  until not page[1]
+local function count(self, query)
+  return unindexed.applies(self.node) and unindexed.count(self.stream, query) or must(self.stream:count(query))
 end
 
--- No index says where: it is looked for from the end, in steps that grow.
-local function last_of(self, filters, part)
-  local to, step = part.last, 1
-  while to >= part.first do
-    local from <const>, found = math.max(part.first, to - step + 1), nil
-    local at = from
-    repeat
-      local page <const> = self:read(at, to - at + 1)
-      for _, msg in ipairs(page) do
-        if msg.offset <= to and wire.wants(filters, msg.subject) then found = msg end
-      end
-      at = page.next
-    until at > to or not page[1]
-    if found then return found end
-    to, step = from - 1, math.min(step * 8, PAGE)
+local function last_of(self, filters) return self:select { filter = filters, reverse = true, count = 1 }[1] end
+
+--- The query for a consumer's messages after an offset. Consumers that are past their initial state share one view of
+--- the index.
+---@param consumer nats.consumer
+---@param offset integer
+---@return table
+function Stream.query_after(consumer, offset)
+  local latest_at <const> = consumer.latest_at and consumer.latest_at > offset and consumer.latest_at or nil
+  return { filter = consumer.filters, first = offset + 1, latest_at = latest_at }
+end
+
+--- The number of a consumer's messages after an offset.
+---@param consumer nats.consumer
+---@param offset integer
+---@return integer
+function Stream:pending(consumer, offset) return count(self, Stream.query_after(consumer, offset)) end
+
+--- Sets `pending` in the entries that a consumer is about to deliver. Redeliveries do not count as pending.
+---@param consumer nats.consumer
+---@param entries nats.entry[]
+function Stream:set_pending(consumer, entries)
+  if not entries[1] then return end
+  local highest = consumer.offset
+  for _, entry in ipairs(entries) do highest = math.max(highest, entry.offset) end
+  local pending = self:pending(consumer, highest)
+  for i = #entries, 1, -1 do
+    entries[i].pending = pending
+    if (entries[i].attempt or 1) == 1 then pending = pending + 1 end
   end
 end
 
@@ -124,50 +149,68 @@ end
 function Stream:get(query)
   local msg
   if query.last_by_subj then
-    msg = last_of(self, { query.last_by_subj }, self:look())
+    msg = last_of(self, { query.last_by_subj })
   else
-    msg = first_of(self, { query.next_by_subj }, query.seq or 1)
-    if msg and not query.next_by_subj and msg.offset ~= query.seq then msg = nil end
+    local last <const> = not query.next_by_subj and query.seq or nil
+    msg = self:select { filter = { query.next_by_subj }, first = query.seq or 1, last = last, count = 1 }[1]
   end
   return msg and Stream.entry_of(msg)
 end
 
-local function deleted_between(self, first, last)
-  local found <const> = {}
-  for _, offset in ipairs(self.note and self.note.deleted or {}) do
-    if offset >= first and offset <= last then found[#found + 1] = offset end
+-- Finds the gaps by halving the range, without reading a message.
+local function list_deleted(self, first, last, deleted)
+  if #deleted >= DELETED_MAX then return deleted end
+  local present <const>, middle <const> = count(self, { first = first, last = last }), (first + last) // 2
+  if present == 0 then
+    for offset = first, math.min(last, first + DELETED_MAX - #deleted - 1) do deleted[#deleted + 1] = offset end
+  elseif present <= last - first then
+    list_deleted(self, first, middle, deleted)
+    list_deleted(self, middle + 1, last, deleted)
   end
-  table.sort(found)
-  return found
+  return deleted
 end
 
+---@param asked table the fields of a STREAM.INFO request
 ---@return table
-function Stream:state()
-  local part <const> = self:look()
-  local deleted <const>, last <const> = deleted_between(self, part.first, part.last), last_of(self, {}, part)
-  return {
-    messages = part.last + 1 - part.first - #deleted, bytes = last and part.bytes + part.stored or 0,
+function Stream:state(asked)
+  local part <const>, last <const> = self:look(), last_of(self, {})
+  local span <const> = part.last + 1 - part.first
+  local state <const> = {
+    messages = part.messages or span, bytes = last and part.bytes + part.stored or 0,
     first_seq = part.last > 0 and part.first or 0, first_ts = wire.time(part.first_ms),
-    last_seq = part.last, last_ts = wire.time(last and last.time_ms or 0),
-    num_deleted = #deleted, deleted = deleted[1] and deleted or nil,
+    last_seq = part.last, last_ts = wire.time(last and last.time_ms or 0), num_deleted = span - (part.messages or span),
   }
+  if asked.deleted_details and state.num_deleted > 0 then
+    state.deleted = list_deleted(self, part.first, part.last, {})
+  end
+  -- Indexing reads the whole stream, so a large or tiered stream takes an explicit request.
+  local is_cheap <const> = text.size_bytes(self.options.memory) == 0 and not unindexed.applies(self.node)
+    and (state.messages <= INDEXED_MAX or self.config.max_msgs_per_subject > 0)
+  if last and (asked.subjects_filter or is_cheap) then
+    local subjects -- Without a filter, only the total is wanted, which is the same for any filter.
+    subjects, state.num_subjects = must(self.stream:count_subjects { filter = asked.subjects_filter or "_none" })
+    state.subjects = asked.subjects_filter and next(subjects) and subjects or nil
+  end
+  return state
 end
 
 --- The offset behind which a consumer begins.
 ---@param config table
 ---@param filters string[]
----@return integer
+---@return integer before
+---@return integer? latest_at
 function Stream:before(config, filters)
   local part <const>, policy <const> = self:look(), config.deliver_policy
   if policy == "last_per_subject" then
-    raise("consumer_config", "deliver_policy last_per_subject is supported only in key-value buckets")
+    if unindexed.applies(self.node) then raise("consumer_config", "last_per_subject: upgrade all nodes first") end
+    return part.first - 1, part.last
   end
   if policy == "all" then return part.first - 1 end
   if policy == "by_start_sequence" then
     return math.max(math.min(config.opt_start_seq - 1, part.last), part.first - 1)
   end
   local first
-  if policy == "last" then first = last_of(self, filters, part) end
+  if policy == "last" then first = last_of(self, filters) end
   if policy == "by_start_time" then
     local at <const> = math.max(text.read_time(config.opt_start_time) or 0, 0)
     first = must(self.stream:read { at = at, count = 1, bytes = true })[1]
@@ -181,35 +224,26 @@ end
 ---@param request table seq, keep, filter
 ---@return integer
 function Stream:purge(request)
-  if request.filter and request.filter ~= ">" then
-    raise("bad_request", "purging by filter is supported only in key-value buckets")
+  local part <const>, filter <const> = self:look(), request.filter ~= ">" and request.filter or nil
+  local last = math.min((request.seq or math.maxinteger) - 1, part.last)
+  local has_gaps <const> = part.messages and part.messages <= part.last - part.first or self.note and self.note.deleted
+  if filter or request.keep and has_gaps then
+    return must(self.stream:purge { filter = filter, last = last, keep = request.keep })
   end
-  local part <const> = self:look()
-  local to = math.min(request.seq or math.maxinteger, part.last + 1 - (request.keep or 0))
-  local deleted <const> = request.keep and deleted_between(self, part.first, part.last) or {}
-  for i = #deleted, 1, -1 do
-    if deleted[i] >= to then to = to - 1 end
-  end
-  if to <= part.first then return 0 end
-  must(self.stream:trim(to))
-  return to - part.first - #deleted_between(self, part.first, to - 1)
+  last = last - (request.keep or 0) -- A prefix is trimmed, which drops whole segments without rewriting them.
+  if last < part.first then return 0 end
+  local purged <const> = count(self, { last = last })
+  must(self.stream:trim(last + 1))
+  return purged
 end
 
 ---@param offset integer
----@param notes myco.septum
-function Stream:drop(offset, notes)
-  local first <const> = self:look().first
-  if not self:get { seq = offset } then raise "no_message" end
-  must(self.stream:drop(offset))
-  must(notes:update(self.key, function(note)
-    self.note = note or {}
-    local deleted <const> = deleted_between(self, first, math.maxinteger)
-    if #deleted < DELETED_MAX then deleted[#deleted + 1] = offset end
-    self.note.deleted = deleted
-    return self.note
-  end))
+function Stream:drop(offset)
+  local done <const>, message <const>, code <const> = self.stream:drop(offset)
+  if code == "ENOTFOUND" then raise "no_sequence" end
+  must(done, message, code)
 end
 
-function Stream:delete() must(self.node.cytoplasm:delete_stream(self.own)) end
+function Stream:delete() must(self.node.cytoplasm:delete_stream(self.record.name)) end
 
 return Stream

@@ -3,6 +3,7 @@
 local Bucket <const> = require "nats.kv_bucket"
 local Catalog <const> = require "nats.catalog"
 local Stream <const> = require "nats.stream"
+local advisories <const> = require "nats.advisories"
 local base64 <const> = require "mycorrizal.base64"
 local consumers <const> = require "nats.consumer_api"
 local fields <const> = require "nats.request_fields"
@@ -10,6 +11,7 @@ local json <const> = require "mycorrizal.json"
 local listing <const> = require "mycorrizal.shard_listing"
 local loop <const> = require "mycorrizal.io.loop"
 local refusal <const> = require "nats.api_errors"
+local unindexed <const> = require "nats.unindexed"
 local wire <const> = require "nats.wire"
 
 local must <const>, raise <const> = refusal.must, refusal.raise
@@ -17,28 +19,46 @@ local must <const>, raise <const> = refusal.must, refusal.raise
 local M <const> = {}
 
 local LISTED_MAX <const> = 256
+local SUBJECTS_MAX <const> = 100000 -- in one response
 local OURS <const> = { "max_age", "max_msgs", "max_bytes" } -- what one shows that was made by another way
+local OF_STREAMS <const> = {
+  "discard", "discard_new_per_subject", "max_msgs_per_subject", "max_msg_size", "allow_rollup_hdrs",
+}
 
 -- ── Looking ──
 
-local function info_of(request, source, wants_deleted)
-  local state <const>, note <const> = source:state(), source.note or {}
+local function info_of(request, source, asked)
+  local state <const>, note <const> = source:state(asked or {}), source.note or {}
   state.consumer_count = #consumers.names_of(request.jetstream.catalog, source)
-  state.deleted = wants_deleted and state.deleted or nil
   return { config = source.config, created = wire.time(note.created_ms or 0), state = state }
 end
 
+local function page_subjects(info, offset)
+  local all <const>, names <const>, page <const> = info.state.subjects, {}, {}
+  for name in pairs(all) do names[#names + 1] = name end
+  if offset > 0 or #names > SUBJECTS_MAX then table.sort(names) end
+  for i = math.min(offset, #names) + 1, math.min(offset + SUBJECTS_MAX, #names) do page[names[i]] = all[names[i]] end
+  info.total, info.offset, info.limit, info.state.subjects = #names, offset, SUBJECTS_MAX, next(page) and page
+end
+
 function M.info(request)
-  return info_of(request, request.source, fields.read(fields.INFO, request.data).deleted_details)
+  local asked <const> = fields.read(fields.INFO, request.data)
+  local info <const> = info_of(request, request.source, asked)
+  if info.state.subjects then page_subjects(info, asked.offset or 0) end
+  return info
 end
 
 -- Those that the client may read, by name.
 local function visible(request, subject)
   local node <const>, found <const> = request.jetstream.node, {}
   must(node.nodosum:sync())
+  local records <const> = {}
   for _, record in ipairs(must(listing.inspect(node, "septa"))) do
     local name <const> = record.hyphae == 1 and Catalog.name_of(record)
-    if name and request:may("read", name) and (not subject or wire.meets(Catalog.subjects_of(record), subject)) then
+    if name and (name == record.name or not records[name]) then records[name] = record end
+  end
+  for name, record in pairs(records) do
+    if request:may("read", name) and (not subject or wire.meets(Catalog.subjects_of(record), subject)) then
       found[#found + 1] = { name = name, record = record }
     end
   end
@@ -68,11 +88,28 @@ function M.account(request)
   end
   return {
     memory = 0, storage = bytes, streams = #found, consumers = count, api = request.jetstream.counts,
-    limits = { max_memory = -1, max_storage = -1, max_streams = -1, max_consumers = -1, max_ack_pending = -1 },
+    limits = {
+      max_memory = -1, max_storage = -1, max_streams = -1, max_consumers = -1, max_ack_pending = -1,
+      memory_max_stream_bytes = -1, storage_max_stream_bytes = -1, max_bytes_required = false,
+    },
   }
 end
 
 -- ── Making and changing ──
+
+local function check_bucket(request, config)
+  local subject <const> = ("$KV.%s.>"):format(request.own)
+  if #config.subjects ~= 1 or config.subjects[1] ~= subject or config.retention ~= "limits" then
+    raise("stream_config", "a key-value bucket must have the single subject %s and the retention policy 'limits'",
+      subject)
+  end
+  if config.max_msgs_per_subject < 1 then raise("stream_config", "a key-value bucket needs max_msgs_per_subject") end
+end
+
+local function is_septum(request)
+  if request.source then return request.source.septum ~= nil end
+  return request.system == "mycel" and unindexed.applies(request.jetstream.node)
+end
 
 local function config_of(request)
   local config <const> = fields.read(fields.STREAM, request.data, "stream_config")
@@ -81,12 +118,14 @@ local function config_of(request)
     raise("stream_config", "the stream name must be %s, and must not begin with _", fields.STREAM.name.is)
   end
   config.name, config.subjects = request.name, config.subjects or { request.name }
+  if request.system == "mycel" then check_bucket(request, config) end
   return config
 end
 
 -- Who asks for one copy gets two: so it goes on when a node dies.
-local function options_for(config, is_bucket)
-  local options <const> = (is_bucket and Bucket or Stream).options_for(config)
+local function options_for(request, config)
+  local options <const> = is_septum(request) and Bucket.options_for(config)
+    or Stream.options_for(config, request.jetstream.node, request.source)
   options.ttl, options.replicas = wire.duration(wire.ms(config.max_age)), math.max(config.num_replicas - 1, 1)
   options.size, options.entries = math.max(config.max_bytes, 0), math.max(config.max_msgs, 0)
   return options
@@ -106,10 +145,19 @@ local function check_subjects(request, config)
   end
 end
 
-local function make(request, config, options, is_bucket)
+-- A stream called KV_NAME that is not a bucket must not be taken over. One whose creation was interrupted may.
+local function check_unused(request)
+  local record <const> = not request.source and listing.septum(request.jetstream.node, request.name)
+  for _, option in ipairs(record and record.options or {}) do
+    local is_foreign <const> = option.option == "per_subject" and option.value == "0"
+    if is_foreign or not Catalog.name_of(record) and (record.subjects or "") ~= "" then raise "name_in_use" end
+  end
+end
+
+local function make(request, config, options)
   local node <const> = request.jetstream.node
   local made, message, code
-  if is_bucket then
+  if is_septum(request) then
     options.kind, options.hyphae = "durable", 1
     made, message, code = node.mycel:septum(config.name:sub(4), options)
   else
@@ -139,24 +187,26 @@ local function is_as_asked(source, config)
   local subjects <const> = source.config.subjects
   return not fields.differing(source.config, config, OURS)
     and (source.config.retention == "limits") == (config.retention == "limits")
-    and (source.system == "mycel" or source.config.discard == config.discard)
+    and (source.septum or not fields.differing(source.config, config, OF_STREAMS))
+    and (source.options.keep == "unread" or source.config.retention == config.retention)
     and (not subjects[1] or json.encode(subjects) == json.encode(config.subjects))
 end
 
 function M.create(request)
   local config <const>, is_bucket <const> = config_of(request), request.system == "mycel"
-  local options <const> = options_for(config, is_bucket)
+  local options <const> = options_for(request, config)
   if request.source and not is_as_asked(request.source, config) then raise "name_in_use" end
-  if not is_bucket then check_subjects(request, config) end
-  make(request, config, options, is_bucket)
+  if is_bucket then check_unused(request) else check_subjects(request, config) end
+  make(request, config, options)
   local source <const> = write_note(request, config, false)
   if not is_as_asked(source, config) then raise "name_in_use" end
+  if not request.source then advisories.publish(request.jetstream, "STREAM.CREATED", { stream = config.name }) end
   return info_of(request, source)
 end
 
 function M.update(request)
   local config <const>, source <const> = config_of(request), request.source
-  local node <const>, options <const> = source.node, options_for(config, source.system == "mycel")
+  local node <const>, options <const> = source.node, options_for(request, config)
   local fixed <const> = fields.differing(source.config, config, { "retention", "storage" })
     or source.config.deny_delete and not config.deny_delete and "deny_delete"
     or source.config.deny_purge and not config.deny_purge and "deny_purge"
@@ -166,7 +216,8 @@ function M.update(request)
     check_subjects(request, config)
     must(node.cytoplasm:stream(source.own, { subjects = config.subjects }))
   end
-  must(node.mycel:alter(source.own, options))
+  must(node.mycel:alter(source.record.name, options))
+  advisories.publish(request.jetstream, "STREAM.UPDATED", { stream = config.name })
   return info_of(request, write_note(request, config, true))
 end
 
@@ -176,6 +227,7 @@ function M.delete(request)
   catalog:forget(source.key)
   for _, name in ipairs(consumers.names_of(catalog, source)) do must(catalog:notes():del(source.key .. name)) end
   must(catalog:notes():del(source.key))
+  advisories.publish(request.jetstream, "STREAM.DELETED", { stream = source.name })
   return { success = true }
 end
 
@@ -191,7 +243,7 @@ end
 function M.drop(request)
   local offset <const> = fields.read(fields.DELETE, request.data).seq or raise("bad_request", "seq is missing")
   if request.source.config.deny_delete then raise "not_deleted" end
-  request.source:drop(offset, request.jetstream.catalog:notes())
+  request.source:drop(offset)
   return { success = true }
 end
 
@@ -223,8 +275,19 @@ function M.get_direct(request, ...)
     "Nats-Sequence", entry.offset, "Nats-Time-Stamp", wire.time(entry.time_ms)))
 end
 
+-- kv_get_put.c stores a put itself, unless the put had to wait behind another request of its client.
+local function put_in_stream(request)
+  if not wire.is_subject(request.subject) then
+    raise("bad_request", "a key must not contain wildcards, and its subject must not exceed 255 bytes")
+  end
+  local is_taken <const> = request.jetstream.server:put(
+    request.client, request.own, request.subject, request.reply, request.headers, request.data)
+  if not is_taken then refusal.fail("the bucket was deleted", "ECLOSED") end
+end
+
 --- On $KV.BUCKET.KEY.
 function M.put(request)
+  if request.source.stream then return put_in_stream(request) end
   local revision <const> = request.source:write(request.subject, request.headers, request.data)
   request:answer(('{"stream":"%s","seq":%d}'):format(request.name, revision))
 end

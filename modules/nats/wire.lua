@@ -1,6 +1,8 @@
 -- Headers, times and subjects as NATS writes them.
 
+local loop <const> = require "mycorrizal.io.loop"
 local native <const> = require "mycorrizal.native_module"
+local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
@@ -60,10 +62,20 @@ M.NO_TIME = 1
 ---@return string
 function M.time(ms) return ("%s.%03dZ"):format(os.date("!%Y-%m-%dT%H:%M:%S", ms // 1000), ms % 1000) end
 
+--- The milliseconds until a time, or 0 if it has passed or is absent.
+---@param time string?
+---@return integer
+function M.ms_until(time) return time and math.max(math.ceil((text.read_time(time) or 0) - loop.wall_ms()), 0) or 0 end
+
 --- Milliseconds of nanoseconds, rounded up.
 ---@param ns integer
 ---@return integer
 function M.ms(ns) return -(-ns // 1000000) end
+
+--- JetStream writes "no limit" as -1, where our options have 0.
+---@param number integer?
+---@return integer
+function M.limit(number) return number and number > 0 and number or -1 end
 
 --- A duration as our options take it.
 ---@param ms number

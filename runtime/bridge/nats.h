@@ -18,12 +18,15 @@ struct myco_nats_calls {
     const char *(*strerror)(int code);
     const char *(*errname)(int code);
     const char *(*keeper)(struct myco *node, struct myco_slice subject);
-    int (*keep)(struct myco *node, const struct myco_msg *msg, uint64_t if_next, myco_result_cb cb,
-        void *data, struct myco_err *err);
+    int (*keep)(struct myco *node, const struct myco_msg *msg,
+        const struct myco_stream_publish_options *options, myco_result_cb cb, void *data,
+        struct myco_err *err);
     int (*put)(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
         const struct myco_put_options *options, myco_result_cb cb, void *data);
     int (*get)(struct myco_septum *septum, struct myco_slice key, unsigned timeout_ms,
         myco_result_cb cb, void *data);
+    int (*select)(struct myco_stream *stream, const struct myco_stream_query *query,
+        myco_kept_cb cb, void *data);
 };
 
 #endif

@@ -35,8 +35,8 @@ static void try_segment(struct myco_slice bytes, struct myco_buf *again)
     if (!myco_segment_read(bytes, &segment)) return;
     myco_segment_write(&segment, again);
     check_same(bytes, again);
-    bool was = myco_segment_is_gone(&segment, segment.first);
-    MYCO_ASSERT(myco_segment_add_gone(&segment, segment.first) || !was);
+    myco_segment_add_gone(&segment, segment.last);
+    MYCO_ASSERT(myco_segment_is_gone(&segment, segment.last));
     myco_segment_free(&segment);
 }
 
@@ -68,7 +68,7 @@ static void try_group(struct myco_slice bytes, struct myco_buf *again)
     struct myco_group_counts counts;
     if (!group) return;
     myco_group_count(group, &counts);
-    struct myco_group_world world = {counts.floor + SPAN, 2000, look, NULL};
+    struct myco_group_world world = {counts.floor + SPAN, 2000, look, NULL, NULL};
     struct myco_group_given given;
     for (unsigned i = 0; i < SPAN && myco_group_take(group, &world, 1, &given); i++) {
         MYCO_ASSERT(given.offset > counts.floor && given.offset <= world.last);
@@ -113,7 +113,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
 static void write_group(struct myco_buf *out)
 {
     struct myco_group *group = myco_group_new(7);
-    struct myco_group_world world = {40, 10, look, NULL};
+    struct myco_group_world world = {40, 10, look, NULL, NULL};
     struct myco_group_given given;
     for (unsigned i = 0; i < 8 && myco_group_take(group, &world, 1, &given); i++) {
         if (i % 2) myco_group_settle(group, given.offset);
@@ -133,7 +133,7 @@ static void write_object(struct myco_slice entry, struct myco_buf *out)
 size_t myco_fuzz_sample(unsigned kind, uint8_t *bytes, size_t size)
 {
     struct myco_buf out = {0}, entry = {0};
-    uint64_t gone[] = {5, 6};
+    uint8_t gone[] = {0x03};
     struct myco_entry said = {.time_ms = 9,
         .publisher = 3,
         .subject = myco_str("a.b"),
@@ -142,7 +142,8 @@ size_t myco_fuzz_sample(unsigned kind, uint8_t *bytes, size_t size)
         .data = myco_str("three apples")};
     struct myco_segment segment = {
         .first = 5, .last = 9, .gone_count = 2, .gone = gone, .name = "t/1/0/2-3"};
-    struct myco_group_options options = {.ack_ms = 5, .filter = "a.*", .dead_letters = "dead"};
+    struct myco_group_options options = {
+        .ack_ms = 5, .filter = "a.* b", .dead_letters = "dead", .ack_step_count = 1};
     myco_buf_u8(&out, (uint8_t)kind);
     myco_entry_write(&said, &entry);
     if (kind == ENTRY) myco_buf_bytes(&out, entry.data, entry.size);

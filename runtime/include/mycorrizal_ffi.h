@@ -64,6 +64,9 @@ MYCO_API void myco_service_options_init(struct myco_service_options *options, si
 MYCO_API void myco_stream_publish_options_init(
     struct myco_stream_publish_options *options, size_t size);
 
+/* Function form of MYCO_STREAM_QUERY_INIT. See myco_options_init(). */
+MYCO_API void myco_stream_query_init(struct myco_stream_query *options, size_t size);
+
 /* Function form of MYCO_CONSUME_OPTIONS_INIT. See myco_options_init(). */
 MYCO_API void myco_consume_options_init(struct myco_consume_options *options, size_t size);
 

@@ -31,6 +31,13 @@ MYCO_API const char *myco_stream_keeper(struct myco *node, struct myco_slice sub
 MYCO_API int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if_next,
     myco_result_cb cb, void *data, struct myco_err *err);
 
+/* The same as myco_publish_kept(), with the options `if_next`, `if_subject`, `if_subject_last` and
+ * `rollup`. The other options are ignored, and `options` may be NULL. Subscribers receive the
+ * message even if the stream rejects it. */
+MYCO_API int myco_publish_kept_with(struct myco *node, const struct myco_msg *msg,
+    const struct myco_stream_publish_options *options, myco_result_cb cb, void *data,
+    struct myco_err *err);
+
 /* How myco_stream_settle_async() acknowledges a message. */
 enum myco_verdict {
     MYCO_VERDICT_ACK,      /* The message was processed, as with myco_ack(). */

@@ -3,7 +3,6 @@
 
 #include <string.h>
 
-#include "base/assert.h"
 #include "base/mem.h"
 #include "stream/consumer_group_internal.h"
 
@@ -21,42 +20,55 @@ static const char member_died[] = "the consumer disconnected";
 
 /* ── slots ── */
 
-struct myco__slot *myco__group_at(const struct myco_group *group, uint64_t offset)
+static struct myco__slot *slot_at(const struct myco_group *group, uint64_t offset)
 {
-    MYCO_ASSERT(offset > group->floor && offset < group->end);
-    return &group->slots[offset & (group->size - 1)];
+    return myco_offsets_value(&group->slots, offset);
 }
 
-static bool grow(struct myco_group *group, uint64_t needed)
+struct myco__slot *myco__group_slot(struct myco_group *group, uint64_t offset)
 {
-    uint64_t size = group->size ? group->size : 16;
-    while (size < needed) size *= 2;
-    struct myco__slot *slots = myco_try_alloc(size * sizeof *slots);
-    if (!slots) return false;
-    memset(slots, 0, size * sizeof *slots);
-    for (uint64_t at = group->floor + 1; at < group->end; at++)
-        slots[at & (size - 1)] = *myco__group_at(group, at);
-    myco_free(group->slots);
-    group->slots = slots;
-    group->size = size;
-    return true;
+    struct myco__slot *slot = slot_at(group, offset);
+    if (slot) return slot;
+    slot = myco_alloc(sizeof *slot);
+    myco_offsets_add(&group->slots, offset, offset, slot);
+    return slot;
 }
 
-bool myco__group_reach(struct myco_group *group, uint64_t offset)
+static void free_slot(struct myco_group *group, uint64_t offset, struct myco__slot *slot)
 {
-    uint64_t needed = offset - group->floor;
-    if (needed > MYCO_GROUP_SPAN_MAX) return false;
-    if (needed > group->size && !grow(group, needed)) return false;
-    for (; group->end <= offset; group->end++)
-        memset(&group->slots[group->end & (group->size - 1)], 0, sizeof *group->slots);
-    return true;
+    myco_offsets_remove(&group->slots, offset, offset);
+    myco_free(slot->reason);
+    myco_free(slot);
+}
+
+uint64_t myco__group_top(const struct myco_group *group)
+{
+    uint64_t slot = myco_offsets_previous(&group->slots, UINT64_MAX);
+    uint64_t settled =
+        group->settled.count ? myco_offsets_previous(&group->settled, UINT64_MAX) : group->floor;
+    return slot > settled ? slot : settled;
+}
+
+bool myco__group_is_settled(const struct myco_group *group, uint64_t offset)
+{
+    return offset <= group->floor || myco_offsets_has(&group->settled, offset);
+}
+
+static bool in_reach(const struct myco_group *group, uint64_t offset)
+{
+    return group->unbounded || offset <= group->floor + MYCO_GROUP_SPAN_MAX;
+}
+
+void myco_group_unbound(struct myco_group *group)
+{
+    group->unbounded = true;
 }
 
 struct myco_group *myco_group_new(uint64_t floor)
 {
     struct myco_group *group = myco_alloc(sizeof *group);
     group->floor = floor;
-    group->cursor = group->end = floor + 1;
+    group->cursor = floor + 1;
     group->next_ms = UINT64_MAX;
     group->changes = 1; /* that there is one */
     myco_group_set(group, &(struct myco_group_options){0});
@@ -66,9 +78,10 @@ struct myco_group *myco_group_new(uint64_t floor)
 void myco_group_free(struct myco_group *group)
 {
     if (!group) return;
-    for (uint64_t at = group->floor + 1; at < group->end; at++)
-        myco_free(myco__group_at(group, at)->reason);
-    myco_free(group->slots);
+    MYCO_RUNS_EACH (run, &group->slots, 1) free_slot(group, run.first, run.value);
+    myco_offsets_free(&group->slots);
+    myco_offsets_free(&group->settled);
+    myco_offsets_free(&group->abandoned);
     myco_map_free(&group->keys);
     myco_map_free(&group->tried);
     myco_free(group);
@@ -93,6 +106,10 @@ void myco_group_set(struct myco_group *group, const struct myco_group_options *a
     if (options.pending_max > MYCO_GROUP_SPAN_MAX) options.pending_max = MYCO_GROUP_SPAN_MAX;
     options.idle_ms = asked->idle_ms;
     options.order = asked->order;
+    options.latest_at = asked->latest_at;
+    options.relayed = asked->relayed;
+    options.ack_step_count = asked->ack_step_count;
+    memcpy(options.ack_steps_ms, asked->ack_steps_ms, sizeof options.ack_steps_ms);
     memcpy(options.filter, asked->filter, strlen(asked->filter));
     memcpy(options.dead_letters, asked->dead_letters, strlen(asked->dead_letters));
     /* NOLINTNEXTLINE(bugprone-suspicious-memory-comparison): other padding costs a record more */
@@ -110,11 +127,11 @@ const struct myco_group_options *myco_group_options(const struct myco_group *gro
 
 static void queue_push(struct myco_group *group, uint64_t offset)
 {
-    struct myco__slot *slot = myco__group_at(group, offset);
+    struct myco__slot *slot = slot_at(group, offset);
     slot->state = MYCO__SLOT_READY;
     slot->member = slot->next = 0;
     if (group->last_ready)
-        myco__group_at(group, group->last_ready)->next = offset;
+        slot_at(group, group->last_ready)->next = offset;
     else
         group->first_ready = offset;
     group->last_ready = offset;
@@ -123,11 +140,11 @@ static void queue_push(struct myco_group *group, uint64_t offset)
 static void queue_remove(struct myco_group *group, uint64_t offset)
 {
     uint64_t before = 0, at = group->first_ready;
-    while (at && at != offset) before = at, at = myco__group_at(group, at)->next;
+    while (at && at != offset) before = at, at = slot_at(group, at)->next;
     if (!at) return;
-    uint64_t next = myco__group_at(group, at)->next;
+    uint64_t next = slot_at(group, at)->next;
     if (before)
-        myco__group_at(group, before)->next = next;
+        slot_at(group, before)->next = next;
     else
         group->first_ready = next;
     if (group->last_ready == offset) group->last_ready = before;
@@ -138,12 +155,12 @@ static void queue_remove(struct myco_group *group, uint64_t offset)
 /* true: nobody is before it. */
 static bool line_join(struct myco_group *group, uint64_t offset, uint64_t key)
 {
-    struct myco__slot *slot = myco__group_at(group, offset);
+    struct myco__slot *slot = slot_at(group, offset);
     uint64_t last = (uintptr_t)myco_map_put(&group->keys, key, (void *)(uintptr_t)offset);
     slot->keyed = true;
     slot->key = key;
     slot->behind = 0;
-    if (last) myco__group_at(group, last)->behind = offset;
+    if (last) slot_at(group, last)->behind = offset;
     return !last;
 }
 
@@ -151,8 +168,12 @@ static bool line_join(struct myco_group *group, uint64_t offset, uint64_t key)
 static void line_leave(struct myco_group *group, struct myco__slot *slot)
 {
     uint64_t next = slot->behind;
-    while (next && myco__group_at(group, next)->state == MYCO__SLOT_SETTLED)
-        next = myco__group_at(group, next)->behind;
+    while (next && slot_at(group, next)->state == MYCO__SLOT_SETTLED) {
+        struct myco__slot *held = slot_at(group, next);
+        uint64_t behind = held->behind;
+        free_slot(group, next, held);
+        next = behind;
+    }
     if (next)
         queue_push(group, next);
     else
@@ -167,55 +188,91 @@ static void untry(struct myco_group *group, const struct myco__slot *slot)
 
 /* ── settling ── */
 
-static void advance(struct myco_group *group)
+static void settle_slot(struct myco_group *group, uint64_t offset, struct myco__slot *slot)
 {
-    while (group->floor + 1 < group->end &&
-           myco__group_at(group, group->floor + 1)->state == MYCO__SLOT_SETTLED) {
-        group->floor++;
-        group->settled--;
-    }
-    if (group->cursor <= group->floor) group->cursor = group->floor + 1;
-}
-
-static void settle(struct myco_group *group, uint64_t offset)
-{
-    struct myco__slot *slot = myco__group_at(group, offset);
     uint8_t was = slot->state;
     if (was == MYCO__SLOT_SETTLED) return;
     untry(group, slot);
     if (was == MYCO__SLOT_READY) queue_remove(group, offset);
     if (was != MYCO__SLOT_NEW) group->pending--;
     slot->state = MYCO__SLOT_SETTLED;
-    group->settled++;
-    myco_free(slot->reason);
-    slot->reason = NULL;
-    if (slot->keyed && was != MYCO__SLOT_HELD) line_leave(group, slot);
-    advance(group);
+    if (was == MYCO__SLOT_HELD) return;
+    if (slot->keyed) line_leave(group, slot);
+    free_slot(group, offset, slot);
+}
+
+/* The range must be above the floor. */
+static void settle(struct myco_group *group, uint64_t first, uint64_t last)
+{
+    MYCO_RUNS_EACH (run, &group->slots, first) {
+        if (run.first > last) break;
+        settle_slot(group, run.first, run.value);
+    }
+    if (first > group->floor + 1) {
+        myco_offsets_add(&group->settled, first, last, NULL);
+        return;
+    }
+    struct myco_run next = myco_offsets_run(&group->settled, last + 1);
+    group->floor = next.first == last + 1 ? next.last : last;
+    myco_offsets_remove(&group->settled, first, group->floor);
+    if (group->cursor <= group->floor) group->cursor = group->floor + 1;
+}
+
+static void forget_abandoned(struct myco_group *group, uint64_t first, uint64_t last)
+{
+    uint64_t before = group->abandoned.count;
+    myco_offsets_remove(&group->abandoned, first, last);
+    group->changes += group->abandoned.count != before;
 }
 
 void myco_group_settle(struct myco_group *group, uint64_t offset)
 {
-    if (offset <= group->floor || !myco__group_reach(group, offset)) return;
-    if (myco__group_at(group, offset)->state == MYCO__SLOT_SETTLED) return;
-    settle(group, offset);
+    forget_abandoned(group, offset, offset);
+    if (myco__group_is_settled(group, offset) || !in_reach(group, offset)) return;
+    /* Acknowledgements of undelivered messages must not grow the state without bound. */
+    if (offset >= group->cursor && group->settled.run_count > MYCO_GROUP_SPAN_MAX) return;
+    settle(group, offset, offset);
     group->changes++;
+}
+
+bool myco_group_abandon(struct myco_group *group, uint64_t offset)
+{
+    if (group->abandoned.run_count >= MYCO_GROUP_SPAN_MAX) return false;
+    myco_group_settle(group, offset);
+    myco_offsets_add(&group->abandoned, offset, offset, NULL);
+    return true;
+}
+
+bool myco_group_needs(const struct myco_group *group, uint64_t offset)
+{
+    return !myco__group_is_settled(group, offset) || myco_offsets_has(&group->abandoned, offset);
+}
+
+void myco_group_removed(struct myco_group *group, uint64_t first, uint64_t last)
+{
+    forget_abandoned(group, first, last);
+    MYCO_OFFSETS_EACH (at, &group->slots, first, last) myco_group_settle(group, at);
+}
+
+uint64_t myco_group_unsettled(
+    const struct myco_group *group, const struct myco_offsets *set, uint64_t first, uint64_t last)
+{
+    uint64_t count = 0;
+    if (first <= group->floor) first = group->floor + 1;
+    MYCO_RUNS_EACH (run, &group->settled, first) {
+        if (run.first > last) break;
+        count += myco_offsets_count(set, first, run.first - 1);
+        first = run.last + 1;
+    }
+    return count + myco_offsets_count(set, first, last);
 }
 
 uint64_t myco_group_trim(struct myco_group *group, uint64_t floor)
 {
-    uint64_t lost = 0;
+    forget_abandoned(group, 1, floor);
     if (floor <= group->floor) return 0;
-    for (uint64_t at = group->floor + 1; at < group->end && at <= floor; at++) {
-        if (at <= group->floor) continue; /* it moved on meanwhile */
-        lost += myco__group_at(group, at)->state != MYCO__SLOT_SETTLED;
-        settle(group, at);
-    }
-    if (group->floor < floor) { /* the rest was never looked at */
-        lost += floor - group->floor;
-        group->floor = floor;
-        if (group->end <= floor) group->end = floor + 1;
-        if (group->cursor <= floor) group->cursor = floor + 1;
-    }
+    uint64_t lost = floor - group->floor - myco_offsets_count(&group->settled, 1, floor);
+    settle(group, group->floor + 1, floor);
     group->changes++;
     return lost;
 }
@@ -228,14 +285,26 @@ static void due_at(struct myco_group *group, struct myco__slot *slot, uint64_t d
     if (due_ms < group->next_ms) group->next_ms = due_ms;
 }
 
+static void await_ack(struct myco_group *group, struct myco__slot *slot, uint64_t now_ms)
+{
+    const struct myco_group_options *options = &group->options;
+    unsigned steps = options->ack_step_count;
+    uint32_t ack_ms =
+        steps ? options->ack_steps_ms[slot->attempts < steps ? slot->attempts : steps - 1]
+              : options->ack_ms;
+    group->now_ms = now_ms;
+    due_at(group, slot, now_ms + ack_ms);
+    group->changes += options->relayed; /* Its deliveries are part of the stored state. */
+}
+
 static bool give(struct myco_group *group, const struct myco_group_world *world, uint64_t member,
     uint64_t offset, struct myco_group_given *given)
 {
-    struct myco__slot *slot = myco__group_at(group, offset);
+    struct myco__slot *slot = slot_at(group, offset);
     slot->state = MYCO__SLOT_GIVEN;
     slot->member = member;
     if (slot->suspect) myco_map_put(&group->tried, member, group);
-    due_at(group, slot, world->now_ms + group->options.ack_ms);
+    await_ack(group, slot, world->now_ms);
     given->offset = offset;
     given->attempt = slot->attempts + 1u;
     return true;
@@ -248,25 +317,45 @@ static bool give_ready(struct myco_group *group, const struct myco_group_world *
         uint64_t offset = group->first_ready, key;
         enum myco_group_look what = world->look(offset, &key, world->data);
         if (what == MYCO_GROUP_LATER) return false;
-        group->first_ready = myco__group_at(group, offset)->next;
+        group->first_ready = slot_at(group, offset)->next;
         if (!group->first_ready) group->last_ready = 0;
         if (what == MYCO_GROUP_WANTS) return give(group, world, member, offset, given);
-        myco__group_at(group, offset)->state = MYCO__SLOT_GIVEN; /* not in the queue any more */
-        settle(group, offset);
+        slot_at(group, offset)->state = MYCO__SLOT_GIVEN; /* not in the queue any more */
+        settle(group, offset, offset);
     }
     return false;
 }
 
-static void skip(struct myco_group *group, uint64_t offset)
+/* Settles the messages from the cursor to `last`. */
+static void skip(struct myco_group *group, uint64_t last)
 {
-    settle(group, offset);
-    if (offset % SKIPS_LOGGED == 0) group->changes++;
+    uint64_t first = group->cursor;
+    group->cursor = last + 1;
+    settle(group, first, last);
+    if ((first - 1) / SKIPS_LOGGED != last / SKIPS_LOGGED) group->changes++;
+}
+
+/* Moves the cursor past offsets that need no look. Returns false if the cursor's offset needs one. */
+static bool pass_over(struct myco_group *group, const struct myco_group_world *world)
+{
+    uint64_t offset = group->cursor;
+    uint64_t wanted = world->candidates ? myco_offsets_next(world->candidates, offset) : offset;
+    struct myco_run settled = myco_offsets_run(&group->settled, offset);
+    const struct myco__slot *slot = slot_at(group, offset);
+    if (!wanted || wanted > world->last) wanted = world->last + 1;
+    if (settled.first == offset)
+        group->cursor = settled.last + 1;
+    else if (wanted > offset)
+        skip(group, in_reach(group, wanted - 1) ? wanted - 1 : group->floor + MYCO_GROUP_SPAN_MAX);
+    else if (slot && slot->state != MYCO__SLOT_NEW)
+        group->cursor++;
+    return group->cursor > offset;
 }
 
 /* true: it may go now. What a former primary saw fail keeps its time. */
 static bool line_up(struct myco_group *group, uint64_t offset, uint64_t key, uint64_t now_ms)
 {
-    struct myco__slot *slot = myco__group_at(group, offset);
+    struct myco__slot *slot = myco__group_slot(group, offset);
     uint8_t order = group->options.order;
     if (order != MYCO_ORDER_NONE && !line_join(group, offset, order == MYCO_ORDER_ALL ? 0 : key)) {
         slot->state = MYCO__SLOT_HELD;
@@ -288,18 +377,16 @@ bool myco_group_take(struct myco_group *group, const struct myco_group_world *wo
     for (unsigned looks = 0; group->cursor <= world->last; looks++) {
         uint64_t offset = group->cursor, key = 0;
         if (group->pending >= group->options.pending_max) return false;
-        if (!myco__group_reach(group, offset)) return false;
+        if (!in_reach(group, offset)) return false;
         if (looks == LOOKS_MAX) return !(given->more = true);
-        bool is_new = myco__group_at(group, offset)->state == MYCO__SLOT_NEW;
-        enum myco_group_look what =
-            is_new ? world->look(offset, &key, world->data) : MYCO_GROUP_SKIPS;
+        if (pass_over(group, world)) continue;
+        enum myco_group_look what = world->look(offset, &key, world->data);
         if (what == MYCO_GROUP_LATER) return false;
-        group->cursor++;
-        if (!is_new) continue;
         if (what == MYCO_GROUP_SKIPS) {
             skip(group, offset);
             continue;
         }
+        group->cursor++;
         group->pending++;
         if (line_up(group, offset, key, world->now_ms))
             return give(group, world, member, offset, given);
@@ -311,9 +398,10 @@ bool myco_group_take(struct myco_group *group, const struct myco_group_world *wo
 
 static struct myco__slot *given_to(const struct myco_group *group, uint64_t member, uint64_t offset)
 {
-    if (offset <= group->floor || offset >= group->end) return NULL;
-    struct myco__slot *slot = myco__group_at(group, offset);
-    bool its = slot->state == MYCO__SLOT_GIVEN && (!member || slot->member == member);
+    struct myco__slot *slot = slot_at(group, offset);
+    if (!slot || slot->state != MYCO__SLOT_GIVEN) return NULL;
+    /* A delivery of a former primary has no member. */
+    bool its = !member || !slot->member || slot->member == member;
     return its ? slot : NULL;
 }
 
@@ -350,7 +438,7 @@ void myco_group_fail(struct myco_group *group, uint64_t member, uint64_t offset,
 void myco_group_renew(struct myco_group *group, uint64_t member, uint64_t offset, uint64_t now_ms)
 {
     struct myco__slot *slot = given_to(group, member, offset);
-    if (slot) due_at(group, slot, now_ms + group->options.ack_ms);
+    if (slot) await_ack(group, slot, now_ms);
 }
 
 void myco_group_return(struct myco_group *group, uint64_t member, uint64_t offset)
@@ -359,11 +447,13 @@ void myco_group_return(struct myco_group *group, uint64_t member, uint64_t offse
     if (!slot) return;
     untry(group, slot);
     queue_push(group, offset);
+    group->changes += group->options.relayed;
 }
 
 void myco_group_leave(struct myco_group *group, uint64_t member, bool died, uint64_t now_ms)
 {
-    for (uint64_t at = group->floor + 1; at < group->end; at++) {
+    if (group->options.relayed) return;
+    MYCO_OFFSETS_EACH (at, &group->slots, 1, UINT64_MAX) {
         if (!given_to(group, member, at)) continue;
         if (died)
             myco_group_fail(group, member, at, 0, member_died, now_ms);
@@ -377,10 +467,12 @@ uint64_t myco_group_tick(struct myco_group *group, uint64_t now_ms)
     group->now_ms = now_ms;
     if (now_ms < group->next_ms) return group->next_ms;
     group->next_ms = UINT64_MAX;
-    for (uint64_t at = group->floor + 1; at < group->end; at++) {
-        struct myco__slot *slot = myco__group_at(group, at);
+    MYCO_RUNS_EACH (run, &group->slots, 1) {
+        struct myco__slot *slot = run.value;
+        uint64_t at = run.first;
         if (slot->state == MYCO__SLOT_GIVEN && slot->due_ms <= now_ms)
-            myco_group_fail(group, 0, at, UINT32_MAX, no_answer, now_ms);
+            myco_group_fail(
+                group, 0, at, group->options.relayed ? 0 : UINT32_MAX, no_answer, now_ms);
         bool waits = slot->state == MYCO__SLOT_WAITING;
         if (waits && slot->due_ms <= now_ms && slot->change <= group->kept)
             queue_push(group, at);
@@ -393,10 +485,10 @@ uint64_t myco_group_tick(struct myco_group *group, uint64_t now_ms)
 bool myco_group_dead(const struct myco_group *group, uint64_t after, uint64_t *offset,
     uint32_t *attempts, const char **reason)
 {
-    for (uint64_t at = (after > group->floor ? after : group->floor) + 1; at < group->end; at++) {
-        const struct myco__slot *slot = myco__group_at(group, at);
+    MYCO_RUNS_EACH (run, &group->slots, after + 1) {
+        const struct myco__slot *slot = run.value;
         if (slot->state != MYCO__SLOT_DEAD || slot->change > group->kept) continue;
-        *offset = at;
+        *offset = run.first;
         *attempts = slot->attempts;
         *reason = slot->reason;
         return true;
@@ -428,10 +520,14 @@ uint64_t myco_group_ahead(const struct myco_group *group, uint64_t last)
 
 void myco_group_count(const struct myco_group *group, struct myco_group_counts *counts)
 {
-    *counts = (struct myco_group_counts){
-        .floor = group->floor, .settled = group->settled, .failures = group->failures};
-    for (uint64_t at = group->floor + 1; at < group->end; at++) {
-        uint8_t state = myco__group_at(group, at)->state;
+    *counts = (struct myco_group_counts){.floor = group->floor,
+        .settled = group->settled.count,
+        .reached = myco__group_top(group),
+        .failures = group->failures};
+    MYCO_RUNS_EACH (run, &group->slots, 1) {
+        const struct myco__slot *slot = run.value;
+        uint8_t state = slot->state;
+        counts->retried += slot->attempts && state != MYCO__SLOT_SETTLED;
         counts->given += state == MYCO__SLOT_GIVEN;
         counts->waiting += state == MYCO__SLOT_WAITING || state == MYCO__SLOT_READY;
         counts->held += state == MYCO__SLOT_HELD;

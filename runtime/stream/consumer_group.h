@@ -23,8 +23,12 @@
 #define MYCO_STREAM_GROUP_H
 
 #include "base/buf.h"
+#include "stream/filter.h"
+#include "stream/offsets.h"
 
-#define MYCO_GROUP_SPAN_MAX   65536u /* offsets between the floor and the cursor */
+/* Limits the pending messages and, until myco_group_unbound(), the offsets from floor to cursor. */
+#define MYCO_GROUP_SPAN_MAX   65536u
+#define MYCO_GROUP_STEPS_MAX  32u
 #define MYCO_GROUP_REASON_MAX 127
 
 enum myco_group_order { MYCO_ORDER_NONE, MYCO_ORDER_KEY, MYCO_ORDER_ALL };
@@ -37,8 +41,13 @@ struct myco_group_options {
     uint32_t pending_max;                /* given, waiting or held; 0: 1,024 */
     uint32_t idle_ms;                    /* forgotten when nobody asked for so long; 0: never */
     uint8_t order;                       /* enum myco_group_order */
-    char filter[256];                    /* of subjects; "": all */
+    char filter[MYCO_FILTER_SIZE];       /* of subjects; "": all */
     char dead_letters[64];               /* the stream where the dead go; "": none */
+    /* These need the feature subject_index. See struct myco_consume_options. */
+    uint64_t latest_at;
+    uint32_t ack_steps_ms[MYCO_GROUP_STEPS_MAX];
+    uint8_t ack_step_count;
+    bool relayed;
 };
 
 /* What the group does with a message: SKIPS also what is gone; LATER: it is not known yet, and so
@@ -50,6 +59,8 @@ struct myco_group_world {
     uint64_t last, now_ms;
     enum myco_group_look (*look)(uint64_t offset, uint64_t *key, void *data);
     void *data;
+    /* The offsets that the group may want. It skips all others without a look. NULL means all. */
+    const struct myco_offsets *candidates;
 };
 
 struct myco_group;
@@ -60,6 +71,9 @@ void myco_group_free(struct myco_group *group);
  * for what was left of its time. NULL: malformed. */
 struct myco_group *myco_group_read(struct myco_slice bytes, uint64_t now_ms);
 void myco_group_write(const struct myco_group *group, struct myco_buf *out);
+
+/* Lets the group read any distance ahead of its floor, which older versions cannot load. */
+void myco_group_unbound(struct myco_group *group);
 
 /* Zeros become their defaults. */
 void myco_group_set(struct myco_group *group, const struct myco_group_options *options);
@@ -79,6 +93,16 @@ bool myco_group_take(struct myco_group *group, const struct myco_group_world *wo
 
 /* It is done with; whoever says so, given or not (a former primary gave it). */
 void myco_group_settle(struct myco_group *group, uint64_t offset);
+/* Stops delivering a dead message, which the group still needs until it is settled. Returns false
+ * if the group cannot remember any more such messages. */
+bool myco_group_abandon(struct myco_group *group, uint64_t offset);
+/* Whether the message is unsettled or abandoned. */
+bool myco_group_needs(const struct myco_group *group, uint64_t offset);
+/* The stream has removed these messages. */
+void myco_group_removed(struct myco_group *group, uint64_t first, uint64_t last);
+/* Counts the members of `set` from `first` to `last` that are not settled. */
+uint64_t myco_group_unsettled(
+    const struct myco_group *group, const struct myco_offsets *set, uint64_t first, uint64_t last);
 /* An attempt failed. after_ms UINT32_MAX: by the group's back-off. member 0: whoever has it. */
 void myco_group_fail(struct myco_group *group, uint64_t member, uint64_t offset, uint32_t after_ms,
     const char *reason, uint64_t now_ms);
@@ -107,6 +131,8 @@ struct myco_group_counts {
     uint64_t floor;   /* all up to it is settled */
     uint64_t settled; /* above the floor */
     uint32_t given, waiting, held, dead;
+    uint32_t retried;  /* Unsettled messages of which an attempt has failed. */
+    uint64_t reached;  /* The highest offset that was delivered or skipped. */
     uint64_t failures; /* attempts that failed, since this node serves the group */
 };
 /* Messages that nobody has looked at yet. */

@@ -2,14 +2,28 @@
  *
  *     u8 format │ options │ u64 floor │ slice bits: which of floor + 1 … are settled
  *     u32 count │ of each failed one: u32 offset - floor, u16 attempts, u64 ms left, u8 dead,
- *                 str reason (of the dead) */
+ *                 str reason (of the dead)
+ *
+ * Format 2 is written only if format 1 cannot hold the state. In place of the bits, it has the
+ * settled and the abandoned offsets, each as u32 count and u64 first, u64 last of every run. Its
+ * slots begin with u64 offset - floor and u32 length, because the deliveries of one batch share an
+ * entry. `dead` is an enum stored_state. */
 #include <string.h>
 
 #include "base/mem.h"
 #include "stream/consumer_group_internal.h"
 #include "stream/entry.h"
 
-#define FORMAT 1
+#define FORMAT        1
+#define FORMAT_SPARSE 2
+#define MORE_OPTIONS  0x80 /* Set in the byte of the order if further options follow. */
+
+enum stored_state { STORED_FAILED, STORED_DEAD, STORED_GIVEN };
+
+static bool has_more_options(const struct myco_group_options *options)
+{
+    return options->latest_at || options->relayed || options->ack_step_count;
+}
 
 void myco_group_options_write(const struct myco_group_options *options, struct myco_buf *out)
 {
@@ -19,9 +33,26 @@ void myco_group_options_write(const struct myco_group_options *options, struct m
     myco_buf_u32(out, options->backoff_ms_max);
     myco_buf_u32(out, options->pending_max);
     myco_buf_u32(out, options->idle_ms);
-    myco_buf_u8(out, options->order);
+    myco_buf_u8(out, (uint8_t)(options->order | (has_more_options(options) ? MORE_OPTIONS : 0)));
     myco_buf_str(out, options->filter);
     myco_buf_str(out, options->dead_letters);
+    if (!has_more_options(options)) return;
+    myco_buf_u64(out, options->latest_at);
+    myco_buf_u8(out, options->relayed);
+    myco_buf_u8(out, options->ack_step_count);
+    for (unsigned i = 0; i < options->ack_step_count; i++)
+        myco_buf_u32(out, options->ack_steps_ms[i]);
+}
+
+static void read_more_options(struct myco_reader *in, struct myco_group_options *options)
+{
+    options->order -= MORE_OPTIONS;
+    options->latest_at = myco_read_u64(in);
+    options->relayed = myco_read_u8(in);
+    options->ack_step_count = myco_read_u8(in);
+    if (options->ack_step_count > MYCO_GROUP_STEPS_MAX) in->bad = true;
+    for (unsigned i = 0; i < options->ack_step_count && !in->bad; i++)
+        options->ack_steps_ms[i] = myco_read_u32(in);
 }
 
 bool myco_group_options_read(struct myco_reader *in, struct myco_group_options *options)
@@ -36,82 +67,155 @@ bool myco_group_options_read(struct myco_reader *in, struct myco_group_options *
     options->order = myco_read_u8(in);
     myco_read_str(in, options->filter, sizeof options->filter);
     myco_read_str(in, options->dead_letters, sizeof options->dead_letters);
+    if (options->order & MORE_OPTIONS) read_more_options(in, options);
+    if (myco_filter_check(myco_str(options->filter), NULL)) in->bad = true;
     if (options->order > MYCO_ORDER_ALL) in->bad = true;
     return !in->bad;
 }
 
-static bool settled(const struct myco_group *group, uint64_t offset)
-{
-    return offset < group->end && myco__group_at(group, offset)->state == MYCO__SLOT_SETTLED;
-}
-
 static void write_bits(const struct myco_group *group, struct myco_buf *out)
 {
-    uint64_t top = group->end;
-    while (top > group->floor + 1 && !settled(group, top - 1)) top--;
-    uint32_t size = (uint32_t)((top - group->floor - 1 + 7) / 8);
-    myco_buf_u32(out, size);
-    for (uint64_t at = group->floor + 1, left = size; left > 0; left--) {
-        uint8_t bits = 0;
-        for (int i = 0; i < 8; i++, at++) bits |= (uint8_t)(settled(group, at) << i);
-        myco_buf_u8(out, bits);
+    uint8_t bits[MYCO_GROUP_SPAN_MAX / 8];
+    uint64_t top = myco_offsets_previous(&group->settled, UINT64_MAX), base = group->floor + 1;
+    size_t size = top ? (top - base) / 8 + 1 : 0;
+    memset(bits, 0, size);
+    MYCO_RUNS_EACH (run, &group->settled, base)
+        for (uint64_t i = run.first - base; i <= run.last - base; i++)
+            bits[i / 8] |= (uint8_t)(1u << (i % 8));
+    myco_buf_slice(out, myco_bytes(bits, size));
+}
+
+static void write_runs(const struct myco_offsets *set, struct myco_buf *out)
+{
+    myco_buf_u32(out, set->run_count);
+    MYCO_RUNS_EACH (run, set, 1) {
+        myco_buf_u64(out, run.first);
+        myco_buf_u64(out, run.last);
     }
 }
 
-/* A message that was never refused needs no word: it is given again when the primary changes. */
-static bool told(const struct myco__slot *slot)
+static enum stored_state stored_state(const struct myco_group *group, const struct myco__slot *slot)
 {
-    return slot->attempts && slot->state != MYCO__SLOT_SETTLED;
+    if (slot->state == MYCO__SLOT_GIVEN && group->options.relayed) return STORED_GIVEN;
+    return slot->state == MYCO__SLOT_DEAD ? STORED_DEAD : STORED_FAILED;
+}
+
+/* A message that is not stored is delivered again, as a first attempt, when the primary changes. */
+static bool is_stored(const struct myco_group *group, const struct myco__slot *slot)
+{
+    return stored_state(group, slot) == STORED_GIVEN ||
+           (slot->attempts && slot->state != MYCO__SLOT_SETTLED);
+}
+
+static void write_slot(
+    const struct myco_group *group, const struct myco__slot *slot, struct myco_buf *out)
+{
+    enum stored_state state = stored_state(group, slot);
+    bool waits = slot->state == MYCO__SLOT_WAITING || state == STORED_GIVEN;
+    myco_buf_u16(out, slot->attempts);
+    myco_buf_u64(out, waits && slot->due_ms > group->now_ms ? slot->due_ms - group->now_ms : 0);
+    myco_buf_u8(out, (uint8_t)state);
+    myco_buf_str(out, slot->reason ? slot->reason : "");
+}
+
+/* Finds the next stored slot. In format 2, the run includes the identical deliveries after it. */
+static struct myco_run next_stored(const struct myco_group *group, uint64_t offset)
+{
+    struct myco_run stored = {0};
+    MYCO_RUNS_EACH (run, &group->slots, offset) {
+        const struct myco__slot *first = stored.value, *slot = run.value;
+        if (!first) {
+            if (is_stored(group, slot)) stored = run;
+            continue;
+        }
+        if (run.first != stored.last + 1 || stored_state(group, first) != STORED_GIVEN ||
+            slot->state != first->state || slot->attempts != first->attempts ||
+            slot->due_ms != first->due_ms)
+            break;
+        stored.last++;
+    }
+    return stored;
 }
 
 void myco_group_write(const struct myco_group *group, struct myco_buf *out)
 {
     uint32_t count = 0;
-    myco_buf_u8(out, FORMAT);
+    bool sparse = group->options.relayed || group->abandoned.count ||
+                  myco__group_top(group) - group->floor > MYCO_GROUP_SPAN_MAX;
+    myco_buf_u8(out, sparse ? FORMAT_SPARSE : FORMAT);
     myco_group_options_write(&group->options, out);
     myco_buf_u64(out, group->floor);
-    write_bits(group, out);
-    for (uint64_t at = group->floor + 1; at < group->end; at++)
-        count += told(myco__group_at(group, at));
+    if (sparse) {
+        write_runs(&group->settled, out);
+        write_runs(&group->abandoned, out);
+    } else {
+        write_bits(group, out);
+    }
+    for (struct myco_run run = {0}; (run = next_stored(group, run.last + 1)).first;) count++;
     myco_buf_u32(out, count);
-    for (uint64_t at = group->floor + 1; at < group->end; at++) {
-        const struct myco__slot *slot = myco__group_at(group, at);
-        if (!told(slot)) continue;
-        myco_buf_u32(out, (uint32_t)(at - group->floor));
-        myco_buf_u16(out, slot->attempts);
-        bool waits = slot->state == MYCO__SLOT_WAITING && slot->due_ms > group->now_ms;
-        myco_buf_u64(out, waits ? slot->due_ms - group->now_ms : 0);
-        myco_buf_u8(out, slot->state == MYCO__SLOT_DEAD);
-        myco_buf_str(out, slot->reason ? slot->reason : "");
+    for (struct myco_run run = {0}; (run = next_stored(group, run.last + 1)).first;) {
+        if (sparse) {
+            myco_buf_u64(out, run.first - group->floor);
+            myco_buf_u32(out, (uint32_t)(run.last + 1 - run.first));
+        } else {
+            myco_buf_u32(out, (uint32_t)(run.first - group->floor));
+        }
+        write_slot(group, run.value, out);
     }
 }
 
-static void read_failed(struct myco_group *group, struct myco_reader *in)
+static void read_bits(struct myco_group *group, struct myco_reader *in)
+{
+    struct myco_slice bits = myco_read_slice(in);
+    const uint8_t *set = bits.data;
+    if (bits.size > MYCO_GROUP_SPAN_MAX / 8) in->bad = true;
+    for (uint64_t i = 0, at = group->floor + 1; i < bits.size * 8 && !in->bad; i++, at++)
+        if (set[i / 8] >> (i % 8) & 1) myco_offsets_add(&group->settled, at, at, NULL);
+}
+
+static void read_runs(struct myco_offsets *set, uint64_t above, struct myco_reader *in)
+{
+    for (uint32_t count = myco_read_u32(in); count > 0 && !in->bad; count--) {
+        uint64_t first = myco_read_u64(in), last = myco_read_u64(in);
+        if (first <= above || last < first || last > MYCO_ENTRY_OFFSET_MAX) in->bad = true;
+        if (!in->bad) myco_offsets_add(set, first, last, NULL);
+        above = last;
+    }
+}
+
+static bool restore_slot(struct myco_group *group, uint64_t offset, const struct myco__slot *stored)
+{
+    if (myco__group_is_settled(group, offset) || myco_offsets_has(&group->slots, offset) ||
+        group->slots.count > UINT64_C(2) * MYCO_GROUP_SPAN_MAX)
+        return false;
+    struct myco__slot *slot = myco__group_slot(group, offset);
+    *slot = *stored;
+    slot->reason = slot->state == MYCO__SLOT_DEAD ? myco_strdup(stored->reason) : NULL;
+    if (slot->state == MYCO__SLOT_GIVEN) group->next_ms = 0;
+    group->pending += slot->state != MYCO__SLOT_NEW;
+    return true;
+}
+
+/* A failed message becomes NEW, and myco_group_take() resumes it when the cursor arrives. */
+static void read_slots(struct myco_group *group, bool sparse, struct myco_reader *in)
 {
     char reason[MYCO_GROUP_REASON_MAX + 1];
-    uint64_t offset = group->floor + myco_read_u32(in);
-    uint16_t attempts = myco_read_u16(in);
+    uint64_t distance = sparse ? myco_read_u64(in) : myco_read_u32(in);
+    uint32_t length = sparse ? myco_read_u32(in) : 1;
+    struct myco__slot slot = {.attempts = myco_read_u16(in), .reason = reason};
     uint64_t left_ms = myco_read_u64(in);
-    uint8_t dead = myco_read_u8(in);
+    uint8_t state = myco_read_u8(in);
     myco_read_str(in, reason, sizeof reason);
-    if (in->bad || offset == group->floor || !attempts || !myco__group_reach(group, offset)) {
+    slot.due_ms = left_ms ? group->now_ms + left_ms : 0;
+    if (state != STORED_FAILED)
+        slot.state = state == STORED_DEAD ? MYCO__SLOT_DEAD : MYCO__SLOT_GIVEN;
+    bool valid =
+        state == STORED_GIVEN ? group->options.relayed : slot.attempts && state <= STORED_DEAD;
+    if (!valid || distance > (sparse ? MYCO_ENTRY_OFFSET_MAX : MYCO_GROUP_SPAN_MAX) ||
+        length > MYCO_GROUP_SPAN_MAX)
         in->bad = true;
-        return;
-    }
-    struct myco__slot *slot = myco__group_at(group, offset);
-    if (slot->state != MYCO__SLOT_NEW) {
-        in->bad = true;
-        return;
-    }
-    slot->attempts = attempts;
-    if (!dead) {
-        slot->due_ms =
-            left_ms ? group->now_ms + left_ms : 0; /* take() minds it, when its turn comes */
-        return;
-    }
-    slot->state = MYCO__SLOT_DEAD;
-    slot->reason = myco_strdup(reason);
-    group->pending++;
+    for (uint32_t i = 0; i < length && !in->bad; i++)
+        in->bad = !restore_slot(group, group->floor + distance + i, &slot);
 }
 
 struct myco_group *myco_group_read(struct myco_slice bytes, uint64_t now_ms)
@@ -119,26 +223,22 @@ struct myco_group *myco_group_read(struct myco_slice bytes, uint64_t now_ms)
     struct myco_reader in = myco_reader(bytes.data, bytes.size);
     struct myco_group_options options;
     uint8_t format = myco_read_u8(&in);
-    if (format != FORMAT || !myco_group_options_read(&in, &options)) return NULL;
+    bool sparse = format == FORMAT_SPARSE;
+    if ((format != FORMAT && !sparse) || !myco_group_options_read(&in, &options)) return NULL;
     uint64_t floor = myco_read_u64(&in);
     if (floor > MYCO_ENTRY_OFFSET_MAX) return NULL;
     struct myco_group *group = myco_group_new(floor);
     group->now_ms = now_ms;
     myco_group_set(group, &options);
-    struct myco_slice bits = myco_read_slice(&in);
-    const uint8_t *set = bits.data;
-    for (uint64_t i = 0; i < bits.size * 8 && !in.bad; i++) {
-        uint64_t offset = group->floor + 1 + i;
-        if (!(set[i / 8] >> (i % 8) & 1)) continue;
-        if (!myco__group_reach(group, offset)) {
-            in.bad = true;
-            break;
-        }
-        myco__group_at(group, offset)->state = MYCO__SLOT_SETTLED;
-        group->settled++;
+    if (sparse) {
+        myco_group_unbound(group);
+        read_runs(&group->settled, floor, &in);
+        read_runs(&group->abandoned, 0, &in);
+    } else {
+        read_bits(group, &in);
     }
     for (uint32_t count = myco_read_u32(&in); count > 0 && !in.bad; count--)
-        read_failed(group, &in);
+        read_slots(group, sparse, &in);
     if (myco_read_done(&in)) {
         group->kept = group->changes;
         return group;

@@ -12,7 +12,7 @@ enum myco__slot_state {
     MYCO__SLOT_WAITING, /* for its next attempt */
     MYCO__SLOT_HELD,    /* behind another of its key */
     MYCO__SLOT_DEAD,
-    MYCO__SLOT_SETTLED
+    MYCO__SLOT_SETTLED /* It was held, and remains as a link in the line of its key. */
 };
 
 struct myco__slot {
@@ -29,20 +29,24 @@ struct myco__slot {
 
 struct myco_group {
     struct myco_group_options options;
-    struct myco__slot *slots; /* a ring: offset modulo its size, of floor + 1 … end - 1 */
-    uint64_t size, floor, cursor, end;
+    struct myco_offsets slots;     /* The messages in progress. The values are owned slots. */
+    struct myco_offsets settled;   /* Above the floor. */
+    struct myco_offsets abandoned; /* See myco_group_abandon(). */
+    uint64_t floor, cursor;
+    bool unbounded;
     uint64_t first_ready, last_ready; /* 0: none */
     struct myco_map keys;             /* hash → offset of the last one in line */
     struct myco_map tried;            /* members that have a suspect */
     uint64_t next_ms;                 /* nothing is due before; UINT64_MAX: nothing at all */
     uint64_t now_ms;                  /* when it was asked last */
     uint64_t changes, kept, failures;
-    uint64_t settled; /* above the floor */
     uint32_t pending; /* neither new nor settled */
 };
 
-/* false: beyond the span. The slot exists from then on. */
-bool myco__group_reach(struct myco_group *group, uint64_t offset);
-struct myco__slot *myco__group_at(const struct myco_group *group, uint64_t offset);
+/* Creates the slot if it does not exist. */
+struct myco__slot *myco__group_slot(struct myco_group *group, uint64_t offset);
+/* The highest offset that is settled or has a slot. */
+uint64_t myco__group_top(const struct myco_group *group);
+bool myco__group_is_settled(const struct myco_group *group, uint64_t offset);
 
 #endif

@@ -5,8 +5,9 @@
 
 #include "base/mem.h"
 
-#define FORMAT       1
-#define RECORD_FIXED (1 + 5u * 8 + 4 + 4 + 4) /* without the name, and what is gone */
+#define FORMAT        1
+#define FORMAT_BITMAP 2 /* A record with a bitmap instead of a list of removed offsets. */
+#define RECORD_FIXED  (1 + 5u * 8 + 4 + 4 + 4) /* without the name, and what is gone */
 
 /* ── keys ── */
 
@@ -27,9 +28,19 @@ uint64_t myco_segment_first(struct myco_slice key)
 
 /* ── the record ── */
 
+static size_t bitmap_size(const struct myco_segment *segment)
+{
+    return (segment->last - segment->first) / 8 + 1;
+}
+
+static bool needs_bitmap(const struct myco_segment *segment)
+{
+    return segment->gone_count > MYCO_SEGMENT_GONE_MAX;
+}
+
 void myco_segment_write(const struct myco_segment *segment, struct myco_buf *out)
 {
-    myco_buf_u8(out, FORMAT);
+    myco_buf_u8(out, needs_bitmap(segment) ? FORMAT_BITMAP : FORMAT);
     myco_buf_u64(out, segment->first);
     myco_buf_u64(out, segment->last);
     myco_buf_u64(out, segment->first_ms);
@@ -38,12 +49,18 @@ void myco_segment_write(const struct myco_segment *segment, struct myco_buf *out
     myco_buf_u32(out, segment->crc);
     myco_buf_str(out, segment->name);
     myco_buf_u32(out, segment->gone_count);
-    for (uint32_t i = 0; i < segment->gone_count; i++) myco_buf_u64(out, segment->gone[i]);
+    if (needs_bitmap(segment)) {
+        myco_buf_bytes(out, segment->gone, bitmap_size(segment));
+        return;
+    }
+    for (uint64_t at = segment->first; segment->gone && at <= segment->last; at++)
+        if (myco_segment_is_gone(segment, at)) myco_buf_u64(out, at);
 }
 
 size_t myco_segment_record_size(const struct myco_segment *segment)
 {
-    return RECORD_FIXED + strlen(segment->name) + 8u * segment->gone_count;
+    return RECORD_FIXED + strlen(segment->name) +
+           (needs_bitmap(segment) ? bitmap_size(segment) : 8u * segment->gone_count);
 }
 
 static bool read_gone(struct myco_reader *in, struct myco_segment *segment)
@@ -51,19 +68,30 @@ static bool read_gone(struct myco_reader *in, struct myco_segment *segment)
     uint64_t before = 0;
     uint32_t count = myco_read_u32(in);
     if (in->bad || count > MYCO_SEGMENT_GONE_MAX || myco_read_left(in) != count * 8u) return false;
-    if (count) segment->gone = myco_alloc(count * sizeof *segment->gone);
-    for (; segment->gone_count < count; segment->gone_count++) {
+    while (segment->gone_count < count) {
         uint64_t offset = myco_read_u64(in);
         if (offset <= before || offset < segment->first || offset > segment->last) return false;
-        segment->gone[segment->gone_count] = before = offset;
+        myco_segment_add_gone(segment, offset);
+        before = offset;
     }
     return true;
+}
+
+static bool read_bitmap(struct myco_reader *in, struct myco_segment *segment)
+{
+    uint32_t count = myco_read_u32(in);
+    struct myco_slice bitmap = myco_read_bytes(in, bitmap_size(segment));
+    if (!myco_read_done(in)) return false;
+    segment->gone = myco_memdup(bitmap.data, bitmap.size);
+    for (size_t i = 0; i < bitmap.size; i++)
+        segment->gone_count += (uint32_t)__builtin_popcount(segment->gone[i]);
+    return segment->gone_count == count && needs_bitmap(segment);
 }
 
 bool myco_segment_read(struct myco_slice bytes, struct myco_segment *segment)
 {
     struct myco_reader in = myco_reader(bytes.data, bytes.size);
-    bool known = myco_read_u8(&in) == FORMAT;
+    uint8_t format = myco_read_u8(&in);
     memset(segment, 0, sizeof *segment);
     segment->first = myco_read_u64(&in);
     segment->last = myco_read_u64(&in);
@@ -75,7 +103,8 @@ bool myco_segment_read(struct myco_slice bytes, struct myco_segment *segment)
     bool spans = segment->first && segment->last <= MYCO_ENTRY_OFFSET_MAX &&
                  segment->last >= segment->first &&
                  segment->last - segment->first < MYCO_SEGMENT_SPAN_MAX;
-    if (known && !in.bad && spans && read_gone(&in, segment)) return true;
+    if (!in.bad && spans && format == FORMAT && read_gone(&in, segment)) return true;
+    if (!in.bad && spans && format == FORMAT_BITMAP && read_bitmap(&in, segment)) return true;
     myco_segment_free(segment);
     return false;
 }
@@ -89,36 +118,20 @@ void myco_segment_free(struct myco_segment *segment)
 
 /* ── what was taken out ── */
 
-/* How many are below `offset`. */
-static uint32_t gone_below(const struct myco_segment *segment, uint64_t offset)
-{
-    uint32_t low = 0, high = segment->gone_count;
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-        if (segment->gone[middle] < offset)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
-}
-
 bool myco_segment_is_gone(const struct myco_segment *segment, uint64_t offset)
 {
-    uint32_t at = gone_below(segment, offset);
-    return at < segment->gone_count && segment->gone[at] == offset;
+    uint64_t bit = offset - segment->first;
+    if (!segment->gone || offset < segment->first || offset > segment->last) return false;
+    return segment->gone[bit / 8] >> (bit % 8) & 1;
 }
 
-bool myco_segment_add_gone(struct myco_segment *segment, uint64_t offset)
+void myco_segment_add_gone(struct myco_segment *segment, uint64_t offset)
 {
-    uint32_t at = gone_below(segment, offset);
-    if (myco_segment_is_gone(segment, offset)) return true;
-    if (segment->gone_count == MYCO_SEGMENT_GONE_MAX) return false;
-    segment->gone = myco_realloc(segment->gone, (segment->gone_count + 1) * sizeof *segment->gone);
-    memmove(&segment->gone[at + 1], &segment->gone[at],
-        (segment->gone_count++ - at) * sizeof *segment->gone);
-    segment->gone[at] = offset;
-    return true;
+    uint64_t bit = offset - segment->first;
+    if (myco_segment_is_gone(segment, offset)) return;
+    if (!segment->gone) segment->gone = myco_alloc(bitmap_size(segment));
+    segment->gone[bit / 8] |= (uint8_t)(1u << (bit % 8));
+    segment->gone_count++;
 }
 
 /* ── the object ── */

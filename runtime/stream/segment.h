@@ -8,7 +8,7 @@
 
 #define MYCO_SEGMENT_KEY_SIZE  9       /* 't', then the first offset, big-endian */
 #define MYCO_SEGMENT_SPAN_MAX  262144u /* offsets of one segment */
-#define MYCO_SEGMENT_GONE_MAX  4096u
+#define MYCO_SEGMENT_GONE_MAX  4096u   /* More removed messages need the feature subject_index. */
 #define MYCO_SEGMENT_NAME_SIZE 96
 
 struct myco_segment {
@@ -17,7 +17,7 @@ struct myco_segment {
     uint64_t size;              /* of the object, in bytes */
     uint32_t crc;               /* CRC32C of it */
     uint32_t gone_count;
-    uint64_t *gone;                    /* owned, sorted: taken out since */
+    uint8_t *gone; /* Owned. One bit per offset, set if it has no message. May be NULL. */
     char name[MYCO_SEGMENT_NAME_SIZE]; /* the key of the object */
 };
 
@@ -33,8 +33,8 @@ bool myco_segment_read(struct myco_slice bytes, struct myco_segment *segment);
 void myco_segment_free(struct myco_segment *segment);
 
 bool myco_segment_is_gone(const struct myco_segment *segment, uint64_t offset);
-/* false: it is full. */
-bool myco_segment_add_gone(struct myco_segment *segment, uint64_t offset);
+/* The offset must be within the segment. */
+void myco_segment_add_gone(struct myco_segment *segment, uint64_t offset);
 
 /* The object: a format, then u64 offset and slice entry of each message. */
 void myco_segment_begin(struct myco_buf *object);

@@ -64,6 +64,8 @@
         "Lets streams retain messages until they are read, and adds trimming and batch appends")   \
     X(PRODUCERS, 53, 1, "producers",                                                               \
         "Lets streams drop duplicate messages by the producer's sequence number")                  \
+    X(SUBJECT_INDEX, 32, 1, "subject_index",                                                       \
+        "Adds stream queries and limits by subject, work queues, and NATS buckets as streams")     \
     X(TALLIES, 49, 1, "tallies",                                                                   \
         "Notifies subscribers when messages are lost because a connection broke")                  \
     X(QUESTIONS, 59, 1, "questions",                                                               \

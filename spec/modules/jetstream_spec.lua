@@ -104,7 +104,7 @@ describe("JetStream", function()
     assert.equal("u.1\tnew\n", pulse("scan", "carts"))
   end)
 
-  it("puts and gets keys without Lua, in their order, with the answers that Lua gives", function()
+  local function check_fast_path(is_septum)
     local one <close> = connect(address)
     local function with(header, subject, data)
       local block <const> = ("NATS/1.0\r\n%s\r\n\r\n"):format(header)
@@ -119,9 +119,11 @@ describe("JetStream", function()
       return ask(one, "$JS.API.DIRECT.GET.KV_quick", { last_by_subj = "$KV.quick." .. key })
     end
     local function requests() return api(one, "INFO").api.total end
+    if is_septum then pulse("septum", "create", "quick", "--hyphae", "1") end
     assert.is_nil(api(one, "STREAM.CREATE.KV_quick",
       { subjects = { "$KV.quick.>" }, max_msgs_per_subject = 1, max_msg_size = 8, discard = "new" }).error)
-    pulse("put", "quick", "b", "by pulse")
+    if is_septum then pulse("put", "quick", "b", "by pulse") else pulse("pub", "$KV.quick.b", "by pulse") end
+    assert.equal("by pulse", (get "b"))
     assert.same({ by_lua "b" }, { get "b" })
     assert.same({ by_lua "absent" }, { get "absent" })
 
@@ -142,7 +144,11 @@ describe("JetStream", function()
       .. with("KV-Operation: DEL", "$KV.quick.a", "") .. "PUB $KV.quick.a _INBOX.mine 4\r\nlast\r\n")
     for _ = 1, 4 do receive(one) end
     assert.equal("last", (get "a"))
-  end)
+    assert.is_true(api(one, "STREAM.DELETE.KV_quick").success)
+  end
+
+  it("puts and gets a septum's keys without Lua, in order, as Lua would", function() check_fast_path(true) end)
+  it("puts and gets a bucket's keys without Lua, in order, as Lua would", function() check_fast_path(false) end)
 
   it("gives a watch what is newer when the changes are not remembered any more", function()
     local one <close> = connect(address)

@@ -256,6 +256,7 @@ static void failover(void)
     OK(js_SubscribeSync(&ordered, js, "c.ticks", NULL, &options, NULL));
     jsSubOptions_Init(&options);
     options.Config.Durable = "all";
+    options.Config.AckWait = 2000000000; /* What the killed node held returns after this time. */
     OK(js_SubscribeSync(&durable, js, "c.ticks", NULL, &options, NULL));
 
     int count = tick();

@@ -202,6 +202,7 @@ const DOES = {
     await until(() => seen.length === 2);
     await one.delete("u.7");
     await one.put("price", "13");
+    await until(() => seen.length === 3); // The next write replaces the marker.
     await one.create("u.7", "back");
     await until(() => seen.length === 4);
     assert.deepEqual(seen, ["PUT u.7 milk", "PUT u.8 50", "DEL u.7 ", "PUT u.7 back"]);
@@ -222,8 +223,11 @@ const DOES = {
     const one = await here.buckets.create("prices", { history: 3 });
     const other = await there.buckets.open("prices");
     const show = (entries) => entries.map(({ operation, value }) => `${operation} ${Buffer.from(value)}`);
-    const watched = take(await other.watch({ include: "updates" }), 7);
-    const revisions = await Promise.all(["1", "2", "3", "4"].map((price) => one.put("tea", price)));
+    const watch = await other.watch({ include: "updates" });
+    const watched = take(watch, 7);
+    const revisions = await Promise.all(["1", "2", "3"].map((price) => one.put("tea", price)));
+    await until(() => watch.getProcessed() === 3); // A watch skips revisions that are replaced before it reads them.
+    await one.put("tea", "4");
     assert.deepEqual(show(await take(other.history({ key: "tea" }))), ["PUT 2", "PUT 3", "PUT 4"]);
     assert.equal((await other.get("tea", { revision: revisions[1] })).string(), "2");
     assert.ok(Math.abs((await other.get("tea")).created - Date.now()) < 600000);
@@ -232,6 +236,7 @@ const DOES = {
     assert.deepEqual(await take(other.keys()), []);
     await one.create("tea", "5");
     assert.deepEqual(show(await take(other.history({ key: "tea" }))), ["PUT 4", "DEL ", "PUT 5"]);
+    await until(() => watch.getProcessed() === 6);
     await one.purge("tea");
     assert.deepEqual(show(await take(other.history({ key: "tea" }))), ["PURGE "]);
     assert.deepEqual(show(await watched), ["PUT 1", "PUT 2", "PUT 3", "PUT 4", "DEL ", "PUT 5", "PURGE "]);
@@ -245,17 +250,14 @@ const DOES = {
   async refusals(here) {
     await fill(here, "plain", 1);
     for (const [name, value] of Object.entries({
-      mirror: { name: "plain" }, republish: { src: ">", dest: "to.>" }, max_msgs_per_subject: 5, allow_rollup_hdrs: true,
-      sealed: true, compression: "s2",
+      mirror: { name: "plain" }, republish: { src: ">", dest: "to.>" }, sealed: true, compression: "s2",
     })) {
       await refused(here.streams.add({ name: "odd", [name]: value }), 10052, new RegExp(name));
     }
-    for (const [name, value] of Object.entries({ backoff: [nanos(1000)], replay_policy: "original", rate_limit_bps: 9 })) {
+    for (const [name, value] of Object.entries({ replay_policy: "original", rate_limit_bps: 9 })) {
       await refused(here.consumers.add("plain", { ack_policy: "none", [name]: value }), 10012, new RegExp(name));
     }
-    await refused(here.js.publish("plain.a", "", { expect: { lastSubjectSequence: 0 } }), 10003, /Last-Subject-Sequence/);
-    await refused(here.streams.purge("plain", { filter: "plain.odd" }), 10003, /filter/);
-    await refused(here.consumers.pause("plain", "any", new Date()), 10003, /CONSUMER.PAUSE.* is not supported/);
+    await refused(here.js.publish("plain.a", "", { expect: { lastMsgID: "7" } }), 10003, /Last-Msg-Id/);
     assert.equal((await here.streams.info("plain")).state.messages, 1);
   },
 };

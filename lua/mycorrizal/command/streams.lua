@@ -34,7 +34,7 @@ local function list(context)
       by_name[name], rows[#rows + 1] = row, row
     end
     row.partitions = row.partitions + 1
-    row.messages = row.messages + part.last + 1 - part.first
+    row.messages = row.messages + (part.messages or part.last + 1 - part.first)
     row.bytes, row.last = row.bytes + part.bytes, math.max(row.last, part.last)
     row.stored = row.stored + part.stored
     if part.first_ms > 0 and part.last >= part.first then
@@ -180,8 +180,10 @@ local FLAGS <const> = {
   messages = { "N", "Maximum number of retained messages. (default: no limit)", integer = true },
   replicas = { "N", "Number of replicas in addition to the primary. (default: 1)", integer = true },
   partitions = { "N", "Number of partitions. (default: 1)", integer = true },
-  keep = { "unread", "Retain each message until all readers have read it. With this option, a full stream rejects new "
-    .. "messages." },
+  keep = {
+    "MODE", "'unread' retains each message until all readers have read it, and a full stream rejects new messages. "
+      .. "'queue' deletes a message when it is acknowledged, and 'interest' when no consumer group needs it.",
+  },
   level = {
     "replicated|disk|object",
       "Durability level: where a message must be stored before it is acknowledged. (default: disk)",

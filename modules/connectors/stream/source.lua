@@ -56,7 +56,7 @@ end
 -- Checks that the partition, as `found` describes it, still has the next message to read.
 local function check_range(self, part, found)
   if not found or part.at > found.last + 1 then return replaced(self, part) end
-  if part.at >= found.first then return true end
+  if part.at > (found.trimmed or found.first - 1) then return true end
   local done <const>, message, code = gaps.report(self.options, self.context,
     ("%d messages of partition %d of the stream %s were deleted before they were read")
       :format(found.first - part.at, part.number, self.options.stream))
@@ -155,7 +155,7 @@ local function stop_of(self, part)
 end
 
 -- Checks that a page continues what was read before. An offset is also missing if only its message was dropped, which
--- is no gap, so the partition's first offset decides.
+-- is no gap, so the offset up to which the partition was trimmed decides.
 local function check_page(self, part, page)
   if (page[1] and page[1].offset or page.next) ~= part.at then
     local found, message, code = self.stream:look()

@@ -7,7 +7,7 @@
 
 static const struct myco_nats_calls calls = {sizeof calls, myco_publish_now, myco_publish_async,
     myco_subscribe_with, myco_unsubscribe, myco_strerror, myco_errname, myco_stream_keeper,
-    myco_publish_kept, myco_put_async, myco_get_async};
+    myco_publish_kept_with, myco_put_async, myco_get_async, myco_stream_select_async};
 
 /* nats_calls(node): struct myco_nats_calls *, struct myco *, and the loop on which they may be called */
 static int nats_calls(lua_State *L)

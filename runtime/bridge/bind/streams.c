@@ -49,8 +49,18 @@ static struct myco_slice optional_slice(lua_State *L, int index)
     return lua_isnoneornil(L, index) ? myco_bytes(NULL, 0) : myco__check_slice(L, index);
 }
 
+/* Three arguments, each of which may be nil: if_subject, if_subject_last and rollup. */
+static void check_subject_options(
+    lua_State *L, int index, struct myco_stream_publish_options *options)
+{
+    static const char *const rollups[] = {"none", "subject", "all", NULL};
+    options->if_subject = myco__opt_text(L, index, NULL);
+    options->if_subject_last = (uint64_t)luaL_optinteger(L, index + 1, 0);
+    options->rollup = (enum myco_rollup)myco__check_option(L, index + 2, "none", rollups);
+}
+
 /* stream_publish(stream, subject, data, key, id, headers, if_next, timeout_ms, fence, epoch,
- * callback): offset, partition. */
+ * if_subject, if_subject_last, rollup, callback): offset, partition. */
 static int stream_publish(lua_State *L)
 {
     struct myco_stream *stream = check_stream(L, 1);
@@ -66,7 +76,8 @@ static int stream_publish(lua_State *L)
         .if_next = (uint64_t)luaL_optinteger(L, 7, 0),
         .timeout_ms = myco__optional_ms(L, 8),
         .fence = myco__check_fence(L, 9)};
-    struct myco__call *call = myco__call_new(L, 11);
+    check_subject_options(L, 11, &options);
+    struct myco__call *call = myco__call_new(L, 14);
     return myco__started(
         L, myco_stream_publish_async(stream, subject, data, &options, on_published, call), call);
 }
@@ -92,8 +103,8 @@ static void check_message(lua_State *L, int keep, struct myco_stream_message *me
     lua_settop(L, item - 1);
 }
 
-/* stream_publish_many(stream, messages, key, id, if_next, timeout_ms, fence, epoch, callback): the
- * first one's offset, partition. */
+/* stream_publish_many(stream, messages, key, id, if_next, timeout_ms, fence, epoch, if_subject,
+ * if_subject_last, rollup, callback): the first one's offset, partition. */
 static int stream_publish_many(lua_State *L)
 {
     struct myco_stream *stream = check_stream(L, 1);
@@ -115,7 +126,8 @@ static int stream_publish_many(lua_State *L)
         lua_rawgeti(L, 2, (lua_Integer)i + 1);
         check_message(L, keep, &messages[i]);
     }
-    struct myco__call *call = myco__call_new(L, 9);
+    check_subject_options(L, 9, &options);
+    struct myco__call *call = myco__call_new(L, 12);
     return myco__started(L,
         myco_stream_publish_many_async(stream, messages, count, &options, on_published, call),
         call);
@@ -370,6 +382,57 @@ static int stream_subjects(lua_State *L)
         L, myco_stream_subjects_async(stream, subjects, timeout_ms, on_ready, call), call);
 }
 
+/* ── Queries ── */
+
+static int push_counts(lua_State *L, const void *payload)
+{
+    const struct myco_result *result = payload;
+    if (result->status) return myco__push_failure(L, result->status, result->message);
+    lua_pushinteger(L, (lua_Integer)result->count);
+    if (!result->value.size) return 1;
+    lua_pushlstring(L, result->value.data, result->value.size);
+    lua_pushinteger(L, (lua_Integer)result->version);
+    return 3;
+}
+
+static void on_counts(const struct myco_result *result, void *data)
+{
+    myco__call_finish(data, push_counts, result);
+}
+
+/* stream_query(stream, verb, partition, filter, first, last, latest_at, keep, count, reverse,
+ * wait_ms, timeout_ms, callback): a page or a count. "subjects" adds MessagePack and an offset. */
+static int stream_query(lua_State *L)
+{
+    static const char *const verbs[] = {"select", "count", "subjects", "purge", NULL};
+    struct myco_stream *stream = check_stream(L, 1);
+    int verb = myco__check_option(L, 2, NULL, verbs);
+    struct myco_stream_query query = {.size = sizeof query,
+        .partition = (uint32_t)luaL_optinteger(L, 3, 0),
+        .filter = myco__opt_text(L, 4, NULL),
+        .first = (uint64_t)luaL_optinteger(L, 5, 0),
+        .last = (uint64_t)luaL_optinteger(L, 6, 0),
+        .latest_at = (uint64_t)luaL_optinteger(L, 7, 0),
+        .keep = (uint64_t)luaL_optinteger(L, 8, 0),
+        .count = (unsigned)luaL_optinteger(L, 9, 0),
+        .reverse = lua_toboolean(L, 10),
+        .wait_ms = myco__optional_ms(L, 11),
+        .timeout_ms = myco__optional_ms(L, 12)};
+    struct myco__call *call = myco__call_new(L, 13);
+    int rc = verb == 0   ? myco_stream_select_async(stream, &query, on_page, call)
+             : verb == 1 ? myco_stream_count_async(stream, &query, on_counts, call)
+             : verb == 2 ? myco_stream_count_subjects_async(stream, &query, on_counts, call)
+                         : myco_stream_purge_async(stream, &query, on_counts, call);
+    return myco__started(L, rc, call);
+}
+
+/* stream_pointer(stream): struct myco_stream *, for a native module. */
+static int stream_pointer(lua_State *L)
+{
+    lua_pushlightuserdata(L, check_stream(L, 1));
+    return 1;
+}
+
 /* ── consumers ── */
 
 static void on_kept(const struct myco_kept *kept, void *data)
@@ -419,6 +482,14 @@ static void check_options(lua_State *L, int index, struct myco_consume_options *
     options->in_flight = number_field(L, index, "in_flight");
     options->pending = number_field(L, index, "pending");
     options->idle_ms = number_field(L, index, "idle_ms");
+    options->relayed = number_field(L, index, "relayed");
+    lua_getfield(L, index, "latest_at");
+    options->latest_at = (uint64_t)luaL_optinteger(L, -1, 0);
+    lua_getfield(L, index, "ack_steps_ms"); /* A packed array, which the table keeps alive. */
+    struct myco_slice steps = optional_slice(L, -1);
+    options->ack_steps_ms = steps.data;
+    options->ack_step_count = (unsigned)(steps.size / sizeof(unsigned));
+    lua_pop(L, 2);
 }
 
 /* consume(node, stream, group or nil, options, function(msg) or nil, callback): a consumer, for
@@ -481,4 +552,5 @@ const luaL_Reg myco__bind_streams[] = {{"stream", stream_open}, {"stream_publish
     {"stream_reached", stream_reached}, {"stream_forget", stream_forget},
     {"stream_read", stream_read}, {"stream_look", stream_look}, {"stream_drop", stream_drop},
     {"stream_subjects", stream_subjects}, {"consume", stream_consume}, {"fetch", stream_fetch},
+    {"stream_query", stream_query}, {"stream_pointer", stream_pointer},
     {"stream_settle", stream_settle}, {"settle", consumer_settle}, {NULL, NULL}};

@@ -101,7 +101,10 @@ static const char *unknown(
     if (options->key_token && !myco_state_feature(state, MYCO_FEATURE_KEYED))
         return "a member does not support the option 'key' yet: upgrade all nodes, and see pulse "
                "features";
-    if (options->unread && !myco_state_feature(state, MYCO_FEATURE_READERS))
+    if (myco_septum_needs_index(options) && !myco_state_feature(state, MYCO_FEATURE_SUBJECT_INDEX))
+        return "a member does not support these stream options yet: upgrade all nodes, and see "
+               "subject_index in pulse features";
+    if (options->keep && !myco_state_feature(state, MYCO_FEATURE_READERS))
         return "a member does not support the option 'keep' yet: upgrade all nodes, and see pulse "
                "features";
     if ((options->compressed || options->compress_min) &&

@@ -27,6 +27,9 @@ enum myco_eviction {
     MYCO_EVICT_NONE
 };
 
+/* The option `keep` of a stream. */
+enum myco_keep { MYCO_KEEP_NEWEST, MYCO_KEEP_UNREAD, MYCO_KEEP_INTEREST, MYCO_KEEP_QUEUE };
+
 /* Who answers a get. */
 enum myco_read {
     MYCO_READ_PRIMARY, /* only the primary: linearizable */
@@ -52,7 +55,11 @@ struct myco_septum_options {
     bool stream;        /* its entries are messages, its hyphae partitions (core/stream/stream.h) */
     uint64_t dedupe_ms; /* of a stream: how long the id of a message is remembered; 0: 2 min */
     uint64_t memory_max; /* of a stream: bytes that stay on the nodes; 0: all */
-    bool unread;         /* of a stream: nothing goes that one of its readers does not have yet */
+    enum myco_keep keep;
+    uint64_t per_subject; /* of a stream: messages of one subject; 0: no limit */
+    bool subject_refuses; /* of a stream: a full subject rejects messages */
+    bool rollup;          /* of a stream: a message may replace earlier ones */
+    uint32_t message_max; /* of a stream: bytes of a payload; 0: what the node allows */
     uint32_t key_token; /* of a stream: messages are kept in order by this token of their subject */
     enum myco_read read;
     uint64_t near_max;     /* bytes that one node keeps near; 0: 16 MiB */
@@ -111,10 +118,24 @@ struct myco_septum_options {
         "with another partition key, related messages would be split between two partitions",      \
         "Streams only: which dot-separated part of the subject (1 for the first) is the "          \
         "partition key for messages that have no key; 0 uses the whole subject")                   \
-    X(50, keep, CHOICE, "newest", 0, 0, "newest,unread", NULL, NULL,                               \
+    X(50, keep, CHOICE, "newest", 0, 0, "newest,unread,interest,queue", NULL, NULL,                \
         "Streams only: which messages to retain. 'newest' retains the newest messages within the " \
         "limits ttl, size and entries. 'unread' retains each message until all readers have read " \
-        "it, and rejects new messages when the stream is full")                                    \
+        "it, and rejects new messages when the stream is full. 'interest' deletes each message "   \
+        "that no consumer group needs any more. 'queue' deletes each message when it is "          \
+        "acknowledged")                                                                            \
+    X(32, per_subject, U64, "0", 0, 0, NULL, NULL, NULL,                                           \
+        "Streams only: maximum number of messages with the same subject in a partition; 0 means "  \
+        "no limit")                                                                                \
+    X(33, subject_eviction, CHOICE, "auto", 0, 0, "auto,none", NULL, NULL,                         \
+        "Streams only: what happens at the limit per_subject. 'auto' deletes the subject's "       \
+        "oldest message, and 'none' rejects the new one")                                          \
+    X(34, rollup, CHOICE, "no", 0, 0, "no,yes", NULL, NULL,                                        \
+        "Streams only: allows a published message to replace all earlier messages of its subject " \
+        "or partition")                                                                            \
+    X(35, message_size, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,                       \
+        "Streams only: maximum size of a message's payload; 0 uses the node option "               \
+        "value_size_max")                                                                          \
     X(25, read, CHOICE, "primary", 0, 0, "primary,local,near", NULL, NULL,                         \
         "Where reads are served. 'primary' reads are linearizable. 'local' can read from a "       \
         "replica on the calling node. 'near' can also read from that node's cache of recently "    \
@@ -165,7 +186,14 @@ bool myco_septum_options_show(
 /* Of a stream: it keeps what it has, and refuses what is new when it is full. */
 static inline bool myco_septum_refuses(const struct myco_septum_options *options)
 {
-    return options->eviction == MYCO_EVICT_NONE || options->unread;
+    return options->eviction == MYCO_EVICT_NONE || options->keep == MYCO_KEEP_UNREAD;
+}
+
+/* Whether the options need the feature subject_index. */
+static inline bool myco_septum_needs_index(const struct myco_septum_options *options)
+{
+    return options->keep > MYCO_KEEP_UNREAD || options->per_subject || options->subject_refuses ||
+           options->rollup || options->message_max;
 }
 
 /* The label that copies are spread over; "": none. */

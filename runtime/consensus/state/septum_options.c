@@ -9,10 +9,10 @@
 
 /* As people write them; struct myco_septum_options is what the code asks. */
 struct spec {
-    unsigned kind, level, eviction, stream, read, spread, compression, keep,
-        types; /* which of the choices */
-    uint32_t hyphae, replicas, min_in_sync, value_size, key, compression_min;
-    uint64_t ttl, idle, size, entries, dedupe, memory, near;
+    unsigned kind, level, eviction, stream, read, spread, compression, keep, subject_eviction,
+        rollup, types; /* which of the choices */
+    uint32_t hyphae, replicas, min_in_sync, value_size, key, compression_min, message_size;
+    uint64_t ttl, idle, size, entries, dedupe, memory, near, per_subject;
 };
 
 static const struct myco_option table[] = {
@@ -63,7 +63,11 @@ static struct spec to_spec(const struct myco_septum_options *options)
         .dedupe = options->dedupe_ms,
         .memory = options->memory_max,
         .key = options->key_token,
-        .keep = options->unread,
+        .keep = options->keep,
+        .per_subject = options->per_subject,
+        .subject_eviction = options->subject_refuses,
+        .rollup = options->rollup,
+        .message_size = options->message_max,
         .read = options->read,
         .near = options->near_max,
         .compression = options->compressed,
@@ -97,7 +101,11 @@ static void from_spec(struct myco_septum_options *options, const struct spec *sp
         .dedupe_ms = spec->dedupe,
         .memory_max = spec->memory,
         .key_token = spec->key,
-        .unread = spec->keep,
+        .keep = (enum myco_keep)spec->keep,
+        .per_subject = spec->per_subject,
+        .subject_refuses = spec->subject_eviction,
+        .rollup = spec->rollup,
+        .message_max = spec->message_size,
         .read = (enum myco_read)spec->read,
         .near_max = spec->near,
         .compressed = spec->compression,
@@ -154,9 +162,13 @@ int myco_septum_options_check(const struct myco_septum_options *options, struct 
         return myco_err(err, MYCO_EINVAL, "streams do not support the option 'idle': use 'ttl'");
     if (options->key_token && !options->stream)
         return myco_err(err, MYCO_EINVAL, "the option 'key' applies only to streams");
-    if (options->unread && !options->stream)
+    if (options->keep && !options->stream)
         return myco_err(err, MYCO_EINVAL, "the option 'keep' applies only to streams");
-    if (options->unread && options->ttl_ms)
+    if (myco_septum_needs_index(options) && !options->stream)
+        return myco_err(err, MYCO_EINVAL,
+            "the options per_subject, subject_eviction, rollup and message_size apply only to "
+            "streams");
+    if (options->keep == MYCO_KEEP_UNREAD && options->ttl_ms)
         return myco_err(err, MYCO_EINVAL,
             "keep=unread cannot be combined with ttl: unread messages never expire");
     if (options->memory_max && !options->stream)

@@ -10,7 +10,10 @@
 #include "consensus/state/policy_docs.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
-#include "core/stream/stream.h"
+#include "core/stream/indexing.h"
+#include "core/stream/removal.h"
+
+#define ROLLUP_MAX 60000u /* The deletions and the new messages must fit into one record. */
 
 static const struct myco_fence no_fence = {NULL, 0};
 
@@ -27,6 +30,10 @@ struct append {
     uint64_t after, upto;       /* what came before them, and what its mark is to be */
     uint32_t count;
     struct message one, *messages;
+    struct myco_slice if_subject;
+    uint64_t if_subject_last;
+    uint8_t rollup;
+    struct myco_offsets replaced; /* The messages that the same record removes. */
 };
 
 static bool fits(const struct append *ask, const struct message *message)
@@ -96,6 +103,18 @@ static bool read_numbered(struct myco_reader *in, struct append *ask)
     return myco_read_done(in);
 }
 
+/* Reads the prefix APPEND_WITH, and the verb that follows it. */
+static bool read_conditions(struct myco_reader *in, struct append *ask, enum core_verb *verb)
+{
+    ask->rollup = myco_read_u8(in);
+    ask->if_subject = myco_read_slice(in);
+    ask->if_subject_last = myco_read_u64(in);
+    *verb = (enum core_verb)myco_read_u8(in);
+    return !in->bad && ask->rollup <= MYCO_ROLLUP_ALL &&
+           !myco_filter_check(ask->if_subject, NULL) &&
+           (*verb == CORE_VERB_APPEND || *verb == CORE_VERB_APPEND_MANY);
+}
+
 /* ── marks ── */
 
 /* 'p' and the name of the producer. */
@@ -153,16 +172,20 @@ int core_part_unmark(struct core_part *part, struct myco_slice producer, struct 
 /* The message that bears this id already; 0: none within the window. Pending ones count. */
 static uint64_t find_same(const struct core_part *part, struct myco_slice id)
 {
-    uint8_t key[MYCO_ENTRY_KEY_SIZE];
-    struct myco_table_item item;
     struct myco_entry entry;
     uint64_t offset = id.size ? core_ids_find(&part->ids, id) : 0;
     if (!offset) return 0;
-    myco_entry_key(offset, key);
-    bool there = myco_hypha_latest(part->copy->hypha, myco_bytes(key, sizeof key), &item) &&
-                 myco_entry_read(item.value, &entry);
-    bool same = there && entry.id.size == id.size && memcmp(entry.id.data, id.data, id.size) == 0;
+    if (!core_part_latest(part, offset, &entry))
+        return core_ids_committed(&part->ids, id) ? offset : 0;
+    bool same = entry.id.size == id.size && memcmp(entry.id.data, id.data, id.size) == 0;
     return same ? offset : 0;
+}
+
+/* A message that was replaced before its commit cannot be compared until it is committed. */
+static bool is_id_undecided(const struct core_part *part, struct myco_slice id)
+{
+    uint64_t offset = id.size ? core_ids_find(&part->ids, id) : 0;
+    return offset > part->last && myco_offsets_has(&part->removing, offset);
 }
 
 /* What rests on an entry that may not be committed yet is said once it is. Without a refusal it was
@@ -247,7 +270,9 @@ static int append(struct core_part *part, struct core_token *token, const struct
     writes[0].fence_epoch = fence->epoch;
     writes[0].fence_limit = core_fence_limit(part->copy->core, writes[0].fence);
     core_part_place(part, token, ask->producer.size ? ask->upto : part->next);
-    int rc = bytes.failed || mark.failed ? MYCO_ENOMEM : core_part_give(part, token, writes, count);
+    int rc = bytes.failed || mark.failed
+                 ? MYCO_ENOMEM
+                 : core_part_remove(part, &ask->replaced, token, writes, count);
     myco_buf_free(&bytes);
     myco_buf_free(&mark);
     myco_free(adding);
@@ -272,24 +297,125 @@ static bool is_too_large(const struct core_part *part, const struct append *ask)
     size_t largest = 0;
     for (uint32_t i = 0; i < ask->count; i++)
         if (ask->messages[i].data.size > largest) largest = ask->messages[i].data.size;
-    return largest > part->copy->core->options.value_size_max;
+    uint32_t limit = core_part_options(part)->message_max;
+    return (limit && largest > limit) || largest > part->copy->core->options.value_size_max;
+}
+
+/* ── Messages that replace others ── */
+
+static int collect_rollup(struct core_part *part, struct append *ask)
+{
+    struct myco_slice filter =
+        ask->rollup == MYCO_ROLLUP_SUBJECT ? ask->messages[0].subject : myco_str("");
+    if (myco_filter_check(filter, NULL)) return MYCO_EPROTO;
+    const struct myco_offsets *earlier =
+        myco_subject_index_select(core_index_of(part), filter, 0, part->index.used_ms);
+    if (!earlier || earlier->count > ROLLUP_MAX) return MYCO_ETOOBIG;
+    MYCO_OFFSETS_EACH (at, earlier, 1, UINT64_MAX) core_removal_add(part, &ask->replaced, at);
+    return 0;
+}
+
+/* Indexes the new messages, and collects those that they push over the limit of their subject. */
+static int index_messages(
+    struct core_part *part, struct append *ask, const struct myco_septum_options *options)
+{
+    for (uint32_t i = 0; i < ask->count && core_index_of(part); i++) {
+        const struct myco_offsets *all =
+            &myco_subject_index_add(core_index_of(part), part->next + i, ask->messages[i].subject)
+                 ->offsets;
+        if (!options->per_subject || all->count <= options->per_subject) continue;
+        uint64_t oldest = myco_offsets_at_rank(all, all->count - options->per_subject - 1);
+        if (myco_offsets_has(&part->removing, oldest) || myco_offsets_has(&ask->replaced, oldest))
+            continue;
+        if (options->subject_refuses) return MYCO_ENOSPC;
+        /* A record cannot write a key twice, nor rewrite any number of segments. */
+        if (oldest >= part->next || (i && oldest <= core_tier_cold(part)))
+            myco_offsets_add(&part->release.review, oldest, oldest, NULL);
+        else
+            core_removal_add(part, &ask->replaced, oldest);
+    }
+    return 0;
+}
+
+/* A full stream accepts such an append, or nobody could delete a key from a full bucket. */
+static bool frees_space(const struct core_part *part, const struct append *ask)
+{
+    struct myco_entry old;
+    uint64_t oldest = myco_offsets_next(&ask->replaced, 1);
+    if (!oldest || ask->count > 1) return false;
+    return ask->messages->data.size <= (core_part_latest(part, oldest, &old) ? old.data.size : 0) ||
+           ask->replaced.count > 1;
+}
+
+/* ── Admission ── */
+
+static bool is_at_limit(const struct core_part *part, const struct append *ask,
+    const struct myco_septum_options *options)
+{
+    uint64_t count = part->live.count + (part->next - 1 - part->last) - part->removing.count -
+                     ask->replaced.count;
+    if (options->entries_max && count >= core_part_share(options->entries_max, options))
+        return true;
+    return core_part_over(part, options, part->live.count, 0) && !frees_space(part, ask);
 }
 
 /* Why it has no room; 0: it has. */
-static int is_full(const struct core_part *part)
+static int is_full(const struct core_part *part, const struct append *ask,
+    const struct myco_septum_options *options)
 {
-    struct myco_core *core = part->copy->core;
-    const struct myco_septum_options *options =
-        &myco_state_septum(core->state, part->copy->septum)->options;
-    if (core_space_low(core)) return MYCO_ENOSPC;
-    if (myco_septum_refuses(options) && core_part_over(part, options, 0, 0)) return MYCO_ENOSPC;
+    if (core_space_low(part->copy->core)) return MYCO_ENOSPC;
+    if (myco_septum_refuses(options) && is_at_limit(part, ask, options)) return MYCO_ENOSPC;
     return core_tier_full(part, options) || core_retention_blocks(part) ? MYCO_EFULL : 0;
 }
 
-static int judge_append(struct core_part *part, const struct append *ask,
-    const struct myco_fence *fence, struct core_token *token)
+static int reject(struct core_part *part, struct core_token *token, int status, const char *message)
+{
+    return answer_after_message(part, token, &no_fence, part->next - 1, status, message);
+}
+
+static int admit(struct core_part *part, struct append *ask, const struct myco_fence *fence,
+    struct core_token *token)
+{
+    const struct myco_septum_options *options = core_part_options(part);
+    if (ask->rollup && !options->rollup)
+        return reject(part, token, MYCO_ENOTSUP,
+            "the stream does not allow roll-ups: set its option rollup=yes");
+    int rc = options->per_subject || ask->rollup ? core_index_require(part) : 0;
+    if (!rc && ask->rollup) rc = collect_rollup(part, ask);
+    if (rc == MYCO_ETOOBIG)
+        return reject(part, token, rc,
+            "a roll-up can replace at most 60,000 messages: purge the older ones first");
+    if (rc) return rc;
+    if (index_messages(part, ask, options)) {
+        rc = reject(part, token, MYCO_ENOSPC, "maximum messages per subject exceeded");
+    } else {
+        rc = ask->count ? is_full(part, ask, options) : 0;
+        if (!rc) rc = append(part, token, ask, fence);
+    }
+    /* Unless the messages were appended, this takes them out of the index again. */
+    if (core_index_of(part)) myco_subject_index_remove(core_index_of(part), part->next, UINT64_MAX);
+    myco_offsets_free(&ask->replaced);
+    return rc;
+}
+
+static int admit_if_last(struct core_part *part, struct append *ask, const struct myco_fence *fence,
+    struct core_token *token)
+{
+    const struct myco_offsets *selected;
+    int rc = core_index_select(part, ask->if_subject, 0, &selected);
+    if (rc) return rc;
+    uint64_t last = myco_offsets_previous(selected, UINT64_MAX);
+    if (myco_offsets_has(&part->removing, last)) return MYCO_EFULL; /* Retried after that commit. */
+    if (last == ask->if_subject_last) return admit(part, ask, fence, token);
+    return answer_after_message(part, token, fence, last, MYCO_ECONFLICT,
+        "cannot append: the subject's last offset is not the expected one");
+}
+
+static int judge_append(struct core_part *part, struct append *ask, const struct myco_fence *fence,
+    struct core_token *token)
 {
     if (is_too_large(part, ask)) return MYCO_ETOOBIG;
+    if (is_id_undecided(part, ask->id)) return MYCO_EFULL;
     bool agreed = fence->name && core_fence_newer(part->copy->core, fence);
     bool shown = was_shown_newer(part, fence);
     uint64_t same = find_same(part, ask->id);
@@ -301,8 +427,7 @@ static int judge_append(struct core_part *part, const struct append *ask,
         return answer_after_message(part, token, fence, part->next - 1, MYCO_ECONFLICT,
             "cannot append: the stream's last offset is not the expected one, because another "
             "producer has appended");
-    int full = is_full(part);
-    return full ? full : append(part, token, ask, fence);
+    return (ask->if_subject.size ? admit_if_last : admit)(part, ask, fence, token);
 }
 
 /* Those that are above the mark. */
@@ -318,14 +443,14 @@ static int judge_numbered(struct core_part *part, struct append *ask, struct cor
     if (mark >= ask->upto) return answer_after(part, token, &no_fence, bytes, mark, 0, "");
     while (ask->count && ask->messages->number <= mark) ask->messages++, ask->count--;
     if (is_too_large(part, ask)) return MYCO_ETOOBIG;
-    int full = ask->count ? is_full(part) : 0;
-    return full ? full : append(part, token, ask, &no_fence);
+    return admit(part, ask, &no_fence, token);
 }
 
 int core_part_append(struct core_part *part, struct myco_slice key, enum core_verb verb,
     struct myco_reader *in, const struct myco_fence *fence, struct core_token *token)
 {
     struct append ask = {.count = 0};
+    if (verb == CORE_VERB_APPEND_WITH && !read_conditions(in, &ask, &verb)) return MYCO_EPROTO;
     bool good = verb == CORE_VERB_APPEND        ? read_one(in, key, &ask)
                 : verb == CORE_VERB_APPEND_MANY ? read_many(in, key, &ask)
                                                 : read_numbered(in, &ask);

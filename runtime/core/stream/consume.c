@@ -271,6 +271,11 @@ static void copy_options(struct core_consumer *consumer, const struct myco_consu
     group->pending_max = options->pending;
     group->idle_ms = options->idle_ms ? options->idle_ms : consumer->own ? 300000 : 0;
     group->order = (uint8_t)options->order;
+    group->latest_at = options->latest_at;
+    group->relayed = options->relayed;
+    group->ack_step_count = (uint8_t)options->ack_step_count;
+    for (unsigned i = 0; i < options->ack_step_count; i++)
+        group->ack_steps_ms[i] = options->ack_steps_ms[i];
     myco_text_copy(group->filter, sizeof group->filter, options->filter ? options->filter : "");
     myco_text_copy(group->dead_letters, sizeof group->dead_letters,
         options->dead_letters ? options->dead_letters : "");
@@ -343,6 +348,7 @@ void core_consumer_close(struct core_consumer *consumer)
         myco_buf_str(&asked, consumer->name);
         myco_buf_u64(&asked, consumer->member);
         myco_buf_u8(&asked, consumer->own);
+        if (consumer->options.relayed) myco_buf_u32(&asked, part->question);
         core_stream_ask(consumer->core, consumer->septum, i, &asked, 0, on_left, NULL);
     }
     consumer->closed = true;

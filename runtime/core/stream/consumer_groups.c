@@ -13,12 +13,14 @@
 #include "core/backup/moves.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
-#include "core/stream/stream.h"
+#include "core/stream/indexing.h"
+#include "core/stream/removal.h"
 #include "stream/headers.h"
 #include "stream/subjects.h"
 
-#define MEMBER_IDLE_MS 60000 /* one that asked nothing for so long is forgotten */
-#define BURY_MS        5000
+#define MEMBER_IDLE_MS    60000 /* one that asked nothing for so long is forgotten */
+#define BURY_MS           5000
+#define EXHAUSTED_SUBJECT "_stream.exhausted"
 
 struct member {
     struct myco_list link;
@@ -58,6 +60,8 @@ static void group_free(struct core_group *group)
 void core_groups_close(struct core_part *part)
 {
     core_asked_end(part, NULL);
+    core_release_reset(part);
+    part->unreadable_group = false;
     MYCO_LIST_EACH (item, &part->groups) group_free(MYCO_CONTAINER(item, struct core_group, link));
 }
 
@@ -100,6 +104,7 @@ static struct core_group *load(struct core_part *part, const char *name)
     if (!myco_hypha_latest(part->copy->hypha, key_of(name, key), &item)) return NULL;
     struct myco_group *machine = myco_group_read(item.value, myco_now_ms(part->copy->core->env));
     if (machine) return group_add(part, name, machine);
+    part->unreadable_group = true;
     MYCO_ERROR(part->copy->core->env->log, "cytoplasm",
         "the state of a consumer group is malformed", "group=%s", name);
     return NULL;
@@ -113,7 +118,12 @@ int core_group_open(struct core_part *part, const char *name,
     if (!*group && !options) return MYCO_ENOTFOUND;
     if (!*group && part->group_count >= CORE_GROUPS_MAX) return MYCO_ETOOBIG;
     if (!*group) *group = group_add(part, name, myco_group_new(begin - 1));
-    if (options) myco_group_set((*group)->machine, options);
+    struct myco_group *machine = (*group)->machine;
+    if (core_part_has_index_feature(part)) myco_group_unbound(machine);
+    if (!options) return 0;
+    if (strcmp(options->filter, myco_group_options(machine)->filter) != 0)
+        core_release_interest(part, part->first, part->last);
+    myco_group_set(machine, options);
     return 0;
 }
 
@@ -142,7 +152,9 @@ void core_group_forget(struct core_group *group)
     struct core_part *part = group->part;
     struct myco_write write = {.op = MYCO_OP_DEL, .key = key_of(group->name, key)};
     struct core_token token = {0}; /* nobody waits */
-    if (core_give_token(part->copy->core, part->copy, &write, &token) == 0) group_free(group);
+    if (core_give_token(part->copy->core, part->copy, &write, &token)) return;
+    group_free(group);
+    core_release_interest(part, part->first, part->last);
 }
 
 uint64_t core_groups_have(const struct core_part *part)
@@ -164,6 +176,7 @@ void core_group_write(struct core_group *group)
     char key[MYCO_STATE_NAME_MAX + 2];
     uint64_t changes = myco_group_changes(machine);
     if (group->writing || changes <= myco_group_kept_changes(machine)) return;
+    if (part->release.acknowledged.count) return; /* Their removal must be logged first. */
     struct myco_buf value = {0};
     myco_group_write(machine, &value);
     struct myco_write write = {
@@ -217,6 +230,7 @@ void core_group_met(struct core_group *group, uint64_t id, uint64_t node)
 void core_group_asked(struct core_group *group, uint64_t id, uint32_t question)
 {
     struct member *member = member_of(group, id);
+    if (!member) return;
     struct myco_reader in = myco_reader(member->given.data, member->given.size);
     while (question && question == member->question && myco_read_left(&in))
         myco_group_return(group->machine, id, myco_read_u64(&in));
@@ -281,10 +295,25 @@ static enum myco_group_look look(uint64_t offset, uint64_t *key, void *data)
     if (found == CORE_GONE) return MYCO_GROUP_SKIPS;
     struct myco_slice by = entry.key.size ? entry.key : entry.subject;
     *key = myco_hash(by.data, by.size);
-    bool wants =
-        is_for(looking->group, entry.headers) &&
-        (!*options->filter || myco_subject_match(myco_str(options->filter), entry.subject));
+    bool wants = is_for(looking->group, entry.headers) &&
+                 myco_filter_match(myco_str(options->filter), entry.subject);
     return wants ? MYCO_GROUP_WANTS : MYCO_GROUP_SKIPS;
+}
+
+/* A filter uses the subject index only if that exists anyway. Returns NULL if the group must wait. */
+static const struct myco_offsets *candidates_of(struct core_group *group, uint64_t *later)
+{
+    const struct myco_group_options *options = myco_group_options(group->machine);
+    struct core_part *part = group->part;
+    const struct myco_offsets *selected;
+    uint64_t latest_at = options->latest_at > group->floor ? options->latest_at : 0;
+    if (!latest_at && !core_index_of(part)) return &part->live;
+    if (core_index_select(part, myco_str(options->filter), latest_at, &selected) == 0)
+        return selected;
+    if (!latest_at) return &part->live;
+    *later = part->index.cursor ? part->index.cursor : part->first;
+    if (core_index_of(part)) core_asked_due(part); /* Each call builds a part of the view. */
+    return NULL;
 }
 
 uint32_t core_group_page(
@@ -303,6 +332,9 @@ uint32_t core_group_page(
     uint32_t got = 0;
     if (!myco_group_kept_changes(group->machine)) return 0; /* where it begins is not certain */
     if (myco_hypha_sealed(copy->hypha)) return 0;           /* the next primary gives them */
+    world.candidates = candidates_of(group, later);
+    if (!world.candidates) return 0;
+    uint64_t unseen = world.last + 1 - myco_group_ahead(group->machine, world.last);
     while (got < count && out->size < CORE_FETCH_SIZE_MAX &&
            myco_group_take(group->machine, &world, id, &given)) {
         if (member) myco_buf_u64(&member->given, given.offset);
@@ -313,6 +345,9 @@ uint32_t core_group_page(
         got++;
     }
     *later = looking.later;
+    /* The group may have skipped messages that match its filter. */
+    core_release_interest(
+        group->part, unseen, world.last - myco_group_ahead(group->machine, world.last));
     if (given.more) core_asked_due(group->part);
     return got;
 }
@@ -330,6 +365,7 @@ void core_group_settle(struct core_group *group, uint64_t member, struct myco_re
         if (in->bad || offset > group->part->last) return;
         if (verdict == CORE_SETTLE_ACK) {
             myco_group_settle(group->machine, offset);
+            core_release_acknowledged(group->part, offset);
             MYCO_METRIC_ADD(core->env->metrics, STREAM_ACKS, 1);
         } else if (verdict == CORE_SETTLE_NACK) {
             myco_group_fail(group->machine, member, offset, after_ms, reason, now);
@@ -362,6 +398,7 @@ static void buried(const struct myco_result *result, void *data)
         if (result->status == 0) {
             core_backup_note_move(copy, burial->target, CORE_MOVE_ANY_SHARD);
             myco_group_settle(group->machine, burial->offset);
+            core_release_acknowledged(copy->part, burial->offset);
             core_asked_due(copy->part);
         }
     }
@@ -415,6 +452,33 @@ static void bury(struct core_group *group, const struct myco_septum_record *to, 
     myco_buf_free(&headers);
 }
 
+/* Gives up on a message that has no dead-letter stream. It stays in its own stream. */
+static bool abandon(
+    struct core_group *group, uint64_t offset, uint32_t attempts, const char *reason)
+{
+    struct myco_core *core = group->part->copy->core;
+    const struct myco_septum_record *stream =
+        myco_state_septum(core->state, group->part->copy->septum);
+    struct myco_buf headers = {0};
+    char why[MYCO_GROUP_REASON_MAX + 1];
+    myco_text_copy(why, sizeof why, reason); /* Settling frees the reason. */
+    if (stream->options.keep != MYCO_KEEP_INTEREST)
+        myco_group_settle(group->machine, offset);
+    else if (!myco_group_abandon(group->machine, offset))
+        return false;
+    MYCO_WARN(core->env->log, "cytoplasm",
+        "skipped a message that exhausted its retries: the group has no dead_letters stream",
+        "group=%s offset=%" PRIu64 " attempts=%u reason=\"%s\"", group->name, offset, attempts,
+        why);
+    MYCO_METRIC_ADD(core->env->metrics, STREAM_DEAD, 1);
+    explain(group, stream->name, offset, attempts, why, &headers);
+    struct myco_msg notice = {
+        .subject = myco_str(EXHAUSTED_SUBJECT), .headers = myco_buf_as_slice(&headers)};
+    myco_core_publish(core, &notice, NULL, NULL);
+    myco_buf_free(&headers);
+    return true;
+}
+
 static void look_after_dead(struct core_group *group)
 {
     struct myco_core *core = group->part->copy->core;
@@ -429,12 +493,7 @@ static void look_after_dead(struct core_group *group)
             bury(group, to, offset, attempts, reason);
             return;
         }
-        MYCO_WARN(core->env->log, "cytoplasm",
-            "discarded a message that exhausted its retries: the group has no dead_letters stream",
-            "group=%s offset=%" PRIu64 " attempts=%u reason=\"%s\"", group->name, offset, attempts,
-            reason);
-        MYCO_METRIC_ADD(core->env->metrics, STREAM_DEAD, 1);
-        myco_group_settle(group->machine, offset);
+        if (!abandon(group, offset, attempts, reason)) return;
     }
 }
 
@@ -469,7 +528,9 @@ void core_groups_tick(struct core_part *part)
             core_group_forget(group);
             continue;
         }
-        uint64_t lost = myco_group_trim(group->machine, part->first - 1);
+        uint64_t lost = group->missed;
+        group->missed = 0;
+        myco_group_trim(group->machine, part->first - 1);
         if (lost) {
             MYCO_METRIC_ADD(core->env->metrics, STREAM_MISSED, lost);
             MYCO_WARN(core->env->log, "cytoplasm",

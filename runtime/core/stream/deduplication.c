@@ -17,7 +17,7 @@ void core_ids_free(struct core_ids *ids)
 static void drop_first(struct core_ids *ids)
 {
     const struct core_id *id = &ids->ring[ids->head];
-    if ((uintptr_t)myco_map_get(&ids->index, id->hash) == id->offset)
+    if ((uintptr_t)myco_map_get(&ids->index, id->hash) / 2 == id->offset)
         myco_map_del(&ids->index, id->hash);
     ids->head = (ids->head + 1) & (ids->size - 1);
     ids->count--;
@@ -43,12 +43,23 @@ void core_ids_add(
     uint64_t hash = myco_hash(id.data, id.size);
     ids->ring[(ids->head + ids->count++) & (ids->size - 1)] =
         (struct core_id){hash, offset, time_ms, seen_ms};
-    myco_map_put(&ids->index, hash, (void *)(uintptr_t)offset);
+    myco_map_put(&ids->index, hash, (void *)(uintptr_t)(offset * 2));
 }
 
 uint64_t core_ids_find(const struct core_ids *ids, struct myco_slice id)
 {
-    return (uintptr_t)myco_map_get(&ids->index, myco_hash(id.data, id.size));
+    return (uintptr_t)myco_map_get(&ids->index, myco_hash(id.data, id.size)) / 2;
+}
+
+void core_ids_commit(struct core_ids *ids, struct myco_slice id, uint64_t offset)
+{
+    if (id.size)
+        myco_map_put(&ids->index, myco_hash(id.data, id.size), (void *)(uintptr_t)(offset * 2 + 1));
+}
+
+bool core_ids_committed(const struct core_ids *ids, struct myco_slice id)
+{
+    return (uintptr_t)myco_map_get(&ids->index, myco_hash(id.data, id.size)) % 2;
 }
 
 /* A map never shrinks, so the index is rebuilt. */
@@ -58,10 +69,13 @@ static void shrink(struct core_ids *ids)
     while (size > RING_MIN && ids->count <= size / 4) size /= 2;
     if (size == ids->size) return;
     resize(ids, size);
+    struct myco_map index = {0};
+    uint64_t hash;
+    void *value;
+    for (uint32_t at = 0; (value = myco_map_next(&ids->index, &at, &hash));)
+        myco_map_put(&index, hash, value);
     myco_map_free(&ids->index);
-    ids->index = (struct myco_map){0};
-    for (uint32_t i = 0; i < ids->count; i++)
-        myco_map_put(&ids->index, ids->ring[i].hash, (void *)(uintptr_t)ids->ring[i].offset);
+    ids->index = index;
 }
 
 void core_ids_forget(struct core_ids *ids, uint64_t before_ms, uint64_t seen_before_ms)

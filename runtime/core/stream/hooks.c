@@ -1,6 +1,7 @@
 /* Streams that last, as a room (core/subsystem.h). */
 #include "core/subsystem.h"
 
+#include "core/stream/indexing.h"
 #include "core/stream/maintenance.h"
 
 static void open(struct myco_core *core)
@@ -32,6 +33,7 @@ static void stop(struct myco_core *core)
 {
     core_consumers_close(core);
     core_tier_close(core);
+    core_indexes_stop(core);
     core_bound_close(core);
 }
 

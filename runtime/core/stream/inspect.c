@@ -9,17 +9,21 @@
 static uint64_t lag_of(const struct core_group *group, struct myco_group_counts *counts)
 {
     myco_group_count(group->machine, counts);
-    return group->part->last - counts->floor - counts->settled;
+    return myco_group_unsettled(group->machine, &group->part->live, 1, group->part->last);
 }
 
 static void pack_group(msgpack_packer *pack, const struct core_group *group)
 {
     struct myco_group_counts counts;
     uint64_t lag = lag_of(group, &counts);
-    msgpack_pack_map(pack, 9);
+    msgpack_pack_map(pack, 12);
     myco_pack_key_str(pack, "name", group->name);
     myco_pack_key_u64(pack, "floor", counts.floor);
     myco_pack_key_u64(pack, "lag", lag);
+    myco_pack_key_u64(pack, "reached", counts.reached);
+    myco_pack_key_u64(
+        pack, "open", myco_group_unsettled(group->machine, &group->part->live, 1, counts.reached));
+    myco_pack_key_u64(pack, "retried", counts.retried);
     myco_pack_key_u64(pack, "given", counts.given);
     myco_pack_key_u64(pack, "waiting", counts.waiting);
     myco_pack_key_u64(pack, "held", counts.held);
@@ -33,10 +37,12 @@ void core_part_look(struct core_part *part, struct myco_buf *out)
     msgpack_packer pack;
     struct myco_entry entry = {0};
     myco_pack_init(&pack, out);
-    msgpack_pack_map(&pack, 9);
+    msgpack_pack_map(&pack, 11);
     myco_pack_key_u64(&pack, "partition", part->copy->index);
     myco_pack_key_u64(&pack, "first", part->first);
     myco_pack_key_u64(&pack, "last", part->last);
+    myco_pack_key_u64(&pack, "messages", part->live.count);
+    myco_pack_key_u64(&pack, "trimmed", core_part_trimmed(part));
     myco_pack_key_u64(&pack, "bytes", myco_table_bytes(myco_hypha_table(part->copy->hypha)));
     myco_pack_key_u64(&pack, "stored", part->stored);
     myco_pack_key_u64(&pack, "segments", part->segment_count);

@@ -4,6 +4,8 @@
 
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
+#include "core/stream/indexing.h"
+#include "core/stream/removal.h"
 
 #define CLEANUP_MS 60000 /* Old message IDs and silent group members are dropped this often. */
 
@@ -45,7 +47,8 @@ static bool storage_has_work(
     const struct core_part *part, const struct myco_septum_options *options)
 {
     return part->due || part->tier_due || part->cooling || part->dropping > part->first ||
-           part->hot <= core_tier_cold(part) ||
+           core_release_has_work(part, options) ||
+           (part->segments_changed && part->segment_count) || part->hot <= core_tier_cold(part) ||
            (!myco_septum_refuses(options) && core_part_over(part, options, 0, 0));
 }
 
@@ -77,8 +80,8 @@ uint64_t core_part_delay_ms(const struct core_hypha *copy)
     const struct core_part *part = copy->part;
     const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
     if (!septum || !septum->options.stream) return UINT64_MAX;
-    if (!part || part->recount) return 0;
-    uint64_t delay_ms = part->ids.count ? CLEANUP_MS : UINT64_MAX;
+    if (!part || part->recount || core_index_has_work(part, &septum->options)) return 0;
+    uint64_t delay_ms = part->ids.count || part->index.subjects ? CLEANUP_MS : UINT64_MAX;
     if (!myco_hypha_serving(copy->hypha)) return delay_ms;
     return sooner(delay_ms, primary_delay_ms(part, &septum->options));
 }

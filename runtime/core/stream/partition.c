@@ -10,7 +10,9 @@
 #include "base/parse_units.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
+#include "core/stream/indexing.h"
 #include "core/stream/rebuild_index.h"
+#include "core/stream/removal.h"
 
 #define DEDUPE_MS     120000
 #define IDS_KNOWN_MIN 4096 /* of the newest messages, whatever their times are */
@@ -27,7 +29,26 @@ bool core_is_stream(const struct core_hypha *copy)
     return options && options->stream;
 }
 
+const struct myco_septum_options *core_part_options(const struct core_part *part)
+{
+    return options_of(part->copy);
+}
+
+bool core_part_has_index_feature(const struct core_part *part)
+{
+    return myco_state_feature(part->copy->core->state, MYCO_FEATURE_SUBJECT_INDEX);
+}
+
 /* ── reading ── */
+
+bool core_part_latest(const struct core_part *part, uint64_t offset, struct myco_entry *entry)
+{
+    uint8_t key[MYCO_ENTRY_KEY_SIZE];
+    struct myco_table_item item;
+    myco_entry_key(offset, key);
+    return myco_hypha_latest(part->copy->hypha, myco_bytes(key, sizeof key), &item) &&
+           myco_entry_read(item.value, entry);
+}
 
 enum core_found core_part_find(const struct core_part *part, uint64_t offset,
     struct myco_slice *bytes, struct myco_entry *entry)
@@ -52,7 +73,9 @@ static uint64_t first_since(
         uint64_t middle = low + (high - low) / 2, at = middle;
         enum core_found found = CORE_GONE;
         struct myco_entry entry;
-        while (at < high && (found = core_part_find(part, at, NULL, &entry)) == CORE_GONE) at++;
+        while ((at = myco_offsets_next(&part->live, at)) && at < high &&
+               (found = core_part_find(part, at, NULL, &entry)) == CORE_GONE)
+            at++;
         if (found == CORE_LATER) return 0;
         if (found == CORE_FOUND && entry.time_ms < time_ms)
             low = at + 1;
@@ -96,6 +119,11 @@ static uint64_t read_offset(const struct core_part *part, const char *key, uint6
     return myco_read_u64(&in);
 }
 
+uint64_t core_part_trimmed(const struct core_part *part)
+{
+    return read_offset(part, CORE_HEAD_KEY, 1) - 1;
+}
+
 static uint64_t dedupe_ms(const struct core_hypha *copy)
 {
     const struct myco_septum_options *options = options_of(copy);
@@ -111,6 +139,7 @@ void core_part_know(struct core_part *part, uint64_t offset, const struct myco_e
 {
     uint64_t now = myco_now_ms(part->copy->core->env);
     core_ids_add(&part->ids, entry->id, offset, entry->time_ms, now);
+    if (offset <= part->last || part->recount) core_ids_commit(&part->ids, entry->id, offset);
 }
 
 /* Of messages within the window, and of the newest in any case: nobody knows here how the times in
@@ -129,10 +158,10 @@ void core_part_set_range(struct core_part *part, uint64_t low, uint64_t high)
 {
     uint64_t cold = core_tier_cold(part);
     uint64_t head = read_offset(part, CORE_HEAD_KEY, 1), end = read_offset(part, CORE_END_KEY, 0);
-    part->first = cold ? part->segments[0].first : low ? low : head;
-    if (part->first < head) part->first = head; /* amid a segment */
-    part->last = high > cold ? high : cold ? cold : part->first - 1;
+    part->last = high > cold ? high : cold;
+    if (part->last < head - 1) part->last = head - 1;
     if (part->last < end) part->last = end;
+    core_part_removed(part, 1, head - 1); /* The stream can begin within a segment. */
     part->hot = low ? low : part->last + 1;
 }
 
@@ -155,6 +184,8 @@ void core_part_free(struct core_hypha *copy)
     core_recount_stop(part);
     core_groups_close(part);
     core_ids_free(&part->ids);
+    core_index_free(part);
+    myco_offsets_free(&part->live);
     core_tier_free(part);
     MYCO_MAP_EACH (char, name, &part->names) myco_free(name);
     myco_map_free(&part->names);
@@ -175,10 +206,23 @@ void core_part_lead(struct core_part *part)
     part->tidy_at_ms = part->tidy_offset = 0;
     part->retention = (struct core_retention){0};
     if (part->segment_count) core_tier_untidy(part);
+    part->segments_changed = true;
     do myco_entry_key(++part->next, key);
     while (myco_hypha_latest(part->copy->hypha, myco_bytes(key, sizeof key), &item));
     core_groups_close(part);
     core_groups_load(part);
+    core_index_reset_pending(part);
+}
+
+static void appended(struct core_part *part, uint64_t offset, struct myco_slice value)
+{
+    struct myco_entry entry;
+    part->last = offset;
+    if (!myco_entry_read(value, &entry)) return;
+    myco_offsets_add(&part->live, offset, offset, NULL);
+    core_part_know(part, offset, &entry);
+    if (core_index_of(part)) myco_subject_index_add(core_index_of(part), offset, entry.subject);
+    core_release_interest(part, offset, offset);
 }
 
 void core_part_committed(struct core_hypha *copy, const struct myco_write *write)
@@ -186,13 +230,11 @@ void core_part_committed(struct core_hypha *copy, const struct myco_write *write
     struct core_part *part = copy->part;
     const char *kind = write->key.data;
     uint64_t offset = myco_entry_offset(write->key);
-    struct myco_entry entry;
     if (!part) return;
     if (part->recount) {
         core_recount_committed(part, write);
     } else if (offset > part->last && write->op == MYCO_OP_PUT) {
-        part->last = offset;
-        if (myco_entry_read(write->value, &entry)) core_part_know(part, offset, &entry);
+        appended(part, offset, write->value);
         core_tier_due(part);
         part->retention.count++;
         part->retention.bytes += write->value.size;
@@ -200,14 +242,18 @@ void core_part_committed(struct core_hypha *copy, const struct myco_write *write
     } else if (offset >= part->hot && offset <= core_tier_cold(part)) {
         part->hot = offset + 1; /* deleted in their order */
         core_tier_due(part);
+    } else if (offset > core_tier_cold(part) && write->op == MYCO_OP_DEL) {
+        core_part_removed(part, offset, offset);
     } else if (*kind == 'g') {
         core_group_committed(part, write);
     } else if (*kind == 't') {
         core_tier_committed(part, write);
     } else if (*kind == 'h') {
         struct myco_reader in = myco_reader(write->value.data, write->value.size);
-        part->first = myco_read_u64(&in);
-        if (part->hot < part->first) part->hot = part->first;
+        uint64_t head = myco_read_u64(&in);
+        core_part_removed(part, 1, head - 1);
+        if (part->hot < head) part->hot = head;
+        part->segments_changed = true;
         core_retention_check(part);
     }
 }
@@ -239,7 +285,7 @@ int core_part_give(
     return rc;
 }
 
-static uint64_t share(uint64_t whole, const struct myco_septum_options *options)
+uint64_t core_part_share(uint64_t whole, const struct myco_septum_options *options)
 {
     return whole / options->hyphae + (whole % options->hyphae != 0);
 }
@@ -248,9 +294,10 @@ bool core_part_over(const struct core_part *part, const struct myco_septum_optio
     uint64_t dropped, uint64_t dropped_size)
 {
     uint64_t size = myco_table_bytes(myco_hypha_table(part->copy->hypha)) + part->stored;
-    uint64_t count = part->last + 1 - part->first - dropped;
-    return (options->size_max && size - dropped_size > share(options->size_max, options)) ||
-           (options->entries_max && count > share(options->entries_max, options));
+    uint64_t count = part->live.count - dropped;
+    return (options->size_max &&
+               size - dropped_size > core_part_share(options->size_max, options)) ||
+           (options->entries_max && count > core_part_share(options->entries_max, options));
 }
 
 bool core_part_too_old(
@@ -266,8 +313,10 @@ void core_part_tick(struct core_hypha *copy)
     if (!part || !options) return;
     core_ids_forget(&part->ids, before(core_expiry_now(copy), dedupe_ms(copy)),
         before(myco_now_ms(copy->core->env), dedupe_ms(copy)));
+    core_index_tick(part, options);
     if (!myco_hypha_serving(copy->hypha) || !myco_lease_valid(copy->core->lease)) return;
     core_part_lead(part);
+    core_release_run(part, options);
     core_part_retain(part, options);
     core_tier_run(part, options);
     core_tier_tidy(part);

@@ -1,5 +1,5 @@
 /* See rebuild_index.h. A replica keeps committing during a recount, so each phase follows the commits:
- * the walk over the table, the search for the lowest remaining offset, and the reading of IDs. */
+ * the walk over the table, and the reading of IDs. */
 #include "core/stream/rebuild_index.h"
 
 #include <stdlib.h>
@@ -14,7 +14,7 @@ struct core_recount {
     struct myco_deferred step;
     uint64_t cursor;
     bool walked;
-    uint64_t low, high;
+    uint64_t high;
     uint64_t next_id;   /* The next offset whose ID is read, or 0 before that phase. */
     uint64_t commits;   /* Since the last step. They add to its budget, so a recount always ends. */
     uint64_t *segments; /* The first offsets of segments. Some may have been deleted since. */
@@ -31,7 +31,7 @@ static void note_key(struct core_part *part, struct myco_slice key)
     struct core_recount *recount = part->recount;
     uint64_t offset = myco_entry_offset(key);
     if (offset) {
-        if (!recount->low || offset < recount->low) recount->low = offset;
+        myco_offsets_add(&part->live, offset, offset, NULL);
         if (offset > recount->high) recount->high = offset;
     } else if (myco_segment_first(key)) {
         recount->segments = myco_realloc(
@@ -50,9 +50,12 @@ static bool note_item(const struct myco_table_item *item, void *data)
 
 void core_recount_committed(struct core_part *part, const struct myco_write *write)
 {
+    uint64_t offset = myco_entry_offset(write->key);
     part->recount->commits++;
     if (write->op == MYCO_OP_PUT)
         note_key(part, write->key);
+    else if (offset)
+        myco_offsets_remove(&part->live, offset, offset);
     else
         core_group_named(part, write->key, false);
 }
@@ -77,30 +80,22 @@ static bool walk(struct core_part *part, uint64_t budget)
     return recount->walked;
 }
 
-static bool skip_deleted(struct core_part *part, uint64_t budget)
-{
-    struct core_recount *recount = part->recount;
-    struct myco_table_item item;
-    for (; recount->low && !find_message(part, recount->low, &item); budget--) {
-        if (!budget) return false;
-        recount->low = recount->low < recount->high ? recount->low + 1 : 0;
-    }
-    return true;
-}
-
 static bool read_ids(struct core_part *part, uint64_t budget)
 {
     struct core_recount *recount = part->recount;
     struct myco_table_item item;
     struct myco_entry entry;
     if (!recount->next_id) {
-        core_part_set_range(part, recount->low, recount->high);
+        core_part_set_range(part, myco_offsets_next(&part->live, 1), recount->high);
         recount->next_id = core_part_ids_from(part);
     }
-    for (; recount->next_id <= recount->high && budget; budget--, recount->next_id++)
-        if (find_message(part, recount->next_id, &item) && myco_entry_read(item.value, &entry))
-            core_part_know(part, recount->next_id, &entry);
-    return recount->next_id > recount->high;
+    MYCO_OFFSETS_EACH (at, &part->live, recount->next_id, UINT64_MAX) {
+        if (!budget--) return false;
+        if (find_message(part, at, &item) && myco_entry_read(item.value, &entry))
+            core_part_know(part, at, &entry);
+        recount->next_id = at + 1;
+    }
+    return true;
 }
 
 static int compare_offsets(const void *a, const void *b)
@@ -126,9 +121,10 @@ static void add_segments(struct core_part *part)
 
 static bool advance(struct core_part *part, uint64_t budget)
 {
-    if (!walk(part, budget) || !skip_deleted(part, budget) || !read_ids(part, budget)) return false;
+    if (!walk(part, budget) || !read_ids(part, budget)) return false;
+    uint64_t low = myco_offsets_next(&part->live, 1);
     add_segments(part);
-    core_part_set_range(part, part->recount->low, part->recount->high);
+    core_part_set_range(part, low, part->recount->high);
     core_recount_stop(part);
     return true;
 }

@@ -8,7 +8,8 @@
 #include "core/member/idle_sleep.h"
 #include "core/serve/serve.h"
 #include "core/shards/active.h"
-#include "core/stream/stream.h"
+#include "core/stream/query.h"
+#include "core/stream/removal.h"
 
 #define ASKED_MAX 16384u /* parked at one partition */
 
@@ -44,34 +45,6 @@ void core_asked_end(struct core_part *part, struct core_group *group)
     }
 }
 
-/* u64 where to go on, then a page */
-static uint32_t read_page(struct core_asked *asked, struct myco_buf *out)
-{
-    struct core_part *part = asked->part;
-    struct myco_buf page = {0};
-    struct myco_entry entry;
-    struct myco_slice bytes;
-    uint32_t got = 0;
-    asked->loading = false;
-    if (asked->at < part->first) asked->at = part->first;
-    for (; got < asked->count && page.size < CORE_FETCH_SIZE_MAX && asked->at <= part->last;
-         asked->at++) {
-        enum core_found found = core_part_find(part, asked->at, &bytes, &entry);
-        asked->loading = found == CORE_LATER;
-        if (asked->loading) break;
-        if (found == CORE_GONE) continue;
-        myco_buf_u64(&page, asked->at);
-        myco_buf_u32(&page, 0);
-        myco_buf_slice(&page, bytes);
-        got++;
-    }
-    myco_buf_u64(out, asked->at);
-    myco_buf_bytes(out, page.data, page.size);
-    if (page.failed) out->failed = true;
-    myco_buf_free(&page);
-    return got;
-}
-
 /* One of several who wait does not get everything. */
 static uint32_t fair_count(const struct core_asked *asked)
 {
@@ -105,7 +78,12 @@ static void answer(struct core_asked *asked)
         return;
     }
     if (!asked->group) {
-        got = read_page(asked, &out);
+        int rc = core_query_page(asked, &out, &got);
+        if (rc) {
+            say(asked, rc, myco_bytes(NULL, 0));
+            end(asked);
+            return;
+        }
     } else if (asked->count) {
         got = core_group_page(asked->group, asked->member, fair_count(asked), &out, &asked->at);
         asked->loading = asked->at != 0;
@@ -138,8 +116,12 @@ static void run_due(void *data)
         if (part->tier_due)
             core_tier_run(part, &myco_state_septum(core->state, copy->septum)->options);
         part->tier_due = part->retention.due = false;
-        MYCO_LIST_EACH (item, &part->groups)
-            core_group_write(MYCO_CONTAINER(item, struct core_group, link));
+        core_release_run(part, core_part_options(part));
+        MYCO_LIST_EACH (item, &part->groups) {
+            struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
+            myco_group_tick(group->machine, myco_now_ms(core->env));
+            core_group_write(group);
+        }
         MYCO_LIST_EACH (item, &part->asked) answer(MYCO_CONTAINER(item, struct core_asked, link));
     }
 }
@@ -147,7 +129,8 @@ static void run_due(void *data)
 void core_asked_due(struct core_part *part)
 {
     struct myco_core *core = part->copy->core;
-    bool idle = myco_list_empty(&part->asked) && myco_list_empty(&part->groups);
+    bool idle = myco_list_empty(&part->asked) && myco_list_empty(&part->groups) &&
+                !part->release.review.count;
     if (part->due || (idle && !part->tier_due && !part->retention.due)) return;
     part->due = true;
     if (myco_list_empty(&part->copy->active)) core_activate(part->copy);
@@ -168,7 +151,10 @@ static int park(struct core_part *part, const struct core_token *token, struct c
     uint32_t wait_ms, struct core_asked **given)
 {
     if (part->asked_count >= ASKED_MAX) return MYCO_EFULL;
-    struct core_asked *asked = myco_memdup(filled, sizeof *filled);
+    struct myco_slice filter = filled->query.filter;
+    struct core_asked *asked = myco_alloc(sizeof *asked + filter.size);
+    *asked = *filled;
+    if (filter.size) asked->query.filter.data = memcpy(asked + 1, filter.data, filter.size);
     asked->part = part;
     asked->asker = *token;
     asked->until_ms = myco_now_ms(part->copy->core->env) +
@@ -199,12 +185,23 @@ static int serve_read(struct core_part *part, struct myco_reader *in,
     uint64_t at = myco_read_u64(in);
     uint32_t count = myco_read_u32(in), wait_ms = myco_read_u32(in);
     struct core_asked asked = {
-        .count = count < CORE_FETCH_COUNT_MAX ? count : CORE_FETCH_COUNT_MAX};
+        .query.count = count < CORE_FETCH_COUNT_MAX ? count : CORE_FETCH_COUNT_MAX};
     if (!myco_read_done(in) || from > MYCO_FROM_TIME || !count) return MYCO_EPROTO;
-    asked.at = core_part_begin(part, from, at);
-    if (!asked.at && lost_at_time(part, at)) return MYCO_ECORRUPT;
-    if (!asked.at) return MYCO_EUNAVAILABLE; /* asked again, until it was read from the store */
+    asked.query.first = core_part_begin(part, from, at);
+    if (!asked.query.first && lost_at_time(part, at)) return MYCO_ECORRUPT;
+    if (!asked.query.first)
+        return MYCO_EUNAVAILABLE; /* asked again, until it was read from the store */
     return park(part, token, &asked, wait_ms, given);
+}
+
+static int serve_query(struct core_part *part, enum core_verb verb, struct myco_reader *in,
+    struct core_token *token, struct core_asked **given)
+{
+    struct core_asked asked = {0};
+    if (!core_query_read(in, &asked.query)) return MYCO_EPROTO;
+    if (verb == CORE_VERB_SELECT) return park(part, token, &asked, asked.query.wait_ms, given);
+    if (verb == CORE_VERB_PURGE) return core_query_purge(part, &asked.query, token);
+    return core_query_count(part, verb, &asked.query, token);
 }
 
 /* It asks again, and so hears no answer to what it asked before. */
@@ -277,6 +274,7 @@ static int serve_reach(struct core_part *part, struct myco_reader *in,
     if (rc == MYCO_ENOTFOUND) rc = core_group_open(part, name, &options, part->first, &asked.group);
     if (rc) return rc;
     myco_group_trim(asked.group->machine, offset);
+    core_release_interest(part, asked.group->floor + 1, offset);
     asked.change = myco_group_changes(asked.group->machine);
     return park(part, token, &asked, 0, given);
 }
@@ -306,10 +304,12 @@ static int serve_leave(
     myco_read_str(in, name, sizeof name);
     uint64_t member = myco_read_u64(in);
     bool forget = myco_read_u8(in);
+    uint32_t question = myco_read_left(in) ? myco_read_u32(in) : 0;
     if (!myco_read_done(in)) return MYCO_EPROTO;
     int rc = core_group_open(part, name, NULL, 0, &group);
     if (rc) return rc;
     end_member(group, member);
+    core_group_asked(group, member, question); /* A page that crossed this request goes back. */
     core_group_left(group, member);
     if (forget) core_group_forget(group);
     say_now(part, token, myco_bytes(NULL, 0));
@@ -342,9 +342,14 @@ int core_serve_stream(struct core_hypha *copy, struct myco_slice key, struct myc
     enum core_verb verb = (enum core_verb)myco_read_u8(&in);
     switch (verb) {
     case CORE_VERB_APPEND:
+    case CORE_VERB_APPEND_WITH:
     case CORE_VERB_APPEND_MANY:
     case CORE_VERB_APPEND_NUMBERED: return core_part_append(part, key, verb, &in, fence, &kept);
     case CORE_VERB_READ: return serve_read(part, &in, token, given);
+    case CORE_VERB_SELECT:
+    case CORE_VERB_COUNT:
+    case CORE_VERB_SUBJECTS:
+    case CORE_VERB_PURGE: return serve_query(part, verb, &in, &kept, given);
     case CORE_VERB_FETCH: return serve_fetch(part, &in, token, given);
     case CORE_VERB_SETTLE: return serve_settle(part, &in, token, given);
     case CORE_VERB_LEAVE: return serve_leave(part, &in, token);

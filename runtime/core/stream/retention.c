@@ -8,7 +8,7 @@
 
 #include "core/backup/moves.h"
 #include "core/shards/replicas.h"
-#include "core/stream/stream.h"
+#include "core/stream/removal.h"
 
 #define DROPS_MAX     16384 /* messages, each time */
 #define DROPS_AT_ONCE 512
@@ -18,6 +18,7 @@
 struct dropping {
     struct myco_write writes[DROPS_AT_ONCE + 1];
     uint8_t keys[DROPS_AT_ONCE][MYCO_ENTRY_KEY_SIZE];
+    size_t count;
 };
 
 struct myco_write core_part_head(const struct myco_buf *head)
@@ -26,34 +27,29 @@ struct myco_write core_part_head(const struct myco_buf *head)
         .op = MYCO_OP_PUT, .key = myco_str(CORE_HEAD_KEY), .value = myco_buf_as_slice(head)};
 }
 
-/* Those below `to`, at most DROPS_AT_ONCE. token: who hears where the stream begins then; NULL: it
- * begins where it did. */
-static int drop_some(
-    struct core_part *part, uint64_t from, uint64_t to, struct core_token *token, bool more)
+static void add_drop(struct dropping *dropping, uint64_t offset)
+{
+    uint8_t *key = dropping->keys[dropping->count];
+    myco_entry_key(offset, key);
+    dropping->writes[dropping->count++] =
+        (struct myco_write){.op = MYCO_OP_DEL, .key = myco_bytes(key, MYCO_ENTRY_KEY_SIZE)};
+}
+
+/* The last offset is deleted even if it has no message, because that advances `hot`. */
+uint64_t core_part_delete(struct core_part *part, uint64_t from, uint64_t to)
 {
     struct dropping *dropping = myco_alloc(sizeof *dropping);
     struct core_token nobody = {0};
-    struct myco_buf head = {0};
-    size_t count = to - from;
-    myco_buf_u64(&head, to);
-    for (size_t i = 0; i < count; i++) {
-        myco_entry_key(from + i, dropping->keys[i]);
-        dropping->writes[i] = (struct myco_write){
-            .op = MYCO_OP_DEL, .key = myco_bytes(dropping->keys[i], MYCO_ENTRY_KEY_SIZE)};
-    }
-    dropping->writes[count] = core_part_head(&head);
-    int rc = token
-                 ? core_part_begins(part, token, dropping->writes, count + 1, to, more)
-                 : core_give_group(part->copy->core, part->copy, dropping->writes, count, &nobody);
-    myco_buf_free(&head);
+    struct myco_entry entry;
+    if (to - from > DROPS_MAX) to = from + DROPS_MAX;
+    for (; from < to && dropping->count < DROPS_AT_ONCE; from++)
+        if (from + 1 == to || myco_offsets_has(&part->live, from) ||
+            core_part_latest(part, from, &entry))
+            add_drop(dropping, from);
+    int rc =
+        core_give_group(part->copy->core, part->copy, dropping->writes, dropping->count, &nobody);
     myco_free(dropping);
-    return rc;
-}
-
-uint64_t core_part_delete(struct core_part *part, uint64_t from, uint64_t to)
-{
-    uint64_t next = to - from > DROPS_AT_ONCE ? from + DROPS_AT_ONCE : to;
-    return drop_some(part, from, next, NULL, false) ? 0 : next;
+    return rc ? 0 : from;
 }
 
 int core_part_begins(struct core_part *part, struct core_token *token,
@@ -65,37 +61,42 @@ int core_part_begins(struct core_part *part, struct core_token *token,
     return rc;
 }
 
+/* Returns the first message at or after `offset`, but at most `limit`. */
+static uint64_t next_message(const struct core_part *part, uint64_t offset, uint64_t limit)
+{
+    uint64_t next = myco_offsets_next(&part->live, offset);
+    return next && next < limit ? next : limit;
+}
+
 /* All below `to`. The last record has the token. */
 static int drop_until(struct core_part *part, uint64_t to, struct core_token *token, bool more)
 {
-    uint64_t from = part->first;
-    while (from < to) {
-        uint64_t next = to - from > DROPS_AT_ONCE ? from + DROPS_AT_ONCE : to;
+    int rc = 0;
+    for (uint64_t at = part->first; at < to && !rc;) {
+        struct dropping *dropping = myco_alloc(sizeof *dropping);
         struct core_token nobody = {0};
-        int rc = drop_some(part, from, next, next == to ? token : &nobody, more);
-        if (rc) return rc;
-        MYCO_METRIC_ADD(part->copy->core->env->metrics, STREAM_DROPS, next - from);
-        from = next;
+        struct myco_buf head = {0};
+        for (; at < to && dropping->count < DROPS_AT_ONCE; at = next_message(part, at + 1, to))
+            add_drop(dropping, at);
+        myco_buf_u64(&head, at);
+        dropping->writes[dropping->count] = core_part_head(&head);
+        rc = core_part_begins(
+            part, at == to ? token : &nobody, dropping->writes, dropping->count + 1, at, more);
+        if (!rc) MYCO_METRIC_ADD(part->copy->core->env->metrics, STREAM_DROPS, dropping->count);
+        myco_buf_free(&head);
+        myco_free(dropping);
     }
-    return 0;
+    return rc;
+}
+
+/* The first offset that one pass does not drop. */
+static uint64_t pass_limit(const struct core_part *part)
+{
+    return part->live.count > DROPS_MAX ? myco_offsets_at_rank(&part->live, DROPS_MAX)
+                                        : part->last + 1;
 }
 
 /* ── one ── */
-
-/* The end of a partition is rebuilt from its keys after a restart or a move. So the record that
- * deletes the newest message also stores its offset, which must never be assigned again. */
-static int drop_newest(
-    struct core_part *part, uint64_t offset, const struct myco_write *del, struct core_token *token)
-{
-    struct myco_buf end = {0};
-    myco_buf_u64(&end, offset);
-    struct myco_write writes[] = {
-        *del, {.op = MYCO_OP_PUT, .key = myco_str(CORE_END_KEY), .value = myco_buf_as_slice(&end)}};
-    int rc =
-        end.failed ? MYCO_ENOMEM : core_give_group(part->copy->core, part->copy, writes, 2, token);
-    myco_buf_free(&end);
-    return rc;
-}
 
 /* `pulse dlq retry` deletes a dead letter after it has copied it back to its stream. */
 static void note_retry(struct core_part *part, uint64_t offset)
@@ -114,16 +115,16 @@ static void note_retry(struct core_part *part, uint64_t offset)
 
 int core_part_drop(struct core_part *part, uint64_t offset, struct core_token *token)
 {
-    uint8_t key[MYCO_ENTRY_KEY_SIZE];
-    if (offset <= core_tier_cold(part)) return core_tier_drop(part, offset, token);
-    if (part->cooling && offset <= part->cooling_last) return MYCO_EFULL; /* once it is named */
-    note_retry(part, offset);
-    myco_entry_key(offset, key);
-    struct myco_write write = {.op = MYCO_OP_DEL, .key = myco_bytes(key, sizeof key)};
-    struct myco_table_item item;
-    if (offset + 1 == part->next && myco_hypha_latest(part->copy->hypha, write.key, &item))
-        return drop_newest(part, offset, &write, token);
-    return core_give_token(part->copy->core, part->copy, &write, token);
+    struct myco_offsets victims = {0};
+    if (!myco_offsets_has(&part->live, offset)) return MYCO_ENOTFOUND;
+    if (part->cooling && offset <= part->cooling_last && !core_part_has_index_feature(part))
+        return MYCO_EFULL; /* once it is named */
+    core_removal_add(part, &victims, offset);
+    if (!victims.count) return MYCO_EFULL; /* Retried when the earlier removal is committed. */
+    if (offset > core_tier_cold(part)) note_retry(part, offset);
+    int rc = core_part_remove(part, &victims, token, NULL, 0);
+    myco_offsets_free(&victims);
+    return rc;
 }
 
 /* ── all before an offset ── */
@@ -145,7 +146,8 @@ int core_part_trim(struct core_part *part, uint64_t to, struct core_token *token
     if (part->cooling && to > part->cooling) to = part->cooling; /* the rest once it is named */
     if (to <= part->first) return MYCO_EFULL;
     if (part->first <= core_tier_cold(part)) return core_tier_trim(part, to, wanted, token);
-    if (to > part->first + DROPS_MAX) to = part->first + DROPS_MAX;
+    if (part->segment_count) return MYCO_EFULL; /* They are empty, and about to be dropped. */
+    if (to > pass_limit(part)) to = pass_limit(part);
     return drop_until(part, to, token, to < wanted);
 }
 
@@ -155,13 +157,12 @@ int core_part_trim(struct core_part *part, uint64_t to, struct core_token *token
 static uint64_t keep_from(const struct core_part *part, const struct myco_septum_options *options)
 {
     const struct myco_table *table = myco_hypha_table(part->copy->hypha);
-    uint64_t at = part->first, size = 0;
+    uint64_t at = part->first, count = 0, size = 0, limit = pass_limit(part);
     struct myco_entry entry;
     struct myco_slice bytes;
-    for (; at <= part->last && at - part->first < DROPS_MAX; at++) {
+    for (; at < limit; at = next_message(part, at + 1, limit), count++) {
         if (core_part_find(part, at, &bytes, &entry) != CORE_FOUND) continue; /* taken out before */
-        bool full =
-            !myco_septum_refuses(options) && core_part_over(part, options, at - part->first, size);
+        bool full = !myco_septum_refuses(options) && core_part_over(part, options, count, size);
         if (!full && !core_part_too_old(part, options, entry.time_ms)) break;
         size += myco_table_cost(table, MYCO_ENTRY_KEY_SIZE, bytes.size, 0);
     }
@@ -172,7 +173,7 @@ static void drop_excess(struct core_part *part, const struct myco_septum_options
 {
     struct core_token nobody = {0};
     uint64_t to = keep_from(part, options);
-    bool limited = to - part->first == DROPS_MAX;
+    bool limited = to <= part->last && to == pass_limit(part);
     int rc = drop_until(part, to, &nobody, false);
     part->retention.behind = limited || rc;
     if (!rc) part->retention.next = part->next;
@@ -197,7 +198,7 @@ bool core_retention_blocks(const struct core_part *part)
 void core_part_retain(struct core_part *part, const struct myco_septum_options *options)
 {
     struct core_token nobody = {0};
-    uint64_t read = options->unread ? core_groups_have(part) : 0;
+    uint64_t read = options->keep == MYCO_KEEP_UNREAD ? core_groups_have(part) : 0;
     if (part->dropping > part->first) return;
     part->retention = (struct core_retention){.next = part->retention.next};
     if (read >= part->first)

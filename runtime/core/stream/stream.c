@@ -10,7 +10,8 @@
 #include "core/stream/stream.h"
 #include "stream/subjects.h"
 
-#define APPEND_ROOM 32 /* for numbers and sizes */
+#define APPEND_ROOM   32 /* for numbers and sizes */
+#define KEPT_SIZE_MIN 32 /* No message of a page is shorter. */
 
 /* ── made, or found ── */
 
@@ -71,6 +72,8 @@ struct core_op *core_stream_ask(struct myco_core *core, uint64_t septum, uint32_
     if (asked->size && asked->data[0] >= CORE_VERB_TRIM) op->needs = MYCO_FEATURE_READERS;
     if (asked->size && asked->data[0] >= CORE_VERB_APPEND_NUMBERED)
         op->needs = MYCO_FEATURE_PRODUCERS;
+    if (asked->size && asked->data[0] >= CORE_VERB_APPEND_WITH)
+        op->needs = MYCO_FEATURE_SUBJECT_INDEX;
     myco_buf_move(&op->value, asked);
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     if (record && partition >= record->options.hyphae)
@@ -89,6 +92,22 @@ struct myco_slice core_stream_key(
     return myco_subject_token(append->subject, record->options.key_token);
 }
 
+int core_append_conditions(struct core_append *append,
+    const struct myco_stream_publish_options *options, struct myco_err *err)
+{
+    append->if_next = options->if_next;
+    append->if_subject = myco_str(options->if_subject);
+    append->if_subject_last = options->if_subject_last;
+    append->rollup = options->rollup;
+    if ((unsigned)options->rollup > MYCO_ROLLUP_ALL)
+        return myco_err(err, MYCO_EINVAL, "the option rollup must be a value of enum myco_rollup");
+    if (options->if_subject_last && !options->if_subject)
+        return myco_err(err, MYCO_EINVAL, "the option if_subject_last requires if_subject");
+    if (options->if_subject && myco_subject_check(append->if_subject, true, err))
+        return MYCO_EINVAL;
+    return 0;
+}
+
 static struct core_op *new_append(struct myco_core *core, uint64_t septum,
     const struct core_append *append, enum core_verb verb, myco_result_cb cb, void *data)
 {
@@ -102,6 +121,14 @@ static struct core_op *new_append(struct myco_core *core, uint64_t septum,
     myco_buf_bytes(&op->key, key.data, key.size);
     myco_buf_reserve(&op->value, APPEND_ROOM + append->subject.size + append->id.size +
                                      append->headers.size + append->data.size);
+    if (verb == CORE_VERB_APPEND_MANY) op->needs = MYCO_FEATURE_READERS;
+    if (append->rollup || append->if_subject.size) {
+        op->needs = MYCO_FEATURE_SUBJECT_INDEX;
+        myco_buf_u8(&op->value, CORE_VERB_APPEND_WITH);
+        myco_buf_u8(&op->value, (uint8_t)append->rollup);
+        myco_buf_slice(&op->value, append->if_subject);
+        myco_buf_u64(&op->value, append->if_subject_last);
+    }
     myco_buf_u8(&op->value, verb);
     myco_buf_u64(&op->value, core->identity.id);
     myco_buf_u64(&op->value, append->if_next);
@@ -123,7 +150,6 @@ void core_stream_append_many(struct myco_core *core, uint64_t septum,
     const struct core_append *append, myco_result_cb cb, void *data)
 {
     struct core_op *op = new_append(core, septum, append, CORE_VERB_APPEND_MANY, cb, data);
-    op->needs = MYCO_FEATURE_READERS;
     myco_buf_slice(&op->value, append->id);
     myco_buf_bytes(&op->value, append->data.data, append->data.size);
     core_op_start(op);
@@ -159,11 +185,13 @@ static void on_read(const struct myco_result *result, void *data)
     struct reading *reading = data;
     struct myco_reader in = myco_reader(result->value.data, result->value.size);
     struct myco_kept_page page = {.status = result->status, .message = result->message};
-    struct myco_kept *items = myco_alloc(CORE_FETCH_COUNT_MAX * sizeof *items);
+    size_t capacity = result->value.size / KEPT_SIZE_MIN + 1;
+    if (capacity > CORE_FETCH_COUNT_MAX) capacity = CORE_FETCH_COUNT_MAX;
+    struct myco_kept *items = myco_alloc(capacity * sizeof *items);
     if (!page.status) page.next = myco_read_u64(&in);
     while (!page.status && myco_read_left(&in)) {
-        bool good = page.count < CORE_FETCH_COUNT_MAX &&
-                    core_kept_read(&in, reading->partition, &items[page.count]);
+        bool good =
+            page.count < capacity && core_kept_read(&in, reading->partition, &items[page.count]);
         if (!good)
             page.status = MYCO_EPROTO, page.message = "the reply to a stream read is malformed";
         page.count += good;
@@ -175,19 +203,25 @@ static void on_read(const struct myco_result *result, void *data)
     myco_free(reading);
 }
 
+void core_stream_ask_page(struct myco_core *core, uint64_t septum, uint32_t partition,
+    struct myco_buf *asked, unsigned timeout_ms, myco_kept_cb cb, void *data)
+{
+    struct reading *reading = myco_alloc(sizeof *reading);
+    *reading = (struct reading){partition, cb, data};
+    core_stream_ask(core, septum, partition, asked, timeout_ms, on_read, reading)->asker = data;
+}
+
 void core_stream_read(struct myco_core *core, uint64_t septum, uint32_t partition,
     enum myco_from from, uint64_t at, unsigned count, unsigned wait_ms, myco_kept_cb cb, void *data)
 {
-    struct reading *reading = myco_alloc(sizeof *reading);
     struct myco_buf asked = {0};
-    *reading = (struct reading){partition, cb, data};
     myco_buf_u8(&asked, CORE_VERB_READ);
     myco_buf_u8(&asked, (uint8_t)from);
     myco_buf_u64(&asked, at);
     myco_buf_u32(&asked, count ? count : CORE_FETCH_COUNT_MAX);
     myco_buf_u32(&asked, wait_ms);
     unsigned timeout_ms = wait_ms + core->options.timeout_ms;
-    core_stream_ask(core, septum, partition, &asked, timeout_ms, on_read, reading)->asker = data;
+    core_stream_ask_page(core, septum, partition, &asked, timeout_ms, cb, data);
 }
 
 void core_stream_drop(struct myco_core *core, uint64_t septum, const struct myco_position *position,

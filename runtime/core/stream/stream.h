@@ -3,7 +3,7 @@
  * recovery, snapshots, uploads, restores, moves) holds for streams.
  *
  *     key            value
- *     'm' offset     a message (stream/entry.h); offsets are dense: 1, 2, 3, …
+ *     'm' offset     a message (stream/entry.h); offsets are assigned as 1, 2, 3, …
  *     'h'            u64: the first offset that is kept, once something was dropped
  *     'e'            u64: the highest offset that was the newest when its message was deleted
  *     'g' name       the state of a consumer group (stream/consumer_group.h)
@@ -14,6 +14,8 @@
  *     rebuild_index.c    rebuilds those numbers from the table, in steps
  *     append.c     messages appended, once where their producer numbered them
  *     retention.c       how they go
+ *     removal.c    single messages removed; release.c: those that the options no longer retain
+ *     indexing.c   the subject index; query.c: reads, counts and purges by subject
  *     deduplication.c        ids of messages, so that each is kept once
  *     tier.c       old messages moved to the object store; tier_load.c: read from there;
  *                  tier_cleanup.c: objects that nobody needs any more
@@ -44,6 +46,9 @@ struct core_streams {
     struct myco_trie *bound; /* pattern → septum: what is kept in streams; NULL: nothing */
     bool bound_stale;
     struct myco_deferred due;
+    struct myco_map retired_indexes; /* indexing.c frees them in steps. */
+    struct myco_deferred shrink;
+    bool stopped;
 };
 
 /* ── subject_bindings.c ── */
@@ -84,7 +89,7 @@ enum core_verb {
                          u32 question (feature questions). count 0: only makes the group */
     CORE_VERB_SETTLE, /* str group, u64 member, then of each: u64 offset, u8 verdict, u32
                          after_ms, str reason */
-    CORE_VERB_LEAVE,  /* str group, u64 member, u8 forget */
+    CORE_VERB_LEAVE,  /* str group, u64 member, u8 forget; if relayed, u32 unanswered question */
     CORE_VERB_LOOK,   /* → MessagePack: the partition and its groups */
     CORE_VERB_DROP,   /* u64 offset: one message, for good */
     /* feature readers: */
@@ -97,7 +102,13 @@ enum core_verb {
                                   each: u64 number, slice subject, slice key, slice headers, slice
                                   data → version: the mark */
     CORE_VERB_MARK,            /* slice producer → MessagePack: its mark */
-    CORE_VERB_UNMARK           /* slice producer: it does not come again */
+    CORE_VERB_UNMARK,          /* slice producer: it does not come again */
+    /* feature subject_index: */
+    CORE_VERB_APPEND_WITH, /* u8 rollup, slice if_subject, u64 if_subject_last, then an APPEND or APPEND_MANY */
+    CORE_VERB_SELECT, /* For these four, see core/stream/query.h. */
+    CORE_VERB_COUNT,
+    CORE_VERB_SUBJECTS,
+    CORE_VERB_PURGE
 };
 
 enum core_verdict { CORE_SETTLE_ACK, CORE_SETTLE_NACK, CORE_SETTLE_WORKING, CORE_SETTLE_RETURN };
@@ -109,13 +120,27 @@ struct core_ids {
         uint64_t seen_ms; /* here, by a clock that does not jump */
     } * ring;
     uint32_t size, head, count;
-    struct myco_map index; /* hash → offset */
+    struct myco_map index; /* hash → twice the offset, plus 1 once it is committed */
 };
 
 struct core_part {
     struct core_hypha *copy;
     uint64_t first, last; /* kept and committed; first = last + 1: none */
     uint64_t next, epoch; /* what the next message gets, as long as this node leads in `epoch` */
+    struct myco_offsets live;     /* The committed messages, in the table or in the object store. */
+    struct myco_offsets removing; /* Messages whose removal this primary has put into the log. */
+    struct core_index {
+        struct myco_subject_index *subjects; /* NULL unless it is needed. */
+        uint64_t cursor;                     /* Where building continues, or 0. */
+        uint64_t last;                       /* The partition's `last` at the previous step. */
+        uint64_t used_ms;
+        struct myco_deferred step;
+    } index;
+    struct core_release {
+        struct myco_offsets acknowledged, review;
+        uint64_t per_subject; /* The options that the review applies. */
+        bool interest;
+    } release;
     struct core_ids ids;
     struct core_recount *recount;   /* While it is set, the other fields are incomplete. */
     struct myco_map names;          /* hash → name, owned: the groups that the table has */
@@ -143,6 +168,8 @@ struct core_part {
     uint32_t group_count, asked_count;
     bool due; /* something was committed, or is to be written */
     bool tier_due;
+    bool segments_changed; /* A segment may have lost its last message. */
+    bool unreadable_group; /* The stored state of a consumer group is malformed. */
 };
 
 /* A consumer group at the primary. */
@@ -156,7 +183,16 @@ struct core_group {
     uint64_t burying;              /* the dead message that is being put aside; 0: none */
     uint64_t asked_ms;             /* last */
     uint64_t failures;             /* that were counted */
+    uint64_t missed; /* Unacknowledged messages that retention has dropped since the last tick. */
     char name[MYCO_STATE_NAME_MAX + 1];
+};
+
+/* See struct myco_stream_query. */
+struct core_query {
+    struct myco_slice filter;
+    uint64_t first, last, latest_at, keep;
+    uint32_t count, wait_ms;
+    bool reverse;
 };
 
 /* Who is to be answered once there is something to say. */
@@ -167,7 +203,8 @@ struct core_asked {
     struct core_group *group; /* NULL: READ */
     uint64_t member;          /* FETCH */
     uint64_t change;          /* SETTLE, and a FETCH of nothing: what must be committed; 0 */
-    uint64_t at;              /* READ; FETCH while `loading` */
+    struct core_query query;  /* READ and SELECT. Its filter follows this struct. */
+    uint64_t at;              /* while `loading` */
     uint32_t count;
     uint64_t until_ms;
     bool loading; /* what comes next is on its way from the object store */
@@ -175,6 +212,15 @@ struct core_asked {
 
 /* ── core/stream/partition.c ── */
 bool core_is_stream(const struct core_hypha *copy);
+/* Returns NULL if the stream was deleted. */
+const struct myco_septum_options *core_part_options(const struct core_part *part);
+bool core_part_has_index_feature(const struct core_part *part);
+/* The offset up to which limits and trimming have removed messages. */
+uint64_t core_part_trimmed(const struct core_part *part);
+/* Finds a message as the table will have it once the log is committed. */
+bool core_part_latest(const struct core_part *part, uint64_t offset, struct myco_entry *entry);
+/* The partition's part of a limit of the whole stream. */
+uint64_t core_part_share(uint64_t whole, const struct myco_septum_options *options);
 /* Counts what the table holds, once; then it is kept. NULL: no stream, or a large table is still
  * being counted. */
 struct core_part *core_part_of(struct core_hypha *copy);
@@ -241,7 +287,8 @@ void core_tier_retain(struct core_part *part, const struct myco_septum_options *
 int core_tier_trim(struct core_part *part, uint64_t to, uint64_t wanted, struct core_token *token);
 /* The store does not take old messages as fast as new ones come. */
 bool core_tier_full(const struct core_part *part, const struct myco_septum_options *options);
-int core_tier_drop(struct core_part *part, uint64_t offset, struct core_token *token);
+/* Reads the newest record, committed or not, of the segment with this offset. Free it. */
+bool core_tier_latest(const struct core_part *part, uint64_t offset, struct myco_segment *segment);
 
 /* ── core/stream/tier_load.c ── */
 enum core_found core_tier_find(const struct core_part *part, const struct myco_segment *segment,
@@ -312,6 +359,9 @@ void core_asked_end(struct core_part *part, struct core_group *group); /* NULL: 
 struct core_append {
     struct myco_slice subject, key, id, headers, data;
     uint64_t if_next;
+    struct myco_slice if_subject;
+    uint64_t if_subject_last;
+    enum myco_rollup rollup;
     unsigned timeout_ms;
     struct myco_fence fence; /* name NULL: none */
 };
@@ -321,6 +371,9 @@ struct myco_slice core_stream_key(
     const struct myco_core *core, uint64_t septum, const struct core_append *append);
 void core_stream_append(struct myco_core *core, uint64_t septum, const struct core_append *append,
     myco_result_cb cb, void *data);
+/* Checks the conditions of a public call, and copies them to `append`, which borrows strings. */
+int core_append_conditions(struct core_append *append,
+    const struct myco_stream_publish_options *options, struct myco_err *err);
 /* Several at once: append->data has them as CORE_VERB_APPEND_MANY does, from the count on; the
  * subject is that of the first. */
 void core_stream_append_many(struct myco_core *core, uint64_t septum,
@@ -329,6 +382,9 @@ void core_stream_append_many(struct myco_core *core, uint64_t septum,
  * answered or too late. */
 struct core_op *core_stream_ask(struct myco_core *core, uint64_t septum, uint32_t partition,
     struct myco_buf *asked, unsigned timeout_ms, myco_result_cb cb, void *data);
+/* The same for a request whose reply is a page. */
+void core_stream_ask_page(struct myco_core *core, uint64_t septum, uint32_t partition,
+    struct myco_buf *asked, unsigned timeout_ms, myco_kept_cb cb, void *data);
 void core_stream_drop(struct myco_core *core, uint64_t septum, const struct myco_position *position,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_stream_trim(struct myco_core *core, uint64_t septum, const struct myco_position *to,
@@ -383,6 +439,9 @@ void core_ids_add(struct core_ids *ids, struct myco_slice id, uint64_t offset, u
     uint64_t seen_ms);
 /* The newest message that may have it: look whether it does. 0: none. */
 uint64_t core_ids_find(const struct core_ids *ids, struct myco_slice id);
+/* A committed ID identifies duplicates even after its message was removed. */
+void core_ids_commit(struct core_ids *ids, struct myco_slice id, uint64_t offset);
+bool core_ids_committed(const struct core_ids *ids, struct myco_slice id);
 /* Those that are older by both: a wall clock that jumps forgets nothing. */
 void core_ids_forget(struct core_ids *ids, uint64_t before_ms, uint64_t seen_before_ms);
 

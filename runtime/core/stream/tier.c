@@ -20,7 +20,7 @@
 #include "core/backup/backup.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
-#include "core/stream/stream.h"
+#include "core/stream/removal.h"
 
 #define SEGMENT_SIZE_MAX (4u * 1024 * 1024)
 #define AGAIN_MS         1000
@@ -68,6 +68,22 @@ static uint64_t hot_bytes(const struct core_part *part)
     return all > part->named ? all - part->named : 0;
 }
 
+/* Applies the removals that `segment` has in addition to `known`, which may be NULL. */
+static void apply_removals(
+    struct core_part *part, const struct myco_segment *segment, const uint8_t *known)
+{
+    part->segments_changed = true;
+    for (uint64_t at = segment->first; segment->gone && at <= segment->last; at++) {
+        uint64_t bit = at - segment->first, first = at;
+        if (segment->gone[bit / 8] == (known ? known[bit / 8] : 0)) {
+            at += 7 - bit % 8;
+            continue;
+        }
+        while (myco_segment_is_gone(segment, at)) at++;
+        if (at > first) core_part_removed(part, first, at - 1);
+    }
+}
+
 void core_tier_add(struct core_part *part, struct myco_slice record)
 {
     struct myco_segment segment;
@@ -81,10 +97,14 @@ void core_tier_add(struct core_part *part, struct myco_slice record)
     part->named += record_cost(part, &segment);
     if (at < part->segment_count && part->segments[at].first == segment.first) {
         part->named -= record_cost(part, &part->segments[at]);
+        apply_removals(part, &segment, part->segments[at].gone);
         myco_segment_free(&part->segments[at]); /* a message was taken out of it */
         part->segments[at] = segment;
         return;
     }
+    if (part->recount) myco_offsets_add(&part->live, segment.first, segment.last, NULL);
+    if (part->hot > core_tier_cold(part) && part->hot < segment.first) part->hot = segment.first;
+    apply_removals(part, &segment, NULL);
     part->segments =
         myco_realloc(part->segments, (part->segment_count + 1) * sizeof *part->segments);
     memmove(&part->segments[at + 1], &part->segments[at],
@@ -141,13 +161,32 @@ static struct core_part *part_of(const struct cooling *cooling)
     return same ? part : NULL;
 }
 
-static bool name_it(struct core_part *part, const struct myco_segment *segment)
+/* Marks the offsets whose messages were removed before or during the upload. */
+static void mark_gaps(const struct core_part *part, struct myco_segment *segment)
+{
+    uint64_t at = segment->first;
+    MYCO_RUNS_EACH (run, &part->live, at > part->dropping ? at : part->dropping) {
+        if (run.first > segment->last) break;
+        while (at < run.first) myco_segment_add_gone(segment, at++);
+        at = run.last + 1;
+    }
+    while (at <= segment->last) myco_segment_add_gone(segment, at++);
+    MYCO_OFFSETS_EACH (offset, &part->removing, segment->first, segment->last)
+        myco_segment_add_gone(segment, offset);
+    /* Without the feature, nothing is removed during an upload, so the object has these gaps too. */
+    if (segment->gone_count > MYCO_SEGMENT_GONE_MAX && !core_part_has_index_feature(part))
+        myco_segment_free(segment);
+}
+
+static bool name_it(struct core_part *part, struct myco_segment *segment)
 {
     uint8_t key[MYCO_SEGMENT_KEY_SIZE];
     struct myco_buf record = {0};
     struct core_token token = {0}; /* nobody waits */
     myco_segment_key(segment->first, key);
+    mark_gaps(part, segment);
     myco_segment_write(segment, &record);
+    myco_segment_free(segment);
     struct myco_write write = {
         .op = MYCO_OP_PUT, .key = myco_bytes(key, sizeof key), .value = myco_buf_as_slice(&record)};
     bool begun = !record.failed && !core_give_token(part->copy->core, part->copy, &write, &token);
@@ -184,7 +223,8 @@ static void gather(const struct core_part *part, uint64_t first, size_t size,
     struct myco_entry entry;
     myco_buf_reserve(object, size + size / 4); /* the last message may pass the size */
     myco_segment_begin(object);
-    for (uint64_t at = first; at <= part->last && object->size < size; at++) {
+    MYCO_OFFSETS_EACH (at, &part->live, first, part->last) {
+        if (object->size >= size) break;
         if (segment->first && at - segment->first >= MYCO_SEGMENT_SPAN_MAX) break;
         myco_entry_key(at, key);
         bool there = myco_hypha_latest(part->copy->hypha, myco_bytes(key, sizeof key), &item) &&
@@ -238,6 +278,29 @@ static void delete_cold(struct core_part *part, uint64_t cold)
     }
 }
 
+/* The table must hold none of their messages, which only a segment's record marks as removed. */
+static void drop_empty_segments(struct core_part *part)
+{
+    unsigned budget = DROPS_MAX;
+    for (uint32_t i = 0; i < part->segment_count; i++) {
+        const struct myco_segment *segment = &part->segments[i];
+        uint8_t key[MYCO_SEGMENT_KEY_SIZE];
+        struct myco_table_item item;
+        struct core_token nobody = {0};
+        if (myco_offsets_previous(&part->live, segment->last) >= segment->first) continue;
+        myco_segment_key(segment->first, key);
+        if (!myco_hypha_latest(part->copy->hypha, myco_bytes(key, sizeof key), &item)) continue;
+        struct myco_buf end = {0}; /* The segment may be the only record of the last offset. */
+        myco_buf_u64(&end, part->next - 1);
+        struct myco_write writes[] = {{.op = MYCO_OP_DEL, .key = myco_bytes(key, sizeof key)},
+            {.op = MYCO_OP_PUT, .key = myco_str(CORE_END_KEY), .value = myco_buf_as_slice(&end)}};
+        int rc = end.failed ? MYCO_ENOMEM : core_part_give(part, &nobody, writes, 2);
+        myco_buf_free(&end);
+        if (rc || !--budget) return;
+    }
+    part->segments_changed = false;
+}
+
 void core_tier_run(struct core_part *part, const struct myco_septum_options *options)
 {
     struct myco_core *core = part->copy->core;
@@ -246,6 +309,7 @@ void core_tier_run(struct core_part *part, const struct myco_septum_options *opt
         delete_cold(part, cold);
         return;
     }
+    if (part->segments_changed) drop_empty_segments(part);
     bool full = options->memory_max && hot_bytes(part) > share(options);
     if (!full || part->cooling || !core_store_usable(core) ||
         myco_now_ms(core->env) < part->cool_at_ms)
@@ -260,28 +324,16 @@ bool core_tier_full(const struct core_part *part, const struct myco_septum_optio
 
 /* ── dropping ── */
 
-/* A message that lies in a segment is noted as gone in its record. */
-int core_tier_drop(struct core_part *part, uint64_t offset, struct core_token *token)
+bool core_tier_latest(const struct core_part *part, uint64_t offset, struct myco_segment *segment)
 {
     const struct myco_segment *known = core_tier_segment(part, offset);
     uint8_t key[MYCO_SEGMENT_KEY_SIZE];
     struct myco_table_item item;
-    struct myco_segment segment;
-    if (!known) return MYCO_ENOTFOUND;
-    myco_segment_key(known->first, key);
-    struct myco_slice name = myco_bytes(key, sizeof key);
-    if (!myco_hypha_latest(part->copy->hypha, name, &item) ||
-        !myco_segment_read(item.value, &segment))
-        return MYCO_ENOTFOUND;
-    struct myco_buf record = {0};
-    int rc = myco_segment_is_gone(&segment, offset) ? MYCO_ENOTFOUND : 0;
-    if (!rc && !myco_segment_add_gone(&segment, offset)) rc = MYCO_ETOOBIG;
-    myco_segment_write(&segment, &record);
-    struct myco_write write = {.op = MYCO_OP_PUT, .key = name, .value = myco_buf_as_slice(&record)};
-    if (!rc) rc = core_give_token(part->copy->core, part->copy, &write, token);
-    myco_segment_free(&segment);
-    myco_buf_free(&record);
-    return rc;
+    if (!known && (!part->cooling || offset < part->cooling || offset > part->cooling_last))
+        return false;
+    myco_segment_key(known ? known->first : part->cooling, key);
+    return myco_hypha_latest(part->copy->hypha, myco_bytes(key, sizeof key), &item) &&
+           myco_segment_read(item.value, segment);
 }
 
 /* The first `count` segments, and with them the stream begins at `to`. */
@@ -296,10 +348,13 @@ static int drop_segments(
         writes[i] =
             (struct myco_write){.op = MYCO_OP_DEL, .key = myco_bytes(keys[i], sizeof keys[i])};
     }
+    if (to < part->first) to = part->first;
     myco_buf_u64(&head, to);
     writes[count] = core_part_head(&head);
     int rc = core_part_begins(part, token, writes, count + 1, to, more);
-    if (!rc) MYCO_METRIC_ADD(part->copy->core->env->metrics, STREAM_DROPS, to - part->first);
+    if (!rc)
+        MYCO_METRIC_ADD(part->copy->core->env->metrics, STREAM_DROPS,
+            myco_offsets_count(&part->live, 1, to - 1));
     myco_buf_free(&head);
     return rc;
 }
@@ -323,9 +378,9 @@ void core_tier_retain(struct core_part *part, const struct myco_septum_options *
     if (part->hot <= core_tier_cold(part)) return; /* some lie in both: they would count twice */
     for (; count < part->segment_count && count < DROPS_MAX; count++) {
         const struct myco_segment *segment = &part->segments[count];
-        bool full =
-            !myco_septum_refuses(options) &&
-            core_part_over(part, options, segment->last + 1 - part->first, size + segment->size);
+        bool full = !myco_septum_refuses(options) &&
+                    core_part_over(part, options, myco_offsets_count(&part->live, 1, segment->last),
+                        size + segment->size);
         if (!full && !core_part_too_old(part, options, segment->last_ms)) break;
         size += segment->size;
     }

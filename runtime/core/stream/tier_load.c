@@ -8,7 +8,7 @@
 #include "base/parse_units.h"
 #include "core/backup/backup.h"
 #include "core/shards/replicas.h"
-#include "core/stream/stream.h"
+#include "core/stream/indexing.h"
 
 #define LOADED_MAX  8
 #define LOADING_MAX 4 /* at once: what came stays until it was read from */
@@ -94,7 +94,9 @@ static void got(int status, const char *message, struct myco_buf *bytes, void *d
         MYCO_METRIC_ADD(core->env->metrics, STREAM_LOADS, 1);
     }
     struct core_hypha *copy = core_hypha_find(core, loaded->septum, loaded->index);
-    if (copy && copy->part) core_asked_due(copy->part);
+    if (!copy || !copy->part) return;
+    core_index_resume(copy->part);
+    core_asked_due(copy->part);
 }
 
 static void load(struct loaded *loaded)

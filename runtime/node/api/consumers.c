@@ -25,9 +25,18 @@ struct consuming {
     struct myco_consumer *handle;
 };
 
+static bool needs_index_feature(const struct myco_consume_options *options)
+{
+    return options->latest_at || options->relayed || options->ack_step_count ||
+           (options->filter && strchr(options->filter, ' '));
+}
+
 static int do_consume(struct myco *node, void *arg)
 {
     struct consuming *ask = arg;
+    if (needs_index_feature(ask->options) &&
+        !myco_state_feature(node->core->state, MYCO_FEATURE_SUBJECT_INDEX))
+        return MYCO_EVERSION;
     ask->handle->consumer = core_consume(node->core, ask->stream->septum.id, ask->name,
         ask->options, ask->cb, ask->data, ask->ready, ask->ready_data);
     return 0;
@@ -43,7 +52,16 @@ static int check_consume(
     if (options->dead_letters && !myco__state_name_ok(options->dead_letters))
         return myco_err(err, MYCO_EINVAL,
             "consume: the value of the option dead_letters is not a valid stream name");
-    if (options->filter && myco_subject_check(myco_str(options->filter), true, err))
+    if (options->ack_step_count > (options->ack_steps_ms ? MYCO_GROUP_STEPS_MAX : 0))
+        return myco_err(
+            err, MYCO_EINVAL, "consume: ack_steps must be a list of at most 32 timeouts");
+    if (options->relayed && options->order)
+        return myco_err(
+            err, MYCO_EINVAL, "consume: the options relayed and order cannot be combined");
+    if (options->filter && !*options->filter)
+        return myco_err(
+            err, MYCO_EINVAL, "consume: the filter is empty: omit it to receive all messages");
+    if (myco_filter_check(myco_str(options->filter), err))
         return myco_err_wrap(err, "consume: invalid filter");
     return 0;
 }
@@ -53,7 +71,8 @@ int myco_consume_async(struct myco_stream *stream, const char *name,
     void *ready_data, struct myco_consumer **consumer, struct myco_err *err)
 {
     struct myco_consume_options options;
-    int rc = NODE_GIVEN(options, myco_consume_options, given, err);
+    int rc = myco_given(&options, sizeof options, offsetof(struct myco_consume_options, latest_at),
+        given, "myco_consume_options", err);
     if (!rc) rc = check_consume(name, &options, err);
     if (!rc) rc = node_refuse_deleted(&stream->septum, err);
     if (rc) return rc;

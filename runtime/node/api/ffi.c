@@ -39,6 +39,7 @@ DEFINE_INIT(myco_later, MYCO_LATER_INIT)
 DEFINE_INIT(myco_locking_options, MYCO_LOCKING_OPTIONS_INIT)
 DEFINE_INIT(myco_service_options, MYCO_SERVICE_OPTIONS_INIT)
 DEFINE_INIT(myco_stream_publish_options, MYCO_STREAM_PUBLISH_OPTIONS_INIT)
+DEFINE_INIT(myco_stream_query, MYCO_STREAM_QUERY_INIT)
 DEFINE_INIT(myco_consume_options, MYCO_CONSUME_OPTIONS_INIT)
 
 struct myco_slice myco_slice_from_bytes(const void *data, size_t size)

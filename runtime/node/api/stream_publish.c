@@ -16,6 +16,7 @@ struct keeping {
     struct myco_msg msg; /* of `bytes` */
     myco_result_cb cb;
     void *data;
+    bool always_deliver;
     char bytes[];
 };
 
@@ -43,12 +44,14 @@ static void on_kept(const struct myco_result *result, void *data)
 {
     struct keeping *keeping = data;
     keeping->cb(result, keeping->data);
-    if (!result->status) myco_core_publish(keeping->core, &keeping->msg, NULL, NULL);
+    if (!result->status || (keeping->always_deliver && result->status != MYCO_ECLOSED))
+        myco_core_publish(keeping->core, &keeping->msg, NULL, NULL);
     myco_free(keeping);
 }
 
-int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if_next,
-    myco_result_cb cb, void *data, struct myco_err *err)
+static int publish(struct myco *node, const struct myco_msg *msg,
+    const struct myco_stream_publish_options *options, bool always_deliver, myco_result_cb cb,
+    void *data, struct myco_err *err)
 {
     uint64_t stream = keeper_of(node, msg->subject);
     struct myco_slice id = myco_str(msg->id);
@@ -60,6 +63,9 @@ int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if
             MYCO_ENTRY_TEXT_MAX);
     if (!myco_headers_ok(msg->headers))
         return myco_err(err, MYCO_EINVAL, "the message headers are malformed");
+    struct core_append append = {
+        .subject = msg->subject, .id = id, .headers = msg->headers, .data = msg->data};
+    if (core_append_conditions(&append, options, err)) return MYCO_EINVAL;
     struct keeping *keeping = myco_try_alloc(
         sizeof *keeping + msg->subject.size + msg->reply.size + msg->headers.size + msg->data.size);
     if (!keeping) return myco_err(err, MYCO_ENOMEM, "out of memory for the message");
@@ -70,11 +76,23 @@ int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if
     keeping->msg.reply = copy(&at, msg->reply);
     keeping->msg.headers = copy(&at, msg->headers);
     keeping->msg.data = copy(&at, msg->data);
-    struct core_append append = {.subject = msg->subject,
-        .id = id,
-        .headers = msg->headers,
-        .data = msg->data,
-        .if_next = if_next};
+    keeping->always_deliver = always_deliver;
     core_stream_append(node->core, stream, &append, on_kept, keeping);
     return 0;
+}
+
+int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if_next,
+    myco_result_cb cb, void *data, struct myco_err *err)
+{
+    struct myco_stream_publish_options options = {.if_next = if_next};
+    return publish(node, msg, &options, false, cb, data, err);
+}
+
+int myco_publish_kept_with(struct myco *node, const struct myco_msg *msg,
+    const struct myco_stream_publish_options *given, myco_result_cb cb, void *data,
+    struct myco_err *err)
+{
+    struct myco_stream_publish_options options;
+    int rc = NODE_GIVEN(options, myco_stream_publish_options, given, err);
+    return rc ? rc : publish(node, msg, &options, true, cb, data, err);
 }

@@ -88,6 +88,14 @@ static void begin_publish(struct myco *node, struct node_ask *ask)
         node->core, publishing->septum, &publishing->append, ask->cb, ask->data);
 }
 
+static int read_options(
+    struct myco_stream_publish_options *options, const struct myco_stream_publish_options *given)
+{
+    return myco_given(options, sizeof *options,
+        offsetof(struct myco_stream_publish_options, if_subject), given,
+        "myco_stream_publish_options", myco_err_said());
+}
+
 static int check_publish(const struct myco_stream *stream, struct myco_slice subject,
     struct myco_slice data, const struct myco_stream_publish_options *options)
 {
@@ -107,7 +115,7 @@ static int post_publish(struct myco_stream *stream, const struct core_append *ap
     struct myco_buf *many, myco_result_cb cb, void *cb_data)
 {
     size_t size = append->subject.size + append->data.size + append->key.size + append->id.size +
-                  append->headers.size;
+                  append->headers.size + append->if_subject.size;
     const char *fence = append->fence.name;
     size_t fence_size = fence ? strlen(fence) + 1 : 0;
     struct publishing *publishing = myco_try_alloc(sizeof *publishing + size + fence_size);
@@ -122,6 +130,7 @@ static int post_publish(struct myco_stream *stream, const struct core_append *ap
     publishing->append.key = node_copy(&at, append->key);
     publishing->append.id = node_copy(&at, append->id);
     publishing->append.headers = node_copy(&at, append->headers);
+    publishing->append.if_subject = node_copy(&at, append->if_subject);
     publishing->append.data = node_copy(&at, append->data);
     if (many) {
         myco_buf_move(&publishing->messages, many);
@@ -138,7 +147,7 @@ int myco_stream_publish_async(struct myco_stream *stream, const char *subject,
     struct myco_stream_publish_options options;
     struct myco_slice text = myco_str(subject);
     struct myco_buf headers = {0};
-    int rc = NODE_GIVEN(options, myco_stream_publish_options, given, myco_err_said());
+    int rc = read_options(&options, given);
     if (!rc) rc = check_publish(stream, text, data, &options);
     if (rc) return rc;
     rc = myco_headers_write(&headers, options.headers, options.header_count, myco_err_said());
@@ -147,9 +156,9 @@ int myco_stream_publish_async(struct myco_stream *stream, const char *subject,
         .id = options.id,
         .headers = myco_buf_as_slice(&headers),
         .data = data,
-        .if_next = options.if_next,
         .timeout_ms = options.timeout_ms,
         .fence = options.fence};
+    if (!rc) rc = core_append_conditions(&append, &options, myco_err_said());
     if (!rc) rc = headers.failed ? MYCO_ENOMEM : post_publish(stream, &append, NULL, cb, cb_data);
     myco_buf_free(&headers);
     return rc;
@@ -203,7 +212,7 @@ int myco_stream_publish_many_async(struct myco_stream *stream,
 {
     struct myco_stream_publish_options options;
     struct myco_buf bytes = {0};
-    int rc = NODE_GIVEN(options, myco_stream_publish_options, given, myco_err_said());
+    int rc = read_options(&options, given);
     if (rc) return rc;
     if (!count)
         return node_refuse(MYCO_EINVAL, "at least one message is required to append to a stream");
@@ -219,9 +228,9 @@ int myco_stream_publish_many_async(struct myco_stream *stream,
     struct core_append append = {.subject = myco_str(messages[0].subject),
         .key = options.key,
         .id = options.id,
-        .if_next = options.if_next,
         .timeout_ms = options.timeout_ms,
         .fence = options.fence};
+    if (!rc) rc = core_append_conditions(&append, &options, myco_err_said());
     if (!rc) rc = post_publish(stream, &append, &bytes, cb, cb_data);
     myco_buf_free(&bytes);
     return rc;

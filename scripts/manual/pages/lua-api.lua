@@ -26,9 +26,9 @@ local LIBRARIES <const> = {
 -- The modules whose classes are public, in the order of the page.
 local MODULES <const> = [[
   . options node task mycel changes many transaction watch loader behind containers containers.shared containers.hash
-  containers.list containers.set containers.sorted containers.stream cytoplasm subscription stream consumer later jobs
-  worker nodosum lock fence hypha services channel json http http.websocket policy.kit record decimal
-  traces traces.span traces.context discovery.kit module modules testing
+  containers.list containers.set containers.sorted containers.stream cytoplasm subscription stream stream_queries
+  consumer later jobs worker nodosum lock fence hypha services channel json http http.websocket policy.kit
+  record decimal traces traces.span traces.context discovery.kit module modules testing
 ]]
 
 -- Classes that appear in public signatures, but have no section because their modules are internal.

@@ -1,0 +1,46 @@
+-- Publishes JetStream's advisories on $JS.EVENT.ADVISORY.>. A stream can store them.
+
+local json <const> = require "mycorrizal.json"
+local loop <const> = require "mycorrizal.io.loop"
+local refusal <const> = require "nats.api_errors"
+local wire <const> = require "nats.wire"
+
+local must <const> = refusal.must
+
+local M <const> = {}
+
+-- The type and action of each advisory, by the part of its subject that precedes the stream's name.
+local KINDS <const> = {
+  ["STREAM.CREATED"] = { "stream_action", "create" }, ["STREAM.UPDATED"] = { "stream_action", "modify" },
+  ["STREAM.DELETED"] = { "stream_action", "delete" }, ["CONSUMER.CREATED"] = { "consumer_action", "create" },
+  ["CONSUMER.DELETED"] = { "consumer_action", "delete" }, ["CONSUMER.MAX_DELIVERIES"] = { "max_deliver" },
+  ["CONSUMER.MSG_NAKED"] = { "nak" }, ["CONSUMER.MSG_TERMINATED"] = { "terminated" },
+  ["CONSUMER.PAUSE"] = { "consumer_pause" },
+}
+
+--- Publishes an advisory in the background. A failure is logged.
+---@param jetstream nats.jetstream
+---@param kind string
+---@param event table the fields `stream`, perhaps `consumer`, and those of its kind
+function M.publish(jetstream, kind, event)
+  local subject <const> = table.concat({ "$JS.EVENT.ADVISORY", kind, event.stream, event.consumer }, ".")
+  event.type, event.action = "io.nats.jetstream.advisory.v1." .. KINDS[kind][1], KINDS[kind][2]
+  event.id, event.timestamp = ("%016x"):format(math.random(0)), wire.time(math.floor(loop.wall_ms()))
+  jetstream:try(function() must(jetstream.node.cytoplasm:publish(subject, must(json.encode(event)))) end)
+end
+
+--- Reports the messages that have used up max_deliver. The stream's primary announces them, and one node translates.
+---@param jetstream nats.jetstream
+---@return myco.subscription
+function M.follow(jetstream)
+  return must(jetstream.node.cytoplasm:subscribe("_stream.exhausted", function(msg)
+    local headers <const> = msg.headers or {}
+    if not headers["Dead-Stream"] or headers["Dead-Stream"]:find "^_" then return end
+    M.publish(jetstream, "CONSUMER.MAX_DELIVERIES", {
+      stream = headers["Dead-Stream"], consumer = headers["Dead-Group"],
+      stream_seq = tonumber(headers["Dead-Offset"]), deliveries = tonumber(headers["Dead-Attempts"]),
+    })
+  end, { queue = "nats" }))
+end
+
+return M

@@ -1,0 +1,145 @@
+/* The life cycle of a partition's subject index: see indexing.h. */
+#include "core/stream/indexing.h"
+
+#include "core/shards/replicas.h"
+#include "core/stream/removal.h"
+
+#define STEP_READS    4096 /* Messages per event-loop iteration, plus those appended meanwhile. */
+#define VIEW_IDLE_MS  60000
+#define INDEX_IDLE_MS 600000
+
+static bool is_permanent(const struct myco_septum_options *options)
+{
+    return options->per_subject || options->rollup || options->keep == MYCO_KEEP_INTEREST;
+}
+
+struct myco_subject_index *core_index_of(const struct core_part *part)
+{
+    return part->index.cursor ? NULL : part->index.subjects;
+}
+
+void core_index_reset_pending(struct core_part *part)
+{
+    struct myco_subject_index *index = core_index_of(part);
+    struct myco_entry entry;
+    if (!index) return;
+    myco_subject_index_remove(index, part->last + 1, UINT64_MAX);
+    if (part->epoch != myco_hypha_set(part->copy->hypha)->epoch) return;
+    for (uint64_t at = part->last + 1; at < part->next; at++)
+        if (core_part_latest(part, at, &entry)) myco_subject_index_add(index, at, entry.subject);
+}
+
+static void build(void *data)
+{
+    struct core_part *part = data;
+    struct core_index *index = &part->index;
+    uint64_t budget = STEP_READS + part->last - index->last;
+    index->last = part->last;
+    MYCO_OFFSETS_EACH (at, &part->live, index->cursor, part->last) {
+        struct myco_entry entry;
+        index->cursor = at;
+        if (!budget--) {
+            core_index_resume(part);
+            return;
+        }
+        enum core_found found = core_part_find(part, at, NULL, &entry);
+        if (found == CORE_LATER) return;
+        if (found == CORE_FOUND)
+            myco_subject_index_add(index->subjects, at, entry.subject);
+        else
+            core_part_removed(part, at, at); /* Older versions did not record a segment's gaps. */
+    }
+    index->cursor = 0;
+    index->used_ms = myco_now_ms(part->copy->core->env);
+    core_index_reset_pending(part);
+    core_asked_due(part);
+}
+
+void core_index_resume(struct core_part *part)
+{
+    if (part->index.cursor) myco_defer(part->copy->core->env, &part->index.step, build, part);
+}
+
+int core_index_require(struct core_part *part)
+{
+    struct core_index *index = &part->index;
+    struct myco_err err;
+    index->used_ms = myco_now_ms(part->copy->core->env);
+    if (!index->subjects) {
+        index->subjects = myco_subject_index_new();
+        index->cursor = part->first;
+        index->last = part->last;
+        build(part);
+    }
+    if (!index->cursor) return 0;
+    return core_tier_lost(part, index->cursor, &err) ? MYCO_ECORRUPT : MYCO_EUNAVAILABLE;
+}
+
+int core_index_select(struct core_part *part, struct myco_slice filter, uint64_t latest_at,
+    const struct myco_offsets **selected)
+{
+    *selected = &part->live;
+    if (!filter.size && !latest_at) return 0;
+    int rc = core_index_require(part);
+    if (rc) return rc;
+    if (latest_at > part->last) latest_at = part->last;
+    *selected =
+        myco_subject_index_select(part->index.subjects, filter, latest_at, part->index.used_ms);
+    return *selected ? 0 : MYCO_EUNAVAILABLE;
+}
+
+void core_index_tick(struct core_part *part, const struct myco_septum_options *options)
+{
+    uint64_t now_ms = myco_now_ms(part->copy->core->env);
+    if (is_permanent(options)) core_index_require(part);
+    if (!core_index_of(part))
+        core_index_resume(part);
+    else if (part->index.used_ms + INDEX_IDLE_MS <= now_ms)
+        core_index_free(part);
+    else if (now_ms > VIEW_IDLE_MS)
+        myco_subject_index_expire(part->index.subjects, now_ms - VIEW_IDLE_MS);
+}
+
+bool core_index_has_work(const struct core_part *part, const struct myco_septum_options *options)
+{
+    return part->index.cursor || (is_permanent(options) && !part->index.subjects);
+}
+
+/* ── Freeing ── A large index is taken apart in steps, so that it does not stall the event loop. */
+
+static void shrink_retired(void *data)
+{
+    struct myco_core *core = data;
+    struct core_streams *streams = core->streams;
+    uint32_t cursor = 0;
+    uint64_t key;
+    struct myco_subject_index *index = myco_map_next(&streams->retired_indexes, &cursor, &key);
+    if (!index) return;
+    if (myco_subject_index_shrink(index, STEP_READS))
+        myco_subject_index_free(myco_map_del(&streams->retired_indexes, key));
+    myco_defer(core->env, &streams->shrink, shrink_retired, core);
+}
+
+void core_index_free(struct core_part *part)
+{
+    struct myco_core *core = part->copy->core;
+    struct myco_subject_index *index = part->index.subjects;
+    myco_defer_cancel(&part->index.step);
+    part->index = (struct core_index){0};
+    if (!index || core->streams->stopped || myco_subject_index_subjects(index) <= STEP_READS) {
+        myco_subject_index_free(index);
+        return;
+    }
+    myco_map_put(&core->streams->retired_indexes, (uintptr_t)index, index);
+    myco_defer(core->env, &core->streams->shrink, shrink_retired, core);
+}
+
+void core_indexes_stop(struct myco_core *core)
+{
+    struct core_streams *streams = core->streams;
+    streams->stopped = true;
+    myco_defer_cancel(&streams->shrink);
+    MYCO_MAP_EACH (struct myco_subject_index, index, &streams->retired_indexes)
+        myco_subject_index_free(index);
+    myco_map_free(&streams->retired_indexes);
+}

@@ -1,0 +1,31 @@
+/* Requests that select messages by subject: SELECT, COUNT, SUBJECTS and PURGE. Each is its verb,
+ * followed by an encoded struct core_query. query.c serves them, and query_client.c sends them. */
+#ifndef MYCO_CORE_STREAM_QUERY_H
+#define MYCO_CORE_STREAM_QUERY_H
+
+#include "core/stream/stream.h"
+
+/* ── query.c ── */
+
+void core_query_write(const struct core_query *query, struct myco_buf *out);
+/* The filter is lent from the reader. Returns false if the query is malformed. */
+bool core_query_read(struct myco_reader *in, struct core_query *query);
+/* Writes the reply to a READ or SELECT: u64 next offset, then a page. `*got` is its length. */
+int core_query_page(struct core_asked *asked, struct myco_buf *out, uint32_t *got);
+/* COUNT or SUBJECTS. */
+int core_query_count(struct core_part *part, enum core_verb verb, const struct core_query *query,
+    const struct core_token *token);
+/* Removes as many messages as fit into one record. In the reply, the count is their number, the
+ * version is the last offset to purge, and the value is u64: where to continue, or 0. */
+int core_query_purge(
+    struct core_part *part, const struct core_query *query, struct core_token *token);
+
+/* ── query_client.c ── The results are those of the public functions. Arguments are copied. */
+
+void core_stream_select(struct myco_core *core, uint64_t septum,
+    const struct myco_stream_query *query, myco_kept_cb cb, void *data);
+/* COUNT, SUBJECTS or PURGE. */
+void core_stream_query(struct myco_core *core, uint64_t septum, enum core_verb verb,
+    const struct myco_stream_query *query, myco_result_cb cb, void *data);
+
+#endif

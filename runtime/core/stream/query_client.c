@@ -1,0 +1,84 @@
+/* Sends queries to the primary of a partition: see query.h. */
+#include "core/client/op.h"
+#include "core/stream/query.h"
+
+static struct myco_buf encode(enum core_verb verb, const struct myco_stream_query *given)
+{
+    struct myco_buf request = {0};
+    struct core_query query = {.filter = myco_str(given->filter),
+        .first = given->first,
+        .last = given->last,
+        .latest_at = given->latest_at,
+        .keep = given->keep,
+        .count = given->count,
+        .wait_ms = given->wait_ms,
+        .reverse = given->reverse};
+    myco_buf_u8(&request, verb);
+    core_query_write(&query, &request);
+    return request;
+}
+
+void core_stream_select(struct myco_core *core, uint64_t septum,
+    const struct myco_stream_query *query, myco_kept_cb cb, void *data)
+{
+    struct myco_buf request = encode(CORE_VERB_SELECT, query);
+    unsigned timeout_ms = query->timeout_ms ? query->timeout_ms : core->options.timeout_ms;
+    core_stream_ask_page(
+        core, septum, query->partition, &request, query->wait_ms + timeout_ms, cb, data);
+}
+
+/* A purge takes one request per log record. The first reply fixes its last offset, so it ends even
+ * while messages keep arriving. */
+struct purge {
+    struct myco_core *core;
+    uint64_t septum, removed;
+    struct myco_stream_query query;
+    myco_result_cb cb;
+    void *data;
+    char filter[];
+};
+
+static void on_purged(const struct myco_result *result, void *data);
+
+static void send_purge(struct purge *purge)
+{
+    struct myco_buf request = encode(CORE_VERB_PURGE, &purge->query);
+    core_stream_ask(purge->core, purge->septum, purge->query.partition, &request,
+        purge->query.timeout_ms, on_purged, purge);
+}
+
+static void on_purged(const struct myco_result *result, void *data)
+{
+    struct purge *purge = data;
+    struct myco_reader in = myco_reader(result->value.data, result->value.size);
+    uint64_t next = result->status ? 0 : myco_read_u64(&in);
+    if (!result->status) purge->removed += result->count;
+    if (next) {
+        purge->query.first = next;
+        purge->query.last = result->version;
+        purge->query.keep = 0;
+        send_purge(purge);
+        return;
+    }
+    struct myco_result total = {
+        .status = result->status, .message = result->message, .count = purge->removed};
+    purge->cb(&total, purge->data);
+    myco_free(purge);
+}
+
+void core_stream_query(struct myco_core *core, uint64_t septum, enum core_verb verb,
+    const struct myco_stream_query *query, myco_result_cb cb, void *data)
+{
+    if (verb != CORE_VERB_PURGE) {
+        struct myco_buf request = encode(verb, query);
+        core_stream_ask(core, septum, query->partition, &request, query->timeout_ms, cb, data);
+        return;
+    }
+    struct myco_slice filter = myco_str(query->filter);
+    struct purge *purge = myco_alloc(sizeof *purge + filter.size + 1);
+    *purge =
+        (struct purge){.core = core, .septum = septum, .query = *query, .cb = cb, .data = data};
+    if (filter.size) memcpy(purge->filter, filter.data, filter.size);
+    purge->query.filter = purge->filter;
+    send_purge(purge);
+}

@@ -1,0 +1,81 @@
+/* The public functions that select stream messages by subject. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "core/stream/query.h"
+#include "node/call.h"
+
+struct query_call {
+    struct node_ask ask;
+    uint64_t septum;
+    enum core_verb verb;
+    struct myco_stream_query query;
+    myco_kept_cb on_page;
+    void *page_data;
+    char filter[];
+};
+
+static void begin(struct myco *node, struct node_ask *ask)
+{
+    const struct query_call *call = MYCO_CONTAINER(ask, struct query_call, ask);
+    if (call->on_page)
+        core_stream_select(node->core, call->septum, &call->query, call->on_page, call->page_data);
+    else
+        core_stream_query(node->core, call->septum, call->verb, &call->query, ask->cb, ask->data);
+}
+
+static void fail_page(const struct myco_result *result, void *data)
+{
+    const struct query_call *call = data;
+    struct myco_kept_page page = {.status = result->status, .message = result->message};
+    call->on_page(&page, call->page_data);
+}
+
+static int post(struct myco_stream *stream, enum core_verb verb,
+    const struct myco_stream_query *given, myco_kept_cb on_page, myco_result_cb cb, void *data)
+{
+    struct myco_stream_query query;
+    int rc = NODE_GIVEN(query, myco_stream_query, given, myco_err_said());
+    if (rc) return rc;
+    struct myco_slice filter = myco_str(query.filter);
+    if (myco_filter_check(filter, myco_err_said()))
+        return myco_err_wrap(myco_err_said(), "invalid filter");
+    if (verb == CORE_VERB_PURGE && (query.latest_at || query.count || query.reverse))
+        return node_refuse(MYCO_EINVAL,
+            "a purge does not take latest_at, count or reverse: limit it with first, last or keep");
+    struct query_call *call = myco_alloc(sizeof *call + filter.size + 1);
+    *call = (struct query_call){.ask = {.begin = begin, .cb = cb, .data = on_page ? call : data},
+        .septum = stream->septum.id,
+        .verb = verb,
+        .query = query,
+        .on_page = on_page,
+        .page_data = data};
+    if (filter.size) memcpy(call->filter, filter.data, filter.size);
+    call->query.filter = call->filter;
+    return node_ask(stream->septum.node, &call->ask);
+}
+
+int myco_stream_select_async(
+    struct myco_stream *stream, const struct myco_stream_query *query, myco_kept_cb cb, void *data)
+{
+    NODE_REQUIRE(cb, myco_err_said());
+    return post(stream, CORE_VERB_SELECT, query, cb, fail_page, data);
+}
+
+int myco_stream_count_async(struct myco_stream *stream, const struct myco_stream_query *query,
+    myco_result_cb cb, void *data)
+{
+    return post(stream, CORE_VERB_COUNT, query, NULL, cb, data);
+}
+
+int myco_stream_count_subjects_async(struct myco_stream *stream,
+    const struct myco_stream_query *query, myco_result_cb cb, void *data)
+{
+    return post(stream, CORE_VERB_SUBJECTS, query, NULL, cb, data);
+}
+
+int myco_stream_purge_async(struct myco_stream *stream, const struct myco_stream_query *query,
+    myco_result_cb cb, void *data)
+{
+    NODE_REQUIRE(query, myco_err_said());
+    return post(stream, CORE_VERB_PURGE, query, NULL, cb, data);
+}

@@ -1,0 +1,15 @@
+/* A filter selects stream messages by subject. It is a list of patterns that are separated by
+ * spaces. The empty filter selects every subject. */
+#ifndef MYCO_STREAM_FILTER_H
+#define MYCO_STREAM_FILTER_H
+
+#include "stream/subjects.h"
+
+#define MYCO_FILTER_SIZE 4096 /* With the terminating zero. */
+
+/* Takes the next pattern from `*filter`. Returns false at its end. */
+bool myco_filter_next(struct myco_slice *filter, struct myco_slice *pattern);
+int myco_filter_check(struct myco_slice filter, struct myco_err *err);
+bool myco_filter_match(struct myco_slice filter, struct myco_slice subject);
+
+#endif

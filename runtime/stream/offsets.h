@@ -1,0 +1,65 @@
+/* An ordered set of stream offsets, in which each offset can have a value. Consecutive offsets with
+ * the same value are stored as one run, so a stream without gaps costs almost no memory.
+ *
+ * Ranges include both ends, and are empty if first > last. Offset 0 is never a member: functions
+ * return it for "none". */
+#ifndef MYCO_STREAM_OFFSETS_H
+#define MYCO_STREAM_OFFSETS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+struct myco_run {
+    uint64_t first, last;
+    void *value;
+};
+
+/* A zeroed struct is an empty set. */
+struct myco_offsets {
+    struct myco__chunk *chunks;
+    uint32_t chunk_count, run_count;
+    uint64_t count;
+};
+
+/* Leaves an empty set. The values are not freed. */
+void myco_offsets_free(struct myco_offsets *set);
+/* Offsets that are already members get the new value. */
+void myco_offsets_add(struct myco_offsets *set, uint64_t first, uint64_t last, void *value);
+void myco_offsets_remove(struct myco_offsets *set, uint64_t first, uint64_t last);
+
+/* The first run at or after `offset`, cut so that it does not begin earlier. Zeroed if none. */
+struct myco_run myco_offsets_run(const struct myco_offsets *set, uint64_t offset);
+/* The highest member at or before `offset`. */
+uint64_t myco_offsets_previous(const struct myco_offsets *set, uint64_t offset);
+/* The member that has `rank` members before it. */
+uint64_t myco_offsets_at_rank(const struct myco_offsets *set, uint64_t rank);
+uint64_t myco_offsets_count(const struct myco_offsets *set, uint64_t first, uint64_t last);
+
+/* The lowest member at or after `offset`. */
+static inline uint64_t myco_offsets_next(const struct myco_offsets *set, uint64_t offset)
+{
+    return myco_offsets_run(set, offset).first;
+}
+
+static inline bool myco_offsets_has(const struct myco_offsets *set, uint64_t offset)
+{
+    return offset && myco_offsets_next(set, offset) == offset;
+}
+
+/* Returns NULL if `offset` is not a member. */
+static inline void *myco_offsets_value(const struct myco_offsets *set, uint64_t offset)
+{
+    struct myco_run run = myco_offsets_run(set, offset);
+    return run.first == offset ? run.value : NULL;
+}
+
+/* The body of these loops may change the set. */
+#define MYCO_OFFSETS_EACH(at, set, from, to)                                                       \
+    for (uint64_t at = myco_offsets_next(set, from); at && at <= (to);                             \
+         at = myco_offsets_next(set, at + 1))
+#define MYCO_RUNS_EACH(run, set, from)                                                             \
+    for (struct myco_run run = myco_offsets_run(set, from); run.first;                             \
+         run = myco_offsets_run(set, run.last + 1))
+
+#endif

@@ -1,0 +1,42 @@
+/* The subject index of a stream partition: the offsets of each subject, and the subject of each
+ * offset. It is a data structure without I/O, which core/stream/indexing.c fills.
+ *
+ * Every query is answered with a set of offsets. For a single subject, that is the subject's own
+ * set. For any other filter it is a view, which is built on first use and then follows each change.
+ * A consumer with a wildcard therefore pays for one scan, not for one scan per fetch. */
+#ifndef MYCO_STREAM_SUBJECT_INDEX_H
+#define MYCO_STREAM_SUBJECT_INDEX_H
+
+#include "stream/filter.h"
+#include "stream/offsets.h"
+
+struct myco_indexed_subject {
+    struct myco_slice name;
+    struct myco_offsets offsets;
+    struct myco_indexed_subject *next; /* With the same hash. */
+};
+
+struct myco_subject_index;
+struct myco_subject_index *myco_subject_index_new(void);
+void myco_subject_index_free(struct myco_subject_index *index);
+/* Frees the views and up to `count` runs of offsets. Returns true if the index is then empty. */
+bool myco_subject_index_shrink(struct myco_subject_index *index, unsigned count);
+
+/* Replaces the subject that the offset had. Subjects are lent until the next removal. */
+const struct myco_indexed_subject *myco_subject_index_add(
+    struct myco_subject_index *index, uint64_t offset, struct myco_slice name);
+void myco_subject_index_remove(struct myco_subject_index *index, uint64_t first, uint64_t last);
+/* Returns NULL if the offset is not indexed. */
+const struct myco_indexed_subject *myco_subject_index_at(
+    const struct myco_subject_index *index, uint64_t offset);
+uint64_t myco_subject_index_subjects(const struct myco_subject_index *index);
+
+/* Returns the offsets whose subjects match a valid filter. Of the offsets up to `latest_at`, only
+ * the highest of each subject is included. The set is lent until the next change or selection.
+ * Returns NULL if the view is not complete yet. Each call builds a bounded part of it. */
+const struct myco_offsets *myco_subject_index_select(struct myco_subject_index *index,
+    struct myco_slice filter, uint64_t latest_at, uint64_t now_ms);
+/* Frees the views that were last used before `before_ms`. */
+void myco_subject_index_expire(struct myco_subject_index *index, uint64_t before_ms);
+
+#endif

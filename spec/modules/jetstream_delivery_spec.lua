@@ -1,0 +1,116 @@
+-- Redelivery, updates, pauses and advisories of JetStream consumers, and buckets that are streams.
+
+local Client <const> = require "spec.nats.requests"
+local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
+local plain <const> = require "spec.nats.plain"
+
+local SECOND <const> = 1000000000
+
+describe("JetStream", function()
+  local folder, node, address, client
+
+  local function start()
+    node, address = plain.start(folder)
+    client = Client.connect(address)
+  end
+
+  local function stop()
+    client:close()
+    assert.equal(0, helper.stop_node(node))
+  end
+
+  local function create(name, config) assert.is_nil(client:api("STREAM.CREATE." .. name, config).error) end
+
+  local function add_worker(stream, config)
+    config.name, config.durable_name, config.ack_policy = "worker", "worker", "explicit"
+    assert.is_nil(client:add_consumer(stream, config).error)
+  end
+
+  local function next_of(stream, seconds) return client:fetch(stream, "worker", 1, seconds)[1] end
+
+  setup(function()
+    folder = helper.new_folder()
+    start()
+  end)
+
+  teardown(function()
+    stop()
+    helper.remove(folder)
+  end)
+
+  for _, retention in ipairs { "workqueue", "interest" } do
+    it(("retains a job that has used up max_deliver, and reports it (%s)"):format(retention), function()
+      create(retention, { retention = retention })
+      create(retention .. "-dlq", { subjects = { "$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES." .. retention .. ".*" } })
+      add_worker(retention .. "-dlq", {})
+      add_worker(retention, { max_deliver = 2 })
+      client:publish(retention, "job")
+      for _ = 1, 2 do client:request(next_of(retention).reply, "-NAK") end
+      local advisory <const> = json.decode(next_of(retention .. "-dlq").data)
+      assert.same({ "worker", 1, 2 }, { advisory.consumer, advisory.stream_seq, advisory.deliveries })
+      stop()
+      start()
+      client:publish(retention, "next job")
+      client:request(next_of(retention).reply, "+ACK")
+      local state <const> = client:api("STREAM.INFO." .. retention).state
+      assert.same({ 1, 1 }, { state.messages, state.first_seq })
+    end)
+  end
+
+  it("follows backoff, and leaves a delivery in flight over an update and a restart", function()
+    local backoff <const> = { SECOND // 10, 3600 * SECOND }
+    create "slow"
+    add_worker("slow", { backoff = backoff })
+    client:publish("slow", "first")
+    assert.equal(1, next_of("slow").attempt)
+    local second <const> = next_of "slow"
+    add_worker("slow", { backoff = backoff, description = "updated" })
+    assert.is_nil(next_of("slow", 0.5))
+    stop()
+    start()
+    assert.is_nil(next_of("slow", 0.5))
+    client:request(second.reply, "-NAK")
+    assert.equal(3, next_of("slow").attempt)
+  end)
+
+  it("pauses a consumer until it is resumed, or until the deadline", function()
+    create "paused"
+    add_worker("paused", { pause_until = "2100-01-01T00:00:00Z" })
+    add_worker("paused", { description = "An update does not end the pause." })
+    for i = 1, 2 do client:publish("paused", tostring(i)) end
+    assert.is_true(client:api("CONSUMER.INFO.paused.worker").paused)
+    assert.is_nil(next_of("paused", 0.3))
+    assert.is_false(client:api("CONSUMER.PAUSE.paused.worker").paused)
+    assert.equal("1", next_of("paused").data)
+    local deadline <const> = os.time() + 2
+    client:api("CONSUMER.PAUSE.paused.worker", { pause_until = os.date("!%Y-%m-%dT%H:%M:%SZ", deadline) })
+    assert.equal("2", next_of("paused").data)
+    assert.is_true(os.time() >= deadline)
+  end)
+
+  it("delivers to plain subscribers what a full stream rejects, and nothing when a push consumer is deleted", function()
+    local other <close> = Client.connect(address)
+    create("full", { max_msgs = 1, discard = "new" })
+    client:publish("full", "stored")
+    other:subscribe "full"
+    other:subscribe "pushed"
+    add_worker("full", { deliver_subject = "pushed" })
+    assert.equal("stored", other:receive().data)
+    client:api "CONSUMER.DELETE.full.worker"
+    assert.equal(10077, client:publish("full", "rejected").error.err_code)
+    assert.equal("rejected", other:receive().data)
+  end)
+
+  it("gives a resumed watch the deletion markers of a bucket that shares its name with a stream", function()
+    create "flags"
+    create("KV_flags", { subjects = { "$KV.flags.>" }, max_msgs_per_subject = 1, discard = "new", max_bytes = 300 })
+    assert.equal(1, client:publish("$KV.flags.gone", ("x"):rep(400)).seq)
+    assert.equal(10077, client:publish("$KV.flags.other", "The bucket is full.").error.err_code)
+    assert.equal(2, client:publish("$KV.flags.gone", "", { "KV-Operation: DEL" }).seq)
+    stop()
+    start()
+    client:add_consumer("KV_flags", { name = "worker", deliver_policy = "by_start_sequence", opt_start_seq = 2 })
+    assert.matches("KV%-Operation: DEL", next_of("KV_flags").headers)
+  end)
+end)

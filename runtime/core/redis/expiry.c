@@ -132,7 +132,7 @@ static void tell(struct redis_call *call, unsigned how)
         return;
     }
     uint64_t ms = entry.expires_ms - (how & REDIS_ABSOLUTE ? 0 : call->run->now_ms);
-    if (how & REDIS_SECONDS) ms = how & REDIS_ABSOLUTE ? ms / 1000 : (ms + 500) / 1000;
+    if (how & REDIS_SECONDS) ms = (ms + 500) / 1000;
     myco_resp_integer(call->out, (int64_t)ms);
 }
 

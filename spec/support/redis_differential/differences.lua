@@ -60,6 +60,7 @@ return {
       if not is_error(expected) or not is_error(actual) then return false end
       return is_reordered(expected) or is_reordered(actual) or is_invalid_radius(actual)
         or words.is_corrupt and (expected .. actual):find "ERR syntax error"
+        or words.is_corrupt and words[1] == "XGROUP" and actual:find "from read%-only scripts"
     end,
   },
   {
@@ -96,6 +97,10 @@ return {
       local function exact(text) return tonumber(text) and ("%a"):format(text) end
       return expected:find(("%d"):rep(15)) and expected:gsub("[-+.e%d]+", exact) == actual:gsub("[-+.e%d]+", exact)
     end,
+  },
+  {
+    "A score of `-0`", example = "ZADD k -0 a; ZSCORE k a", commands = "^B?Z",
+    mask = function(reply) return (reply:gsub('([",])%-0%f[^%d.]', "%10")) end,
   },
   { "`BITFIELD` with `OVERFLOW SAT`", example = "BITFIELD k OVERFLOW SAT SET i5 0 -9223372036854775808 GET i5 0" },
   { "`SORT … ALPHA` compares bytes" },

@@ -67,6 +67,21 @@ function M.start(self)
   end
 end
 
+-- Clients forget masters without slots, and would know no other node if the only master with slots failed.
+-- A node without slots is therefore described as a replica. A master's `group` lists itself and its replicas.
+local function assign_replicas(nodes)
+  local master
+  for _, node in ipairs(nodes) do
+    if node.ranges[1] then master, node.group = node, { node } end
+  end
+  for _, node in ipairs(nodes) do
+    if not node.group then
+      node.master = master
+      table.insert(master.group, node)
+    end
+  end
+end
+
 -- Each door with its ranges of slots, in the order of their ids.
 local function layout(self)
   local nodes, by_id = {}, {}
@@ -79,6 +94,7 @@ local function layout(self)
   for shard = 0, #self.septa - 1 do
     table.insert(by_id[self.server:place(shard)].ranges, { range_of(shard, #self.septa) })
   end
+  assign_replicas(nodes)
   return nodes
 end
 
@@ -89,29 +105,38 @@ local cluster <const> = {}
 function cluster.slots(self)
   local items = {}
   for _, node in ipairs(layout(self)) do
-    local where <const> = reply.array { reply.bytes(node.host), reply.integer(node.port), reply.bytes(node.name) }
+    local group = {}
+    for i, member in ipairs(node.group or {}) do
+      group[i] = reply.array { reply.bytes(member.host), reply.integer(member.port), reply.bytes(member.name) }
+    end
     for _, range in ipairs(node.ranges) do
-      items[#items + 1] = reply.array { reply.integer(range[1]), reply.integer(range[2]), where }
+      items[#items + 1] = reply.array { reply.integer(range[1]), reply.integer(range[2]), table.unpack(group) }
     end
   end
   return reply.array(items)
 end
 
-function cluster.shards(self, client)
-  local items = {}
-  for i, node in ipairs(layout(self)) do
-    local slots = {}
-    for k, range in ipairs(node.ranges) do
-      slots[2 * k - 1], slots[2 * k] = reply.integer(range[1]), reply.integer(range[2])
-    end
-    local facts <const> = reply.map(client.protocol, {
+local function describe_shard(self, client, master)
+  local slots, group = {}, {}
+  for i, range in ipairs(master.ranges) do
+    slots[2 * i - 1], slots[2 * i] = reply.integer(range[1]), reply.integer(range[2])
+  end
+  for i, node in ipairs(master.group) do
+    group[i] = reply.map(client.protocol, {
       reply.bytes "id", reply.bytes(node.name), reply.bytes(self.options.certificate == "" and "port" or "tls-port"),
       reply.integer(node.port), reply.bytes "ip", reply.bytes(node.host), reply.bytes "endpoint",
-      reply.bytes(node.host), reply.bytes "role", reply.bytes "master", reply.bytes "replication-offset",
-      reply.integer(0), reply.bytes "health", reply.bytes "online",
+      reply.bytes(node.host), reply.bytes "role", reply.bytes(node.master and "replica" or "master"),
+      reply.bytes "replication-offset", reply.integer(0), reply.bytes "health", reply.bytes "online",
     })
-    items[i] = reply.map(client.protocol,
-      { reply.bytes "slots", reply.array(slots), reply.bytes "nodes", reply.array { facts } })
+  end
+  return reply.map(client.protocol,
+    { reply.bytes "slots", reply.array(slots), reply.bytes "nodes", reply.array(group) })
+end
+
+function cluster.shards(self, client)
+  local items = {}
+  for _, node in ipairs(layout(self)) do
+    if node.group then items[#items + 1] = describe_shard(self, client, node) end
   end
   return reply.array(items)
 end
@@ -120,8 +145,8 @@ function cluster.nodes(self)
   local lines = {}
   for i, node in ipairs(layout(self)) do
     local words = {
-      ("%s %s:%d@0 %smaster - 0 0 %d connected"):format(node.name, node.host, node.port, node.is_me and "myself," or "",
-        i),
+      ("%s %s:%d@0 %s%s 0 0 %d connected"):format(node.name, node.host, node.port, node.is_me and "myself," or "",
+        node.master and "slave " .. node.master.name or "master -", i),
     }
     for _, range in ipairs(node.ranges) do words[#words + 1] = ("%d-%d"):format(range[1], range[2]) end
     lines[i] = table.concat(words, " ") .. "\n"

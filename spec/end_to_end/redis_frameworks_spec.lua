@@ -1,6 +1,7 @@
 -- A sample of `scripts/interop redis`: frameworks keep working when the primary and then their own node is killed.
 
 local failover <const> = require "spec.support.redis_failover"
+local helper <const> = require "spec.support.helper"
 
 describe("through two node failures, with Sentinel,", function()
   it("BullMQ completes every acknowledged job", function()
@@ -12,5 +13,19 @@ describe("through two node failures, with Sentinel,", function()
   it("Socket.IO reaches the sockets of all servers", function()
     local run <close> = failover.new "sentinel"
     run:exercise(failover.node_program "failover_socketio.js")
+  end)
+end)
+
+describe("the Redis Cluster listener", function()
+  it("reports nodes without slots as replicas, so that clients remember them", function()
+    local run <close> = failover.new("cluster", 1)
+    local function count(subcommand, pattern) return (select(2, run:ask("cluster", subcommand):gsub(pattern, ""))) end
+    run:start(run.cluster.names)
+    helper.wait_until("all nodes to be known", 60, function() return count("nodes", "connected") == 3 end)
+    assert.equal(3, count("slots", "127.0.0.1"))
+    assert.equal(1, count("shards", '"slots"'))
+    assert.equal(2, count("shards", '"role" "replica"'))
+    local nodes <const> = run:ask("cluster", "nodes")
+    assert.equal(2, select(2, nodes:gsub("slave " .. nodes:match "(%x+) %S+ %S*master", "")))
   end)
 end)

@@ -39,11 +39,14 @@ describe("through two node failures,", function()
   for _, client in ipairs(CLIENTS) do
     local name <const>, setups <const>, command <const>, check <const> = table.unpack(client)
     for _, setup in ipairs(setups) do
-      it(("%s keeps working (%s)"):format(name, setup), function()
-        local run <close> = failover.new(setup)
-        run:exercise(command)
-        if check then check(run) end
-      end)
+      -- With one shard, two nodes have no slots.
+      for _, shards in ipairs(setup == "cluster" and { 1, 4 } or { 1 }) do
+        it(("%s keeps working (%s, shards=%d)"):format(name, setup, shards), function()
+          local run <close> = failover.new(setup, shards)
+          run:exercise(command)
+          if check then check(run) end
+        end)
+      end
     end
   end
 

@@ -14,7 +14,7 @@ local M <const> = {}
 
 local TIMEOUT_S <const> = 120
 local ITEMS_PER_PHASE <const> = 30
-local NODE_CONFIG <const> = 'return { modules = { { "redis", listen = %q, cluster_listen = %q, shards = 4 } } }'
+local NODE_CONFIG <const> = 'return { modules = { { "redis", listen = %q, cluster_listen = %q, shards = %d } } }'
 local HAPROXY_CONFIG <const> = [[
 listen redis
   bind %s
@@ -46,9 +46,11 @@ end
 -- ── Nodes ──
 
 --- Returns a run that has started nothing yet. Closing it stops all of its processes.
-function M.new(setup)
+---@param shards 1|4? of the cluster listener (default: 4)
+function M.new(setup, shards)
   local cluster <const> = clusters.new({ "a", "b", "c" }, { expect = 3 })
   local self <const> = setmetatable({ setup = setup, cluster = cluster, addresses = {}, processes = {} }, Run)
+  self.shards = shards or 4
   for _, name in ipairs(cluster.names) do self.addresses[name] = M.free_address() end
   return self
 end
@@ -79,8 +81,9 @@ function Run:ask(...) return ask(self.addresses[self.killed == "a" and "b" or "a
 --- Starts nodes, and waits until the cluster can tolerate a failure.
 function Run:start(names)
   for _, name in ipairs(names) do
-    local config <const> = self.setup == "cluster" and NODE_CONFIG:format("127.0.0.1:0", self.addresses[name])
-      or NODE_CONFIG:format(self.addresses[name], "")
+    local listen, cluster_listen = self.addresses[name], ""
+    if self.setup == "cluster" then listen, cluster_listen = "127.0.0.1:0", listen end
+    local config <const> = NODE_CONFIG:format(listen, cluster_listen, self.shards)
     local path <const> = helper.write(("%s/%s.lua"):format(self.cluster.folder, name), config)
     self.cluster:spawn(name, { args = { "--config", path } })
   end
@@ -106,7 +109,8 @@ end
 
 -- On the cluster listener, this shard has the keys with the hash tag {jobs}.
 function Run:primary()
-  return redis_nodes.primary(self.cluster, "a", self.setup == "cluster" and "redis-slots-8192-12287" or "redis0")
+  local shard <const> = self.shards == 1 and "redis-slots-0-16383" or "redis-slots-8192-12287"
+  return redis_nodes.primary(self.cluster, "a", self.setup == "cluster" and shard or "redis0")
 end
 
 --- Kills a node. It is paused first, so that commands are in flight when it dies.

@@ -22,7 +22,7 @@ class RedissonProgram {
             client.getAtomicLong("script:" + n).compareAndSet(0, Long.parseLong(n)); // runs a script
             System.out.println("acked " + n);
             lock.unlock();
-            topic.publish(n);
+            topic.publish(client.getBucket("plain:" + n).get()); // Redisson reads from a replica if there is one
         });
     }
 }

@@ -22,6 +22,7 @@ local MANY <const> = 1000
 ---@field private fleet myco.fleet
 ---@field private persisted myco.persisted
 ---@field private named table<string, table[]>? by part of the cluster: nil once something was published
+---@field private changes integer Counts the changes of published workflows.
 ---@field private ways table<string, { take: function, is_safe: function?, mark_of: function? }> by kind
 ---@field private senders table<string, true> who sent since `since_ms`
 ---@field private sending integer how many did before
@@ -52,7 +53,7 @@ end
 -- version.
 local function named(self)
   if self.named then return self.named end
-  local found = {}
+  local found, changes = {}, self.changes
   for _, publication in self.fleet.published.septum:scan() do
     for _, into in ipairs(publication.on and publication.into or {}) do
       found[into] = found[into] or {}
@@ -60,7 +61,7 @@ local function named(self)
       table.insert(found[into], publication)
     end
   end
-  self.named = found
+  if self.changes == changes then self.named = found end -- The scan can miss a concurrent publication.
   return found
 end
 
@@ -158,10 +159,10 @@ end
 ---@return string? code
 function M.new(node, fleet)
   local self = setmetatable({
-    node = node, fleet = fleet, persisted = persisted.new(node), senders = {}, sending = 0,
+    node = node, fleet = fleet, persisted = persisted.new(node), senders = {}, sending = 0, changes = 0,
     since_ms = loop.now_ms(), ways = { streams = into_stream.new(node), septa = into_septum.new(node, fleet.septum) },
   }, Forwarded)
-  local done, message, code = fleet.published:follow(function() self.named = nil end)
+  local done, message, code = fleet.published:follow(function() self.named, self.changes = nil, self.changes + 1 end)
   if not done then return nil, message, code end
   return self
 end

@@ -65,9 +65,11 @@ install_page_tools() { install_node_tools spec/page; }
 install_node_tools() {
   local folder=$1
   is_node_new || install_node || return 1
-  cmp -s "$folder/package-lock.json" "$folder/node_modules/.installed" && return
-  (cd "$folder" && npm ci --no-audit --no-fund --loglevel=error >&2) || return 1
-  cp "$folder/package-lock.json" "$folder/node_modules/.installed"
+  (
+    flock 9 && cd "$folder" || exit 1 # Concurrent specs can need the same packages.
+    cmp -s package-lock.json node_modules/.installed && exit
+    npm ci --no-audit --no-fund --loglevel=error >&2 && cp package-lock.json node_modules/.installed
+  ) 9<"$folder"
 }
 
 # Installs Schemathesis in build/schemathesis, at the versions in spec/openapi/requirements.txt.

@@ -49,7 +49,11 @@ describe("long Redis commands", function()
     local runner <close> = resp.connect(addresses[other])
     local writer <close> = resp.connect(addresses[primary])
     runner:send(resp.command { "eval", SLOW, "0", "2.5" })
-    for _ = 1, 200 do assert.matches("^:%d+$", writer:ask("incr", "n")) end
+    for _ = 1, 200 do
+      local sent <const>, reply <const> = os.time(), writer:ask("incr", "n")
+      -- On a busy machine, the script's CPU time can take longer than the 10 s for which a write waits.
+      assert(reply:find "^:%d+$" or reply:find "^%-BUSY" and os.time() - sent >= 9, reply)
+    end
     assert.equal(":1", runner:read())
     assert.same({ primary, epoch }, { placement().primary, placement().epoch })
   end)

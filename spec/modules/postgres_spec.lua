@@ -3,7 +3,6 @@
 local connector <const> = require "spec.support.connector"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
-local loop <const> = require "mycorrizal.io.loop"
 local postgres <const> = require "spec.support.postgres"
 local task <const> = require "mycorrizal.task"
 
@@ -209,8 +208,11 @@ describe("postgres", function()
   end)
 
   it("knows that a batch arrived though COMMIT was not answered", function()
-    server:ask [[create table t (id int); create function slow() returns trigger language plpgsql as
-      $$ begin perform pg_sleep(0.5); return null; end $$;
+    server:ask [[create table t (id int); create sequence released;
+      create function slow() returns trigger language plpgsql as $$ begin
+        for i in 1..300 loop exit when (select last_value from released) = 2; perform pg_sleep(0.1); end loop;
+        return null;
+      end $$;
       create constraint trigger slow after insert on t deferrable initially deferred
       for each row execute function slow()]]
     local broken = 0
@@ -357,21 +359,19 @@ describe("postgres", function()
   end)
 
   it("leaves the loop to others while the server takes its time", function()
-    server:ask [[create table t (id int); create function slow() returns trigger language plpgsql as
-      $$ begin perform pg_sleep(0.5); return null; end $$;
+    server:ask [[create table t (id int); create sequence released;
+      create function slow() returns trigger language plpgsql as $$ begin
+        for i in 1..300 loop exit when (select last_value from released) = 2; perform pg_sleep(0.1); end loop;
+        return null;
+      end $$;
       create trigger slow after insert on t for each statement execute function slow()]]
     local destination = assert(open { table = "t" })
-    local longest, last, ticking = 0, loop.now_ms(), true
-    local ticker = task.spawn(function()
-      while ticking do
-        task.sleep("5ms")
-        longest, last = math.max(longest, loop.now_ms() - last), loop.now_ms()
-      end
+    local writer = task.spawn(function() return destination:write({ { id = 1 } }, nil, 1) end)
+    helper.wait_until("the trigger", 20, function()
+      return server:ask "select count(*) from pg_stat_activity where wait_event = 'PgSleep'" == "1"
     end)
-    assert(destination:write({ { id = 1 } }, nil, 1))
-    ticking = false
-    ticker:join()
-    assert.is_true(longest < 250, longest)
+    server:ask "select setval('released', 2)"
+    assert(writer:join())
   end)
 
   it("waits until a full disk has room again", function()

@@ -29,7 +29,7 @@ async function freePort() {
 
 /** Returns the provider's issuer URL. */
 function startProvider() {
-  const install = ". scripts/lib.sh && { flock 9 && install_node_tools spec/oidc; } 9<spec/oidc/package.json";
+  const install = ". scripts/lib.sh && install_node_tools spec/oidc";
   execFileSync("bash", ["-c", install], { cwd: TOP });
   const accounts = cluster.write("accounts.json", '{ "1": { "preferred_username": "ada", "groups": ["staff"] } }');
   const words = [join(TOP, "spec/oidc/provider.js"), accounts, `${url}/api/v1/session/oidc/callback`];

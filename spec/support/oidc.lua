@@ -6,7 +6,7 @@ local task <const> = require "mycorrizal.task"
 local M <const> = {}
 
 -- The lock keeps specs that run in parallel from installing the packages twice.
-local RUN <const> = [[. scripts/lib.sh && { flock 9 && install_node_tools spec/oidc; } 9<spec/oidc/package.json &&
+local RUN <const> = [[. scripts/lib.sh && install_node_tools spec/oidc &&
   exec node "spec/oidc/$1" "${@:2}"]]
 
 --- Starts a program, and waits until its output matches a pattern.

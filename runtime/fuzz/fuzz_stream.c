@@ -110,11 +110,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
 
 /* ── samples ── one of each kind */
 
-static void write_group(struct myco_buf *out)
+static void write_group(bool relayed, struct myco_buf *out)
 {
     struct myco_group *group = myco_group_new(7);
     struct myco_group_world world = {40, 10, look, NULL, NULL};
     struct myco_group_given given;
+    myco_group_set(group, &(struct myco_group_options){.relayed = relayed});
     for (unsigned i = 0; i < 8 && myco_group_take(group, &world, 1, &given); i++) {
         if (i % 2) myco_group_settle(group, given.offset);
         if (i % 4 == 0) myco_group_fail(group, 1, given.offset, 5, "no", 10);
@@ -149,9 +150,9 @@ size_t myco_fuzz_sample(unsigned kind, uint8_t *bytes, size_t size)
     if (kind == ENTRY) myco_buf_bytes(&out, entry.data, entry.size);
     if (kind == SEGMENT) myco_segment_write(&segment, &out);
     if (kind == OBJECT) write_object(myco_buf_as_slice(&entry), &out);
-    if (kind == GROUP) write_group(&out);
+    if (kind % KINDS == GROUP) write_group(kind >= KINDS, &out);
     if (kind == OPTIONS) myco_group_options_write(&options, &out);
-    size_t written = kind < KINDS && out.size <= size ? out.size : 0;
+    size_t written = kind <= KINDS + GROUP && out.size <= size ? out.size : 0;
     memcpy(bytes, out.data, written);
     myco_buf_free(&entry);
     myco_buf_free(&out);

@@ -48,9 +48,11 @@ static void read_more_options(struct myco_reader *in, struct myco_group_options 
 {
     options->order -= MORE_OPTIONS;
     options->latest_at = myco_read_u64(in);
-    options->relayed = myco_read_u8(in);
+    uint8_t relayed = myco_read_u8(in);
+    options->relayed = relayed;
     options->ack_step_count = myco_read_u8(in);
-    if (options->ack_step_count > MYCO_GROUP_STEPS_MAX) in->bad = true;
+    if (relayed > 1 || !has_more_options(options) || options->ack_step_count > MYCO_GROUP_STEPS_MAX)
+        in->bad = true;
     for (unsigned i = 0; i < options->ack_step_count && !in->bad; i++)
         options->ack_steps_ms[i] = myco_read_u32(in);
 }

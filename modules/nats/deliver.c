@@ -119,7 +119,7 @@ struct nats_subscription *nats_subscription(struct nats_client *client, struct m
 struct nats_subscription *nats_listener(struct nats_client *client, struct myco_slice subject)
 {
     struct nats_subscription *last = myco_map_get(&client->subscriptions, client->inbox);
-    if (myco_subject_check(subject, false, NULL)) return NULL;
+    if (myco_subject_check_lenient(subject, false, NULL)) return NULL;
     if (last && myco_subject_match(myco_str(last->subject), subject)) return last;
     MYCO_MAP_EACH (struct nats_subscription, subscription, &client->subscriptions) {
         if (!myco_subject_match(myco_str(subscription->subject), subject)) continue;

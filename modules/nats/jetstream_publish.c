@@ -135,7 +135,7 @@ static int read_subject_conditions(struct myco_slice headers, struct myco_slice 
                            : 0;
     if (!nats_read_number(value, &read->options.if_subject_last))
         return myco_err(err, MYCO_EINVAL, EXPECTED_LAST " must be a number");
-    if (myco_subject_check(subject, true, err)) return MYCO_EINVAL;
+    if (myco_subject_check_lenient(subject, true, err)) return MYCO_EINVAL;
     read->options.if_subject = memcpy(read->subject, subject.data, subject.size);
     return 0;
 }

@@ -87,7 +87,7 @@ static bool read_subject(
     *is_put = !skip(&subject, myco_str(GET));
     if (!*is_put && !take_word(&subject, &stream)) return false;
     *key = subject;
-    return !myco_subject_check(subject, false, NULL) && skip(key, myco_str(PUT)) &&
+    return !myco_subject_check_lenient(subject, false, NULL) && skip(key, myco_str(PUT)) &&
            take_word(key, bucket) && (*is_put || is_same(stream, *bucket));
 }
 

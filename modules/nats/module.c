@@ -499,7 +499,7 @@ static struct myco_slice check_slice(lua_State *L, int index)
 /* is_subject(text, whether it may have wildcards) */
 static int is_subject(lua_State *L)
 {
-    lua_pushboolean(L, !myco_subject_check(check_slice(L, 1), lua_toboolean(L, 2), NULL));
+    lua_pushboolean(L, !myco_subject_check_lenient(check_slice(L, 1), lua_toboolean(L, 2), NULL));
     return 1;
 }
 

@@ -22,6 +22,9 @@ Stream.__index = Stream
 
 local function check_subjects(subjects)
   for _, subject in ipairs(subjects) do
+    if subject:find "[^.][*>]" or subject:find "[*>][^.]" then
+      raise("stream_config", "in the stream's subject %s, a wildcard must be a whole token", subject)
+    end
     local first <const> = subject:match "^[^.]*"
     local is_api <const> = first == "$JS" and not subject:find "^%$JS%.EVENT%." or first == "$KV"
     if first:find "^_" or is_api or wire.meets({ subject }, "$JS.API.INFO") then

@@ -28,7 +28,7 @@ static void match(struct myco_trie *trie, const struct myco_slice *patterns, siz
     size_t found = 0, wanted = 0;
     myco_trie_match(trie, subject, count, &found);
     for (size_t i = 0; i < pattern_count; i++) wanted += myco_subject_match(patterns[i], subject);
-    if (myco_subject_check(subject, false, NULL) == 0) assert(found == wanted);
+    if (myco_subject_check_lenient(subject, false, NULL) == 0) assert(found == wanted);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
@@ -40,7 +40,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
     while (at < end) {
         struct myco_slice pattern = line(&at, end);
         if (pattern.size == 1 && *(const char *)pattern.data == '=') break;
-        if (myco_subject_check(pattern, true, NULL) || pattern_count == PATTERNS_MAX) continue;
+        if (myco_subject_check_lenient(pattern, true, NULL) || pattern_count == PATTERNS_MAX)
+            continue;
         myco_trie_add(trie, pattern, trie);
         patterns[pattern_count++] = pattern;
     }

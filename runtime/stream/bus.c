@@ -80,7 +80,7 @@ void myco_bus_free(struct myco_bus *bus)
 static int check_subscribe(
     struct myco_bus *bus, struct myco_slice pattern, struct myco_slice queue, struct myco_err *err)
 {
-    int rc = myco_subject_check(pattern, true, err);
+    int rc = myco_subject_check_lenient(pattern, true, err);
     if (rc) return rc;
     if (queue.size > 0 && myco_subject_check(queue, false, err)) {
         return myco_err_wrap(err, "invalid queue group name");

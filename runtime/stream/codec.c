@@ -68,7 +68,7 @@ struct myco_slice myco__read_short(struct myco_reader *reader)
 
 static bool subject_ok(struct myco_slice subject, bool wildcards)
 {
-    return myco_subject_check(subject, wildcards, NULL) == 0;
+    return myco_subject_check_lenient(subject, wildcards, NULL) == 0;
 }
 
 bool myco__publication_decode(struct myco_slice payload, struct myco__publication *publication)

@@ -21,7 +21,7 @@ int myco_filter_check(struct myco_slice filter, struct myco_err *err)
         return myco_err(err, MYCO_EINVAL, "the patterns of the filter exceed %d bytes in total",
             MYCO_FILTER_SIZE - 1);
     while (myco_filter_next(&filter, &pattern))
-        if (myco_subject_check(pattern, true, err)) return MYCO_EINVAL;
+        if (myco_subject_check_lenient(pattern, true, err)) return MYCO_EINVAL;
     return 0;
 }
 

@@ -300,8 +300,8 @@ static bool choose_remote(struct myco_bus *bus, const struct myco_msg *msg, bool
 
 static int check(const struct myco_msg *msg, struct myco_err *err)
 {
-    int rc = myco_subject_check(msg->subject, false, err);
-    if (!rc && msg->reply.size > 0) rc = myco_subject_check(msg->reply, false, err);
+    int rc = myco_subject_check_lenient(msg->subject, false, err);
+    if (!rc && msg->reply.size > 0) rc = myco_subject_check_lenient(msg->reply, false, err);
     if (!rc && msg->data.size > MYCO_MESSAGE_DATA_MAX) {
         rc = myco_err(err, MYCO_ETOOBIG, "the message is %zu bytes long; the limit is %d",
             msg->data.size, MYCO_MESSAGE_DATA_MAX);
@@ -394,7 +394,7 @@ void myco__unanswered_receive(struct myco_bus *bus, struct myco_slice payload)
 {
     struct myco_reader reader = myco_reader(payload.data, payload.size);
     struct myco_slice reply = myco__read_short(&reader);
-    if (!myco_read_done(&reader) || myco_subject_check(reply, false, NULL))
+    if (!myco_read_done(&reader) || myco_subject_check_lenient(reply, false, NULL))
         MYCO_METRIC_ADD(bus->env->metrics, FRAMES_REFUSED, 1);
     else if (bus->events.unanswered)
         bus->events.unanswered(reply, bus->events.data);

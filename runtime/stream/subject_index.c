@@ -165,7 +165,7 @@ const struct myco_offsets *myco_subject_index_select(
     struct myco_subject_index *index, struct myco_slice filter, uint64_t latest_at, uint64_t now_ms)
 {
     const struct myco_offsets *candidates = &index->offsets;
-    bool is_subject = filter.size && myco_subject_check(filter, false, NULL) == 0;
+    bool is_subject = filter.size && myco_subject_check_lenient(filter, false, NULL) == 0;
     if (is_subject) {
         const struct myco_indexed_subject *subject = find_subject(index, filter);
         candidates = subject ? &subject->offsets : &no_offsets;

@@ -5,7 +5,7 @@
  *   orders.>                `>` is one or more, and only stands at the end
  *
  * Any byte above space counts as text, so UTF-8 passes as it is; nothing is folded or normalised. A
- * token such as "a*" is refused rather than taken literally: it is nearly always a mistake. */
+ * token such as "a*" is literal in messages. Stored definitions reject it as a likely mistake. */
 #include "stream/subjects.h"
 
 #include "base/err.h"
@@ -22,13 +22,7 @@ static int check_token(
         if (c <= ' ' || c == 0x7f) {
             return myco_err(err, MYCO_EINVAL, "subject has a space or control character");
         }
-        if (c != '*' && c != '>') continue;
-        if (to - from > 1) {
-            return myco_err(err, MYCO_EINVAL,
-                "in a subject, the wildcard %c must be a whole token, with nothing else between "
-                "the dots",
-                c);
-        }
+        if ((c != '*' && c != '>') || to - from > 1) continue;
         if (!wildcards) return myco_err(err, MYCO_EINVAL, "subject must not have wildcards");
         if (c == '>' && to != size) {
             return myco_err(
@@ -50,7 +44,7 @@ static bool is_plain(const unsigned char *at, size_t size)
     return last != '.';
 }
 
-int myco_subject_check(struct myco_slice subject, bool wildcards, struct myco_err *err)
+int myco_subject_check_lenient(struct myco_slice subject, bool wildcards, struct myco_err *err)
 {
     const char *at = subject.data;
     if (subject.size == 0) return myco_err(err, MYCO_EINVAL, "subject is empty");
@@ -66,6 +60,25 @@ int myco_subject_check(struct myco_slice subject, bool wildcards, struct myco_er
         from = to + 1;
     }
     return 0;
+}
+
+bool myco_subject_has_literal_wildcard(struct myco_slice subject)
+{
+    const char *at = subject.data;
+    for (size_t i = 0; i < subject.size; i++) {
+        if (at[i] != '*' && at[i] != '>') continue;
+        if ((i && at[i - 1] != '.') || (i + 1 < subject.size && at[i + 1] != '.')) return true;
+    }
+    return false;
+}
+
+int myco_subject_check(struct myco_slice subject, bool wildcards, struct myco_err *err)
+{
+    int rc = myco_subject_check_lenient(subject, wildcards, err);
+    if (rc || !myco_subject_has_literal_wildcard(subject)) return rc;
+    return myco_err(err, MYCO_EINVAL,
+        "in this subject, a wildcard (* or >) must be a whole token, with nothing else between the "
+        "dots");
 }
 
 static size_t token_size(const char *at, size_t left)

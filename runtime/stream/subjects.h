@@ -11,6 +11,11 @@
 /* 1–255 bytes, tokens not empty, no spaces or control characters; wildcards only as whole tokens
  * and where allowed. */
 int myco_subject_check(struct myco_slice subject, bool wildcards, struct myco_err *err);
+/* The same, but `*` and `>` within a longer token are ordinary characters, as in NATS. This is the
+ * rule for messages, subscriptions and filters. */
+int myco_subject_check_lenient(struct myco_slice subject, bool wildcards, struct myco_err *err);
+/* Whether it has such a token, which nodes without the feature subject_index reject. */
+bool myco_subject_has_literal_wildcard(struct myco_slice subject);
 /* The nth token, from 1 on; the whole subject when it has fewer. Lends. */
 struct myco_slice myco_subject_token(struct myco_slice subject, uint32_t number);
 bool myco_subject_match(struct myco_slice pattern, struct myco_slice subject);

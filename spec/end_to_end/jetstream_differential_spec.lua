@@ -9,7 +9,7 @@ local task <const> = require "mycorrizal.task"
 
 local SEEDS <const>, STEPS <const> = tonumber(os.getenv "JETSTREAM_SEEDS") or 1, 120
 local SECOND <const> = 1000000000
-local KEYS <const>, FILTERS <const> = { "a.1", "a.2", "b.1", "b.2", "c" }, { "a.1", "a.*", "*.2", "b.>", "c", ">" }
+local KEYS <const>, FILTERS <const> = { "a.1", "a.2", "b.1", "b*.2", "c" }, { "a.1", "a.*", "*.2", "b.>", "c", ">" }
 local KINDS <const> = {
   { "log", { allow_rollup_hdrs = true } },
   { "limited", { max_msgs_per_subject = 3, max_msgs = 8, discard = "new", discard_new_per_subject = true } },
@@ -64,8 +64,19 @@ local function compare_state(run)
   end, true).last_seq or 0
 end
 
--- nats-server can go on counting a purged message as unacknowledged.
-local function note_purge(run) run.purged = { worker1 = true, worker2 = true } end
+local function delete_consumer(run, name)
+  run.consumers[name] = nil
+  both(run, "delete " .. name, function(client)
+    return outcome(client:api(("CONSUMER.DELETE.%s.%s"):format(run.name, name)), "success")
+  end)
+end
+
+-- After a purge or a roll-up, nats-server's consumers can go on counting the removed messages, so they are replaced.
+local function delete_workers(run)
+  for _, name in ipairs { "worker1", "worker2" } do
+    if run.consumers[name] then delete_consumer(run, name) end
+  end
+end
 
 local function publish(run)
   local subject <const>, headers <const>, kind <const> = pick(run, KEYS), {}, roll(run, 12)
@@ -76,7 +87,7 @@ local function publish(run)
     headers[2] = filter and "Nats-Expected-Last-Subject-Sequence-Subject: " .. filter
   end
   if kind == 4 then headers[1] = "Nats-Rollup: " .. (roll(run, 4) > 1 and "sub" or "all") end
-  if kind == 4 and run.config.allow_rollup_hdrs then note_purge(run) end
+  if kind == 4 and run.config.allow_rollup_hdrs then delete_workers(run) end
   if kind == 5 then headers[1] = "KV-Operation: DEL" end
   if kind == 6 and not run.config.max_msgs then headers[1] = "Nats-Msg-Id: " .. roll(run, 3) end
   both(run, subject .. json.encode(headers), function(client)
@@ -97,7 +108,10 @@ end
 
 local function remove(run)
   local kind <const>, seq <const>, filter <const> = roll(run, 4), roll(run, run.last + 1), pick(run, FILTERS)
-  if kind <= 2 then note_purge(run) end
+  if kind <= 2 then
+    delete_workers(run)
+    compare_state(run)
+  end
   if kind == 1 then return api(run, "STREAM.PURGE", { filter = pick(run, KEYS), keep = roll(run, 3) - 1 }, "purged") end
   if kind == 2 and seq > 1 then return api(run, "STREAM.PURGE", { filter = filter, seq = seq }, "purged") end
   local found <const> = api(run, "STREAM.MSG.GET", { seq = seq, next_by_subj = filter }, "seq")
@@ -107,7 +121,7 @@ end
 local function fetch(run, name, most)
   local pending <const> = both(run, "info of " .. name, function(client)
     local info <const> = client:api(("CONSUMER.INFO.%s.%s"):format(run.name, name))
-    return outcome(info, "num_pending", not run.purged[name] and "num_ack_pending" or nil)
+    return outcome(info, "num_pending", "num_ack_pending")
   end, true).num_pending
   local acknowledged <const> = roll(run, 256)
   if not pending then return end
@@ -129,17 +143,9 @@ local function add_consumer(run, config)
   end).error
 end
 
-local function delete_consumer(run, name)
-  run.consumers[name] = nil
-  both(run, "delete " .. name, function(client)
-    return outcome(client:api(("CONSUMER.DELETE.%s.%s"):format(run.name, name)), "success")
-  end)
-end
-
 local function consume(run)
   local name <const> = "worker" .. roll(run, 2)
   if not run.consumers[name] then
-    run.purged[name] = nil
     run.consumers[name] = add_consumer(run,
       { name = name, durable_name = name, ack_policy = "explicit", ack_wait = 3600 * SECOND })
   elseif roll(run, 6) == 1 then
@@ -201,7 +207,7 @@ describe("JetStream, compared with nats-server,", function()
   local function compare_stream(name, config, seed)
     local run <const> = {
       name = name, config = config, prefix = name:gsub("^KV_", "$KV.") .. ".", state = seed,
-      reference = reference, clients = clients, log = {}, consumers = {}, purged = {}, last = 0,
+      reference = reference, clients = clients, log = {}, consumers = {}, last = 0,
     }
     config.name, config.subjects = name, { run.prefix .. ">" }
     assert.is_nil(api(run, "STREAM.CREATE", config).error)

@@ -102,6 +102,15 @@ describe("JetStream", function()
     assert.equal("rejected", other:receive().data)
   end)
 
+  it("treats * and > within a token as ordinary characters", function()
+    local other <close> = Client.connect(address)
+    create("search", { subjects = { "search.*" } })
+    other:subscribe "search.a*>"
+    for _, term in ipairs { "abc", "a*>", "ab>" } do assert.is_nil(client:publish("search." .. term, term).error) end
+    assert.equal("a*>", other:receive().data)
+    assert.equal(2, client:api("STREAM.MSG.GET.search", { last_by_subj = "search.a*>" }).message.seq)
+  end)
+
   it("gives a resumed watch the deletion markers of a bucket that shares its name with a stream", function()
     create "flags"
     create("KV_flags", { subjects = { "$KV.flags.>" }, max_msgs_per_subject = 1, discard = "new", max_bytes = 300 })

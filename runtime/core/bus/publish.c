@@ -10,6 +10,7 @@
 #include "core/bus/messages.h"
 #include "core/internal.h"
 #include "core/stream/stream.h"
+#include "stream/subjects.h"
 
 #define LATE_MS 50
 
@@ -33,6 +34,12 @@ static int check_features(
         return myco_err(err, MYCO_EVERSION,
             "fencing tokens on messages are not available yet: a member runs an older version that "
             "does not check them");
+    if (!myco_state_feature(core->state, MYCO_FEATURE_SUBJECT_INDEX) &&
+        (myco_subject_has_literal_wildcard(msg->subject) ||
+            myco_subject_has_literal_wildcard(msg->reply)))
+        return myco_err(err, MYCO_EVERSION,
+            "* and > within a token of a subject are not available yet: a member runs an older "
+            "version that rejects them");
     if (msg->id && !myco_state_feature(core->state, MYCO_FEATURE_TIMED))
         return myco_err(err, MYCO_EVERSION,
             "message IDs are not available yet: a member runs an older version that does not "

@@ -103,7 +103,7 @@ int core_append_conditions(struct core_append *append,
         return myco_err(err, MYCO_EINVAL, "the option rollup must be a value of enum myco_rollup");
     if (options->if_subject_last && !options->if_subject)
         return myco_err(err, MYCO_EINVAL, "the option if_subject_last requires if_subject");
-    if (options->if_subject && myco_subject_check(append->if_subject, true, err))
+    if (options->if_subject && myco_subject_check_lenient(append->if_subject, true, err))
         return MYCO_EINVAL;
     return 0;
 }
@@ -122,6 +122,9 @@ static struct core_op *new_append(struct myco_core *core, uint64_t septum,
     myco_buf_reserve(&op->value, APPEND_ROOM + append->subject.size + append->id.size +
                                      append->headers.size + append->data.size);
     if (verb == CORE_VERB_APPEND_MANY) op->needs = MYCO_FEATURE_READERS;
+    if (!myco_state_feature(core->state, MYCO_FEATURE_SUBJECT_INDEX) &&
+        myco_subject_has_literal_wildcard(append->subject))
+        op->needs = MYCO_FEATURE_SUBJECT_INDEX; /* Subscribers could not receive it. */
     if (append->rollup || append->if_subject.size) {
         op->needs = MYCO_FEATURE_SUBJECT_INDEX;
         myco_buf_u8(&op->value, CORE_VERB_APPEND_WITH);

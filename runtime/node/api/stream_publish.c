@@ -23,7 +23,8 @@ struct keeping {
 static uint64_t keeper_of(struct myco *node, struct myco_slice subject)
 {
     if (node_is_forked(node) || !node_on_loop(node) || !node->core) return 0;
-    return myco_subject_check(subject, false, NULL) ? 0 : core_bound_to(node->core, subject);
+    return myco_subject_check_lenient(subject, false, NULL) ? 0
+                                                            : core_bound_to(node->core, subject);
 }
 
 const char *myco_stream_keeper(struct myco *node, struct myco_slice subject)

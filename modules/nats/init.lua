@@ -171,6 +171,10 @@ return {
       type = "boolean", default = false,
       doc = "As long as the cluster has no users, gives clients on other machines full access without logging in.",
     },
+    septum_buckets = {
+      type = "boolean", default = false,
+      doc = "Creates key-value buckets as septa, which C and Lua programs can open by name, instead of as streams.",
+    },
     connections = { type = "integer", default = 10000, doc = "Maximum number of open connections." },
     subscriptions = { type = "integer", default = 65536, doc = "Maximum number of subscriptions per client." },
     payload = { type = "string", default = "1MiB", doc = "Maximum size of a message, up to 8MiB." },
@@ -218,7 +222,7 @@ return {
       on_trouble = function(trouble) core.report("nats: " .. trouble) end,
     }
     if not server then return nil, why, why_code end
-    self.server, self.jetstream = server, JetStream.open(node, server, who_of)
+    self.server, self.jetstream = server, JetStream.open(node, server, who_of, options.septum_buckets)
     self.address, self.port = server:address()
     self.address = given "advertise" or self.address
     inform(self)

@@ -72,6 +72,7 @@ local UNKNOWN <const> = {
 ---@field catalog nats.catalog
 ---@field served nats.served
 ---@field who_of fun(name: string, since: integer): myco.who
+---@field septum_buckets boolean whether new buckets are septa
 ---@field counts { total: integer, errors: integer }
 ---@field private lines table<integer, nats.request[]> what waits to be begun, by client
 ---@field private tasks table<myco.task, true>
@@ -329,10 +330,12 @@ end
 ---@param node myco.node
 ---@param server any
 ---@param who_of fun(name: string, since: integer): myco.who
+---@param septum_buckets boolean
 ---@return nats.jetstream
-function JetStream.open(node, server, who_of)
+function JetStream.open(node, server, who_of, septum_buckets)
   local self <const> = setmetatable({
     node = node, server = server, who_of = who_of, lines = {}, tasks = {}, counts = { total = 0, errors = 0 },
+    septum_buckets = septum_buckets,
   }, JetStream)
   self.catalog = Catalog.new(node, function(...) note_bucket(self, ...) end)
   self.served = Served.new(self)

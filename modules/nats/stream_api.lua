@@ -108,7 +108,7 @@ end
 
 local function is_septum(request)
   if request.source then return request.source.septum ~= nil end
-  return request.system == "mycel" and unindexed.applies(request.jetstream.node)
+  return request.system == "mycel" and (request.jetstream.septum_buckets or unindexed.applies(request.jetstream.node))
 end
 
 local function config_of(request)

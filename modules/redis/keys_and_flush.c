@@ -2,7 +2,8 @@
  * goes on meanwhile. What is there from the beginning to the end is found, or deleted. */
 #include "redis/server.h"
 
-#define KEYS_MAX (64u * 1024 * 1024) /* bytes of all that KEYS returns */
+#define KEYS_MAX   (64u * 1024 * 1024) /* bytes of all that KEYS returns */
+#define PASSES_MAX 16
 
 static void finish(struct redis_connection *connection)
 {
@@ -45,13 +46,39 @@ static unsigned next_database(const struct redis_walk *walk, unsigned from)
     return from;
 }
 
+static uint64_t count_opens(const struct redis_server *server)
+{
+    uint64_t opens = 0;
+    for (unsigned i = 0; i < server->options.database_count; i++)
+        opens += server->databases[i].opens;
+    return opens;
+}
+
+/* SWAPDB can move keys to a database that FLUSHALL has already visited. That cannot have happened
+ * if every database has kept its septum during the pass. */
+static bool may_have_missed_keys(const struct redis_connection *connection)
+{
+    return connection->walk.command == REDIS_DO_flushall &&
+           !connection->server->options.is_cluster &&
+           connection->walk.opens != count_opens(connection->server);
+}
+
 /* With the next database from one on. */
 static void go_on(struct redis_connection *connection, unsigned from)
 {
     struct redis_walk *walk = &connection->walk;
     walk->cursor = 0;
     walk->database = next_database(walk, from);
-    if (walk->database < REDIS_DATABASES_MAX)
+    if (walk->database == REDIS_DATABASES_MAX && may_have_missed_keys(connection)) {
+        walk->opens = count_opens(connection->server);
+        walk->database = next_database(walk, 0);
+        walk->passes++;
+    }
+    if (walk->passes > PASSES_MAX)
+        fail(connection,
+            &(struct myco_result){MYCO_EINVAL,
+                "other clients keep swapping databases, so keys may remain: run FLUSHALL again"});
+    else if (walk->database < REDIS_DATABASES_MAX)
         redis_later(connection, REDIS_DUE_WALK);
     else
         finish(connection);
@@ -138,7 +165,8 @@ void redis_walk_start(struct redis_connection *connection, enum redis_command co
     }
     if (connection->queue.is_replying) /* The transaction has flushed its own database. */
         wanted &= ~(UINT64_C(1) << connection->queue.target);
-    *walk = (struct redis_walk){.command = command, .databases = wanted};
+    *walk = (struct redis_walk){.command = command, .databases = wanted, .passes = 1};
+    walk->opens = count_opens(connection->server);
     if (keys) myco_buf_bytes(&walk->pattern, arguments[1].data, arguments[1].size);
     connection->busy = true;
     go_on(connection, 0);

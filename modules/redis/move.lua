@@ -5,8 +5,10 @@
 -- 3. Delete it from the source, if it still has that version. Otherwise, delete the copy and start again.
 --
 -- The source is deleted only after the copy is committed, and each deletion is conditional on a version. A failure or a
--- concurrent write can therefore leave the key in both databases, but cannot lose data.
+-- concurrent write can therefore leave the key in both databases, but cannot lose data. A hash with field TTLs
+-- changes its version without any writer, so its contents are compared instead.
 
+local core <const> = require "mycorrizal.core"
 local databases <const> = require "redis.databases"
 local loop <const> = require "mycorrizal.io.loop"
 local reply <const> = require "redis.reply"
@@ -17,6 +19,7 @@ local M <const> = { commands = {} }
 local DONE <const>, NOT_DONE <const> = reply.integer(1), reply.integer(0)
 local SAME <const> = reply.error "ERR source and destination objects are the same"
 local CHANGED <const> = "*-1\r\n" -- the reply of a transaction whose version check failed
+local HASH_WITH_TTLS <const> = 22 -- the first byte of a DUMP payload
 
 -- Returns the error reply for a step that wrote nothing. Returns nil if a swap interrupted the step.
 local function failure(replied, message, code)
@@ -43,20 +46,29 @@ end
 local function write(self, database, command, key, source, replaces)
   local septum <const>, reason, reason_code = databases.find(self, database, true)
   if not septum then return nil, storage.failure(reason, reason_code) end
+  if core.redis_swapped(source.septum.handle) then return nil end -- The source may have become the destination.
   local words <const> = { command, key, tostring(source.expires_ms), source.payload, "absttl", replaces and "replace" }
-  local replied <const>, version, code = databases.transact(self, septum, { words, { "exists", key } },
+  local replied <const>, version, code = databases.transact(self, septum, { words, { "pexpiretime", key } },
     { by_name = true })
-  if replied == "*2\r\n+OK\r\n:1\r\n" then return { septum = septum, key = key, version = tostring(version) } end
-  if replied == "*2\r\n+OK\r\n:0\r\n" then return nil, replaces and DONE or NOT_DONE end -- it has just expired
+  local expires_ms <const> = tonumber((replied or ""):match "^%*2\r\n%+OK\r\n:(%S+)")
+  if expires_ms == -2 then return nil, replaces and DONE or NOT_DONE end -- it has just expired
+  if expires_ms then
+    return {
+      septum = septum, key = key, version = tostring(version), payload = source.payload,
+      expires_ms = math.max(0, expires_ms),
+    }
+  end
   if replied and replied:find "^%*2\r\n%-BUSYKEY" then return nil, NOT_DONE end
   return nil, failure(replied, version, code)
 end
 
 -- Step 3. It follows the entry's septum even if that was swapped meanwhile.
 local function delete(self, command, entry)
-  local replied <const>, message, code = databases.transact(self, entry.septum,
-    { { "unchanged", entry.key, entry.version }, { command, entry.key } }, {})
-  return replied == "*1\r\n:1\r\n", replied, message, code
+  local check <const> = entry.payload:byte() == HASH_WITH_TTLS
+    and { "unchanged_hash", entry.key, tostring(entry.expires_ms), entry.payload }
+    or { "unchanged", entry.key, entry.version }
+  local replied <const>, message, code = databases.transact(self, entry.septum, { check, { command, entry.key } }, {})
+  return replied == "*1\r\n:1\r\n" or replied == "*1\r\n:0\r\n", replied, message, code -- 0: all fields have expired
 end
 
 -- Returns the client's reply, or nil to start again.
@@ -91,7 +103,7 @@ local function run(self, client, attempt, to, ...)
     local replied <const> = attempt(self, client.database, to, ...)
     if replied then return replied end
   until loop.now_ms() >= deadline_ms
-  return reply.error "TRYAGAIN other clients keep changing the key, so it remains in its database: retry later"
+  return reply.error "TRYAGAIN other clients keep changing the key or swapping its database: retry later"
 end
 
 local function read_destination(self, text)

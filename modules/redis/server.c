@@ -193,7 +193,10 @@ void redis_server_opened(struct redis_server *server, unsigned database, struct 
     int status, const char *why)
 {
     struct myco_result failed = {.status = status, .message = why};
-    if (server->databases[database].septum != septum) redis_database_forget(server, database);
+    if (server->databases[database].septum != septum) {
+        redis_database_forget(server, database);
+        server->databases[database].opens++;
+    }
     server->databases[database].septum = septum;
     server->databases[database].opening = false;
     redis_feed_start(server, database);

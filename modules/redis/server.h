@@ -35,6 +35,7 @@ struct redis_database {
     char name[REDIS_SEPTUM_SIZE];
     struct myco_septum *septum; /* NULL: not open */
     bool opening;
+    uint64_t opens;           /* how often it has been given another septum */
     struct myco_watch *watch; /* of its keys; NULL: none */
     unsigned users;           /* of that */
     uint64_t used_ms;
@@ -172,6 +173,8 @@ struct redis_walk {
     struct myco_buf keys; /* replies, one behind the other */
     size_t count;
     struct myco_buf pattern;
+    unsigned passes; /* over the databases, including this one */
+    uint64_t opens;  /* of all databases, when this pass began */
 };
 
 /* A command that waits: blocking_commands.c. */

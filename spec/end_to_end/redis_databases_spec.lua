@@ -165,6 +165,51 @@ describe("two Redis databases on three nodes", function()
     end
   end)
 
+  it("move a hash whose fields keep expiring", function()
+    one:ask("set", "x", 1)
+    zero:ask("eval", "for i = 1, 10000 do redis.call('hsetex', 'h', 'px', i * 4, 'fields', 1, i, 1) end", 0)
+    zero:ask("hset", "h", "stays", 1)
+    for _ = 1, 2 do
+      assert.same({ ":1", ":0" }, { zero:ask("move", "h", 1), zero:ask("exists", "h") })
+      assert.same({ ":1", ":0" }, { one:ask("move", "h", 0), one:ask("exists", "h") })
+    end
+    assert.equal('"1"', zero:ask("hget", "h", "stays"))
+    for round = 1, 60 do
+      zero:ask("hsetex", round, "px", round % 15 + 1, "fields", 1, "last", 1)
+      assert.matches("^:[01]$", zero:ask("move", round, 1))
+    end
+  end)
+
+  it("lose no write to a hash with field TTLs that races with MOVE", function()
+    local writer <const> = connect("c", 0)
+    for key = 1, 20 do
+      writer:ask("hsetex", key, "ex", 3600, "fields", 1, key % 2 == 0 and "n" or "other", 0)
+      zero:send(resp.command { "move", tostring(key), "1" })
+      for _ = 1, 4 do writer:ask("hincrby", key, "n", 1) end
+      assert.equal(":1", zero:read())
+      assert.equal(4, zero:ask("hincrby", key, "n", 0):sub(2) + one:ask("hincrby", key, "n", 0):sub(2))
+    end
+  end)
+
+  it("never copy a key onto itself during SWAPDB", function()
+    for round = 1, 100 do
+      zero:ask("set", "k", "A")
+      one:ask("set", "k", "B")
+      one:send(resp.command { "swapdb", "0", "1" })
+      for _ = 1, round % 10 do zero:ask("get", "k") end
+      assert.same({ ":1", "+OK" }, { zero:ask("copy", "k", "k", "db", 1, "replace"), one:read() })
+      assert.equal(zero:ask("get", "k"), one:ask("get", "k"))
+    end
+  end)
+
+  it("are both emptied by FLUSHALL during SWAPDB", function()
+    zero:ask("eval", "for i = 1, 20000 do redis.call('set', i, 1) end", 0)
+    one:ask("set", "k", "v")
+    zero:send(resp.command { "flushall" })
+    assert.same({ "+OK", "+OK" }, { one:ask("swapdb", 0, 1), zero:read() })
+    assert.same({ ":0", ":0" }, { zero:ask "dbsize", one:ask "dbsize" })
+  end)
+
   for _, septum in ipairs { "redis0", "redis1" } do
     it("lose no key if the primary of " .. septum .. " dies during MOVE", function()
       finally(close_cluster)

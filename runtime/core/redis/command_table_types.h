@@ -152,6 +152,7 @@
     X(copy_to, -4, REDIS_WRITE | REDIS_GROWS | REDIS_HIDDEN, 1, 1, 1, generic, "")                 \
     X(move_to, -4, REDIS_WRITE | REDIS_GROWS | REDIS_HIDDEN, 1, 1, 1, generic, "")                 \
     X(move_from, 2, REDIS_WRITE | REDIS_HIDDEN, 1, 1, 1, generic, "")                              \
+    X(unchanged_hash, 4, REDIS_READ | REDIS_HIDDEN, 1, 1, 1, generic, "")                          \
     X(sort, -2, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, generic,                                       \
         "Sorts a list, set or sorted set, and returns or stores the result")                       \
     X(sort_ro, -2, REDIS_READ, 1, 1, 1, generic,                                                   \

@@ -191,11 +191,10 @@ describe("pulse import", function()
     call(there, "SET", "huge", ("x"):rep((8 << 20) + 1))
     call(there, "RPUSH", "half", "a", ("x"):rep((8 << 20) + 1))
     call(there, "SET", "", "no name")
-    call(there, "FUNCTION", "LOAD", "#!lua name=own\nredis.register_function('f', function() return 1 end)")
     local done <const>, named <const> = import(server.url, "--json"), {}
     for i, item in ipairs(json.decode(done.out).not_taken) do named[i] = item.key or item.what end
     table.sort(named)
-    assert.same({ 1, { "", "database 3", "half", "huge", "libraries of functions" } }, { done.status, named })
+    assert.same({ 1, { "", "database 3", "half", "huge" } }, { done.status, named })
     assert.matches("skipped key 'huge' in database 0: the value exceeds the limit of 8 MiB", done.err, 1, true)
     assert.same({ "fine" }, call(here, "KEYS", "*"))
   end)

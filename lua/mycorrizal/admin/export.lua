@@ -14,16 +14,16 @@ local PAGE <const> = 1000 -- keys
 local TIMEOUT_MS <const> = 120000 -- for a primary
 
 local function find_keyspaces(node)
-  local found <const>, exists <const> = { databases = {}, cluster = {} }, {}
+  local found <const>, ids <const> = { databases = {}, cluster = {} }, {}
   stop.unless(node:ready "10s") -- A node that is starting does not know all septa yet.
   for _, septum in ipairs(stop.unless(node:inspect "septum_names")) do
-    exists[septum.name] = true
+    ids[septum.name] = septum.id
     if septum.name:find "^redis%-slots%-" then table.insert(found.cluster, { septum = septum.name, database = 0 }) end
   end
   for i, name in ipairs(stop.unless(imports.databases(node)).septa) do
-    if exists[name] then table.insert(found.databases, { septum = name, database = i - 1 }) end
+    if ids[name] then table.insert(found.databases, { septum = name, database = i - 1, id = ids[name] }) end
   end
-  found.has_libraries = exists["_redis-functions"]
+  found.has_libraries = ids["_redis-functions"] ~= nil
   return found
 end
 
@@ -91,7 +91,16 @@ local function send_keys(self, keys)
   end
 end
 
-local function send_all(self)
+-- An open handle follows its data, so only a swap since keyspaces() and before this check can mix up the databases.
+local function require_id(self, name, id)
+  for _, septum in ipairs(stop.unless(self.context.node:inspect "septum_names")) do
+    if septum.name == name and septum.id == id and not core.redis_swapped(self.handle) then return end
+  end
+  stop.now("it was swapped (SWAPDB) or replaced during the export; run the export again", "ECANCELED")
+end
+
+local function send_all(self, request)
+  if request.septum_id then require_id(self, request.septum, request.septum_id) end
   local cursor = "0"
   repeat
     local scan <const> = redis.encode { { "SCAN", cursor, "COUNT", PAGE } }
@@ -105,7 +114,7 @@ end
 
 --- Serves the request. The reply has the number of keys, and the RDB version that their records need.
 ---@param context table
----@param request { septum: any }
+---@param request { septum: any, septum_id: any } the ID is the one that keyspaces() returned
 ---@return { keys: integer, version: integer }?
 ---@return string? message
 ---@return string? code
@@ -121,7 +130,7 @@ function M.serve(context, request)
   end)
   context.tell { open = true }
   return stop.catch(send_all,
-    { context = context, handle = septum.handle, acknowledgements = acknowledgements, keys = 0, version = 0 })
+    { context = context, handle = septum.handle, acknowledgements = acknowledgements, keys = 0, version = 0 }, request)
 end
 
 return M

@@ -1,5 +1,6 @@
 -- The node's side of `pulse import`: Redis' commands run on a septum. It is one request for all of them, so that the
 -- audit log has one line. The client sends a frame { commands }, and waits for { replies } or { failure, code }.
+-- Answers also have `has_pexpireat`, because older nodes reject that command.
 
 local core <const> = require "mycorrizal.core"
 local frame <const> = require "mycorrizal.io.admin_frame"
@@ -18,7 +19,7 @@ local COMMANDS <const> = {
   DBSIZE = false, SCAN = false, PTTL = false,
   DEL = true, PEXPIRE = true, SET = true, HSET = true, RPUSH = true, SADD = true, ZADD = true,
   XADD = true, XCLAIM = true, XDEL = true, XGROUP = true, XSETID = true, XTRIM = true,
-  HPEXPIRE = true, CLEAR = true, RESTOREPART = true,
+  PEXPIREAT = true, HPEXPIREAT = true, CLEAR = true, RESTOREPART = true,
 }
 
 -- ── Which septa ──
@@ -98,6 +99,9 @@ local function run(septum, commands, writes)
     if not bytes then return nil, done, code end
     answers[#answers + 1], rest = bytes, rest:sub(done + 1)
   end
+  if core.redis_swapped(septum.handle) then
+    return nil, "the septum was swapped (SWAPDB) during the import; run the import again with --replace", "ECANCELED"
+  end
   return redis.decode(table.concat(answers), #commands)
 end
 
@@ -139,7 +143,8 @@ function M.serve(context, request)
       return nil, "invalid import request: it contains Redis commands that are not allowed in an import", "EINVAL"
     end
     local replies <const>, message, code = run(septum, asked.commands, writes)
-    local bytes <const>, large = frame.encode { replies = replies, failure = message, code = code }
+    local bytes <const>, large =
+      frame.encode { replies = replies, failure = message, code = code, has_pexpireat = true }
     if not bytes then return nil, large, "ETOOBIG" end
     for piece in intake.pieces(bytes) do context.tell { bytes = piece } end
   end

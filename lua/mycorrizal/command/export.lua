@@ -21,9 +21,9 @@ local function write_libraries(self)
 end
 
 -- Returns the number of keys.
-local function write_septum(self, septum, database)
+local function write_septum(self, septum, database, id)
   write(self, core.rdb_encode("database", database))
-  local way <const> = stop.unless(self.client:talk { op = "export", septum = septum })
+  local way <const> = stop.unless(self.client:talk { op = "export", septum = septum, septum_id = id })
   for bytes in way.read, way do
     write(self, bytes)
     way:send "+" -- If this fails, the next read ends the loop, and the reply has the reason.
@@ -61,8 +61,9 @@ local function write_file(self, context, of_cluster)
   write(self, core.rdb_encode("header", self.version))
   if found.has_libraries then write_libraries(self) end
   for i, one in ipairs(of_cluster and found.cluster or found.databases) do
-    databases[i], one.keys = one, write_septum(self, one.septum, one.database)
-    lines[i] = ("exported septum %s as database %d: %d keys\n"):format(one.septum, one.database, one.keys)
+    local keys <const> = write_septum(self, one.septum, one.database, one.id)
+    databases[i] = { septum = one.septum, database = one.database, keys = keys }
+    lines[i] = ("exported septum %s as database %d: %d keys\n"):format(one.septum, one.database, keys)
   end
   finish_file(self)
   lines[#lines + 1] = ("wrote %s with RDB version %d\n"):format(self.path, self.version)

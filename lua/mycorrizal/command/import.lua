@@ -44,11 +44,16 @@ local function result_of(outcome, follows)
   if outcome.not_taken[1] then
     lines[#lines + 1] = ("not imported: %d (the keys and other items are listed above)\n"):format(#outcome.not_taken)
   end
+  local retained <const> = outcome.retained or {}
+  for _, one in ipairs(retained) do
+    lines[#lines + 1] = ("database %d is empty in the source, but septum %s still has %d keys: to delete them, import "
+      .. "again with --database %d --replace\n"):format(one.database, one.septum, one.keys, one.database)
+  end
   if outcome.is_written_to then
     lines[#lines + 1] = ("the source server is still receiving writes, which will not be imported: %s\n"):format(
       follows and "stop the server's clients before you stop the import" or "use --follow to keep importing new writes")
   end
-  local is_whole <const> = not outcome.not_taken[1] and not outcome.is_written_to
+  local is_whole <const> = not outcome.not_taken[1] and not retained[1] and not outcome.is_written_to
   return { value = outcome, text = table.concat(lines), status = is_whole and 0 or 1 }
 end
 

@@ -29,7 +29,8 @@ local TOLD <const> = {
 ---@field private timeout number
 ---@field private news myco.import.news
 ---@field private size integer of its keys
----@field private calls { swaps: integer, groups: integer }
+---@field private calls { swaps: integer, groups: integer, markers: integer, by_name: table<string, integer> }
+---@field private counts_markers boolean whether the server allows and counts the marker command
 ---@field private is_answered boolean? the last PING
 ---@field private wake fun(is_pong: boolean)? who waits for the server
 ---@field private failure string? why nothing more is heard
@@ -74,14 +75,26 @@ local function ping(self)
   if not is_answered then self.failure = "the Redis server is not responding" end
 end
 
+-- Each reading follows a marker: a harmless command that applications hardly use.
 local function count_calls(source)
-  local calls <const> = { swaps = 0, groups = 0 }
+  local calls <const> = { swaps = 0, groups = 0, by_name = {} }
+  local is_marked <const> = source:send_marker()
   for name, said in pairs(source:info "commandstats") do
-    local command <const> = name:match "^cmdstat_(%a+)" or ""
+    local command <const>, count <const> = name:match "^cmdstat_(%a+)" or "", tonumber(said:match "calls=(%d+)")
     local kind <const> = command == "swapdb" and "swaps" or command:find "^x" and not TOLD[command] and "groups"
-    if kind then calls[kind] = calls[kind] + tonumber(said:match "calls=(%d+)") end
+    if kind then calls[kind] = calls[kind] + count end
+    calls.by_name[name] = count
   end
+  calls.markers = is_marked and (calls.by_name["cmdstat_client|getredir"] or calls.by_name.cmdstat_client) or 0
   return calls
+end
+
+-- Whether CONFIG RESETSTAT may have hidden calls. Other clients can quickly restore every count but that of markers.
+local function was_reset(self, before)
+  for name, count in pairs(before.by_name) do
+    if (self.calls.by_name[name] or 0) < count then return true end
+  end
+  return self.counts_markers and (before.markers == 0 or self.calls.markers <= before.markers)
 end
 
 --- All that was changed before this call, and not given yet. It stops when that can't be known.
@@ -93,7 +106,8 @@ function Changes:take()
   local news <const>, before <const> = self.news, self.calls
   self.news, self.size = { keys = {} }, 0
   self.calls = count_calls(self.source)
-  news.all, news.groups = news.all or self.calls.swaps ~= before.swaps, self.calls.groups ~= before.groups
+  news.all = news.all or self.calls.swaps ~= before.swaps or was_reset(self, before)
+  news.groups = self.calls.groups ~= before.groups
   return news
 end
 
@@ -126,6 +140,7 @@ function M.open(source, settings)
   local self <const> = setmetatable(
     { source = source, client = client, timeout = settings.timeout, news = { keys = {} }, size = 0, calls = calls },
     Changes)
+  self.counts_markers = calls.markers > 0
   self.listener = task.spawn(listen, self)
   return self
 end

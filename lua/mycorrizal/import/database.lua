@@ -73,13 +73,14 @@ local function put_elements(target, key, kind, words)
   end
 end
 
--- `left`: what PTTL said once it was read: -2 it is gone, -1 it stays.
-local function put_lifetime(self, key, left)
-  if sources.refusal(left) then return self:refuse(key, left.err) end
-  if left ~= -1 then self.target:put(key, left > 0 and { "PEXPIRE", key, left } or { "DEL", key }) end
+-- `expiry`: the reply of PEXPIRETIME after the key was read. -2: the key is gone. -1: it has no TTL.
+local function put_lifetime(self, key, expiry)
+  if sources.refusal(expiry) then return self:refuse(key, expiry.err) end
+  if expiry == -2 then return self.target:put(key, { "DEL", key }) end
+  if expiry ~= -1 then self.target:expire(key, expiry) end
 end
 
-local function put_whole(self, key, kind, value, left)
+local function put_whole(self, key, kind, value, expiry)
   local target <const> = self.target
   if sources.refusal(value) then return self:refuse(key, value.err) end
   if not kind.write and value then
@@ -89,7 +90,7 @@ local function put_whole(self, key, kind, value, left)
     target:put(key, { "DEL", key })
     if value then put_elements(target, key, kind, value) end
   end
-  put_lifetime(self, key, left)
+  put_lifetime(self, key, expiry)
 end
 
 -- ── Reading ──
@@ -97,19 +98,20 @@ end
 local function reading(key, kind) return { kind.read[1], key, table.unpack(kind.read, 2) } end
 
 local function copy_together(self, keys, kinds)
+  if not keys[1] then return end
   local commands <const> = {}
-  for i, key in ipairs(keys) do commands[2 * i - 1], commands[2 * i] = reading(key, kinds[i]), { "PTTL", key } end
-  local replies <const> = keys[1] and self:ask(commands)
-  for i, key in ipairs(keys) do put_whole(self, key, kinds[i], replies[2 * i - 1], replies[2 * i]) end
+  for i, key in ipairs(keys) do commands[i] = reading(key, kinds[i]) end
+  local values <const>, expiries <const> = self.source:ask_with_expiries(self.number, commands, keys)
+  for i, key in ipairs(keys) do put_whole(self, key, kinds[i], values[i], expiries[i]) end
 end
 
 local function put_field_lifetimes(self, key, words)
-  local command <const> = { "HPTTL", key, "FIELDS", #words // 2 }
+  local command <const> = { "HPEXPIRETIME", key, "FIELDS", #words // 2 }
   for at = 1, #words, 2 do command[#command + 1] = words[at] end
   local lives <const> = self:ask { command }[1]
   if sources.refusal(lives) then return self:refuse(key, lives.err) end
-  for i, left in ipairs(lives) do -- A field that is gone (-2) is deleted by a TTL of 0.
-    if left ~= -1 then self.target:put(key, { "HPEXPIRE", key, math.max(left, 0), "FIELDS", 1, words[2 * i - 1] }) end
+  for i, at in ipairs(lives) do -- A field that is gone (-2) is deleted by a time in the past.
+    if at ~= -1 then self.target:put(key, { "HPEXPIREAT", key, math.max(at, 1), "FIELDS", 1, words[2 * i - 1] }) end
   end
 end
 
@@ -126,13 +128,14 @@ end
 
 local function copy_alone(self, key, kind)
   if kind == TYPES.string then -- no more of it than shows that it is too long
-    return put_whole(self, key, kind, table.unpack(self:ask { { "GETRANGE", key, 0, VALUE_MAX }, { "PTTL", key } }))
+    return copy_together(self, { key }, { { read = { "GETRANGE", 0, VALUE_MAX } } })
   elseif kind == TYPES.list then
     return copy_together(self, { key }, { kind })
   end
   self.target:put(key, { "DEL", key })
   if kind == TYPES.stream then streams.copy(self, key) else copy_pages(self, key, kind) end
-  put_lifetime(self, key, self:ask { { "PTTL", key } }[1])
+  local _, expiries <const> = self.source:ask_with_expiries(self.number, {}, { key })
+  put_lifetime(self, key, expiries[1])
 end
 
 -- How many of them somebody deleted: the others were not here, or expire by themselves.

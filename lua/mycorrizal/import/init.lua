@@ -109,7 +109,8 @@ end
 local function round(self)
   local news <const>, count = self.changes:take(), 0
   if news.all then
-    self.context.note "a database was flushed or swapped, or too many keys changed; copying all keys again"
+    self.context.note("a database was flushed or swapped, the server's statistics were reset, or too many keys "
+      .. "changed; copying all keys again")
     return math.max(1, copy_all(self))
   end
   if next(news.keys) then look_at_databases(self) end
@@ -139,16 +140,38 @@ local function follow(self)
   end
 end
 
+-- ── Functions ──
+
+local function read_libraries(self)
+  local libraries <const>, message = self.source:libraries()
+  if not libraries then
+    leave_out(self, "libraries of functions", "the source must allow FUNCTION LIST (+function|list): " .. message)
+  end
+  return libraries or {}
+end
+
+-- The server does not report changes of libraries, so they are copied once, at the end. Returns their number.
+local function copy_libraries(self)
+  local count = 0
+  for name, code in pairs(read_libraries(self)) do
+    local why <const> = targets.load_library(self.context.client, code, self.replaces)
+    if why then leave_out(self, "function library " .. name, why) else count = count + 1 end
+  end
+  return count
+end
+
 -- ── From its beginning to its end ──
 
 ---@class myco.import.outcome
 ---@field databases { database: integer, septum: string, keys: integer }[] what they have now
 ---@field not_taken { database: integer?, key: string?, what: string?, why: string }[]
----@field libraries integer? function libraries that were imported from a file
+---@field libraries integer? function libraries that were imported
+---@field retained { database: integer, septum: string, keys: integer }[]? what --replace has not deleted
 ---@field is_written_to boolean? the server, still; nil: it does not tell
 
-local function outcome(self, is_written_to)
+local function finish(self, is_written_to)
   local found <const> = { databases = {}, not_taken = {}, is_written_to = is_written_to }
+  found.libraries = copy_libraries(self)
   for i, database in ipairs(self.databases) do
     local target <const> = database.target
     found.databases[i] = { database = database.number, septum = target.septum, keys = target:call "DBSIZE" }
@@ -157,6 +180,9 @@ local function outcome(self, is_written_to)
     end
   end
   for what, why in pairs(self.others) do table.insert(found.not_taken, { what = what, why = why }) end
+  if self.replaces and not self.settings.database then
+    found.retained = targets.find_retained(self.context, found.databases)
+  end
   return found
 end
 
@@ -166,17 +192,13 @@ local function run(self)
   self.source, self.changes, self.databases, self.others, self.told_ms = source, heard, {}, {}, self.context.now_ms()
   if not heard and self.follows then stop.now("cannot follow changes on the Redis server: " .. message, code) end
   if not heard then self.context.note("writes made during the import may be missed: " .. message) end
-  if (source:info "memory".number_of_libraries or "0") ~= "0" then
-    leave_out(self, "libraries of functions",
-      "only keys are imported, not function libraries; export the libraries with the Redis command FUNCTION LIST "
-        .. "WITHCODE")
-  end
+  read_libraries(self) -- Reports a missing permission long before the switchover.
   self.context.note(("%d keys read"):format(copy_all(self)))
-  if not heard then return outcome(self, nil) end
+  if not heard then return finish(self, nil) end
   if self.follows then follow(self) end
   round(self)
   task.sleep(QUIET)
-  return outcome(self, round(self) > 0)
+  return finish(self, round(self) > 0)
 end
 
 --- Does it.

@@ -77,12 +77,9 @@ local function validate(self)
 end
 
 local function import_library(self, source)
-  local done <const>, message, code =
-    self.context.client:request { op = "import_library", source = source, replaces = self.replaces }
-  if done then
+  local message <const> = targets.load_library(self.context.client, source, self.replaces)
+  if not message then
     self.outcome.libraries = self.outcome.libraries + 1
-  elseif code == "ENOTCONN" then
-    stop.now(message, code)
   else
     local name <const> = source:match "^[^\n]-name=([%w_]+)" or "without a name"
     skip(self, { what = "function library " .. name, why = message })
@@ -137,6 +134,9 @@ local function run(self)
   for _, number in ipairs(self.replaces and numbers or {}) do clear(self.targets[number]) end
   read_file(self, "imported", function(event, database) import_event(self, event, database) end)
   for _, number in ipairs(numbers) do finish_database(self, number) end
+  if self.replaces and not self.database then
+    self.outcome.retained = targets.find_retained(self.context, self.outcome.databases)
+  end
   return self.outcome
 end
 

@@ -1,5 +1,6 @@
 -- The server that keys are taken from. Nothing is ever changed there.
 
+local loop <const> = require "mycorrizal.io.loop"
 local redis <const> = require "mycorrizal.io.redis"
 local stop <const> = require "mycorrizal.import.fatal_error"
 
@@ -8,6 +9,7 @@ local M <const> = {}
 ---@class myco.import.source
 ---@field private client myco.io.redis
 ---@field private selected integer
+---@field private has_pexpiretime boolean since Redis 7
 local Source <const> = {}
 Source.__index = Source
 
@@ -51,6 +53,23 @@ function Source:call(database, ...)
   return reply
 end
 
+--- Like ask(), but also returns what PEXPIRETIME replies for each key after the commands.
+---@param database integer
+---@param commands (string|number)[][]
+---@param keys string[]
+---@return any[] replies
+---@return any[] expiries
+function Source:ask_with_expiries(database, commands, keys)
+  local all <const> = table.move(commands, 1, #commands, 1, {})
+  for _, key in ipairs(keys) do all[#all + 1] = { self.has_pexpiretime and "PEXPIRETIME" or "PTTL", key } end
+  local replies <const> = self:ask(database, all)
+  local expiries <const>, now_ms <const> = table.move(replies, #commands + 1, #all, 1, {}), math.floor(loop.wall_ms())
+  for i, left in ipairs(self.has_pexpiretime and {} or expiries) do
+    if math.type(left) and left >= 0 then expiries[i] = now_ms + math.min(left, math.maxinteger - now_ms) end
+  end
+  return replies, expiries
+end
+
 --- What INFO says, by name.
 ---@param section string
 ---@return table<string, string>
@@ -76,6 +95,24 @@ function Source:databases()
   return found
 end
 
+--- Returns the code of the function libraries by name, or nil and the server's error.
+---@return table<string, string>?
+---@return string? message
+function Source:libraries()
+  if (self:info "memory".number_of_libraries or "0") == "0" then return {} end
+  local reply <const>, found <const> = self:ask(self.selected, { { "FUNCTION", "LIST", "WITHCODE" } })[1], {}
+  if M.refusal(reply) then return nil, reply.err end
+  for _, list in ipairs(reply) do
+    local library <const> = M.by_name(list)
+    found[library.library_name] = library.library_code
+  end
+  return found
+end
+
+--- Calls CLIENT GETREDIR, only to raise its count in the server's statistics.
+---@return boolean is_allowed
+function Source:send_marker() return not M.refusal(self:ask(self.selected, { { "CLIENT", "GETREDIR" } })[1]) end
+
 function Source:close() self.client:close() end
 Source.__close = Source.close
 
@@ -88,6 +125,7 @@ local function check(self)
     stop.now("the source is a Redis Cluster node, which holds only some of the keys: importing from Redis Cluster is "
       .. "not supported", "ENOTSUP")
   end
+  self.has_pexpiretime = not M.refusal(self:ask(self.selected, { { "PEXPIRETIME", "" } })[1])
   return self
 end
 

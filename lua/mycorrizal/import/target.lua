@@ -1,6 +1,7 @@
 -- A septum that keys go to: commands gather, and go to the node together (mycorrizal.admin.import).
 
 local frame <const> = require "mycorrizal.io.admin_frame"
+local loop <const> = require "mycorrizal.io.loop"
 local sources <const> = require "mycorrizal.import.redis_source"
 local stop <const> = require "mycorrizal.import.fatal_error"
 
@@ -19,6 +20,7 @@ M.UNMAPPED = "the redis module's `databases` option does not map this database t
 ---@field septum string
 ---@field refused table<string, string> why, by key: of what was put since begin()
 ---@field is_idempotent boolean? whether commands can be repeated after an unknown outcome
+---@field private has_pexpireat boolean? known after the first answer
 ---@field private way pulse.way
 ---@field private reader myco.frame_reader
 ---@field private commands (string|number)[][]
@@ -34,7 +36,10 @@ local function ask_once(self, commands)
   while true do
     local answer <const>, message, code = self.reader:next()
     if message then stop.now(message, code) end
-    if answer then return (stop.unless(answer.replies, ("%s: %s"):format(self.septum, answer.failure), answer.code)) end
+    if answer then
+      self.has_pexpireat = answer.has_pexpireat
+      return (stop.unless(answer.replies, ("%s: %s"):format(self.septum, answer.failure), answer.code))
+    end
     local bytes <const>, ended = self.way:read()
     self.reader:feed(stop.unless(bytes, ended, "ENOTCONN"))
   end
@@ -100,6 +105,14 @@ function Target:put(key, command)
   if self.size >= ENOUGH_SIZE or self.words >= ENOUGH_WORDS then self:flush() end
 end
 
+--- Sets the expiry time of a key.
+---@param key string
+---@param at_ms integer Unix time
+function Target:expire(key, at_ms)
+  if self.has_pexpireat then return self:put(key, { "PEXPIREAT", key, at_ms }) end
+  self:put(key, { "PEXPIRE", key, at_ms - math.floor(loop.wall_ms()) })
+end
+
 --- Opens one; a septum of the module redis is made when it is not there.
 ---@param client pulse.client
 ---@param septum string
@@ -109,6 +122,41 @@ function M.open(client, septum)
   local self <const> = setmetatable({ septum = septum, way = way, reader = frame.reader() }, Target)
   self:begin()
   return self
+end
+
+--- Loads a function library. Returns the reason if the node rejects it.
+---@param client pulse.client
+---@param source string
+---@param replaces boolean?
+---@return string?
+function M.load_library(client, source, replaces)
+  local done <const>, message, code = client:request { op = "import_library", source = source, replaces = replaces }
+  if code == "ENOTCONN" then stop.now(message, code) end
+  return not done and message or nil
+end
+
+local function count_keys(client, septum) return M.open(client, septum):call "DBSIZE" end
+
+--- Returns the databases that have keys here, but were not imported because they are empty in the source.
+---@param context table of the command
+---@param imported { database: integer }[]
+---@return { database: integer, septum: string, keys: integer }[]
+function M.find_retained(context, imported)
+  local retained <const>, is_imported <const> = {}, {}
+  for _, one in ipairs(imported) do is_imported[one.database] = true end
+  local found <const>, why = context.client:request { op = "keyspaces" }
+  if not found then context.note("cannot check the other databases for old keys: " .. why) end
+  for _, one in ipairs(found and found.databases or {}) do
+    if not is_imported[one.database] then
+      local keys <const>, message = stop.catch(count_keys, context.client, one.septum)
+      if not keys then
+        context.note(("cannot check database %d for old keys: %s"):format(one.database, message))
+      elseif keys > 0 then
+        retained[#retained + 1] = { database = one.database, septum = one.septum, keys = keys }
+      end
+    end
+  end
+  return retained
 end
 
 return M

@@ -50,6 +50,19 @@ function M.open(self, database, makes)
   self.server:opened(database, septum and core.septum_pointer(septum.handle), message, OPEN_FAILURES[code])
 end
 
+--- Opens swapped and new databases for blocked and tracking clients, which send no command that would open them.
+--- Runs until its task is cancelled.
+---@param self redis.server
+function M.follow(self)
+  for event in self.node.hypha:events { from = -1, follow = true } do
+    local is_needed <const> = event.kind == "septum.renamed"
+      or event.kind == "septum.created" and self.server:counts().prefixes > 0
+    for i, name in ipairs(is_needed and self.septa or {}) do
+      if name == event.subject then M.open(self, i - 1, false) end
+    end
+  end
+end
+
 --- Parses a database number as strictly as Redis does. The database may not exist.
 ---@param text string
 ---@return integer?

@@ -9,6 +9,7 @@ local M <const> = { commands = {} }
 local VALID_MS <const> = 100 -- of a successful check
 local POLL_INTERVAL <const> = "50ms"
 local REMEMBERED_MS <const> = 15000 -- of a failed check
+local MONITOR_INTERVAL <const> = "1s"
 
 local function find_problem(node)
   local status <const>, message = node:inspect "status"
@@ -39,6 +40,27 @@ function M.problem(self)
   self.unhealthy_until_ms = problem and loop.now_ms() + REMEMBERED_MS or nil
   if not self.is_closed then self.server:healthy(problem and 0 or VALID_MS) end
   return problem
+end
+
+local function disconnect_passive_clients(server)
+  local counts <const> = server:counts()
+  if counts.subscribers + counts.waiting + counts.tracking == 0 then return end
+  for _, client in ipairs(server:clients()) do
+    if client.waits or client.tracking ~= "off" or client.channels + client.patterns + client.shards > 0 then
+      server:kill(client.id)
+    end
+    if client.redirect ~= 0 then server:kill(client.redirect) end
+  end
+end
+
+--- Disconnects subscribers, blocked clients and caching clients while this node cannot serve, because they send no
+--- command that could fail. Runs until its task is cancelled.
+---@param self redis.server
+function M.monitor(self)
+  while true do
+    task.sleep(MONITOR_INTERVAL)
+    if M.problem(self) then disconnect_passive_clients(self.server) end
+  end
 end
 
 --- Returns the error reply of an unhealthy node, or nil.

@@ -33,7 +33,8 @@ local function policy_of(self)
   return POLICIES[options.eviction] or "allkeys-lfu"
 end
 
--- Asks the primary of a database. Returns nil if the database does not exist or is unavailable.
+-- Asks the primary of a database. Returns nil if the database does not exist.
+-- An unavailable database retains its last statistics, because monitoring tools take a missing one for empty.
 local function read_database(self, database)
   local replied = databases.ask(self, database, "keystats")
   if replied == "" then -- No client has used it through this node.
@@ -41,7 +42,8 @@ local function read_database(self, database)
     replied = databases.ask(self, database, "keystats")
   end
   if replied:find "^%-ERR unknown command" then replied = databases.ask(self, database, "dbsize") end -- older release
-  if not replied:find "^[*:]" then return nil end
+  if replied == "" then return nil end
+  if not replied:find "^[*:]" then return (self.last_stats or {})[database] end
   local numbers = {}
   for digits in replied:gmatch ":(%d+)" do numbers[#numbers + 1] = math.tointeger(tonumber(digits)) end
   local stats = { keys = numbers[1], expires = numbers[2] or 0, average_ttl = numbers[3] or 0 }
@@ -52,14 +54,15 @@ end
 -- The statistics of the databases, by number. They are read once for each INFO, concurrently.
 local function databases_of(self, request)
   if request.databases then return request.databases end
+  if request.problem then return self.last_stats or {} end
   local found, readers = {}, {}
-  for database = 0, request.problem and -1 or #self.septa - 1 do
+  for database = 0, #self.septa - 1 do
     if not self.doors or self.server:place(database) == self.id then
       readers[#readers + 1] = task.spawn(function() found[database] = read_database(self, database) end)
     end
   end
   for _, reader in ipairs(readers) do reader:join() end
-  request.databases = found
+  request.databases, self.last_stats = found, found
   return found
 end
 

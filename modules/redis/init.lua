@@ -6,11 +6,11 @@ local core <const> = require "mycorrizal.core"
 local databases <const> = require "redis.databases"
 local diagnostics <const> = require "redis.diagnostics"
 local events <const> = require "redis.keyspace_events"
+local health <const> = require "redis.health"
 local loop <const> = require "mycorrizal.io.loop"
 local native <const> = require "mycorrizal.native_module"
 local reply <const> = require "redis.reply"
 local sentinel <const> = require "redis.sentinel"
-local swapdb <const> = require "redis.swapdb"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local who <const> = require "redis.authentication"
@@ -39,9 +39,10 @@ local VALUE_MAX <const> = 8 * 1024 * 1024
 ---@field is_closed boolean?
 ---@field settings table<string, integer> see diagnostics.lua
 ---@field sentinel_address string?
----@field listeners table<string, table>? the last known listener of each node, by the node's name
+---@field masters table<string, string>? node IDs by "HOST PORT": the masters that Sentinel clients may be using
 ---@field unhealthy_until_ms number? see health.lua
 ---@field baselines table? the databases' counters at CONFIG RESETSTAT
+---@field last_stats table? the databases' statistics at the last INFO
 ---@field sample table? for the rate of commands in INFO
 ---@field peak_bytes integer?
 
@@ -158,7 +159,7 @@ local function open_door(node, options, limits, listen, septa)
   local leave <const> = (is_cluster and cluster or sentinel).start(self)
   assert(events.choose(self, options.events))
   local stop_watching <const> = node.access.revocation:watch(function() self.who:refresh() end)
-  local swap_follower <const> = task.start(swapdb.follow, self)
+  local follower <const>, monitor <const> = task.start(databases.follow, self), task.start(health.monitor, self)
   local most <const> = self.server:counts().most
   if most < options.connections then
     core.note("redis", ("accepting at most %d connections because of the open file limit (ulimit -Hn)"):format(most))
@@ -166,7 +167,8 @@ local function open_door(node, options, limits, listen, septa)
   core.note("redis", ("listening %son %s://%s"):format(is_cluster and "as a cluster " or "",
     given "certificate" and "rediss" or "redis", self.address))
   return self, function()
-    swap_follower:cancel()
+    monitor:cancel()
+    follower:cancel()
     stop_watching()
     leave()
     self.is_closed = true

@@ -9,7 +9,7 @@ local M <const> = { commands = {} }
 
 local SUBJECT <const> = "_redis.listener." -- followed by a node's ID; the reply is the address of its listener
 local REQUEST_TIMEOUT <const> = "1s"
-local LOSSES <const> = { ["member.suspected"] = true, ["member.dead"] = true, ["member.left"] = true }
+local POLL_INTERVAL <const> = "500ms"
 local NO_MASTER <const> = reply.error "ERR No such master with that name"
 
 local function split(address) return address:match "^%[?(.-)%]?:(%d+)$" end
@@ -31,9 +31,7 @@ local function ask_member(self, member)
   local address <const> = member.self and self.sentinel_address
     or self.node.cytoplasm:request(SUBJECT .. member.id, "", { timeout = REQUEST_TIMEOUT })
   local host <const>, port <const> = split(type(address) == "string" and address or "")
-  if not host then return nil end
-  self.listeners[member.name] = { id = member.id, host = host, port = port }
-  return self.listeners[member.name]
+  return host and { id = member.id, host = host, port = port }
 end
 
 local function live_members(self)
@@ -46,13 +44,17 @@ local function live_members(self)
 end
 
 -- Any node can serve. The primary of database 0 saves a network hop, and all nodes try the members in the same order.
-local function find_master(self)
+local function candidates(self)
   local primary <const> = (self.node:inspect(("key/%s/-"):format(self.septa[1])) or {}).primary
   local members <const> = live_members(self)
   for i, member in ipairs(members) do
     if member.name == primary then table.insert(members, 1, table.remove(members, i)) end
   end
-  for _, member in ipairs(members) do
+  return members
+end
+
+local function find_master(self)
+  for _, member in ipairs(candidates(self)) do
     local listener <const> = ask_member(self, member)
     if listener then return listener end
   end
@@ -68,30 +70,40 @@ local function find_others(self)
   return found
 end
 
--- Subscribers and blocked clients send no command that could fail, so they would not notice the loss of a node.
-local function on_loss(self, name)
-  local counts <const> = self.server:counts()
-  if counts.subscribers + counts.waiting == 0 then return end
-  local problem
-  -- A node that has just been cut off still passes its health check, and must not announce itself.
-  while not problem and not self.node.nodosum:sync { timeout = REQUEST_TIMEOUT } do
-    task.sleep "100ms"
-    problem = health.problem(self)
-  end
-  if problem then
-    for _, client in ipairs(self.server:clients()) do
-      if client.waits or client.channels + client.patterns + client.shards > 0 then self.server:kill(client.id) end
-    end
-    return
-  end
-  local old <const>, master <const> = self.listeners[name] or { host = "0.0.0.0", port = 0 }, find_master(self)
-  self.server:notify("+switch-master",
-    ("%s %s %s %s %s"):format(self.options.sentinel_name, old.host, old.port, master.host, master.port))
+-- Remembers the result, so that clients are told when it is outdated.
+local function report_master(self)
+  local master <const> = find_master(self)
+  self.masters[master.host .. " " .. master.port] = master.id
+  return master
 end
 
-local function follow_losses(self)
-  for event in self.node.hypha:events { from = -1, follow = true } do
-    if LOSSES[event.kind] then on_loss(self, event.subject) end
+local function may_have_moved(self)
+  local preferred <const> = candidates(self)[1]
+  if not preferred then return false end
+  for _, id in pairs(self.masters) do
+    if id ~= preferred.id then return true end
+  end
+  return not next(self.masters)
+end
+
+local function announce_master(self)
+  local master <const> = find_master(self)
+  local new <const> = master.host .. " " .. master.port
+  if next(self.masters) == new and not next(self.masters, new) then return end
+  -- A node that has just been cut off still passes its health check, and must not announce itself.
+  if not self.node.nodosum:sync { timeout = REQUEST_TIMEOUT } then return end
+  for old in pairs(self.masters) do
+    if old ~= new then
+      self.server:notify("+switch-master", ("%s %s %s"):format(self.options.sentinel_name, old, new))
+    end
+  end
+  self.masters = { [new] = master.id }
+end
+
+local function follow_master(self)
+  while true do
+    if may_have_moved(self) then announce_master(self) end
+    task.sleep(POLL_INTERVAL)
   end
 end
 
@@ -99,11 +111,11 @@ end
 ---@param self redis.server
 ---@return fun() stop
 function M.start(self)
-  self.sentinel_address, self.listeners = own_address(self), {}
+  self.sentinel_address, self.masters = own_address(self), {}
   local subscription <const> = assert(self.node.cytoplasm:subscribe(SUBJECT .. self.node.id, function()
     return health.is_healthy(self) and self.sentinel_address
   end))
-  local follower <const> = task.start(follow_losses, self)
+  local follower <const> = task.start(follow_master, self)
   return function()
     follower:cancel()
     subscription:close()
@@ -123,13 +135,13 @@ end
 
 local function describe_master(self, client)
   local others <const> = #find_others(self)
-  return describe(client, find_master(self), self.options.sentinel_name, "master", "role-reported", "master",
+  return describe(client, report_master(self), self.options.sentinel_name, "master", "role-reported", "master",
     "num-slaves", 0, "num-other-sentinels", others, "quorum", (others + 1) // 2 + 1)
 end
 
 local function get_address(self, client, name)
   if name ~= self.options.sentinel_name then return client.protocol == 3 and reply.null(3) or "*-1\r\n" end
-  local master <const> = find_master(self)
+  local master <const> = report_master(self)
   return reply.strings { master.host, master.port }
 end
 

@@ -35,8 +35,12 @@ local function swap(self, first, second)
   if not done then
     return storage.failure("cannot swap the databases: " .. message, code == "ECLOSED" and "EUNKNOWN" or code)
   end
-  if confirm(self, first) and confirm(self, second) then return reply.text "OK" end
-  return storage.failure("a primary has not confirmed the swap", "EUNKNOWN")
+  if not (confirm(self, first) and confirm(self, second)) then
+    return storage.failure("a primary has not confirmed the swap", "EUNKNOWN")
+  end
+  -- Reopening invalidates the client's cache before it gets the reply.
+  for _, database in ipairs { first, second } do databases.open(self, database, false) end
+  return reply.text "OK"
 end
 
 function M.commands.swapdb(self, client, first_text, second_text)
@@ -50,17 +54,6 @@ function M.commands.swapdb(self, client, first_text, second_text)
     return reply.error "NOPERM 'swapdb' requires permission to read and write both databases"
   end
   return first == second and reply.text "OK" or swap(self, first, second)
-end
-
---- Reopens swapped databases for blocked and tracking clients, which send no command that would notice the swap.
---- Runs until its task is cancelled.
----@param self redis.server
-function M.follow(self)
-  for event in self.node.hypha:events { from = -1, follow = true } do
-    for i, name in ipairs(event.kind == "septum.renamed" and self.septa or {}) do
-      if name == event.subject then databases.open(self, i - 1, false) end
-    end
-  end
 end
 
 return M

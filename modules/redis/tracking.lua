@@ -75,8 +75,16 @@ function M.set(self, client, switch, ...)
   local fault <const> = find_fault(self, client, said)
   if fault then return reply.error(fault) end
   databases.open(self, client.database, true)
+  local first, last = client.database, client.database
+  if said.bcast and not self.doors then first, last = 0, #self.septa - 1 end
+  for database = first, last do
+    if database ~= client.database then databases.open(self, database, false) end
+  end
   self.server:track(client.id, said.mode, said.redirect or 0, said.noloop, table.unpack(said.prefixes))
-  databases.ask(self, client.database, "PING") -- behind the first question of the watch: it stands now
+  for database = first, last do
+    -- The reply follows the start of the watch. A database that is not open may have been created meanwhile.
+    if databases.ask(self, database, "PING") == "" then databases.open(self, database, false) end
+  end
   return OK
 end
 

@@ -165,8 +165,10 @@ describe("three nodes with the redis module", function()
     cluster:stop(primary, "sigkill")
     assert.has_error(function() writer:read() end, "the server hung up")
 
-    local old <const>, new <const> = watcher:read():match '"shop (%S+ %d+) (%S+ %d+)"'
-    assert.equal(addresses[primary], (old:gsub(" ", ":")))
+    local old, new
+    repeat -- The master may also have moved when the database was created.
+      old, new = watcher:read():match '"shop (%S+ %d+) (%S+ %d+)"'
+    until old:gsub(" ", ":") == addresses[primary]
     local client <const> = resp.connect((new:gsub(" ", ":")))
     opened[#opened + 1] = client
     assert.equal('*["master" :0 *[]]', client:ask "role")

@@ -255,6 +255,22 @@ int redis_run_answer_error(struct redis_run *run, struct myco_slice commands, un
     return 0;
 }
 
+static void prepend_report(struct redis_run *run)
+{
+    struct myco_buf keys = {0};
+    unsigned flags = run->report | (run->draft.count ? REDIS_REPORT_WROTE : 0);
+    for (uint32_t i = 0; i < run->draft.count && keys.size <= REDIS_REPORT_KEYS_MAX; i++)
+        myco_buf_slice(&keys, run->draft.writes[i].key);
+    if (keys.failed || keys.size > REDIS_REPORT_KEYS_MAX) {
+        flags |= REDIS_REPORT_MORE_KEYS;
+        myco_buf_free(&keys);
+    }
+    redis_report_prepend(
+        &run->reply, (struct redis_report){
+                         flags, myco_buf_as_slice(&run->script_calls), myco_buf_as_slice(&keys)});
+    myco_buf_free(&keys);
+}
+
 static int commit(struct redis_run *run, struct myco_slice commands, unsigned flags,
     struct redis_taken taken, const struct core_token *token)
 {
@@ -272,10 +288,7 @@ static int commit(struct redis_run *run, struct myco_slice commands, unsigned fl
     struct myco_core *core = run->core;
     uint64_t kept =
         run->in_pieces && run->reply.size > REDIS_REPLY_MAX ? redis_large_reply_keep(run) : 0;
-    if (run->report)
-        redis_report_prepend(&run->reply,
-            (struct redis_report){run->report | (run->draft.count ? REDIS_REPORT_WROTE : 0),
-                myco_buf_as_slice(&run->script_calls)});
+    if (run->report) prepend_report(run);
     int rc = redis_commit(run, atomic ? commands.size : taken.done, token);
     if (rc && kept) redis_large_reply_drop(core, kept);
     return rc;

@@ -4,6 +4,9 @@
  * while a command of it is under way comes behind the reply (redis_push()), so none is overtaken by
  * the older value. Where changes may have been missed, it hears that all is in doubt.
  *
+ * A client's own writes are invalidated together with their reply, from the primary's report, so that
+ * it never reads the old value from its cache. The watch's later copy of the change is dropped.
+ *
  * NOLOOP recognises a client's own changes by their version, which arrives with the reply. A change
  * that overtakes the reply is held until then. In any doubt, the invalidation is sent. */
 #include <string.h>
@@ -60,18 +63,27 @@ static bool follows(const struct redis_connection *connection, unsigned database
     return connection->tracking.databases >> database & 1;
 }
 
-/* Returns whether NOLOOP drops or holds the invalidation. The key then stays tracked, because the
+static bool may_read(const struct redis_connection *connection, unsigned database)
+{
+    return redis_rights_of(connection)->reads >> database & 1;
+}
+
+static bool has_prefix(struct myco_slice key, struct myco_slice prefix)
+{
+    return prefix.size <= key.size && memcmp(prefix.data, key.data, prefix.size) == 0;
+}
+
+/* Returns whether the invalidation is dropped or held. The key then stays tracked, because the
  * client may have read it again since its write. */
 static bool withholds(
     struct redis_connection *connection, unsigned database, const struct myco_change_event *change)
 {
     struct redis_tracking *tracking = &connection->tracking;
     const struct myco_septum *septum = connection->server->databases[database].septum;
-    if (!tracking->no_loop) return false;
     for (size_t i = 0; i < REDIS_OWN_WRITES && i < tracking->own_count; i++)
         if (tracking->own_septum == septum && tracking->own_versions[i] == change->version)
             return true;
-    if (!connection->wants_report || connection->asked_septum != septum ||
+    if (!tracking->no_loop || !connection->wants_report || connection->asked_septum != septum ||
         tracking->held.size > HELD_BYTES_MAX ||
         !myco_buf_reserve(&tracking->held, sizeof(uint64_t) + sizeof(uint32_t) + change->key.size))
         return false;
@@ -99,13 +111,12 @@ static void broadcast(
     struct redis_connection *connection = place->connection;
     struct myco_slice prefix = place->line->name, keys[BATCH_KEYS];
     size_t count = 0;
-    if (!follows(connection, database) || !(redis_rights_of(connection)->reads >> database & 1))
-        return;
+    if (!follows(connection, database) || !may_read(connection, database)) return;
+    if (page->count && database == connection->asked_database)
+        connection->tracking.broadcast_version = page->events[page->count - 1].version;
     for (size_t i = 0; i < page->count; i++) {
         const struct myco_change_event *change = &page->events[i];
-        if (prefix.size <= change->key.size &&
-            memcmp(prefix.data, change->key.data, prefix.size) == 0 &&
-            !withholds(connection, database, change))
+        if (has_prefix(change->key, prefix) && !withholds(connection, database, change))
             keys[count++] = change->key;
         bool ends_record = i + 1 == page->count || change[1].version != change->version;
         if (count == BATCH_KEYS || (count && ends_record)) {
@@ -182,12 +193,60 @@ static void track_script_reads(struct redis_connection *connection, struct redis
     redis_tracking_trim(connection->server);
 }
 
+static void invalidate_tracked(
+    struct redis_connection *connection, unsigned database, struct myco_slice key)
+{
+    struct redis_place *place = redis_place_find(
+        connection, redis_line_find(connection->server, REDIS_CACHED, database, key));
+    if (!place) return;
+    invalidate(connection, &key);
+    redis_line_leave(place);
+}
+
+static void broadcast_written(const struct redis_place *place, struct myco_reader written)
+{
+    struct myco_slice keys[BATCH_KEYS];
+    size_t count = 0;
+    while (myco_read_left(&written) && !written.bad) {
+        keys[count] = myco_read_slice(&written);
+        if (has_prefix(keys[count], place->line->name)) count++;
+        if (count == BATCH_KEYS || (count && !myco_read_left(&written))) {
+            invalidate_keys(place->connection, keys, count);
+            count = 0;
+        }
+    }
+}
+
+static void invalidate_written(struct redis_connection *connection, struct redis_report report)
+{
+    struct myco_reader written = myco_reader(report.written_keys.data, report.written_keys.size);
+    if (report.flags & REDIS_REPORT_MORE_KEYS) {
+        invalidate(connection, NULL);
+        redis_lines_leave(connection, REDIS_CACHED);
+    } else if (connection->tracking.mode != REDIS_TRACKS_PREFIXES) {
+        while (myco_read_left(&written) && !written.bad)
+            invalidate_tracked(connection, connection->asked_database, myco_read_slice(&written));
+    } else if (may_read(connection, connection->asked_database)) {
+        MYCO_LIST_EACH (item, &connection->places[REDIS_PREFIX].all)
+            broadcast_written(REDIS_OWN_PLACE(item), written);
+    }
+}
+
+void redis_tracking_anticipate(struct redis_connection *connection, struct myco_slice key)
+{
+    for (unsigned i = 0; i < connection->server->options.database_count; i++)
+        if (follows(connection, i)) invalidate_tracked(connection, i, key);
+    MYCO_LIST_EACH (item, &connection->places[REDIS_PREFIX].all)
+        if (has_prefix(key, REDIS_OWN_PLACE(item)->line->name)) invalidate(connection, &key);
+}
+
 void redis_tracking_answered(
     struct redis_connection *connection, struct redis_report report, uint64_t version)
 {
     struct redis_tracking *tracking = &connection->tracking;
     bool wrote = report.flags & REDIS_REPORT_WROTE;
-    if (wrote) {
+    bool was_broadcast = !tracking->no_loop && tracking->broadcast_version >= version;
+    if (wrote && !was_broadcast) {
         if (tracking->own_septum != connection->asked_septum) tracking->own_count = 0;
         tracking->own_septum = connection->asked_septum;
         tracking->own_versions[tracking->own_count++ % REDIS_OWN_WRITES] = version;
@@ -199,6 +258,7 @@ void redis_tracking_answered(
         if (!is_own) invalidate(connection, &key);
     }
     if (tracking->tracks_script && report.flags) track_script_reads(connection, report);
+    if (wrote && !was_broadcast && !tracking->no_loop) invalidate_written(connection, report);
     tracking->tracks_script = false;
     myco_buf_free(&tracking->held);
     myco_buf_free(&tracking->script_keys);
@@ -216,8 +276,11 @@ void redis_tracking_missed(struct redis_server *server, unsigned database, bool 
 {
     MYCO_LIST_EACH (item, &server->connections) {
         struct redis_connection *connection = MYCO_CONTAINER(item, struct redis_connection, link);
-        if (!follows(connection, database) || !(is_certain || connection->tracking.has_read))
-            continue;
+        bool is_affected = is_certain || connection->tracking.has_read;
+        if (connection->tracking.mode == REDIS_TRACKS_PREFIXES)
+            is_affected = (is_affected || server->databases[database].is_late) &&
+                          may_read(connection, database);
+        if (!follows(connection, database) || !is_affected) continue;
         invalidate(connection, NULL);
         connection->tracking.own_count = 0; /* A new primary of a cache may reuse versions. */
         redis_lines_leave(connection, REDIS_CACHED);
@@ -258,6 +321,7 @@ void redis_tracking_note(
     struct redis_tracking *tracking = &connection->tracking;
     struct redis_commands read = redis_commands(commands);
     follow(connection, database);
+    tracking->broadcast_version = 0;
     while (redis_commands_next(&read)) {
         const struct redis_name *name = &redis_names[read.name];
         bool is_wanted = tracking->mode == REDIS_TRACKS_OPTIN ? tracking->is_exception
@@ -283,7 +347,8 @@ void redis_tracking_start(
     connection->tracking.redirect = redirect;
     follow(connection, connection->database);
     const struct redis_options *options = &connection->server->options;
-    for (unsigned i = 0; options->is_cluster && i < options->database_count; i++)
+    bool follows_all = options->is_cluster || mode == REDIS_TRACKS_PREFIXES;
+    for (unsigned i = 0; follows_all && i < options->database_count; i++)
         if (redis_is_own(connection->server, i)) follow(connection, i);
 }
 

@@ -42,7 +42,8 @@ void redis_feed_start(struct redis_server *server, unsigned number)
 
 void redis_feed_use(struct redis_server *server, unsigned number)
 {
-    server->databases[number].users++;
+    struct redis_database *database = &server->databases[number];
+    if (!database->users++) database->is_late = !database->septum;
     redis_feed_start(server, number);
 }
 
@@ -72,6 +73,7 @@ void redis_database_forget(struct redis_server *server, unsigned number)
     if (server->databases[number].watch) tell_missed(server, number, true);
     stop(&server->databases[number]);
     server->databases[number].septum = NULL;
+    server->databases[number].is_late = true;
 }
 
 struct myco_septum *redis_database_septum(struct redis_server *server, unsigned number)

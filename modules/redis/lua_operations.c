@@ -7,15 +7,16 @@ static void set_integer(lua_State *L, const char *name, uint64_t number)
     lua_setfield(L, -2, name);
 }
 
-/* healthy(ms): for this long, PING is answered without another health check */
+/* healthy(ms): for this long, PING is answered without another health check; 0: the check failed */
 static int note_healthy(lua_State *L)
 {
     struct redis_server *server = redis_check_server(L);
     server->healthy_until_ms = uv_now(server->loop) + (uint64_t)luaL_checkinteger(L, 2);
+    server->is_unhealthy = lua_tointeger(L, 2) == 0;
     return 0;
 }
 
-/* notify(channel, message): only to this listener's subscribers of exactly that channel */
+/* notify(channel, message): only to this listener's subscribers */
 static int notify(lua_State *L)
 {
     redis_notify(

@@ -328,6 +328,11 @@ void redis_run_locally(struct redis_connection *connection, enum redis_command c
     case REDIS_DO_keys:
     case REDIS_DO_flushdb:
     case REDIS_DO_flushall: redis_walk_start(connection, command, arguments, count); break;
+    case REDIS_DO_move:
+    case REDIS_DO_copy:
+        redis_tracking_anticipate(connection, arguments[command == REDIS_DO_move ? 1 : 2]);
+        ask_lua(connection, arguments, count);
+        break;
     default: ask_lua(connection, arguments, count);
     }
 }

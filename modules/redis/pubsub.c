@@ -49,6 +49,7 @@ void redis_notify(struct redis_server *server, struct myco_slice channel, struct
 {
     struct redis_line *line = redis_line_find(server, REDIS_CHANNEL, 0, channel);
     if (line) deliver(line, channel, message, 0);
+    deliver_by_patterns(server, channel, message, 0);
 }
 
 /* false: somebody else published on the subject. */
@@ -208,6 +209,11 @@ static void publish(struct redis_connection *connection, enum redis_kind kind,
     struct myco_buf data = {0};
     struct myco_err err = {0};
     char subject[REDIS_SUBJECT_SIZE];
+    if (server->is_unhealthy) {
+        myco_resp_error(
+            &connection->out, "LOADING this node cannot serve: publish on another node");
+        return;
+    }
     myco_buf_slice(&data, channel);
     myco_buf_bytes(&data, message.data, message.size);
     struct myco_msg msg = {.subject = redis_subject_of(channel, kind == REDIS_SHARD, subject),

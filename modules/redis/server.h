@@ -35,6 +35,7 @@ struct redis_database {
     char name[REDIS_SEPTUM_SIZE];
     struct myco_septum *septum; /* NULL: not open */
     bool opening;
+    bool is_late;             /* Its watch was needed before it could start. */
     uint64_t opens;           /* how often it has been given another septum */
     struct myco_watch *watch; /* of its keys; NULL: none */
     unsigned users;           /* of that */
@@ -120,6 +121,7 @@ struct redis_server {
     bool secured;                  /* … and have to */
     bool serves_all;               /* also who comes from another machine, while nobody has to */
     bool closing;
+    bool is_unhealthy; /* The last health check failed. */
     struct redis_counts counts;
     enum redis_pause pause;
     uint64_t paused_until_ms;
@@ -200,7 +202,7 @@ enum redis_tracks {
     REDIS_TRACKS_PREFIXES
 };
 
-#define REDIS_OWN_WRITES 8 /* that NOLOOP remembers until their changes arrive */
+#define REDIS_OWN_WRITES 8 /* that are remembered until their changes arrive */
 
 /* What a client caches: client_tracking.c. */
 struct redis_tracking {
@@ -212,6 +214,7 @@ struct redis_tracking {
     struct myco_buf script_keys; /* slices: tracked only because a script in flight declares them */
     bool tracks_script;          /* The request in flight has a script whose reads are tracked. */
     uint64_t pages_before;       /* of its database, when that request was sent */
+    uint64_t broadcast_version;  /* the latest of that database since then */
     bool no_loop;
     const struct myco_septum *own_septum; /* of `own_versions` */
     uint64_t own_versions[REDIS_OWN_WRITES], own_count;
@@ -524,6 +527,8 @@ void redis_tracking_note(struct redis_connection *connection, unsigned database,
 /* Called with the report of each request of a tracking client, before its replies are sent. */
 void redis_tracking_answered(
     struct redis_connection *connection, struct redis_report report, uint64_t version);
+/* Invalidates a key that the client is about to write with a command that has no report. */
+void redis_tracking_anticipate(struct redis_connection *connection, struct myco_slice key);
 void redis_tracking_changed(
     struct redis_server *server, unsigned database, const struct myco_watch_page *page);
 /* Invalidates the oldest keys until the limits are met. */
@@ -542,7 +547,7 @@ void redis_pubsub_forget(struct redis_connection *connection);
 void redis_deliver(struct redis_server *server, struct myco_slice channel,
     struct myco_slice message, unsigned database);
 
-/* Sends a message only to this listener's subscribers of exactly that channel. */
+/* Sends a message only to this listener's subscribers. */
 void redis_notify(
     struct redis_server *server, struct myco_slice channel, struct myco_slice message);
 

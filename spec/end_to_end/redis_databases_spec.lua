@@ -102,8 +102,10 @@ describe("two Redis databases on three nodes", function()
     assert.equal("+OK", zero:ask("swapdb", 0, 1))
     assert.equal('*["jobs" "first"]', worker:read())
     assert.equal('>["invalidate" _]', cache:read())
-    zero:ask("set", "k", "v")
-    assert.equal('>["invalidate" *["k"]]', cache:read())
+    helper.wait_until("a broadcast after the full invalidations of both databases", 30, function()
+      zero:ask("set", "k", "v")
+      return cache:read() == '>["invalidate" *["k"]]'
+    end)
   end)
 
   it("abort a transaction if a watched key exists in either swapped database", function()

@@ -163,5 +163,15 @@ describe("channels of the redis module", function()
     assert.equal("+OK", ada:ask("auth", "ada", made.out:match "ada:(%S+)"))
     assert.matches("^%-NOPERM.*cytoplasm:read:_redis", ada:ask("subscribe", "news"))
     assert.matches("^%-NOPERM.*cytoplasm:write:_redis", ada:ask("publish", "news", "x"))
+
+    -- Broadcasts reveal nothing of a database that the user cannot read.
+    ada:ask("hello", 3)
+    assert.equal("+OK", ada:ask("client", "tracking", "on", "bcast"))
+    local secret <const> = helper.pulse(node, { "user", "set", "bob", "--role", "reader,writer" }).out:match "bob:(%S+)"
+    local bob <close> = resp.connect(address)
+    for _, line in ipairs { "auth bob " .. secret, "select 1", "set a 1", "set b 1", "select 0", "set visible 1" } do
+      assert.equal("+OK", bob:ask(table.unpack(resp.words(line))))
+    end
+    assert.equal('>["invalidate" *["visible"]]', ada:read())
   end)
 end)

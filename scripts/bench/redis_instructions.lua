@@ -29,8 +29,11 @@ Counter.__index = Counter
 function Counter:__close() self.server:__close() end
 
 local function start(kind)
-  -- A node under callgrind is too slow for the default lease.
-  return setmetatable({ server = servers.node(kind, { wrapper = callgrind, lease = "10s" }), dumps = 0 }, Counter)
+  -- A node under callgrind is too slow for the default lease and slow log threshold.
+  local self <const> = setmetatable({ dumps = 0 }, Counter)
+  self.server = servers.node(kind, { wrapper = callgrind, lease = "10s" })
+  self.server:ask("config", "set", "slowlog-log-slower-than", 10000000)
+  return self
 end
 
 -- Returns the instructions since the previous call.

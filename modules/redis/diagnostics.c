@@ -12,6 +12,8 @@
 #define ENTRY_SIZE      256 /* typical */
 #define SEARCHED        16  /* commands of a slow batch, for the one to log */
 
+#define DASHES_PER_REPLY 4
+
 static uv_timeval64_t wall_clock(void)
 {
     uv_timeval64_t now = {0};
@@ -179,6 +181,20 @@ static void count_error(struct redis_diagnostics *diagnostics, struct myco_slice
     codes[at].count++;
 }
 
+/* An error begins a line with '-'. Null replies, stream IDs and data also contain that character,
+ * and beyond a few for each reply it is cheaper to parse the replies than to search on. */
+static bool may_contain_error(struct myco_slice replies, size_t count)
+{
+    const char *from = replies.data, *at = from;
+    if (!replies.size) return false;
+    for (size_t i = 0; i < count * DASHES_PER_REPLY; i++, at++) {
+        at = memchr(at, '-', replies.size - (size_t)(at - from));
+        if (!at) return false;
+        if (at == from || at[-1] == '\n') break;
+    }
+    return true;
+}
+
 static void note_run_failures(struct redis_connection *connection, struct myco_slice replies)
 {
     struct redis_diagnostics *diagnostics = &connection->server->diagnostics;
@@ -197,7 +213,7 @@ void redis_note_failures(struct redis_connection *connection, struct myco_slice 
 {
     struct redis_diagnostics *diagnostics = &connection->server->diagnostics;
     if (connection->at && connection->at_count > 1) {
-        if (replies.size && memchr(replies.data, '-', replies.size))
+        if (may_contain_error(replies, connection->at_count))
             note_run_failures(connection, replies);
     } else if (is_error(replies)) {
         diagnostics->commands[connection->at ? connection->last : connection->timed_command]

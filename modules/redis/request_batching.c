@@ -39,7 +39,9 @@ static void on_replies(const struct myco_result *result, void *data)
         size_t count = own.count == member->at
                            ? member->at_count
                            : redis_count_commands(myco_bytes(member->in.data, own.count));
-        if (!result->status) own.value = myco_resp_take_replies(&replies, count);
+        bool takes_rest = count && i + 1 == bundle->count;
+        if (!result->status)
+            own.value = takes_rest ? replies : myco_resp_take_replies(&replies, count);
         done -= own.count;
         member->server->bundle_ns = took_ns;
         redis_on_result(&own, member);

@@ -13,7 +13,7 @@
 
 void myco_buf_free(struct myco_buf *buf)
 {
-    myco_free(buf->data);
+    if (buf->data) myco_free(buf->data);
     *buf = (struct myco_buf){.size_max = buf->size_max};
 }
 
@@ -40,7 +40,8 @@ static size_t grown_capacity(const struct myco_buf *buf, size_t need)
     return capacity;
 }
 
-bool myco_buf_reserve(struct myco_buf *buf, size_t more)
+/* Not inlined, so that writes that fit do not save registers for it. */
+__attribute__((noinline)) static bool reserve_checked(struct myco_buf *buf, size_t more)
 {
     if (buf->failed) return false;
     if (more > SIZE_MAX - buf->size) return fail(buf);
@@ -60,14 +61,20 @@ bool myco_buf_reserve(struct myco_buf *buf, size_t more)
 static inline bool make_room(struct myco_buf *buf, size_t size)
 {
     bool plain = !buf->failed && buf->size_max == 0;
-    return (plain && size <= buf->capacity - buf->size) || myco_buf_reserve(buf, size);
+    return (plain && size <= buf->capacity - buf->size) || reserve_checked(buf, size);
+}
+
+bool myco_buf_reserve(struct myco_buf *buf, size_t more)
+{
+    return make_room(buf, more);
 }
 
 void myco_buf_bytes(struct myco_buf *buf, const void *bytes, size_t size)
 {
     if (size == 0 || !make_room(buf, size)) return;
-    memcpy(buf->data + buf->size, bytes, size);
+    uint8_t *end = buf->data + buf->size;
     buf->size += size;
+    memcpy(end, bytes, size);
 }
 
 /* One store, when the size is known here. */

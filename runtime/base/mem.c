@@ -68,9 +68,9 @@ static void *get(size_t size)
 
 static void *resize(void *memory, size_t size)
 {
+    if (!memory) return get(size);
     size = at_least_one(size);
-    if (!is_hosts()) return realloc(memory, size);
-    return memory ? host.resize(memory, size, host.data) : get(size);
+    return is_hosts() ? host.resize(memory, size, host.data) : realloc(memory, size);
 }
 
 /* glibc's calloc() does not look into the thread's cache of small blocks. */
@@ -125,9 +125,10 @@ void *myco_try_realloc(void *memory, size_t size)
 
 void myco_free(void *memory)
 {
+    if (!memory) return;
     if (!is_hosts())
         free(memory);
-    else if (memory)
+    else
         host.release(memory, host.data);
 }
 

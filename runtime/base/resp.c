@@ -10,6 +10,7 @@
 #include "base/mem.h"
 
 #define HEAD_SIZE_MAX 32 /* "$8388608": more digits are no length */
+#define DIGITS_MAX    19 /* enough for any int64_t, and too few to overflow a uint64_t */
 #define ERROR_MAX     400
 
 /* ── Numbers ── */
@@ -19,13 +20,14 @@ bool myco_resp_number(struct myco_slice text, int64_t *number)
     const char *digits = text.data;
     bool minus = text.size && digits[0] == '-';
     uint64_t limit = minus ? UINT64_C(1) << 63 : INT64_MAX, sum = 0;
-    if (text.size <= minus || text.size > 20) return false;
+    if (text.size <= minus || text.size - minus > DIGITS_MAX) return false;
     if (digits[minus] == '0' && text.size > 1) return false;
     for (size_t i = minus; i < text.size; i++) {
         uint64_t digit = (uint64_t)(digits[i] - '0');
-        if (digits[i] < '0' || digits[i] > '9' || sum > (limit - digit) / 10) return false;
+        if (digit > 9) return false;
         sum = sum * 10 + digit;
     }
+    if (sum > limit) return false;
     *number = minus ? (int64_t)(0 - sum) : (int64_t)sum;
     return true;
 }
@@ -62,20 +64,25 @@ static int head_at(struct myco_slice bytes, size_t at, int64_t *number, size_t *
 static inline const char *short_head(const char *at, const char *end, char sign, size_t *number)
 {
     if (end - at < (ptrdiff_t)sizeof "$9999\r\n" - 1 || at[0] != sign) return NULL;
-    if (at[1] < '1' || at[1] > '9') return NULL;
-    const char *last = at + 5;
     size_t sum = (size_t)(at[1] - '0');
-    for (at += 2; at < last && (unsigned)(*at - '0') < 10; at++)
-        sum = sum * 10 + (size_t)(*at - '0');
-    *number = sum;
-    return memcmp(at, "\r\n", 2) == 0 ? at + 2 : NULL;
+    if (sum < 1 || sum > 9) return NULL;
+    for (size_t i = 2; i < sizeof "$9999"; i++) {
+        if (memcmp(at + i, "\r\n", 2) == 0) {
+            *number = sum;
+            return at + i + 2;
+        }
+        size_t digit = (size_t)(at[i] - '0');
+        if (digit > 9) break;
+        sum = sum * 10 + digit;
+    }
+    return NULL;
 }
 
 static inline int quick_head_at(struct myco_slice bytes, size_t at, int64_t *number, size_t *next)
 {
     const char *from = bytes.data;
     size_t size;
-    const char *behind = short_head(from + at, from + bytes.size, '$', &size);
+    const char *behind = short_head(from + at, from + bytes.size, from[at], &size);
     if (!behind) return head_at(bytes, at, number, next);
     *number = (int64_t)size;
     *next = (size_t)(behind - from);
@@ -179,7 +186,7 @@ __attribute__((noinline)) static enum myco_resp_found read_parts(
     int64_t count;
     if (!reader->wanted) {
         if (*(const char *)bytes.data != '*') return read_line(reader, bytes);
-        int there = head_at(bytes, 0, &count, &reader->at);
+        int there = quick_head_at(bytes, 0, &count, &reader->at);
         if (there == 0) {
             reader->at = 0;
             return MYCO_RESP_MORE;
@@ -296,8 +303,6 @@ void myco_resp_command(struct myco_buf *out, const struct myco_slice *arguments,
 
 /* ── Replies ── */
 
-#define HEAD_ROOM 24
-
 /* Where so many more bytes go; NULL: there is no room for them. */
 static inline uint8_t *room_for(struct myco_buf *out, size_t size)
 {
@@ -307,42 +312,43 @@ static inline uint8_t *room_for(struct myco_buf *out, size_t size)
     return out->data + out->size - size;
 }
 
-/* ":123\r\n" at the end of `text`, without printf: there is one in front of each value. Its size. */
-static inline size_t make_head(char text[HEAD_ROOM], char sign, int64_t number)
+static inline uint8_t *put_line_end(uint8_t *at)
 {
-    size_t at = HEAD_ROOM;
+    at[0] = '\r';
+    at[1] = '\n';
+    return at + 2;
+}
+
+/* Appends a line such as "$123", followed by room for `more` bytes. Returns that room, or NULL.
+ * Every value has such a line, so it is formatted in place and without printf. */
+static inline uint8_t *write_head(struct myco_buf *out, char sign, int64_t number, size_t more)
+{
     uint64_t left = number < 0 ? 0 - (uint64_t)number : (uint64_t)number;
-    text[--at] = '\n';
-    text[--at] = '\r';
-    do {
-        text[--at] = (char)('0' + left % 10);
-        left /= 10;
-    } while (left);
-    if (number < 0) text[--at] = '-';
-    text[--at] = sign;
-    return HEAD_ROOM - at;
+    size_t size = number < 0 ? 3 : 2;
+    for (uint64_t power = 10; power <= left; power *= 10) size++;
+    uint8_t *line = room_for(out, size + 2 + more);
+    if (!line) return NULL;
+    line[0] = (uint8_t)sign;
+    if (number < 0) line[1] = '-';
+    uint8_t *digit = line + size - 1;
+    for (; left >= 10; left /= 10) *digit-- = (uint8_t)('0' + left % 10);
+    *digit = (uint8_t)('0' + left);
+    return put_line_end(line + size);
 }
 
-static void write_head(struct myco_buf *out, char sign, int64_t number)
+static inline void put_line(uint8_t *at, struct myco_slice bytes)
 {
-    char text[HEAD_ROOM];
-    size_t size = make_head(text, sign, number);
-    myco_buf_bytes(out, text + HEAD_ROOM - size, size);
-}
-
-static inline void write_line(struct myco_buf *out, struct myco_slice head, struct myco_slice bytes)
-{
-    uint8_t *at = room_for(out, head.size + bytes.size + 2);
-    if (!at) return;
-    for (size_t i = 0; i < head.size; i++) *at++ = ((const uint8_t *)head.data)[i];
+    put_line_end(at + bytes.size);
     if (bytes.size) memcpy(at, bytes.data, bytes.size);
-    at[bytes.size] = '\r';
-    at[bytes.size + 1] = '\n';
 }
 
 void myco_resp_text(struct myco_buf *out, const char *text)
 {
-    write_line(out, myco_bytes("+", 1), myco_str(text));
+    struct myco_slice line = myco_str(text);
+    uint8_t *at = room_for(out, 1 + line.size + 2);
+    if (!at) return;
+    *at = '+';
+    put_line(at + 1, line);
 }
 
 void myco_resp_error(struct myco_buf *out, const char *format, ...)
@@ -361,14 +367,13 @@ void myco_resp_error(struct myco_buf *out, const char *format, ...)
 
 void myco_resp_integer(struct myco_buf *out, int64_t number)
 {
-    write_head(out, ':', number);
+    write_head(out, ':', number, 0);
 }
 
 void myco_resp_bytes(struct myco_buf *out, struct myco_slice bytes)
 {
-    char text[HEAD_ROOM];
-    size_t size = make_head(text, '$', (int64_t)bytes.size);
-    write_line(out, myco_bytes(text + HEAD_ROOM - size, size), bytes);
+    uint8_t *at = write_head(out, '$', (int64_t)bytes.size, bytes.size + 2);
+    if (at) put_line(at, bytes);
 }
 
 void myco_resp_null(struct myco_buf *out, unsigned version)
@@ -389,17 +394,17 @@ void myco_resp_null_array(struct myco_buf *out, unsigned version)
 
 void myco_resp_array(struct myco_buf *out, size_t count)
 {
-    write_head(out, '*', (int64_t)count);
+    write_head(out, '*', (int64_t)count, 0);
 }
 
 void myco_resp_set(struct myco_buf *out, size_t count, unsigned version)
 {
-    write_head(out, version == 3 ? '~' : '*', (int64_t)count);
+    write_head(out, version == 3 ? '~' : '*', (int64_t)count, 0);
 }
 
 void myco_resp_map(struct myco_buf *out, size_t count, unsigned version)
 {
-    write_head(out, version == 3 ? '%' : '*', (int64_t)(version == 3 ? count : count * 2));
+    write_head(out, version == 3 ? '%' : '*', (int64_t)(version == 3 ? count : count * 2), 0);
 }
 
 void myco_resp_double(struct myco_buf *out, struct myco_slice text, unsigned version)

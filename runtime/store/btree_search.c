@@ -49,25 +49,33 @@ static int compare(enum myco__order order, const struct myco__element *element, 
     return own != rank ? (own > rank ? 1 : -1) : compare_keys(element->key, key);
 }
 
+/* Records where the elements start, up to the one with `key`, if that is given. Returns the index of
+ * that element, or the number of elements. */
+static inline uint32_t find_starts(
+    struct myco__run run, const struct myco_slice *key, uint16_t *starts)
+{
+    const uint8_t *at = run.bytes;
+    for (size_t i = 0; i < run.count; i++) {
+        struct myco__element seen;
+        starts[i] = (uint16_t)(at - run.bytes);
+        at = myco__stored_read(at, &seen);
+        if (key != NULL && __builtin_expect(same_key(seen.key, *key), 0)) return (uint32_t)i;
+    }
+    return (uint32_t)run.count;
+}
+
 /* One pass finds where each element starts, and often the key itself. Ranks cost more than that,
  * so they are computed only for a binary search. */
 bool myco__run_seek(struct myco__run run, enum myco__order order, uint64_t rank,
     struct myco_slice key, struct myco__cursor *cursor, struct myco__element *element)
 {
     uint16_t starts[MYCO__LEAF_SIZE];
-    struct myco__element seen;
-    const uint8_t *at = run.bytes;
     /* A scan seeks a rank with an empty key, which must not match an empty member elsewhere. */
-    bool by_key_alone = order == MYCO__BY_HASH ? key.size > 0 : order != MYCO__BY_SCORE,
-         found = false;
-    uint32_t low = 0, high = (uint32_t)run.count;
-    for (; low < high; low++) {
-        starts[low] = (uint16_t)(at - run.bytes);
-        at = myco__stored_read(at, &seen);
-        found = by_key_alone && same_key(seen.key, key);
-        if (found) break;
-    }
-    if (found) *element = seen;
+    bool by_key_alone = order == MYCO__BY_HASH ? key.size > 0 : order != MYCO__BY_SCORE;
+    uint32_t low = by_key_alone ? find_starts(run, &key, starts) : find_starts(run, NULL, starts);
+    uint32_t high = (uint32_t)run.count;
+    bool found = low < high;
+    if (found) myco__stored_read(run.bytes + starts[low], element);
     if (cursor == NULL && by_key_alone) return found;
     if (!found && order != MYCO__BY_PLACE) low = 0;
     while (!found && low < high) {

@@ -7,6 +7,8 @@
 #include "store/container_internal.h"
 #include "store/hash_expiry.h"
 
+#define TYPICAL_EDITS_SIZE 256 /* reserved at once, which spares most commands a realloc() */
+
 const char *myco_type_name(unsigned type)
 {
     static const char *const names[] = {"string", "hash", "list", "set", "sorted", "stream"};
@@ -265,6 +267,7 @@ void myco_element_write(struct myco_buf *edits, const struct myco__element *elem
 
 void myco_edits_begin(struct myco_buf *edits, enum myco_type type)
 {
+    if (!edits->capacity && !edits->size_max) myco_buf_reserve(edits, TYPICAL_EDITS_SIZE);
     myco_buf_u8(edits, (uint8_t)type);
 }
 

@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/locale.h"
 #include "base/resp.h"
 
@@ -34,6 +35,10 @@ static const struct moving {
 
 static uint16_t places[INDEX_SIZE]; /* command + 1; 0 is free */
 static const struct moving *moving_of[REDIS_COMMAND_COUNT];
+static struct upper_name {
+    char letters[NAME_SIZE_MAX];
+    size_t size;
+} upper_names[REDIS_COMMAND_COUNT];
 static bool is_filled;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
@@ -44,12 +49,22 @@ static uint32_t place_of(const char *name, size_t size)
     return (hash ^ hash >> 9) % INDEX_SIZE;
 }
 
+static struct upper_name to_upper(const char *name)
+{
+    struct upper_name upper = {.size = strlen(name)};
+    MYCO_ASSERT(upper.size <= NAME_SIZE_MAX);
+    for (size_t i = 0; i < upper.size; i++)
+        upper.letters[i] = (char)(name[i] >= 'a' ? name[i] - 'a' + 'A' : name[i]);
+    return upper;
+}
+
 static void fill_index(void)
 {
     for (unsigned i = 0; i < REDIS_COMMAND_COUNT; i++) {
         uint32_t place = place_of(redis_names[i].name, strlen(redis_names[i].name));
         while (places[place]) place = (place + 1) % INDEX_SIZE;
         places[place] = (uint16_t)(i + 1);
+        upper_names[i] = to_upper(redis_names[i].name);
         for (size_t k = 0; k < sizeof movings / sizeof *movings; k++)
             if (strcmp(movings[k].name, redis_names[i].name) == 0) moving_of[i] = &movings[k];
     }
@@ -71,20 +86,30 @@ bool redis_is_word(struct myco_slice given, const char *word)
     return !word[given.size];
 }
 
+/* Clients nearly always spell a name in one case, which memcmp() recognizes fastest. */
+static inline bool is_name_of(struct myco_slice name, unsigned command)
+{
+    const struct upper_name *upper = &upper_names[command];
+    const char *letters = name.data, *lower = redis_names[command].name;
+    if (name.size != upper->size) return false;
+    return memcmp(letters, letters[0] >= 'a' ? lower : upper->letters, name.size) == 0 ||
+           redis_is_word(name, lower);
+}
+
 enum redis_command redis_find_command(struct myco_slice name)
 {
     need_index();
     if (name.size > NAME_SIZE_MAX) return REDIS_COMMAND_COUNT;
     uint32_t place = place_of(name.data, name.size);
     for (; places[place]; place = (place + 1) % INDEX_SIZE)
-        if (redis_is_word(name, redis_names[places[place] - 1].name))
-            return (enum redis_command)(places[place] - 1);
+        if (is_name_of(name, places[place] - 1u)) return (enum redis_command)(places[place] - 1);
     return REDIS_COMMAND_COUNT;
 }
 
 enum redis_command redis_find_again(struct myco_slice name, enum redis_command former)
 {
-    bool is_same = former < REDIS_COMMAND_COUNT && redis_is_word(name, redis_names[former].name);
+    need_index();
+    bool is_same = former < REDIS_COMMAND_COUNT && is_name_of(name, former);
     return is_same ? former : redis_find_command(name);
 }
 

@@ -55,7 +55,7 @@ const struct myco_write *redis_draft_find(const struct redis_draft *draft, struc
 
 static void make_index(struct redis_draft *draft)
 {
-    draft->index_size = draft->capacity * 4;
+    draft->index_size = draft->capacity * 2;
     myco_free(draft->index);
     draft->index = myco_alloc(draft->index_size * sizeof *draft->index);
     for (uint32_t i = 0; i < draft->count; i++) *slot_of(draft, draft->writes[i].key) = i + 1;

@@ -57,7 +57,7 @@ static void note_keys(struct redis_ahead *ahead, const struct redis_run *run)
         uint64_t hash = myco_hash(read->arguments[1].data, read->arguments[1].size);
         if (read->command == REDIS_DO_set && read->count == 3 && !counts)
             myco_table_expect(myco_hypha_table(run->copy->hypha), hash);
-        else
+        else if (!ahead->hash_count || hash != ahead->hashes[ahead->hash_count - 1])
             ahead->hashes[ahead->hash_count++] = hash;
     }
 }

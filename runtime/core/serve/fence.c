@@ -133,7 +133,7 @@ const char *core_fence_why(
             "fenced: epoch %llu of '%s' has ended; the latest known epoch is %llu",
             (unsigned long long)fence->epoch, fence->name, (unsigned long long)version);
     else
-        snprintf(message, size, "%s", status ? myco_strerror(status) : "");
+        myco_text_copy(message, size, status ? myco_strerror(status) : "");
     return message;
 }
 

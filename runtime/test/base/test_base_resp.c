@@ -91,7 +91,7 @@ static void test_numbers(void)
     ok(myco_resp_number(myco_str("-9223372036854775808"), &number) && number == INT64_MIN, "least");
     ok(myco_resp_number(myco_str("9223372036854775807"), &number) && number == INT64_MAX, "most");
     static const char *const none[] = {"", "-", "+1", " 1", "1 ", "01", "-0", "1.5",
-        "9223372036854775808", "-9223372036854775809"};
+        "9223372036854775808", "-9223372036854775809", "18446744073709551617"};
     for (size_t i = 0; i < sizeof none / sizeof *none; i++)
         ok(!myco_resp_number(myco_str(none[i]), &number), "'%s' is no number", none[i]);
 }
@@ -112,6 +112,23 @@ static void test_replies(void)
         "+OK\r\n-ERR two  lines\r\n:-9223372036854775808\r\n$0\r\n\r\n$-1\r\n_\r\n*-1\r\n*12\r\n",
         "replies");
     myco_buf_free(&out);
+}
+
+static void test_integer_widths(void)
+{
+    struct myco_buf out = {0}, expected = {0};
+    for (uint64_t power = 1; power <= INT64_MAX; power *= 10) {
+        long long n = (long long)power, numbers[] = {n - 1, n, 1 - n, -n};
+        for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+            myco_resp_integer(&out, numbers[i]);
+            myco_buf_printf(&expected, ":%lld\r\n", numbers[i]);
+        }
+    }
+    myco_buf_u8(&out, 0);
+    myco_buf_u8(&expected, 0);
+    is_str((char *)out.data, (char *)expected.data, "integers of every width match printf");
+    myco_buf_free(&out);
+    myco_buf_free(&expected);
 }
 
 static void test_taken(void)
@@ -142,6 +159,7 @@ int main(void)
     test_inline();
     test_numbers();
     test_replies();
+    test_integer_widths();
     test_taken();
     return plan_done();
 }

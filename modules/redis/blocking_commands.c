@@ -21,18 +21,19 @@ static void ask(struct redis_connection *connection);
 
 /* ── Tickets ── */
 
-/* Appends `name NODE TICKET` and the blocking command, as one command. */
+/* Appends `name NODE TICKET WAITED` and the blocking command, as one command. */
 static void wrap(struct redis_connection *connection, const char *name, struct myco_buf *out)
 {
     const struct myco_buf *command = &connection->wait.command;
     struct myco_reader in = myco_reader(command->data, command->size);
-    const uint64_t numbers[] = {connection->server->self, connection->ticket};
+    const uint64_t numbers[] = {
+        connection->server->self, connection->ticket, connection->wait.has_waited};
     char text[24];
     int64_t count = 0;
     redis_read_head(&in, '*', &count);
-    myco_resp_array(out, (size_t)count + 3);
+    myco_resp_array(out, (size_t)count + 4);
     myco_resp_bytes(out, myco_str(name));
-    for (size_t i = 0; i < 2; i++) {
+    for (size_t i = 0; i < 3; i++) {
         snprintf(text, sizeof text, "%" PRId64, (int64_t)numbers[i]);
         myco_resp_bytes(out, myco_str(text));
     }
@@ -176,7 +177,8 @@ static bool begins(struct myco_slice reply, const char *text)
 static bool is_none(const struct redis_wait *wait, struct myco_slice reply)
 {
     return begins(reply, "*-1") || begins(reply, "$-1") || begins(reply, "_") ||
-           (wait->has_waited && wait->outwaits_types && begins(reply, "-WRONGTYPE"));
+           (wait->is_plain && wait->has_waited && wait->outwaits_types &&
+               begins(reply, "-WRONGTYPE"));
 }
 
 void redis_wait_go_on(struct redis_connection *connection)
@@ -233,6 +235,9 @@ static void ask(struct redis_connection *connection)
     wait->is_stale = false;
     connection->timed_ns = uv_hrtime(); /* Only the last attempt counts as latency. */
     if (connection->unawait.size && !wait->is_plain) wrap(connection, "awaiting", &wrapped);
+    if (wrapped.size && connection->tracking.mode) /* Tracking does not look into the wrapper. */
+        redis_tracking_note(
+            connection, connection->database, myco_buf_as_slice(&wait->command), false);
     redis_ask(connection, connection->database, true,
         myco_buf_as_slice(wrapped.size && !wrapped.failed ? &wrapped : &wait->command),
         redis_names[wait->name].flags & REDIS_WRITE ? 0 : MYCO_REDIS_READS, ask, on_reply);
@@ -364,7 +369,7 @@ void redis_wait_start(struct redis_connection *connection, enum redis_command co
     }
     if (has_room) {
         connection->ticket = ++connection->server->next_ticket;
-        if (!is_of_streams(command)) wrap(connection, "unawait", &connection->unawait);
+        wrap(connection, "unawait", &connection->unawait);
         (has_last ? ask_ids : ask)(connection);
         return;
     }

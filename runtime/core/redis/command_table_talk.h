@@ -9,10 +9,10 @@
 
 /* The primary runs these: blocked_clients.c, server_state.c and subscriber_counts.c. */
 #define REDIS_SERVER_STATE(X)                                                                         \
-    /* awaiting NODE TICKET COMMAND…: runs a blocking command, and queues it if it finds nothing */ \
-    X(awaiting, -4, REDIS_WRITE | REDIS_HIDDEN, 0, 0, 0, server, "")                                  \
-    /* unawait NODE TICKET COMMAND…: removes it from the queues */                                  \
-    X(unawait, -4, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, server, "")                                    \
+    /* awaiting NODE TICKET WAITED COMMAND…: runs the command, and queues it if it finds nothing */ \
+    X(awaiting, -5, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, server, "")                                   \
+    /* unawait NODE TICKET WAITED COMMAND…: removes it from the queues */                           \
+    X(unawait, -5, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, server, "")                                    \
     /* keystats: keys, keys with a TTL, average TTL, hits, misses, expirations, evictions */          \
     X(keystats, 1, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, server, "")                                    \
     X(info, -1, REDIS_HERE, 0, 0, 0, server, "Returns server information and statistics")             \

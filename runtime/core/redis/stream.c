@@ -260,6 +260,13 @@ bool stream_open(struct redis_call *call, struct myco_slice key, struct stream *
     return true;
 }
 
+void stream_view(
+    struct redis_call *call, const struct myco_container *container, struct stream *stream)
+{
+    *stream = (struct stream){.call = call, .container = container};
+    read_head(stream);
+}
+
 bool stream_save(struct stream *stream)
 {
     if (stream->call->run->status) return false;

@@ -59,6 +59,9 @@ struct stream_span stream_span_first(struct stream_span span, uint64_t count);
 
 /* false: the key has another type, and the reply says so. Either way it is closed. */
 bool stream_open(struct redis_call *call, struct myco_slice key, struct stream *stream);
+/* Opens a stream's container for searches only. It must be closed. */
+void stream_view(
+    struct redis_call *call, const struct myco_container *container, struct stream *stream);
 /* Applies what was put and dropped; `length` is not updated. Returns false if the reply says why not,
  * or the run cannot continue. */
 bool stream_save(struct stream *stream);

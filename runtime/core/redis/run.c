@@ -138,15 +138,19 @@ struct redis_taken redis_run_take(
         enum redis_command command = read->command;
         bool sees_whole = command < REDIS_COMMAND_COUNT && redis_names[command].flags & REDIS_WHOLE;
         if (!atomic && run->draft.count && sees_whole) break;
-        if (run->core->scripts->waiters.queues.count &&
-            redis_waiters_go_first(run, command, read->count, read->arguments)) {
-            if (atomic || !taken.count) run->status = REDIS_BEHIND_WAITERS;
-            break;
-        }
         size_t replied = run->reply.size;
         redis_draft_settle(&run->draft);
         run->told_before = run->told.size;
-        run_command(run, &run->reply, command, read->count, read->arguments);
+        if (!run->core->scripts->waiters.queues.count) {
+            run_command(run, &run->reply, command, read->count, read->arguments);
+        } else if (redis_waiters_go_first(run, command, read->count, read->arguments)) {
+            if (atomic || !taken.count) run->status = REDIS_BEHIND_WAITERS;
+            break;
+        } else {
+            run_command(run, &run->reply, command, read->count, read->arguments);
+            if (!atomic || taken.done + read->size == commands.size)
+                redis_waiters_delay_expiry(run);
+        }
         bool later = (run->status == MYCO_EUNAVAILABLE || run->status == REDIS_OVER_BUDGET) &&
                      taken.count && !atomic; /* without those before */
         if (later) run->status = 0;

@@ -13,6 +13,7 @@ local task <const> = require "mycorrizal.task"
 local M <const> = {}
 
 local STOP_LIMIT <const> = "1s"
+local DRAIN_LIMIT <const> = "3s"
 
 ---@class myco.running_module A module that the node has started. `node.modules` lists these modules by name.
 ---@field name string Name of the module.
@@ -182,6 +183,31 @@ end
 ---@param entries table[]
 function M.start(node, entries)
   for i, entry in ipairs(entries) do start(node, entry, i) end
+end
+
+---@param name string
+---@param handle table
+local function drain(name, handle)
+  local ok, failure, _, code = pcall(task.deadline, DRAIN_LIMIT, handle.before_close, handle)
+  if not ok then core.report(("module %s failed in before_close: %s"):format(name, failure)) end
+  if code == "ETIMEDOUT" then core.note(name, "closing with requests still in flight after " .. DRAIN_LIMIT) end
+end
+
+--- Lets the modules finish their requests while the node still accepts calls.
+---@param node myco.node
+---@param callback fun()
+---@return boolean pending If false, there is nothing to wait for, and the callback is not called.
+function M.drain(node, callback)
+  local handles <const> = {}
+  for name, running in pairs(node.modules) do
+    if running.handle and running.handle.before_close then handles[name] = running.handle end
+  end
+  if not next(handles) then return false end
+  task.start(function()
+    for name, handle in pairs(handles) do drain(name, handle) end
+    loop.defer(callback)
+  end)
+  return true
 end
 
 local function stop_all(node)

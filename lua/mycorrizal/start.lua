@@ -52,11 +52,14 @@ return function(handle, options)
       if flows then self.workflows:start() end
     end,
     stop = function(callback)
+      local function drain_modules()
+        if not modules.drain(self, callback) then loop.defer(callback) end
+      end
       local function stop_workflows()
-        if flows then self.workflows:stop(callback) else loop.defer(callback) end
+        if flows then self.workflows:stop(drain_modules) else drain_modules() end
       end
       if workers.drain(self.jobs, stop_workflows) then return true end
-      if not flows then return false end
+      if not flows then return modules.drain(self, callback) end
       stop_workflows()
       return true
     end,

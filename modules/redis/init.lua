@@ -180,6 +180,16 @@ local function open_door(node, options, limits, listen, septa)
   end
 end
 
+-- Waits until the commands in flight have been answered. The node limits the time.
+---@param listeners redis.server[]
+local function drain(listeners)
+  repeat
+    local is_drained = true
+    for _, listener in ipairs(listeners) do is_drained = listener.server:drain() and is_drained end
+    if not is_drained then task.sleep "5ms" end
+  until is_drained
+end
+
 -- The septa of the cluster's door; false: there is none.
 local function read_shards(node, options)
   if options.cluster_listen == "" then return false end
@@ -267,7 +277,9 @@ return {
     if shards == nil then return nil, no_shards, "EINVAL" end
     local single <const>, stop, refused = open_door(node, options, limits, "listen", septa)
     if not single then return nil, stop, refused end
-    if not shards then return { address = single.address, stop = stop } end
+    if not shards then
+      return { address = single.address, before_close = function() drain { single } end, stop = stop }
+    end
     local sharded <const>, stop_sharded, also_refused = open_door(node, options, limits, "cluster_listen", shards)
     if not sharded then
       stop()
@@ -275,6 +287,7 @@ return {
     end
     return {
       address = single.address, cluster_address = sharded.address,
+      before_close = function() drain { single, sharded } end,
       stop = function()
         stop_sharded()
         stop()

@@ -186,6 +186,25 @@ static int open_server(lua_State *L)
     return 3;
 }
 
+/* drain(): starts no further commands, and closes the connections that are owed no reply. Returns
+ * whether all replies have been sent. Subscribers stay until the server closes. */
+static int drain(lua_State *L)
+{
+    struct redis_server *server = redis_check_server(L);
+    bool is_drained = true;
+    redis_pause(server, REDIS_PAUSES_ALL, UINT32_MAX);
+    MYCO_LIST_EACH (link, &server->connections) {
+        struct redis_connection *connection = MYCO_CONTAINER(link, struct redis_connection, link);
+        if ((connection->busy && !connection->wait.is_parked) || connection->queue.is_replying ||
+            connection->out.size || connection->sending.size)
+            is_drained = false;
+        else if (connection->wait.is_parked || !redis_listens(connection))
+            redis_connection_close(connection);
+    }
+    lua_pushboolean(L, is_drained);
+    return 1;
+}
+
 /* close(): on_closed follows. */
 static int close_server(lua_State *L)
 {
@@ -644,8 +663,8 @@ int luaopen_redis(lua_State *L)
         {"events", choose_events}, {"unblock", unblock}, {"track", track}, {"except", except},
         {"prefixes", push_prefixes}, {"strangers", set_strangers}, {"needs", set_needs},
         {"answer", answer}, {"user", set_user}, {"protocol", set_protocol}, {"name", set_name},
-        {"kill", kill_connection}, {"clients", push_clients}, {"ask", ask}, {"close", close_server},
-        {"__gc", forget_server}, {NULL, NULL}};
+        {"kill", kill_connection}, {"clients", push_clients}, {"ask", ask}, {"drain", drain},
+        {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {{"open", open_server}, {"names", push_names},
         {"keys", push_keys}, {"slot", push_slot}, {"fits", fits},
         {"cpu_seconds", redis_push_cpu_seconds}, {NULL, NULL}};

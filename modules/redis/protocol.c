@@ -14,8 +14,8 @@
 
 static void take_report(struct redis_connection *connection, struct myco_result *result)
 {
-    struct redis_report report =
-        result->status ? (struct redis_report){0} : redis_report_take(&result->value);
+    struct redis_report report = {0};
+    if (!result->status) report = redis_report_take(&result->value);
     connection->wants_report = false;
     redis_monitors_feed_script(connection, report.script_calls);
     if (connection->tracking.mode) redis_tracking_answered(connection, report, result->version);

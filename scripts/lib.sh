@@ -69,7 +69,7 @@ install_node_tools() {
     flock 9 && cd "$folder" || exit 1 # Concurrent specs can need the same packages.
     cmp -s package-lock.json node_modules/.installed && exit
     npm ci --no-audit --no-fund --loglevel=error >&2 && cp package-lock.json node_modules/.installed
-  ) 9<"$folder"
+  ) 9<"$folder/package.json"
 }
 
 # Installs Schemathesis in build/schemathesis, at the versions in spec/openapi/requirements.txt.

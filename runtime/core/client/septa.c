@@ -175,8 +175,8 @@ static bool write_sharded(struct search *search, uint64_t policy_version, struct
     return rc == 0;
 }
 
-/* NATS buckets used to be septa. A program that expects to share one must not get a separate, empty
- * septum. Returns true if that has ended the search. */
+/* A program that opens a NATS bucket by name must not get a separate, empty septum if the bucket is
+ * a stream. Returns true if that has ended the search. */
 static bool reject_nats_bucket(struct search *search)
 {
     char name[sizeof "KV_" + MYCO_STATE_NAME_MAX], subjects[sizeof "$KV..>" + MYCO_STATE_NAME_MAX];

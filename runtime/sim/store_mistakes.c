@@ -298,8 +298,11 @@ static void take_over_and_back(struct sim_stores *stores)
     if (!run_until(stores, cluster_has_noticed, NOTICE_MS))
         sim_violated(world, "the cluster does not notice that its store was taken over");
     if (world->violation[0]) return;
-    core_store_claim(any_node(stores)->core, CALL_MS, on_result, &stores->call);
+    struct myco_core *core = any_node(stores)->core;
+    core_store_claim(core, CALL_MS, on_result, &stores->call);
     if (await_call(stores)) sim_violated(world, "the cluster cannot claim its store");
+    myco_core_backup(core, 0, 0, on_result, &stores->call);
+    if (await_call(stores)) sim_violated(world, "a backup fails directly after a claim");
     await(stores, stray_has_noticed, "the stray cluster does not notice the claim");
     set_outsider(stores, ABSENT);
     run_with_faults(stores, NULL);

@@ -281,10 +281,12 @@ static void job_tick(struct core_persist *persist)
 {
     const struct persist_job *job = &persist->upkeep->job;
     const struct persist_reseal *reseal = &persist->upkeep->reseal;
-    if (persist->fenced)
+    /* The job may follow a repair or a claim that has yet to take effect on this node. */
+    bool has_waited = now_of(persist) - job->began_ms >= FAILING_MS;
+    if (persist->fenced && has_waited)
         fail(persist, MYCO_EFENCED,
             "another cluster has taken over the object store: run pulse doctor");
-    else if (is_failing(persist) && now_of(persist) - job->began_ms >= FAILING_MS)
+    else if (is_failing(persist) && has_waited)
         fail(persist, MYCO_EIO, "cannot write to the object store: %s", persist->failure);
     else if ((!persist->took_over || !core_store_usable(persist->core)) && has_stalled(persist))
         fail(persist, MYCO_EUNAVAILABLE,

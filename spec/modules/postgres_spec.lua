@@ -208,9 +208,10 @@ describe("postgres", function()
   end)
 
   it("knows that a batch arrived though COMMIT was not answered", function()
-    server:ask [[create table t (id int); create sequence released;
+    -- The first commit lasts until the second session waits for its lock.
+    server:ask [[create table t (id int);
       create function slow() returns trigger language plpgsql as $$ begin
-        for i in 1..300 loop exit when (select last_value from released) = 2; perform pg_sleep(0.1); end loop;
+        for i in 1..300 loop exit when exists (select from pg_locks where not granted); perform pg_sleep(0.1); end loop;
         return null;
       end $$;
       create constraint trigger slow after insert on t deferrable initially deferred

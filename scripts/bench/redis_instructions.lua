@@ -14,6 +14,8 @@ local workloads <const> = require "redis_workloads"
 local RECORDED <const> = "scripts/bench/redis_instructions.txt"
 local TOLERANCE <const> = 1.15 -- for other versions of the compiler and the libraries, and for random hash seeds
 local SAMPLES <const>, PIPELINE <const>, KEYS <const> = 3, 16, 1000
+local RENAMES <const> = 200 -- per sample, so that one extra iteration of the node's loop does not matter
+local RENAME_AND_BACK <const> = resp.command { "rename", "large", "new" } .. resp.command { "rename", "new", "large" }
 
 -- Callgrind writes its counters to a new file whenever the node enters the function of LCS, which no workload uses.
 local function callgrind(folder)
@@ -87,9 +89,9 @@ local function count_cache(found)
   for _, members in ipairs { 100, 2000 } do
     workloads.create_sorted_set(server, "large", members)
     found(("RENAME, %d members"):format(members), counter:lowest(function()
-      server:ask("rename", "large", "renamed")
-      server:ask("rename", "renamed", "large")
-      return 2
+      server.client:send(RENAME_AND_BACK:rep(RENAMES // 2))
+      for _ = 1, RENAMES do assert(server.client:read() == "+OK") end
+      return RENAMES
     end))
   end
   found("ZREMRANGEBYSCORE, 2800 members", counter:lowest(function()

@@ -167,6 +167,10 @@ describe("what a daemon forwards", function()
     write_log(10)
     start_daemon(invite())
     wait_for_messages(10)
+    helper.wait_until("an empty outbox", 20, function()
+      local found = ask_daemon("streams", "--json")
+      return found and found[1] and found[1].messages == 0
+    end)
     for _, wire in ipairs(wires) do wire:cut() end
     write_log(90)
     kill_daemon() -- it reads on without the network
@@ -175,8 +179,9 @@ describe("what a daemon forwards", function()
       return found and found[1] and found[1].messages >= 90
     end)
     for _, wire in ipairs(wires) do wire:join() end
-    local way = helper.wait_until("what it says first", 60, function()
-      return cluster:ask("n1", "daemon", "show", "berlin").forwards[1]
+    local way = helper.wait_until("a report from after the restart", 60, function()
+      local reported = cluster:ask("n1", "daemon", "show", "berlin").forwards[1]
+      return reported and reported.records > 10 and reported
     end)
     assert.same({ "streams/orders", 90 }, { way.into, way.records })
     assert.is_true(way.bytes > 0 and way.room > 0 and way.oldest_ms > 0)

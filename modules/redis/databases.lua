@@ -82,8 +82,10 @@ end
 function M.transact(self, septum, commands, options)
   local encoded <const> = {}
   for i, words in ipairs(commands) do encoded[i] = reply.strings(words) end
-  return task.await(core.redis_transact, septum.handle, table.concat(encoded), options.reads, options.by_name,
-    self.timeout_ms)
+  local replies <const>, message, version_or_code = task.await(core.redis_transact, septum.handle,
+    table.concat(encoded), options.reads, options.by_name, self.timeout_ms)
+  if not replies then return nil, message, version_or_code end
+  return replies, version_or_code
 end
 
 --- The reply to a command that only reads; "" of a database that is not open.

@@ -34,7 +34,8 @@ static int push_replies(lua_State *L, const void *payload)
     if (result->status) return myco__push_failure(L, result->status, result->message);
     lua_pushlstring(L, result->value.data, result->value.size);
     lua_pushinteger(L, (lua_Integer)result->count);
-    return 2;
+    lua_pushinteger(L, (lua_Integer)result->version);
+    return 3;
 }
 
 static void on_replies(const struct myco_result *result, void *call)
@@ -42,45 +43,31 @@ static void on_replies(const struct myco_result *result, void *call)
     myco__call_finish(call, push_replies, result);
 }
 
-/* redis_run(septum, commands, reads, timeout_ms, callback): replies, and the bytes of commands that
- * they answer; maybe before this returns */
-static int redis_run(lua_State *L)
+/* The septum and the commands are the first two arguments, and the callback follows the timeout. It
+ * gets the replies, the size of the commands that they answer, and the version of the written keys.
+ * It may be called before this function returns. */
+static int run_commands(lua_State *L, unsigned flags, int timeout_index)
 {
     struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco_slice commands = myco__check_slice(L, 2);
-    unsigned flags = lua_toboolean(L, 3) ? MYCO_REDIS_READS : 0;
-    unsigned timeout_ms = myco__optional_ms(L, 4);
-    struct myco__call *call = myco__call_new(L, 5);
+    unsigned timeout_ms = myco__optional_ms(L, timeout_index);
+    struct myco__call *call = myco__call_new(L, timeout_index + 1);
     return myco__started(
         L, myco_redis(septum, commands, flags, timeout_ms, on_replies, call), call);
 }
 
-static int push_transaction(lua_State *L, const void *payload)
+/* redis_run(septum, commands, reads, timeout_ms, callback) */
+static int redis_run(lua_State *L)
 {
-    const struct myco_result *result = payload;
-    if (result->status) return myco__push_failure(L, result->status, result->message);
-    lua_pushlstring(L, result->value.data, result->value.size);
-    lua_pushinteger(L, (lua_Integer)result->version);
-    return 2;
+    return run_commands(L, lua_toboolean(L, 3) ? MYCO_REDIS_READS : 0, 4);
 }
 
-static void on_transaction(const struct myco_result *result, void *call)
-{
-    myco__call_finish(call, push_transaction, result);
-}
-
-/* redis_transact(septum, commands, reads, by_name, timeout_ms, callback): the reply of EXEC, and the
- * version of the keys that were written */
+/* redis_transact(septum, commands, reads, by_name, timeout_ms, callback): replies like EXEC */
 static int redis_transact(lua_State *L)
 {
-    struct myco_septum *septum = myco__check_septum(L, 1);
-    struct myco_slice commands = myco__check_slice(L, 2);
     unsigned flags = MYCO_REDIS_ATOMIC | (lua_toboolean(L, 3) ? MYCO_REDIS_READS : 0) |
                      (lua_toboolean(L, 4) ? MYCO_REDIS_BY_NAME : 0);
-    unsigned timeout_ms = myco__optional_ms(L, 5);
-    struct myco__call *call = myco__call_new(L, 6);
-    return myco__started(
-        L, myco_redis(septum, commands, flags, timeout_ms, on_transaction, call), call);
+    return run_commands(L, flags, 5);
 }
 
 /* redis_swap(node, first, second, timeout_ms, callback): a number when it is done */
@@ -105,13 +92,9 @@ static int redis_swapped(lua_State *L)
  * MYCO_REDIS_PIECES or MYCO_REDIS_FETCH. The reads do not count as accesses. */
 static int redis_read_large(lua_State *L)
 {
-    struct myco_septum *septum = myco__check_septum(L, 1);
-    struct myco_slice request = myco__check_slice(L, 2);
     unsigned flags = MYCO_REDIS_READS | MYCO_REDIS_NO_TOUCH |
                      (lua_toboolean(L, 3) ? MYCO_REDIS_FETCH : MYCO_REDIS_PIECES);
-    unsigned timeout_ms = myco__optional_ms(L, 4);
-    struct myco__call *call = myco__call_new(L, 5);
-    return myco__started(L, myco_redis(septum, request, flags, timeout_ms, on_replies, call), call);
+    return run_commands(L, flags, 4);
 }
 
 /* redis_check_septum(name, options): why such a septum cannot be a database; nothing if it can */

@@ -188,9 +188,10 @@ end
 ---@param name string
 ---@param handle table
 local function drain(name, handle)
-  local ok, failure, _, code = pcall(task.deadline, DRAIN_LIMIT, handle.before_close, handle)
+  local limit <const> = handle.before_close_timeout or DRAIN_LIMIT
+  local ok, failure, _, code = pcall(task.deadline, limit, handle.before_close, handle)
   if not ok then core.report(("module %s failed in before_close: %s"):format(name, failure)) end
-  if code == "ETIMEDOUT" then core.note(name, "closing with requests still in flight after " .. DRAIN_LIMIT) end
+  if code == "ETIMEDOUT" then core.note(name, "closing with requests still in flight after " .. limit) end
 end
 
 --- Lets the modules finish their requests while the node still accepts calls.

@@ -60,7 +60,8 @@ static enum http_frames_found end_frame(struct http_frames *frames)
     frames->is_inside = false;
     if (frames->opcode >= HTTP_FRAME_CLOSE) return HTTP_FOUND_CONTROL;
     if (!frames->is_last) return HTTP_FOUND_NOTHING;
-    if (frames->message == HTTP_FRAME_TEXT && !rec_is_utf8(frames->data.data, frames->data.size))
+    if (frames->message == HTTP_FRAME_TEXT && !frames->is_byte_stream &&
+        !rec_is_utf8(frames->data.data, frames->data.size))
         return refuse(frames, HTTP_CLOSE_TEXT);
     return HTTP_FOUND_MESSAGE;
 }

@@ -24,8 +24,9 @@ enum {
 /* Zero-initialised it waits for the first frame. */
 struct http_frames {
     size_t message_max;
-    bool is_inside; /* of a frame */
-    bool is_last;   /* of its message */
+    bool is_byte_stream; /* The caller empties `data` after each read, so text is not validated. */
+    bool is_inside;      /* of a frame */
+    bool is_last;        /* of its message */
     enum http_opcode opcode;
     uint64_t left;
     uint8_t mask[4];

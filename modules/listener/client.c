@@ -34,6 +34,8 @@ static void on_closed(uv_handle_t *handle)
     myco_buf_free(&client->out);
     myco_buf_free(&client->cipher);
     myco_buf_free(&client->sending);
+    myco_buf_free(&client->framed);
+    if (client->framing_state) door->framed.framing->free_state(client->framing_state);
     door_session_free(client->session);
     myco_free(client);
     door_drop(door);
@@ -92,6 +94,13 @@ static bool encrypt(struct door_client *client)
     return is_sent && !client->cipher.failed;
 }
 
+/* Output is framed only when it is certain to leave `out`, so that it is never framed twice. */
+static void encode(struct door_client *client)
+{
+    if (!client->out.failed && (!client->session || door_session_is_ready(client->session)))
+        client->door->framed.framing->encode(client);
+}
+
 static void swap(struct myco_buf *a, struct myco_buf *b)
 {
     struct myco_buf kept = *a;
@@ -102,6 +111,7 @@ static void swap(struct myco_buf *a, struct myco_buf *b)
 void door_flush(struct door_client *client)
 {
     if (client->is_closed || client->sending.size) return;
+    if (client->framing_state) encode(client);
     if (client->out.failed || (client->session && !encrypt(client))) {
         door_shut(client);
         return;
@@ -176,11 +186,35 @@ static void read_on(struct door_client *client)
         uv_read_stop((uv_stream_t *)&client->socket);
 }
 
-static bool decrypt(struct door_client *client, struct myco_slice bytes)
+static bool decrypt(struct door_client *client, struct myco_slice bytes, struct myco_buf *plain)
 {
-    bool goes_on = door_session_receive(client->session, bytes, &client->in, &client->cipher);
+    bool goes_on = door_session_receive(client->session, bytes, plain, &client->cipher);
     if (client->cipher.size || client->out.size) door_flush(client);
     return goes_on;
+}
+
+/* Passes bytes through TLS and the framing into `in`. Returns false at the end of the input. */
+static bool decode(struct door_client *client, struct myco_slice bytes)
+{
+    if (!client->framing_state) return decrypt(client, bytes, &client->in);
+    bool is_open = true;
+    if (client->session)
+        is_open = decrypt(client, bytes, &client->framed);
+    else
+        myco_buf_bytes(&client->framed, bytes.data, bytes.size);
+    if (client->is_closed || client->framed.failed) return false;
+    if (client->framed.size && !client->door->framed.framing->decode(client)) return false;
+    give_back(&client->framed);
+    return is_open;
+}
+
+/* Closes a client whose input has ended and is processed. A framing still sends its closing frame. */
+static void finish(struct door_client *client)
+{
+    if (client->framing_state)
+        door_end(client);
+    else
+        door_shut(client);
 }
 
 /* Bytes as the protocol means them. What it takes at once is not copied. */
@@ -197,20 +231,16 @@ static void take(struct door_client *client, const uint8_t *bytes, size_t size)
 static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *room)
 {
     struct door_client *client = socket->data;
+    client->heard_ms = uv_now(client->door->loop);
     if (size < 0) {
         client->has_hung_up = true;
-        if (!client->is_held || !client->in.size) door_shut(client);
-        read_on(client);
-        return;
-    }
-    client->heard_ms = uv_now(client->door->loop);
-    if (!client->session) {
-        take(client, (const uint8_t *)room->base, (size_t)size);
-    } else if (decrypt(client, myco_bytes(room->base, (size_t)size))) {
+    } else if (client->session || client->framing_state) {
+        client->has_hung_up = !decode(client, myco_bytes(room->base, (size_t)size));
         hand_over(client);
     } else {
-        door_shut(client);
+        take(client, (const uint8_t *)room->base, (size_t)size);
     }
+    if (client->has_hung_up && (!client->is_held || !client->in.size)) finish(client);
     if (client->in.failed) door_shut(client);
     read_on(client);
 }
@@ -225,7 +255,7 @@ void door_go_on(struct door_client *client)
     client->is_held = false;
     if (client->is_inside) return;
     hand_over(client);
-    if (client->has_hung_up && !client->is_held) door_shut(client);
+    if (client->has_hung_up && !client->is_held) finish(client);
     read_on(client);
 }
 

@@ -91,7 +91,9 @@ static void on_connection(uv_stream_t *socket, int status)
     uv_tcp_nodelay(&client->socket, 1);
     uv_tcp_keepalive(&client->socket, 1, 300);
     note_client(client);
-    if (door->tls && !door->options.greets) door_secure(client);
+    if (socket == (uv_stream_t *)&door->framed.socket)
+        client->framing_state = door->framed.framing->new_state();
+    if (door->tls && (!door->options.greets || client->framing_state)) door_secure(client);
     door->events.opened(client);
     door_go_on(client);
 }
@@ -108,10 +110,12 @@ static void look(uv_timer_t *timer)
         size_t unsent = uv_stream_get_write_queue_size((uv_stream_t *)&client->socket);
         if (unsent != client->unsent) client->taken_ms = now;
         client->unsent = unsent;
-        if (now - client->taken_ms >= door->options.patience_ms)
+        if (now - client->taken_ms >= door->options.patience_ms) {
+            door->timed_out++;
             door_shut(client);
-        else
+        } else {
             waiting++;
+        }
     }
     if (!waiting) uv_timer_stop(timer);
 }
@@ -142,32 +146,26 @@ void door_wake(struct door *door)
 /* ── Opening and closing ── */
 
 static int read_address(
-    const struct door_options *options, struct sockaddr_storage *address, struct myco_err *err)
+    const char *host, int port, struct sockaddr_storage *address, struct myco_err *err)
 {
-    int rc = uv_ip4_addr(options->host, options->port, (struct sockaddr_in *)address);
-    if (rc) rc = uv_ip6_addr(options->host, options->port, (struct sockaddr_in6 *)address);
+    int rc = uv_ip4_addr(host, port, (struct sockaddr_in *)address);
+    if (rc) rc = uv_ip6_addr(host, port, (struct sockaddr_in6 *)address);
     return rc ? myco_err(err, MYCO_EINVAL,
-                    "cannot listen on '%s': the host must be a numeric IP address", options->host)
+                    "cannot listen on '%s': the host must be a numeric IP address", host)
               : 0;
 }
 
-static int listen_at(
-    struct door *door, const struct sockaddr_storage *address, struct myco_err *err)
+/* Replaces `address` with the one that was bound. `host` and `port` are for the error message. */
+static int listen_at(uv_tcp_t *socket, const char *host, int port, struct sockaddr_storage *address,
+    struct myco_err *err)
 {
-    struct sockaddr_storage bound;
-    int size = sizeof bound;
-    int rc = uv_tcp_bind(&door->socket, (const struct sockaddr *)address, 0);
-    if (!rc) rc = uv_listen((uv_stream_t *)&door->socket, BACKLOG, on_connection);
-    if (!rc) rc = uv_tcp_getsockname(&door->socket, (struct sockaddr *)&bound, &size);
-    if (rc) {
-        int code = rc == UV_EADDRINUSE ? MYCO_EADDRINUSE
-                   : rc == UV_EACCES   ? MYCO_EDENIED
-                                       : MYCO_EINVAL;
-        return myco_err(err, code, "cannot listen on %s port %d: %s", door->options.host,
-            door->options.port, uv_strerror(rc));
-    }
-    door->options.port = name_address(&bound, door->address, sizeof door->address);
-    return 0;
+    int size = sizeof *address;
+    int rc = uv_tcp_bind(socket, (const struct sockaddr *)address, 0);
+    if (!rc) rc = uv_listen((uv_stream_t *)socket, BACKLOG, on_connection);
+    if (!rc) rc = uv_tcp_getsockname(socket, (struct sockaddr *)address, &size);
+    if (!rc) return 0;
+    int code = rc == UV_EADDRINUSE ? MYCO_EADDRINUSE : rc == UV_EACCES ? MYCO_EDENIED : MYCO_EINVAL;
+    return myco_err(err, code, "cannot listen on %s port %d: %s", host, port, uv_strerror(rc));
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -180,7 +178,7 @@ struct door *door_open(uv_loop_t *loop, const struct door_options *options,
 {
     struct sockaddr_storage address;
     struct door_tls *tls = NULL;
-    if (read_address(options, &address, err)) return NULL;
+    if (read_address(options->host, options->port, &address, err)) return NULL;
     if (options->certificate &&
         !(tls = door_tls_new(options->certificate, options->key, options->clients, err)))
         return NULL;
@@ -196,7 +194,8 @@ struct door *door_open(uv_loop_t *loop, const struct door_options *options,
     uv_prepare_init(loop, &door->turn);
     uv_timer_init(loop, &door->look);
     door->socket.data = door->turn.data = door->look.data = door;
-    int rc = listen_at(door, &address, err);
+    int rc = listen_at(&door->socket, options->host, options->port, &address, err);
+    door->options.port = name_address(&address, door->address, sizeof door->address);
     door->options.host = door->options.certificate = door->options.key = door->options.clients =
         NULL;
     if (!rc) return door;
@@ -205,11 +204,33 @@ struct door *door_open(uv_loop_t *loop, const struct door_options *options,
     return NULL;
 }
 
+int door_listen_framed(struct door *door, const char *host, int port,
+    const struct door_framing *framing, struct myco_err *err)
+{
+    struct sockaddr_storage address;
+    int rc = read_address(host, port, &address, err);
+    if (rc) return rc;
+    uv_tcp_init(door->loop, &door->framed.socket);
+    door->framed.socket.data = door;
+    door->framed.framing = framing;
+    door_keep(door);
+    rc = listen_at(&door->framed.socket, host, port, &address, err);
+    door->framed.port = name_address(&address, door->framed.address, sizeof door->framed.address);
+    return rc;
+}
+
+void door_stop_listening(struct door *door)
+{
+    if (uv_is_closing((uv_handle_t *)&door->socket)) return;
+    uv_close((uv_handle_t *)&door->socket, on_closed);
+    if (door->framed.framing) uv_close((uv_handle_t *)&door->framed.socket, on_closed);
+}
+
 void door_close(struct door *door)
 {
     door->is_closing = true;
     MYCO_LIST_EACH (link, &door->clients) door_shut(MYCO_CONTAINER(link, struct door_client, link));
     uv_close((uv_handle_t *)&door->look, on_closed);
     uv_close((uv_handle_t *)&door->turn, on_closed);
-    uv_close((uv_handle_t *)&door->socket, on_closed);
+    door_stop_listening(door);
 }

@@ -1,6 +1,6 @@
 /* A door for clients of other protocols: a TCP server on the loop of its node, which no other thread sees.
  *
- *     socket → (TLS) → received(): the protocol takes what is whole, the rest comes again with more
+ *     socket → (TLS) → (framing) → received(): the protocol takes what is whole, the rest comes again with more
  *       ↑
  *     what lies in `out` when the loop is about to wait, as one write
  *
@@ -17,6 +17,17 @@
 #include "listener/tls.h"
 
 struct door;
+struct door_client;
+
+/* A layer between TLS and the protocol, such as WebSocket. */
+struct door_framing {
+    void *(*new_state)(void);
+    void (*free_state)(void *state);
+    /* Moves the payload from the client's `framed` to `in`. Returns false at the end of the input. */
+    bool (*decode)(struct door_client *client);
+    /* Replaces the contents of `out` with the bytes to send. */
+    void (*encode)(struct door_client *client);
+};
 
 struct door_options {
     const char *host;                        /* numeric; lent for the call */
@@ -33,6 +44,8 @@ struct door_client {
     struct myco_list link, ready;
     struct door *door;
     struct door_session *session; /* NULL: plain */
+    void *framing_state;          /* NULL unless it has connected to the framed port */
+    struct myco_buf framed;       /* input that is not decoded yet */
     uint64_t id;
     uint64_t heard_ms;               /* when something came last */
     uint64_t taken_ms;               /* when it last took something, while it does not take all */
@@ -66,10 +79,17 @@ struct door {
     struct door_events events;
     struct door_tls *tls;
     char address[80]; /* as bound */
+    struct {
+        const struct door_framing *framing; /* NULL: there is no second port */
+        uv_tcp_t socket;
+        char address[80];
+        int port;
+    } framed;
     struct myco_list clients, ready;
     struct myco_map by_id;
     unsigned client_count, kept; /* kept: what has to end before it does */
     uint64_t next_id, accepted, refused;
+    uint64_t timed_out; /* clients that read nothing for patience_ms */
     bool is_closing;
     uint8_t read[64 * 1024]; /* of whichever socket is being read */
 };
@@ -77,6 +97,12 @@ struct door {
 /* Listens. NULL: see err. EADDRINUSE, EDENIED, EINVAL, ENOTFOUND. */
 struct door *door_open(uv_loop_t *loop, const struct door_options *options,
     const struct door_events *events, struct myco_err *err);
+/* Opens a second port, whose clients use a framing and start with the TLS handshake. They share the
+ * certificate, the IDs and the limits with the others. Call it at most once. */
+int door_listen_framed(struct door *door, const char *host, int port,
+    const struct door_framing *framing, struct myco_err *err);
+/* Closes the ports. The clients stay connected. */
+void door_stop_listening(struct door *door);
 void door_close(struct door *door);                            /* `over` follows */
 void door_keep(struct door *door);                             /* it stays until … */
 void door_drop(struct door *door);                             /* … as often */

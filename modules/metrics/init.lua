@@ -11,6 +11,7 @@ local exposition <const> = require "metrics.exposition"
 local facts <const> = require "metrics.collect"
 local http <const> = require "mycorrizal.http"
 local listing <const> = require "mycorrizal.shard_listing"
+local probes <const> = require "mycorrizal.health_probes"
 local text <const> = require "mycorrizal.text"
 
 local TEXT <const> = "text/plain; charset=utf-8"
@@ -29,28 +30,12 @@ local function page(status, body, content_type)
   return { status = status, body = body, headers = headers }
 end
 
-local function health(node)
-  local status, message = node:inspect("status")
-  if not status then return page(503, message .. "\n") end
-  if status.failed then return page(503, "the node has failed: see its log\n") end
-  return page(200, "ok\n")
-end
-
-local function ready(node)
-  local status, message = node:inspect("status")
-  local reason = not status and message or status.failed and "the node has failed: see its log"
-    or status.not_ready or not status.leader and "the cluster has no leader"
-  if reason then return page(503, reason .. "\n") end
-  local timing, failure = node:inspect("timing")
-  if not timing then return page(503, failure .. "\n") end
-  if timing.not_serving then return page(503, ("the node cannot serve: %s\n"):format(timing.not_serving)) end
-  return page(200, "ready\n")
-end
+local function probe_page(failure, success) return page(failure and 503 or 200, (failure or success) .. "\n") end
 
 local function serve(node, server, collect)
   local routes = {
-    ["/health"] = function() return health(node) end,
-    ["/ready"] = function() return ready(node) end,
+    ["/health"] = function() return probe_page(probes.why_not_live(node), "ok") end,
+    ["/ready"] = function() return probe_page(probes.why_not_ready(node), "ready") end,
     ["/metrics"] = function()
       local found, why = collect(server:counts())
       if not found then return page(503, why .. "\n") end

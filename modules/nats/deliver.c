@@ -84,6 +84,7 @@ void nats_deliver(
     if (!client->wants_headers) headers.size = 0;
     put_message(subscription, msg, headers);
     server->counts.out++;
+    server->counts.out_bytes += headers.size + msg->data.size;
     subscription->count++;
     if (subscription->most && subscription->count >= subscription->most) end(subscription);
     if (door_unsent(&client->door) > server->options.unread_max) {

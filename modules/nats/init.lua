@@ -3,14 +3,16 @@
 
 local JetStream <const> = require "nats.jetstream"
 local core <const> = require "mycorrizal.core"
+local endpoints <const> = require "nats.endpoints"
 local json <const> = require "mycorrizal.json"
+local lame_duck <const> = require "nats.lame_duck"
 local native <const> = require "mycorrizal.native_module"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
 local VERSION <const> = "2.10.0"             -- whose protocol it is: clients ask for features by it
 local PAYLOAD_MAX <const> = 8 * 1024 * 1024 -- of any message here
-local SERVICE <const> = "nats"
+local DRAIN_MS <const> = 5000               -- for the requests in flight at the end of lame duck mode
 
 ---@class nats.server
 ---@field node myco.node
@@ -18,15 +20,16 @@ local SERVICE <const> = "nats"
 ---@field limits table
 ---@field server any of the module in C
 ---@field jetstream nats.jetstream
----@field address string
----@field port integer
----@field others string[] addresses of the other nodes' servers
+---@field endpoints nats.endpoint[] for TCP and, optionally, for WebSocket
+---@field info table the INFO for TCP clients
+---@field monitor myco.http.server?
+---@field is_lame_duck true?
 ---@field slow integer clients that were too slow, as it was said last
 ---@field dropped integer
 
 local function read_limits(options)
   local limits = {}
-  for _, name in ipairs { "patience", "ping", "stall" } do
+  for _, name in ipairs { "patience", "ping", "stall", "lame_duck" } do
     local ms <const>, message, code = text.parse_duration(options[name])
     if not ms then return nil, ("option %s: %s"):format(name, message), code end
     limits[name] = ms
@@ -90,25 +93,22 @@ end
 -- ── What the server says of itself ──
 
 -- Clients go to another node when this one goes.
-local function inform(self)
+local function info_of(self, endpoint)
   local node <const>, secured <const> = self.node, self.node.access:is_secured()
   local is_safe <const> = self.options.certificate ~= ""
-  local info <const> = {
+  return {
     server_id = tostring(node.id), server_name = node.name, version = VERSION, proto = 1,
-    host = self.host, port = self.port, headers = true, max_payload = self.limits.payload, jetstream = true,
-    auth_required = secured,
-    tls_required = is_safe, tls_verify = self.options.clients ~= "", connect_urls = self.others,
+    host = endpoint.host, port = endpoint.port, headers = true, max_payload = self.limits.payload, jetstream = true,
+    auth_required = secured, ldm = self.is_lame_duck,
+    tls_required = is_safe, tls_verify = self.options.clients ~= "", connect_urls = endpoint.others,
   }
-  self.server:inform(json.encode(info):sub(1, -2), secured)
 end
 
-local function note_others(self, offers)
-  self.others = {}
-  for _, offer in ipairs(offers) do
-    if offer.address ~= self.address then self.others[#self.others + 1] = offer.address end
+local function inform(self)
+  self.info = info_of(self, self.endpoints[1])
+  for i, endpoint in ipairs(self.endpoints) do
+    self.server:inform(json.encode(info_of(self, endpoint)):sub(1, -2), self.info.auth_required, i > 1)
   end
-  table.sort(self.others)
-  inform(self)
 end
 
 -- Rights that were taken back end, and so does who was removed.
@@ -145,6 +145,41 @@ local function watch(self)
   end
 end
 
+-- ── Listeners ──
+
+local function add_endpoint(self, service, host, advertised, bound, port)
+  local address <const> = advertised ~= "" and advertised or bound
+  table.insert(self.endpoints, { service = service, host = host, port = port, address = address, others = {} })
+  inform(self)
+end
+
+local function open_optional_listeners(self)
+  local options <const> = self.options
+  if options.websocket_listen ~= "" then
+    local listen <const>, message = endpoints.parse(options, "websocket_listen")
+    if not listen then return nil, message, "EINVAL" end
+    local bound <const>, port, code = self.server:listen_websocket(listen.host, listen.port)
+    if not bound then return nil, "option 'websocket_listen': " .. port, code end
+    add_endpoint(self, "nats-websocket", listen.host, options.websocket_advertise, bound, port)
+    core.note("nats", ("WebSocket listener on %s://%s"):format(self.info.tls_required and "wss" or "ws", bound))
+  end
+  if options.monitor_listen ~= "" then
+    local monitor <const>, message, code = require("nats.monitoring").serve(self)
+    if not monitor then return nil, message, code end
+    self.monitor = monitor
+    core.note("nats", ("monitoring on http://%s/varz"):format(monitor.address))
+  end
+  return true
+end
+
+local function enter_lame_duck_mode(self)
+  self.is_lame_duck = true
+  self.server:stop_listening()
+  inform(self)
+  endpoints.withdraw(self.endpoints)
+  lame_duck.disconnect_clients(self.server, self.limits.lame_duck)
+end
+
 -- ── The module ──
 
 return {
@@ -160,6 +195,25 @@ return {
       type = "string", default = "",
       doc = "Address (HOST:PORT) at which clients can reach this NATS server. The other nodes announce this address to "
         .. "their NATS clients.",
+    },
+    websocket_listen = {
+      type = "string", default = "",
+      doc = "Listen address for WebSocket clients, as numeric HOST:PORT. Without it, WebSocket is disabled.",
+    },
+    websocket_advertise = {
+      type = "string", default = "",
+      doc = "Address (HOST:PORT) of this node that the other nodes announce to their WebSocket clients.",
+    },
+    websocket_origins = {
+      type = "string", default = "",
+      doc = "Comma-separated origins of the web pages that may connect, such as https://example.com, or * for all.",
+    },
+    monitor_listen = {
+      type = "string", default = "",
+      doc = "Listen address for /healthz, /varz and /jsz, as numeric HOST:PORT. They have no authentication or TLS.",
+    },
+    lame_duck = {
+      type = "string", default = "1s", doc = "Time over which a graceful shutdown disconnects the clients.",
     },
     certificate = { type = "string", default = "", doc = "TLS certificate file (PEM). Without it, TLS is disabled." },
     key = { type = "string", default = "", doc = "TLS private key file (PEM)." },
@@ -196,18 +250,19 @@ return {
   start = function(node, options)
     local limits <const>, message, code = read_limits(options)
     if not limits then return nil, message, code end
-    local host <const>, port <const> = options.listen:match "^%[?(.-)%]?:(%d+)$"
-    if not host then return nil, ("option 'listen' must be HOST:PORT, but is '%s'"):format(options.listen), "EINVAL" end
+    local listen <const>, bad_address = endpoints.parse(options, "listen")
+    local allows_origin <const>, bad_origin = endpoints.origin_filter(options.websocket_origins)
+    if not listen or not allows_origin then return nil, bad_address or bad_origin, "EINVAL" end
     local module <const>, missing, missing_code = native.load "nats"
     if not module then return nil, missing, missing_code end
     assert(node:ready "1h")
     local calls <const>, itself, ours = core.nats_calls(node.handle)
     if not calls then return nil, itself, ours end
-    local self = { node = node, options = options, limits = limits, host = host, others = {}, slow = 0, dropped = 0 }
+    local self = { node = node, options = options, limits = limits, endpoints = {}, slow = 0, dropped = 0 }
     local function given(name) return options[name] ~= "" and options[name] or nil end
     local on_closed
     local server, why, why_code = module.open {
-      calls = calls, node = itself, loop = ours, host = host, port = math.tointeger(tonumber(port)),
+      calls = calls, node = itself, loop = ours, host = listen.host, port = listen.port, allows_origin = allows_origin,
       certificate = given "certificate", key = given "key", authorities = given "clients",
       clients = options.connections, patience = limits.patience, payload = limits.payload, unread = limits.unread,
       subscriptions = options.subscriptions, ping = limits.ping, stall = limits.stall, everybody = options.everybody,
@@ -223,29 +278,37 @@ return {
     }
     if not server then return nil, why, why_code end
     self.server, self.jetstream = server, JetStream.open(node, server, who_of, options.septum_buckets)
-    self.address, self.port = server:address()
-    self.address = given "advertise" or self.address
-    inform(self)
-    local offer <const> = assert(node.hypha:advertise(SERVICE, { address = self.address }))
-    local others <const> = assert(node.hypha:watch_services(SERVICE, function(offers) note_others(self, offers) end))
+    local function close()
+      if self.monitor then self.monitor:close() end
+      self.jetstream:close()
+      endpoints.withdraw(self.endpoints)
+      task.await(function(callback)
+        on_closed = callback
+        server:close()
+        return true
+      end)
+    end
+    add_endpoint(self, "nats", listen.host, options.advertise, server:address())
+    local is_open <const>, failure, failure_code = open_optional_listeners(self)
+    if not is_open then
+      close()
+      return nil, failure, failure_code
+    end
+    for _, endpoint in ipairs(self.endpoints) do endpoints.advertise(node, endpoint, function() inform(self) end) end
+    local address <const> = self.endpoints[1].address
     local watching <const> = task.start(watch, self)
     local stop_judging <const> = node.access.revocation:watch(function() judge(self) end)
     judge(self) -- permissions may have changed while the service was being advertised
-    core.note("nats", ("listening on %s://%s"):format(given "certificate" and "tls" or "nats", self.address))
+    core.note("nats", ("listening on %s://%s"):format(given "certificate" and "tls" or "nats", address))
     return {
-      address = self.address,
+      address = address, websocket_address = self.endpoints[2] and self.endpoints[2].address,
+      before_close = function() enter_lame_duck_mode(self) end,
+      before_close_timeout = ("%dms"):format(limits.lame_duck + DRAIN_MS),
       counts = function() return server:counts() end,
       stop = function()
         watching:cancel()
         stop_judging()
-        self.jetstream:close()
-        others:close()
-        offer:close()
-        task.await(function(callback)
-          on_closed = callback
-          server:close()
-          return true
-        end)
+        close()
       end,
     }
   end,

@@ -8,6 +8,7 @@
 #include "http/listeners.h"
 #include "listener/file_limit.h"
 #include "nats/nats.h"
+#include "nats/websocket.h"
 #include "stream/subjects.h"
 
 #define SERVER "mycorrizal.nats.server"
@@ -20,7 +21,8 @@ struct holder {
     bool is_over;               /* nothing of the server is left */
     struct nats_server *server; /* NULL: closed */
     lua_State *L;               /* the main one; NULL: it is gone */
-    int on_connect, may, on_request, on_subscribed, on_closed, on_trouble; /* references */
+    int on_connect, may, allows_origin, on_request, on_subscribed, on_closed,
+        on_trouble; /* references */
 };
 
 static struct nats_server *check_server(lua_State *L)
@@ -117,6 +119,16 @@ static void on_subscribed(struct myco_slice subject, void *data)
     call(holder, 1);
 }
 
+/* allows_origin(origin) */
+static bool allows_origin(struct myco_slice origin, void *data)
+{
+    struct holder *holder = data;
+    if (!holder->L) return false;
+    lua_rawgeti(holder->L, LUA_REGISTRYINDEX, holder->allows_origin);
+    push_slice(holder->L, origin);
+    return call(holder, 1);
+}
+
 static void on_closed(void *data)
 {
     struct holder *holder = data;
@@ -174,7 +186,7 @@ static int get_function(lua_State *L, const char *name)
 
 /* open { calls =, node =, loop =, host =, port =, certificate =, key =, authorities =, clients =, patience =, payload =,
  * unread =, subscriptions =, ping =, stall =, everybody =, on_connect =, may =, on_request =, on_subscribed =,
- * on_closed =, on_trouble = } */
+ * allows_origin =, on_closed =, on_trouble = } */
 static int open_server(lua_State *L)
 {
     struct myco_err err = {0};
@@ -196,6 +208,7 @@ static int open_server(lua_State *L)
     uv_loop_t *loop = get_pointer(L, "loop");
     struct holder given = {.on_connect = get_function(L, "on_connect"),
         .may = get_function(L, "may"),
+        .allows_origin = get_function(L, "allows_origin"),
         .on_request = get_function(L, "on_request"),
         .on_subscribed = get_function(L, "on_subscribed"),
         .on_closed = get_function(L, "on_closed"),
@@ -209,6 +222,7 @@ static int open_server(lua_State *L)
     lua_pop(L, 1);
     struct nats_events events = {.connect = on_connect,
         .may = ask_may,
+        .allows_origin = allows_origin,
         .request = on_request,
         .subscribed = on_subscribed,
         .closed = on_closed,
@@ -258,14 +272,47 @@ static int push_address(lua_State *L)
     return 2;
 }
 
-/* inform(JSON without its end, whether clients have to say who they are) */
+/* listen_websocket(host, port): the bound address and port, or nil, message and code */
+static int listen_websocket(lua_State *L)
+{
+    struct nats_server *server = check_server(L);
+    const char *host = luaL_checkstring(L, 2);
+    int port = (int)luaL_checkinteger(L, 3);
+    struct myco_err err = {0};
+    if (door_listen_framed(server->door, host, port, &nats_websocket_framing, &err)) {
+        lua_pushnil(L);
+        lua_pushstring(L, err.message);
+        lua_pushstring(L, server->options.calls->errname(err.code));
+        return 3;
+    }
+    lua_pushstring(L, server->door->framed.address);
+    lua_pushinteger(L, server->door->framed.port);
+    return 2;
+}
+
+static int stop_listening(lua_State *L)
+{
+    door_stop_listening(check_server(L)->door);
+    return 0;
+}
+
+/* dismiss(spared): as nats_dismiss(); returns the number of open connections */
+static int dismiss(lua_State *L)
+{
+    struct nats_server *server = check_server(L);
+    nats_dismiss(server, (size_t)luaL_checkinteger(L, 2));
+    lua_pushinteger(L, server->door->client_count);
+    return 1;
+}
+
+/* inform(JSON without its end, whether clients have to say who they are, whether it is for WebSocket) */
 static int inform(lua_State *L)
 {
     struct nats_server *server = check_server(L);
     struct myco_slice info;
     info.data = luaL_checklstring(L, 2, &info.size);
     server->secured = lua_toboolean(L, 3);
-    nats_inform(server, info);
+    nats_inform(server, info, lua_toboolean(L, 4));
     return 0;
 }
 
@@ -275,17 +322,24 @@ static void set_field(lua_State *L, const char *name, uint64_t number)
     lua_setfield(L, -2, name);
 }
 
-/* counts(): { connections =, open =, refused =, received =, sent =, slow =, dropped = } */
+/* counts(): { connections =, open =, refused =, received =, sent =, slow =, dropped =, … } */
 static int push_counts(lua_State *L)
 {
     const struct nats_server *server = check_server(L);
-    lua_createtable(L, 0, 8);
+    size_t subscriptions = 0;
+    MYCO_LIST_EACH (link, &server->door->clients)
+        subscriptions += MYCO_CONTAINER(link, struct nats_client, door.link)->subscriptions.count;
+    lua_createtable(L, 0, 12);
+    set_field(L, "subscriptions", subscriptions);
+    set_field(L, "open_max", server->door->options.clients_max);
     set_field(L, "connections", server->door->accepted);
     set_field(L, "open", server->door->client_count);
     set_field(L, "refused", server->door->refused);
     set_field(L, "received", server->counts.in);
     set_field(L, "sent", server->counts.out);
-    set_field(L, "slow", server->counts.slow);
+    set_field(L, "received_bytes", server->counts.in_bytes);
+    set_field(L, "sent_bytes", server->counts.out_bytes);
+    set_field(L, "slow", server->counts.slow + server->door->timed_out);
     set_field(L, "stalls", server->counts.stalls);
     set_field(L, "dropped", server->counts.dropped);
     return 1;
@@ -513,11 +567,13 @@ static int overlap(lua_State *L)
 int luaopen_nats(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"address", push_address}, {"inform", inform},
-        {"counts", push_counts}, {"admit", admit}, {"refuse", refuse}, {"judge", judge},
-        {"clients", push_clients}, {"done", done}, {"begun", note_begun}, {"put", put},
-        {"bucket", note_bucket}, {"deny", deny}, {"deny_subscription", deny_subscription},
-        {"listener", push_listener}, {"listeners", push_listeners}, {"unread", push_unread},
-        {"send", send_message}, {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
+        {"listen_websocket", listen_websocket}, {"stop_listening", stop_listening},
+        {"dismiss", dismiss}, {"counts", push_counts}, {"admit", admit}, {"refuse", refuse},
+        {"judge", judge}, {"clients", push_clients}, {"done", done}, {"begun", note_begun},
+        {"put", put}, {"bucket", note_bucket}, {"deny", deny},
+        {"deny_subscription", deny_subscription}, {"listener", push_listener},
+        {"listeners", push_listeners}, {"unread", push_unread}, {"send", send_message},
+        {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {
         {"open", open_server}, {"is_subject", is_subject}, {"overlap", overlap}, {NULL, NULL}};
     http_listeners_share(L);

@@ -35,6 +35,8 @@ struct nats_events {
     /* Of JetStream; its headers are as NATS writes them. nats_done() follows. */
     void (*request)(struct nats_client *client, const struct myco_msg *msg, void *data);
     void (*subscribed)(struct myco_slice subject, void *data);
+    /* Whether a web page from this origin may open a WebSocket. */
+    bool (*allows_origin)(struct myco_slice origin, void *data);
     void (*closed)(void *data);
     void *data;
 };
@@ -49,7 +51,8 @@ struct nats_options {
 };
 
 struct nats_counts {
-    uint64_t in, out, dropped; /* messages; the last: without room */
+    uint64_t in, out, dropped;    /* messages; the last: without room */
+    uint64_t in_bytes, out_bytes; /* of their headers and data */
     uint64_t slow, stalls; /* clients that were too slow; times that a publisher waited for one */
 };
 
@@ -60,14 +63,15 @@ struct nats_server {
     uv_timer_t beat; /* pings */
     uv_timer_t look; /* after those in `stalled`, while there are some */
     struct myco_list stalled;
-    struct nats_client *publisher; /* whose message is being delivered, or NULL */
-    struct myco_buf info;          /* JSON without its end */
-    struct myco_buf headers;       /* of the message that is being published, ours */
-    struct myco_buf block;         /* of the one that is being delivered, theirs */
-    struct myco_map buckets;       /* that kv_get_put.c serves, by the hash of their names */
-    uint64_t mark;                 /* of this server: who wants no echo */
-    bool secured;                  /* clients have to say who they are */
-    bool serves_all;               /* while they have not to: those of other machines, too */
+    struct nats_client *publisher;  /* whose message is being delivered, or NULL */
+    struct myco_buf info;           /* JSON without its end */
+    struct myco_buf websocket_info; /* the same for WebSocket clients */
+    struct myco_buf headers;        /* of the message that is being published, ours */
+    struct myco_buf block;          /* of the one that is being delivered, theirs */
+    struct myco_map buckets;        /* that kv_get_put.c serves, by the hash of their names */
+    uint64_t mark;                  /* of this server: who wants no echo */
+    bool secured;                   /* clients have to say who they are */
+    bool serves_all;                /* while they have not to: those of other machines, too */
     struct nats_counts counts;
 };
 
@@ -80,8 +84,9 @@ struct nats_client {
     bool is_verbose, wants_headers, wants_no_responders, wants_no_echo;
     bool may_all;
     bool is_ahead, wants_all_done; /* it waits until more of what it began is done; all of it */
-    bool is_in_line;  /* jetstream.lua has not begun all that it asked: nothing overtakes that */
-    bool is_given_up; /* it is far behind, and nobody waits for it any more */
+    bool is_in_line;   /* jetstream.lua has not begun all that it asked: nothing overtakes that */
+    bool is_dismissed; /* It starts no more commands, and is closed when the others are done. */
+    bool is_given_up;  /* it is far behind, and nobody waits for it any more */
     struct {
         struct myco_list link;
         uint64_t subscriber, until_ms;
@@ -112,8 +117,11 @@ static inline struct nats_server *nats_of(const struct door *door)
 struct nats_server *nats_open(uv_loop_t *loop, const struct door_options *door,
     const struct nats_options *options, const struct nats_events *events, struct myco_err *err);
 void nats_close(struct nats_server *server); /* `closed` follows; then it is gone */
-void nats_inform(
-    struct nats_server *server, struct myco_slice info); /* all clients, when it changed */
+/* Sets the INFO for one kind of client, and sends it to them if it has changed. */
+void nats_inform(struct nats_server *server, struct myco_slice info, bool is_websocket);
+/* Dismisses all but the newest `spared` clients. Call it repeatedly: it closes those that have no
+ * request in flight. */
+void nats_dismiss(struct nats_server *server, size_t spared);
 void nats_greet(struct nats_client *client);
 
 /* ── protocol.c ── */

@@ -282,6 +282,7 @@ size_t nats_received(struct door_client *door, const uint8_t *bytes, size_t size
 {
     struct nats_client *client = (struct nats_client *)door;
     const uint8_t *at = bytes, *end = bytes + size;
+    if (client->is_dismissed) door_hold(door);
     while (at < end && goes_on(client)) {
         size_t used = take_plain(client, at, end);
         if (!used) used = take_line(client, at, end);

@@ -170,6 +170,8 @@ void nats_publish(struct nats_client *client, struct myco_slice subject, struct 
     size_t receivers = 0;
     int rc = 0;
     err.message[0] = 0;
+    server->counts.in++;
+    server->counts.in_bytes += headers.size + data.size;
     if (is_for_jetstream(subject)) {
         msg.headers = headers;
         nats_agree(client);
@@ -187,7 +189,6 @@ void nats_publish(struct nats_client *client, struct myco_slice subject, struct 
         return;
     }
     nats_agree(client);
-    server->counts.in++;
     if (headers.size || client->wants_no_echo) rc = read_headers(client, headers, &msg, &err);
     server->publisher = client;
     if (!rc) rc = server->options.calls->publish_now(server->options.node, &msg, &receivers, &err);

@@ -16,8 +16,10 @@ void nats_greet(struct nats_client *client)
     const char *address = client->door.address, *port = strrchr(address, ':');
     bool is_six = *address == '[';
     int size = port ? (int)(port - address) - 2 * is_six : 0;
+    const struct myco_buf *info =
+        client->door.framing_state ? &server->websocket_info : &server->info;
     myco_buf_printf(out, "INFO ");
-    myco_buf_bytes(out, server->info.data, server->info.size);
+    myco_buf_bytes(out, info->data, info->size);
     myco_buf_printf(out, ",\"client_id\":%llu,\"client_ip\":\"%.*s\"}\r\n",
         (unsigned long long)client->door.id, size, address + is_six);
     door_send(&client->door);
@@ -28,6 +30,7 @@ static void on_opened(struct door_client *door)
     struct nats_client *client = (struct nats_client *)door;
     client->server = nats_of(door->door);
     myco_list_init(&client->stall.link);
+    if (door->framing_state) return; /* websocket.c sends INFO after the upgrade. */
     nats_greet(client);
     if (door->door->tls) door_secure(door);
 }
@@ -68,6 +71,7 @@ static void on_over(void *data)
     struct nats_server *server = data;
     struct nats_events events = server->events;
     myco_buf_free(&server->info);
+    myco_buf_free(&server->websocket_info);
     myco_buf_free(&server->headers);
     myco_buf_free(&server->block);
     nats_forget_buckets(server);
@@ -116,17 +120,32 @@ void nats_close(struct nats_server *server)
     door_close(server->door);
 }
 
-void nats_inform(struct nats_server *server, struct myco_slice info)
+void nats_dismiss(struct nats_server *server, size_t spared)
 {
-    bool is_first = !server->info.size;
-    if (server->info.size == info.size && memcmp(server->info.data, info.data, info.size) == 0)
-        return;
-    myco_buf_clear(&server->info);
-    myco_buf_bytes(&server->info, info.data, info.size);
+    size_t left = server->door->client_count;
+    MYCO_LIST_EACH (link, &server->door->clients) {
+        if (left-- <= spared) return;
+        struct nats_client *client =
+            (struct nats_client *)MYCO_CONTAINER(link, struct door_client, link);
+        client->is_dismissed = true;
+        if (client->begun) continue;
+        nats_unsubscribe_all(client);
+        door_end(&client->door);
+    }
+}
+
+void nats_inform(struct nats_server *server, struct myco_slice info, bool is_websocket)
+{
+    struct myco_buf *current = is_websocket ? &server->websocket_info : &server->info;
+    bool is_first = !current->size;
+    if (current->size == info.size && memcmp(current->data, info.data, info.size) == 0) return;
+    myco_buf_clear(current);
+    myco_buf_bytes(current, info.data, info.size);
     if (is_first) return;
     MYCO_LIST_EACH (link, &server->door->clients) {
         struct nats_client *client =
             (struct nats_client *)MYCO_CONTAINER(link, struct door_client, link);
-        if (client->is_connected) nats_greet(client);
+        if (client->is_connected && (client->door.framing_state != NULL) == is_websocket)
+            nats_greet(client);
     }
 }

@@ -1,0 +1,68 @@
+-- The addresses at which clients reach this node and the others. TCP and WebSocket clients learn separate lists.
+
+local M <const> = {}
+
+---@class nats.endpoint
+---@field service string under which the nodes advertise it
+---@field host string
+---@field port integer
+---@field address string as advertised
+---@field others string[] the addresses of the other nodes
+---@field offer table?
+---@field watch table?
+
+--- Reads an option that holds a listen address.
+---@param options table
+---@param name string
+---@return { host: string, port: integer }?
+---@return string? message
+function M.parse(options, name)
+  local host <const>, port <const> = options[name]:match "^%[?(.-)%]?:(%d+)$"
+  if host and tonumber(port) <= 65535 then return { host = host, port = math.tointeger(tonumber(port)) } end
+  return nil, ("option '%s' must be HOST:PORT, but is '%s'"):format(name, options[name])
+end
+
+--- Reads the option websocket_origins, and returns a test for the Origin header of a browser.
+---@param list string
+---@return (fun(origin: string): boolean)?
+---@return string? message
+function M.origin_filter(list)
+  local allowed <const> = {}
+  for origin in list:lower():gmatch "[^,%s]+" do
+    if origin ~= "*" and not origin:find "^%a[%w+.-]*://[^/*]+/?$" then
+      return nil, ("option 'websocket_origins' must list SCHEME://HOST[:PORT] or *, but has '%s'"):format(origin)
+    end
+    -- Browsers omit the default port.
+    allowed[origin:gsub("/$", ""):gsub("^(http://.*):80$", "%1"):gsub("^(https://.*):443$", "%1")] = true
+  end
+  return function(origin) return allowed["*"] or allowed[origin:lower()] or false end
+end
+
+--- Advertises an endpoint, and keeps its list of the other nodes up to date.
+---@param node myco.node
+---@param endpoint nats.endpoint
+---@param on_change fun()
+function M.advertise(node, endpoint, on_change)
+  endpoint.offer = assert(node.hypha:advertise(endpoint.service, { address = endpoint.address }))
+  endpoint.watch = assert(node.hypha:watch_services(endpoint.service, function(offers)
+    endpoint.others = {}
+    for _, offer in ipairs(offers) do
+      if offer.address ~= endpoint.address then table.insert(endpoint.others, offer.address) end
+    end
+    table.sort(endpoint.others)
+    on_change()
+  end))
+end
+
+--- Stops advertising endpoints. It may be called repeatedly.
+---@param endpoints nats.endpoint[]
+function M.withdraw(endpoints)
+  for _, endpoint in ipairs(endpoints) do
+    local offer <const>, watch <const> = endpoint.offer, endpoint.watch
+    endpoint.offer, endpoint.watch = nil, nil
+    if watch then watch:close() end
+    if offer then offer:close() end
+  end
+end
+
+return M

@@ -1,0 +1,22 @@
+-- Disconnects the clients of a node that shuts down. They get half of the time to leave on their own. The rest are
+-- disconnected evenly over the second half, so that they do not all reconnect to the other nodes at once.
+
+local loop <const> = require "mycorrizal.io.loop"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+--- Returns when no client is left. The server must have stopped listening.
+---@param server any of the module in C
+---@param duration_ms integer
+function M.disconnect_clients(server, duration_ms)
+  local deadline_ms <const>, total <const> = loop.now_ms() + duration_ms, server:counts().open
+  while true do
+    local left_ms <const> = deadline_ms - loop.now_ms()
+    local spared <const> = left_ms > 0 and math.floor(total * 2 * left_ms / duration_ms) or 0
+    if server:dismiss(spared) == 0 then return end
+    task.sleep "20ms"
+  end
+end
+
+return M

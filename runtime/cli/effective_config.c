@@ -8,6 +8,7 @@
 static const char *source_of(const struct myco_run_options *options, size_t place)
 {
     if (myco_option_in(&options->on_line, place)) return "command line";
+    if (myco_option_in(&options->in_environment, place)) return "environment";
     return myco_option_in(&options->in_file, place) ? "configuration" : "default";
 }
 

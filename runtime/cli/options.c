@@ -76,7 +76,7 @@ static int check_store(const char *value, struct myco_err *err)
 
 const struct myco_option myco_run_options[] = {
     {"config", MYCO_OPTION_TEXT, RUN(config), .hint = "FILE.lua",
-        .doc = "configuration file; command-line options override it"},
+        .doc = "configuration file; the command line and environment variables override it"},
     {"name", MYCO_OPTION_TEXT, NODE(name), .check = check_name, .hint = "NAME",
         .doc = "name of this node, unique in the cluster", .shown = "the host name"},
     {"cluster", MYCO_OPTION_TEXT, NODE(cluster), .initial = "default", .check = check_name,

@@ -18,7 +18,7 @@ struct myco_run_options {
     char *control_ca;
     int log_format;
     uint64_t declared; /* hash of what the configuration declares, to detect changes at a reload */
-    struct myco_option_set in_file, on_line; /* who set what, by place in the table */
+    struct myco_option_set in_file, in_environment, on_line; /* where each option was set */
 };
 
 extern const struct myco_option myco_run_options[];

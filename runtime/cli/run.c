@@ -27,6 +27,7 @@
 #include "base/sigpipe.h"
 #include "bridge/bridge.h"
 #include "cli/effective_config.h"
+#include "cli/environment.h"
 #include "cli/init.h"
 #include "cli/options.h"
 #include "cli/reload.h"
@@ -90,12 +91,21 @@ struct program {
     struct myco_run_options options;
 };
 
-/* The command line is read twice: first for the name of the configuration, then again to override
- * it. *in_file: the error is in the configuration. */
+static int read_overrides(
+    struct myco_run_options *options, int argc, char **argv, struct myco_err *err)
+{
+    int rc = myco_command_read(&myco_run_command, options, argc, argv, &options->on_line, err);
+    if (rc < 0) return rc;
+    return myco_environment_read(
+        myco_run_options, options, &options->on_line, &options->in_environment, err);
+}
+
+/* The command line and the environment are read twice: first for the name of the configuration, then
+ * again to override it. *in_file: the error is in the configuration. */
 static int load(struct myco_run_options *options, struct myco_buf *declarations, int argc,
     char **argv, bool *in_file, struct myco_err *err)
 {
-    int rc = myco_command_read(&myco_run_command, options, argc, argv, &options->on_line, err);
+    int rc = read_overrides(options, argc, argv, err);
     if (rc < 0) return rc;
     if (options->config != NULL) {
         char *file = options->config;
@@ -103,8 +113,7 @@ static int load(struct myco_run_options *options, struct myco_buf *declarations,
         myco_options_release(myco_run_options, options);
         myco_run_options_init(options);
         rc = myco_bridge_config(file, myco_run_options_from_config, options, declarations, err);
-        if (rc == 0)
-            rc = myco_command_read(&myco_run_command, options, argc, argv, &options->on_line, err);
+        if (rc == 0) rc = read_overrides(options, argc, argv, err);
         myco_free(file);
         *in_file = rc < 0;
         if (rc < 0) return rc;
@@ -349,7 +358,9 @@ const struct myco_command myco_run_command = {.name = "run",
     .usage = "[OPTION…]",
     .summary = "run a node until SIGTERM or SIGINT",
     .doc = "Runs a node until SIGTERM or SIGINT. Prints one line of JSON on stdout once it is "
-           "ready. SIGHUP reloads the log level, the labels, the TLS mode and all certificates.",
+           "ready. SIGHUP reloads the log level, the labels, the TLS mode and all certificates. "
+           "Each option can also be set by an environment variable, such as MYCORRIZAL_LOG_FORMAT, "
+           "or be read from the file that a variable such as MYCORRIZAL_TOKEN_FILE names.",
     .options = myco_run_options,
     .run = run_command};
 

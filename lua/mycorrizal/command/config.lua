@@ -24,7 +24,8 @@ end
 return {
   {
     name = "config", summary = "Shows the node's options, their values and where they were set.",
-    doc = "The column SOURCE shows whether a value comes from the command line, the configuration file or the default.",
+    doc = "The column SOURCE shows whether a value comes from the command line, the environment, "
+      .. "the configuration file or the default.",
     args = { { "option", "Show only this option.", optional = true } },
     flags = { json = { false, "Print JSON." } }, run = config,
     missing = "the option does not exist",

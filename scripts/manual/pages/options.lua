@@ -72,8 +72,8 @@ return function()
   page:add(NODE_OPTIONS)
   help.add_options(page, "mycorrizal run", help.read("mycorrizal run"))
   page:heading(2, "Environment variables")
-  page:add("No environment variable sets a node option directly. To set an option from a variable, use `env` in the "
-    .. "configuration file.")
+  page:add("Each node option has a variable, such as `MYCORRIZAL_LOG_FORMAT`; see "
+    .. "[Configuration](../configuration.md#environment-variables). The programs also read these variables:")
   add_variables(page)
   page:heading(2, "Module options")
   page:add("Set these options in the `modules` table of the configuration file. See [Modules](../modules.md).")

@@ -1,0 +1,16 @@
+/* Reads options from environment variables. The option log_format is MYCORRIZAL_LOG_FORMAT, or the
+ * contents of the file that MYCORRIZAL_LOG_FORMAT_FILE names. An empty variable counts as unset.
+ *
+ * Other variables with this prefix are not errors: Kubernetes sets MYCORRIZAL_PORT,
+ * MYCORRIZAL_SERVICE_HOST and more for a Service named mycorrizal. */
+#ifndef MYCO_CLI_ENVIRONMENT_H
+#define MYCO_CLI_ENVIRONMENT_H
+
+#include "base/option.h"
+
+/* Sets the options that are not in `overridden`, and adds them to `given`. The error message names
+ * the variable. */
+int myco_environment_read(const struct myco_option *options, void *object,
+    const struct myco_option_set *overridden, struct myco_option_set *given, struct myco_err *err);
+
+#endif

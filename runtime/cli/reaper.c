@@ -1,0 +1,65 @@
+/* The program cannot do its work in process 1 itself. The kernel discards the signals for which
+ * process 1 has no handler, even that of abort(). And reaping orphans with waitpid(-1) would take the
+ * exit status of the program's own children away from libuv. */
+#include "cli/reaper.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/err.h"
+
+#ifdef __linux__
+
+static void reap(pid_t program)
+{
+    int status;
+    for (pid_t ended; (ended = waitpid(-1, &status, WNOHANG)) > 0;)
+        if (ended == program)
+            _exit(WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status));
+}
+
+/* A terminal sends Ctrl-C to both processes. A second SIGINT would abort the graceful shutdown. */
+static bool is_from_terminal(const siginfo_t *info)
+{
+    return info->si_signo == SIGINT && info->si_code == SI_KERNEL;
+}
+
+static _Noreturn void supervise(pid_t program, const sigset_t *signals)
+{
+    for (;;) {
+        siginfo_t info;
+        int number = sigwaitinfo(signals, &info);
+        if (number == SIGCHLD)
+            reap(program);
+        else if (number > 0 && !is_from_terminal(&info))
+            kill(program, number);
+    }
+}
+
+int myco_reaper_start(struct myco_err *err)
+{
+    static const int handled[] = {SIGCHLD, SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGABRT};
+    sigset_t signals, previous;
+    if (getpid() != 1) return 0;
+    sigemptyset(&signals);
+    for (size_t i = 0; i < sizeof handled / sizeof *handled; i++) sigaddset(&signals, handled[i]);
+    signal(SIGCHLD, SIG_DFL); /* An inherited SIG_IGN would discard the child's status. */
+    sigprocmask(SIG_BLOCK, &signals, &previous);
+    pid_t program = fork();
+    if (program > 0) supervise(program, &signals);
+    int rc = program < 0 ? myco_err_sys(err, errno, "cannot fork from process 1") : 0;
+    sigprocmask(SIG_SETMASK, &previous, NULL);
+    return rc;
+}
+
+#else
+
+int myco_reaper_start(struct myco_err *err)
+{
+    (void)err; /* Only Linux has PID namespaces. */
+    return 0;
+}
+
+#endif

@@ -1,0 +1,12 @@
+/* The duties of process 1 in a container. */
+#ifndef MYCO_CLI_REAPER_H
+#define MYCO_CLI_REAPER_H
+
+#include "mycorrizal.h"
+
+/* Does nothing unless this is process 1. Process 1 forks, and the function returns in the child. The
+ * parent forwards signals to the child, reaps orphans, and exits with the child's status, or with
+ * 128 plus the signal that killed it. Call this before any thread is started. */
+int myco_reaper_start(struct myco_err *err);
+
+#endif

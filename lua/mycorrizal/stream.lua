@@ -14,7 +14,7 @@ local traces <const> = require "mycorrizal.traces"
 local value <const> = require "mycorrizal.value"
 
 local check_publish <const> = known("stream:publish", {
-  "key", "id", "headers", "if_next", "bytes", "fence", "if_subject", "if_subject_last", "rollup",
+  "key", "id", "headers", "if_next", "bytes", "fence", "if_subject", "if_subject_last", "rollup", "if_last_id", "ttl",
 }, { "timeout" }, {})
 local check_publish_many <const> = known("stream:publish_many", {
   "key", "id", "if_next", "bytes", "fence", "if_subject", "if_subject_last", "rollup",
@@ -47,10 +47,12 @@ add_queries(Stream)
 --- with EFENCED if the fencing token is stale, because its lock or election has had a newer holder.
 --- The option `if_subject_last` is the expected offset of the newest message on this subject, or on the pattern
 --- `if_subject`. 0 expects none. With `rollup` set to "subject" or "all", the message replaces those earlier messages.
+--- `if_last_id` is the expected ID of the last message. `ttl` is the message's own TTL, as a duration or "never".
 ---@param subject string The message's subject.
 ---@param item any The value to store in the message.
 ---@param options { key: string?, id: string?, headers: table?, if_next: integer?, bytes: boolean?, timeout: any,
---- fence: any, if_subject: string?, if_subject_last: integer?, rollup: string? }? The options described above.
+--- fence: any, if_subject: string?, if_subject_last: integer?, rollup: string?, if_last_id: string?,
+--- ttl: any }? The options described above.
 ---@return integer? offset the message's offset
 ---@return integer|string? partition the number of its partition, or the error message
 ---@return string? code
@@ -66,14 +68,14 @@ function Stream:publish(subject, item, options)
   local span <close> = begun
   return traces.outcome(span, task.await(core.stream_publish, self.handle, subject, bytes, options.key, options.id,
     headers, options.if_next, text.optional_ms(options, "timeout"), name, epoch,
-    options.if_subject or options.if_subject_last and subject, options.if_subject_last, options.rollup))
+    options.if_subject or options.if_subject_last and subject, options.if_subject_last, options.rollup,
+    options.if_last_id, options.ttl == "never" and -1 or text.optional_ms(options, "ttl")))
 end
 
 --- Appends several messages atomically, at consecutive offsets in one partition. Returns the offset of the first
---- message. Each message is { subject, item, headers }. The options are those of publish(), and apply to all
---- messages.
+--- message. Each message is { subject, item, headers }. The option `if_subject_last` requires `if_subject`.
 ---@param messages { [1]: string, [2]: any, [3]: table? }[] Up to 1,024 messages, with at most 8 MiB in total.
----@param options table? The options of stream:publish(), except `headers`. `if_subject_last` requires `if_subject`.
+---@param options table? The options of stream:publish(), except `headers`, `if_last_id` and `ttl`.
 ---@return integer? offset the first message's offset
 ---@return integer|string? partition the number of its partition, or the error message
 ---@return string? code
@@ -320,7 +322,6 @@ end
 
 local NAMES <const> = { retain = "ttl", partitions = "hyphae", messages = "entries" }
 
--- "orders.> invoices.*" of a list, or of one.
 local function bind(stream, subjects)
   if type(subjects) == "table" then subjects = table.concat(subjects, " ") end
   return task.await(core.stream_subjects, stream.handle, subjects, 0)

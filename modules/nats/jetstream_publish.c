@@ -178,6 +178,6 @@ void nats_keep(struct nats_server *server, struct nats_client *client, const cha
     msg.id = conditions.id;
     if (!rc)
         rc = server->options.calls->keep(
-            server->options.node, &msg, &conditions.options, on_kept, keeping, &err);
+            server->options.node, &msg, NULL, &conditions.options, on_kept, keeping, &err);
     if (rc) on_kept(&(struct myco_result){.status = rc, .message = err.message}, keeping);
 }

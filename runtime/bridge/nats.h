@@ -18,7 +18,8 @@ struct myco_nats_calls {
     const char *(*strerror)(int code);
     const char *(*errname)(int code);
     const char *(*keeper)(struct myco *node, struct myco_slice subject);
-    int (*keep)(struct myco *node, const struct myco_msg *msg,
+    const char *(*settings)(struct myco *node, struct myco_slice subject);
+    int (*keep)(struct myco *node, const struct myco_msg *msg, const char *stored_subject,
         const struct myco_stream_publish_options *options, myco_result_cb cb, void *data,
         struct myco_err *err);
     int (*put)(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,

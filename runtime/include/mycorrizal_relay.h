@@ -31,12 +31,25 @@ MYCO_API const char *myco_stream_keeper(struct myco *node, struct myco_slice sub
 MYCO_API int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if_next,
     myco_result_cb cb, void *data, struct myco_err *err);
 
-/* The same as myco_publish_kept(), with the options `if_next`, `if_subject`, `if_subject_last` and
- * `rollup`. The other options are ignored, and `options` may be NULL. Subscribers receive the
- * message even if the stream rejects it. */
+/* The same as myco_publish_kept(), with the options `if_next`, `if_subject`, `if_subject_last`,
+ * `if_last_id`, `rollup` and `ttl_ms`. The other options are ignored, and `options` may be NULL. If
+ * `stored_subject` is not NULL, the stream stores the message under that subject. Subscribers
+ * receive the original message, even if the stream rejects it. */
 MYCO_API int myco_publish_kept_with(struct myco *node, const struct myco_msg *msg,
-    const struct myco_stream_publish_options *options, myco_result_cb cb, void *data,
-    struct myco_err *err);
+    const char *stored_subject, const struct myco_stream_publish_options *options,
+    myco_result_cb cb, void *data, struct myco_err *err);
+
+/* Atomically replaces the subjects and the relay settings of the stream `name`. The settings are a
+ * string of up to 2,047 bytes, which the cluster replicates to every node but does not interpret.
+ * `cb` runs once, possibly before this function returns, unless the call returns an error. Call
+ * this function only on the event-loop thread. */
+MYCO_API int myco_stream_relay_bind(struct myco *node, const char *name, const char *subjects,
+    const char *settings, myco_result_cb cb, void *data);
+
+/* Returns the relay settings of the stream that stores messages on `subject`, or NULL if there are
+ * none. The string is valid until your callback returns. Call this function only on the event-loop
+ * thread. */
+MYCO_API const char *myco_stream_relay_settings(struct myco *node, struct myco_slice subject);
 
 /* How myco_stream_settle_async() acknowledges a message. */
 enum myco_verdict {

@@ -7,7 +7,8 @@
 
 static const struct myco_nats_calls calls = {sizeof calls, myco_publish_now, myco_publish_async,
     myco_subscribe_with, myco_unsubscribe, myco_strerror, myco_errname, myco_stream_keeper,
-    myco_publish_kept_with, myco_put_async, myco_get_async, myco_stream_select_async};
+    myco_stream_relay_settings, myco_publish_kept_with, myco_put_async, myco_get_async,
+    myco_stream_select_async};
 
 /* nats_calls(node): struct myco_nats_calls *, struct myco *, and the loop on which they may be called */
 static int nats_calls(lua_State *L)
@@ -20,4 +21,12 @@ static int nats_calls(lua_State *L)
     return 3;
 }
 
-const luaL_Reg myco__bind_nats[] = {{"nats_calls", nats_calls}, {NULL, NULL}};
+/* stream_keeper(node, subject): the name of the stream that stores the subject, or nil. */
+static int stream_keeper(lua_State *L)
+{
+    lua_pushstring(L, myco_stream_keeper(myco__check_node(L, 1), myco__check_slice(L, 2)));
+    return 1;
+}
+
+const luaL_Reg myco__bind_nats[] = {
+    {"nats_calls", nats_calls}, {"stream_keeper", stream_keeper}, {NULL, NULL}};

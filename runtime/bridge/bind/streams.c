@@ -60,7 +60,7 @@ static void check_subject_options(
 }
 
 /* stream_publish(stream, subject, data, key, id, headers, if_next, timeout_ms, fence, epoch,
- * if_subject, if_subject_last, rollup, callback): offset, partition. */
+ * if_subject, if_subject_last, rollup, if_last_id, ttl_ms or -1, callback): offset, partition. */
 static int stream_publish(lua_State *L)
 {
     struct myco_stream *stream = check_stream(L, 1);
@@ -77,7 +77,9 @@ static int stream_publish(lua_State *L)
         .timeout_ms = myco__optional_ms(L, 8),
         .fence = myco__check_fence(L, 9)};
     check_subject_options(L, 11, &options);
-    struct myco__call *call = myco__call_new(L, 14);
+    options.if_last_id = optional_slice(L, 14);
+    options.ttl_ms = (uint64_t)luaL_optinteger(L, 15, 0);
+    struct myco__call *call = myco__call_new(L, 16);
     return myco__started(
         L, myco_stream_publish_async(stream, subject, data, &options, on_published, call), call);
 }
@@ -382,6 +384,17 @@ static int stream_subjects(lua_State *L)
         L, myco_stream_subjects_async(stream, subjects, timeout_ms, on_ready, call), call);
 }
 
+/* stream_relay_bind(node, name, subjects, settings, callback) */
+static int stream_relay_bind(lua_State *L)
+{
+    struct myco *node = myco__check_node(L, 1);
+    const char *name = myco__check_text(L, 2), *subjects = myco__check_text(L, 3);
+    const char *settings = myco__check_text(L, 4);
+    struct myco__call *call = myco__call_new(L, 5);
+    return myco__started(
+        L, myco_stream_relay_bind(node, name, subjects, settings, on_ready, call), call);
+}
+
 /* ── Queries ── */
 
 static int push_counts(lua_State *L, const void *payload)
@@ -551,6 +564,7 @@ const luaL_Reg myco__bind_streams[] = {{"stream", stream_open}, {"stream_publish
     {"stream_marks", stream_marks}, {"stream_unmark", stream_unmark}, {"stream_trim", stream_trim},
     {"stream_reached", stream_reached}, {"stream_forget", stream_forget},
     {"stream_read", stream_read}, {"stream_look", stream_look}, {"stream_drop", stream_drop},
-    {"stream_subjects", stream_subjects}, {"consume", stream_consume}, {"fetch", stream_fetch},
-    {"stream_query", stream_query}, {"stream_pointer", stream_pointer},
-    {"stream_settle", stream_settle}, {"settle", consumer_settle}, {NULL, NULL}};
+    {"stream_subjects", stream_subjects}, {"stream_relay_bind", stream_relay_bind},
+    {"consume", stream_consume}, {"fetch", stream_fetch}, {"stream_query", stream_query},
+    {"stream_pointer", stream_pointer}, {"stream_settle", stream_settle},
+    {"settle", consumer_settle}, {NULL, NULL}};

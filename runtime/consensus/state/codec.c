@@ -43,6 +43,7 @@ static const struct section sections[] = {
     {MYCO_FEATURE_TIMING, myco__lease_length_save, myco__lease_length_load},
     {MYCO_FEATURE_RESERVED_OFFSETS, myco__offsets_save, myco__offsets_load},
     {MYCO_FEATURE_BACKING, myco__writers_save, myco__writers_load},
+    {MYCO_FEATURE_SUBJECT_INDEX, myco__relay_save, myco__relay_load},
 };
 
 static void save_sections(const struct myco_state *state, struct myco_buf *out)

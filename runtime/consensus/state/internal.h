@@ -111,6 +111,8 @@ void myco__streams_define(const struct myco_state *state, struct myco_buf *out);
 bool myco__streams_restore(struct myco__apply *apply);
 void myco__streams_save(const struct myco_state *state, struct myco_buf *out);
 void myco__streams_load(struct myco_state *state, struct myco_reader *in);
+void myco__relay_save(const struct myco_state *state, struct myco_buf *out);
+void myco__relay_load(struct myco_state *state, struct myco_reader *in);
 
 /* writers.c */
 int myco__apply_writer(struct myco__apply *apply);

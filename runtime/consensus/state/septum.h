@@ -56,10 +56,13 @@ struct myco_septum_options {
     uint64_t dedupe_ms; /* of a stream: how long the id of a message is remembered; 0: 2 min */
     uint64_t memory_max; /* of a stream: bytes that stay on the nodes; 0: all */
     enum myco_keep keep;
-    uint64_t per_subject; /* of a stream: messages of one subject; 0: no limit */
-    bool subject_refuses; /* of a stream: a full subject rejects messages */
-    bool rollup;          /* of a stream: a message may replace earlier ones */
-    uint32_t message_max; /* of a stream: bytes of a payload; 0: what the node allows */
+    uint64_t per_subject;   /* of a stream: messages of one subject; 0: no limit */
+    bool subject_refuses;   /* of a stream: a full subject rejects messages */
+    bool rollup;            /* of a stream: a message may replace earlier ones */
+    uint32_t message_max;   /* of a stream: bytes of a payload; 0: what the node allows */
+    uint64_t marker_ttl_ms; /* of a stream: the TTL of expiry markers; 0: it writes none */
+    uint64_t first_offset;  /* of a stream: the offset of its first message; 0: 1 */
+    bool bucket;            /* of a stream: it stores a key-value bucket */
     uint32_t key_token; /* of a stream: messages are kept in order by this token of their subject */
     enum myco_read read;
     uint64_t near_max;     /* bytes that one node keeps near; 0: 16 MiB */
@@ -136,6 +139,16 @@ struct myco_septum_options {
     X(35, message_size, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,                       \
         "Streams only: maximum size of a message's payload; 0 uses the node option "               \
         "value_size_max")                                                                          \
+    X(36, marker_ttl, DURATION, "0", 0, 0, NULL, NULL, NULL,                                       \
+        "Streams only: when the last message of a subject expires, the stream appends a marker "   \
+        "with this TTL; 0 means no markers")                                                       \
+    X(37, first_offset, U64, "0", 0, UINT64_C(1) << 47, NULL, NULL,                                \
+        "existing messages would get other offsets",                                               \
+        "Streams only: offset of the first message of each partition; 0 means 1")                  \
+    X(39, bucket, CHOICE, "no", 0, 0, "no,yes", NULL,                                              \
+        "it determines who may access the stream's data",                                          \
+        "Streams only: the stream PREFIX_NAME stores the key-value bucket NAME. It also requires " \
+        "the permissions of the septum NAME, and no septum can have that name")                    \
     X(25, read, CHOICE, "primary", 0, 0, "primary,local,near", NULL, NULL,                         \
         "Where reads are served. 'primary' reads are linearizable. 'local' can read from a "       \
         "replica on the calling node. 'near' can also read from that node's cache of recently "    \
@@ -193,7 +206,8 @@ static inline bool myco_septum_refuses(const struct myco_septum_options *options
 static inline bool myco_septum_needs_index(const struct myco_septum_options *options)
 {
     return options->keep > MYCO_KEEP_UNREAD || options->per_subject || options->subject_refuses ||
-           options->rollup || options->message_max;
+           options->rollup || options->message_max || options->marker_ttl_ms ||
+           options->first_offset || options->bucket;
 }
 
 /* The label that copies are spread over; "": none. */

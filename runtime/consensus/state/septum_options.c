@@ -10,9 +10,9 @@
 /* As people write them; struct myco_septum_options is what the code asks. */
 struct spec {
     unsigned kind, level, eviction, stream, read, spread, compression, keep, subject_eviction,
-        rollup, types; /* which of the choices */
+        rollup, bucket, types; /* which of the choices */
     uint32_t hyphae, replicas, min_in_sync, value_size, key, compression_min, message_size;
-    uint64_t ttl, idle, size, entries, dedupe, memory, near, per_subject;
+    uint64_t ttl, idle, size, entries, dedupe, memory, near, per_subject, marker_ttl, first_offset;
 };
 
 static const struct myco_option table[] = {
@@ -67,7 +67,10 @@ static struct spec to_spec(const struct myco_septum_options *options)
         .per_subject = options->per_subject,
         .subject_eviction = options->subject_refuses,
         .rollup = options->rollup,
+        .bucket = options->bucket,
         .message_size = options->message_max,
+        .marker_ttl = options->marker_ttl_ms,
+        .first_offset = options->first_offset,
         .read = options->read,
         .near = options->near_max,
         .compression = options->compressed,
@@ -105,7 +108,10 @@ static void from_spec(struct myco_septum_options *options, const struct spec *sp
         .per_subject = spec->per_subject,
         .subject_refuses = spec->subject_eviction,
         .rollup = spec->rollup,
+        .bucket = spec->bucket,
         .message_max = spec->message_size,
+        .marker_ttl_ms = spec->marker_ttl,
+        .first_offset = spec->first_offset,
         .read = (enum myco_read)spec->read,
         .near_max = spec->near,
         .compressed = spec->compression,
@@ -166,8 +172,8 @@ int myco_septum_options_check(const struct myco_septum_options *options, struct 
         return myco_err(err, MYCO_EINVAL, "the option 'keep' applies only to streams");
     if (myco_septum_needs_index(options) && !options->stream)
         return myco_err(err, MYCO_EINVAL,
-            "the options per_subject, subject_eviction, rollup and message_size apply only to "
-            "streams");
+            "the options per_subject, subject_eviction, rollup, message_size, marker_ttl, "
+            "first_offset and bucket apply only to streams");
     if (options->keep == MYCO_KEEP_UNREAD && options->ttl_ms)
         return myco_err(err, MYCO_EINVAL,
             "keep=unread cannot be combined with ttl: unread messages never expire");

@@ -22,6 +22,7 @@ static void free_septum(struct myco_septum_record *septum)
 {
     myco_free(septum->hyphae);
     myco_free(septum->subjects);
+    myco_free(septum->relay_settings);
     myco__writers_free(septum);
     myco__reshard_free(septum->reshard);
     myco_sharding_free(septum->sharding);

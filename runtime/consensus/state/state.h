@@ -164,7 +164,8 @@ struct myco_septum_record {
     struct myco_septum_source source;
     struct myco_writer *writers; /* Owned. */
     uint32_t writer_count;
-    char *subjects; /* owned; of a stream: "orders.> invoices.*" are kept in it; NULL: none */
+    char *subjects;       /* owned; of a stream: "orders.> invoices.*" are kept in it; NULL: none */
+    char *relay_settings; /* Owned, or NULL. See myco_stream_relay_bind(). */
 };
 
 struct myco_policy_version {

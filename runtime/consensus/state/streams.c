@@ -7,6 +7,7 @@
 #include "stream/subjects.h"
 
 #define PSEUDO_KIND "stream_subjects" /* in definitions, as in state/septa.c */
+#define RELAY_KIND  "stream_relay"
 
 bool myco_subjects_next(const char **at, struct myco_slice *pattern)
 {
@@ -36,10 +37,10 @@ static const struct myco_septum_record *find_taken(const struct myco_state *stat
     return NULL;
 }
 
-static void bind(struct myco_septum_record *septum, const char *subjects)
+static void set_text(char **field, const char *text)
 {
-    myco_free(septum->subjects);
-    septum->subjects = *subjects ? myco_strdup(subjects) : NULL;
+    myco_free(*field);
+    *field = *text ? myco_strdup(text) : NULL;
 }
 
 int myco__apply_subjects(struct myco__apply *apply)
@@ -48,6 +49,10 @@ int myco__apply_subjects(struct myco__apply *apply)
     struct myco_slice pattern;
     myco_read_str(&apply->in, name, sizeof name);
     myco_read_str(&apply->in, subjects, sizeof subjects);
+    char settings[MYCO_SUBJECTS_MAX + 1];
+    bool has_settings =
+        myco_read_left(&apply->in) && myco_state_feature(apply->state, MYCO_FEATURE_SUBJECT_INDEX);
+    if (has_settings) myco_read_str(&apply->in, settings, sizeof settings);
     if (!myco_read_done(&apply->in)) return myco__refuse(apply, MYCO_EINVAL, "malformed");
     struct myco_septum_record *septum = myco_state_septum_named(apply->state, name);
     if (!septum || !septum->options.stream)
@@ -60,7 +65,8 @@ int myco__apply_subjects(struct myco__apply *apply)
             return myco__refuse(apply, MYCO_EEXISTS,
                 "another stream already stores some of these subjects: see pulse streams");
     }
-    bind(septum, subjects);
+    set_text(&septum->subjects, subjects);
+    if (has_settings) set_text(&septum->relay_settings, settings);
     apply->result->value = septum->id;
     if (apply->state->events.on_septum)
         apply->state->events.on_septum(septum, apply->state->events.data);
@@ -80,22 +86,43 @@ void myco__streams_load(struct myco_state *state, struct myco_reader *in)
     char subjects[MYCO_SUBJECTS_MAX + 1];
     for (uint32_t i = 0; i < state->septum_count && !in->bad; i++) {
         myco_read_str(in, subjects, sizeof subjects);
-        if (!in->bad) bind(state->septa[i], subjects);
+        if (!in->bad) set_text(&state->septa[i]->subjects, subjects);
+    }
+}
+
+void myco__relay_save(const struct myco_state *state, struct myco_buf *out)
+{
+    for (uint32_t i = 0; i < state->septum_count; i++)
+        myco_buf_str(out, state->septa[i]->relay_settings ? state->septa[i]->relay_settings : "");
+}
+
+void myco__relay_load(struct myco_state *state, struct myco_reader *in)
+{
+    char settings[MYCO_SUBJECTS_MAX + 1];
+    for (uint32_t i = 0; i < state->septum_count && !in->bad; i++) {
+        myco_read_str(in, settings, sizeof settings);
+        if (!in->bad) set_text(&state->septa[i]->relay_settings, settings);
     }
 }
 
 /* ── Definitions, for manifests ── */
 
+static void define(struct myco_buf *out, const char *kind, const char *stream, const char *text)
+{
+    if (!text) return;
+    myco_buf_str(out, kind);
+    myco_buf_str(out, stream);
+    myco_buf_str(out, "");
+    myco_buf_u64(out, 0);
+    myco_buf_str(out, text);
+}
+
 void myco__streams_define(const struct myco_state *state, struct myco_buf *out)
 {
     for (uint32_t i = 0; i < state->septum_count; i++) {
         const struct myco_septum_record *septum = state->septa[i];
-        if (!septum->subjects) continue;
-        myco_buf_str(out, PSEUDO_KIND);
-        myco_buf_str(out, septum->name);
-        myco_buf_str(out, "");
-        myco_buf_u64(out, 0);
-        myco_buf_str(out, septum->subjects);
+        define(out, PSEUDO_KIND, septum->name, septum->subjects);
+        define(out, RELAY_KIND, septum->name, septum->relay_settings);
     }
 }
 
@@ -105,13 +132,15 @@ bool myco__streams_restore(struct myco__apply *apply)
     char kind[32], name[MYCO_STATE_NAME_MAX + 1], author[MYCO_STATE_NAME_MAX + 1];
     char subjects[MYCO_SUBJECTS_MAX + 1];
     myco_read_str(&in, kind, sizeof kind);
-    if (in.bad || strcmp(kind, PSEUDO_KIND) != 0) return false;
+    bool is_relay = !in.bad && strcmp(kind, RELAY_KIND) == 0;
+    if (in.bad || (!is_relay && strcmp(kind, PSEUDO_KIND) != 0)) return false;
     myco_read_str(&in, name, sizeof name);
     myco_read_str(&in, author, sizeof author);
     myco_read_u64(&in);
     myco_read_str(&in, subjects, sizeof subjects);
     apply->in = in;
     struct myco_septum_record *septum = myco_state_septum_named(apply->state, name);
-    if (!in.bad && septum) bind(septum, subjects);
+    if (!in.bad && septum)
+        set_text(is_relay ? &septum->relay_settings : &septum->subjects, subjects);
     return true;
 }

@@ -277,7 +277,9 @@ static void septum_names(struct myco_core *core, msgpack_packer *pack)
     for (uint32_t i = 0; i < core->state->septum_count; i++) {
         const struct myco_septum_record *septum = core->state->septa[i];
         if (septum->hidden) continue;
-        msgpack_pack_map(pack, septum->subjects ? 5 : 4);
+        msgpack_pack_map(pack, 4u + (septum->subjects != NULL) + (septum->relay_settings != NULL));
+        if (septum->relay_settings)
+            myco_pack_key_str(pack, "relay_settings", septum->relay_settings);
         myco_pack_key_str(pack, "name", septum->name);
         myco_pack_key_u64(pack, "id", septum->origin);
         myco_pack_key_u64(pack, "version", septum->version);

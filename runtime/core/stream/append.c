@@ -4,16 +4,20 @@
  * in the partition's table, and goes into the log in the same record as the messages, so every
  * later primary knows it, and so does a cluster that comes back from its object store. What is sent
  * again, after a lost answer or after weeks, is not above the mark, and left out. */
+#include <stdio.h>
 #include <string.h>
 
 #include "base/parse_units.h"
 #include "consensus/state/policy_docs.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
+#include "core/stream/deadlines.h"
 #include "core/stream/indexing.h"
 #include "core/stream/removal.h"
+#include "stream/headers.h"
 
-#define ROLLUP_MAX 60000u /* The deletions and the new messages must fit into one record. */
+#define ROLLUP_MAX   60000u /* The deletions and the new messages must fit into one record. */
+#define EXTRA_WRITES 3      /* A producer's mark, a deadline and the stream's first offset. */
 
 static const struct myco_fence no_fence = {NULL, 0};
 
@@ -30,8 +34,9 @@ struct append {
     uint64_t after, upto;       /* what came before them, and what its mark is to be */
     uint32_t count;
     struct message one, *messages;
-    struct myco_slice if_subject;
-    uint64_t if_subject_last;
+    struct myco_slice if_subject, if_last_id;
+    uint64_t if_subject_last, ttl_ms;
+    uint64_t head; /* Where the stream begins after the append, or 0 if it evicts nothing. */
     uint8_t rollup;
     struct myco_offsets replaced; /* The messages that the same record removes. */
 };
@@ -109,10 +114,12 @@ static bool read_conditions(struct myco_reader *in, struct append *ask, enum cor
     ask->rollup = myco_read_u8(in);
     ask->if_subject = myco_read_slice(in);
     ask->if_subject_last = myco_read_u64(in);
+    ask->if_last_id = myco_read_slice(in);
+    ask->ttl_ms = myco_read_u64(in);
     *verb = (enum core_verb)myco_read_u8(in);
     return !in->bad && ask->rollup <= MYCO_ROLLUP_ALL &&
            !myco_filter_check(ask->if_subject, NULL) &&
-           (*verb == CORE_VERB_APPEND || *verb == CORE_VERB_APPEND_MANY);
+           (*verb == CORE_VERB_APPEND || (*verb == CORE_VERB_APPEND_MANY && !ask->ttl_ms));
 }
 
 /* ── marks ── */
@@ -188,6 +195,14 @@ static bool is_id_undecided(const struct core_part *part, struct myco_slice id)
     return offset > part->last && myco_offsets_has(&part->removing, offset);
 }
 
+static bool is_last_id(const struct core_part *part, struct myco_slice id)
+{
+    struct myco_entry entry;
+    if (!core_part_latest(part, part->next - 1, &entry))
+        return part->next > 1 && find_same(part, id) == part->next - 1;
+    return entry.id.size == id.size && memcmp(entry.id.data, id.data, id.size) == 0;
+}
+
 /* What rests on an entry that may not be committed yet is said once it is. Without a refusal it was
  * there already, which the value says. */
 static int answer_after(struct core_part *part, struct core_token *token,
@@ -219,7 +234,7 @@ static int answer_after_message(struct core_part *part, struct core_token *token
 
 /* What goes into the log for the messages of an append. */
 struct adding {
-    struct myco_write writes[MYCO_GROUP_MAX];
+    struct myco_write writes[MYCO_GROUP_MAX + EXTRA_WRITES];
     uint8_t keys[MYCO_GROUP_MAX][MYCO_ENTRY_KEY_SIZE];
 };
 
@@ -246,11 +261,12 @@ static struct myco_write write_of_mark(
 static int append(struct core_part *part, struct core_token *token, const struct append *ask,
     const struct myco_fence *fence)
 {
-    struct myco_write one, *writes = &one;
+    struct myco_write few[1 + EXTRA_WRITES], *writes = few;
     uint8_t key[1][MYCO_ENTRY_KEY_SIZE], (*keys)[MYCO_ENTRY_KEY_SIZE] = key;
-    uint32_t count = ask->count + (ask->producer.size > 0);
+    uint32_t count = ask->count;
     struct adding *adding = count > 1 ? myco_alloc(sizeof *adding) : NULL;
-    struct myco_buf bytes = {0}, mark = {0};
+    struct myco_buf bytes = {0}, mark = {0}, head = {0};
+    struct core_deadline_bytes deadline;
     if (adding) writes = adding->writes, keys = adding->keys;
     for (uint32_t i = 0; i < ask->count; i++) {
         struct myco_entry entry = entry_of(part, ask, i);
@@ -265,24 +281,55 @@ static int append(struct core_part *part, struct core_token *token, const struct
     const char *at = (const char *)bytes.data;
     for (uint32_t i = 0; i < ask->count; at += writes[i++].value.size) writes[i].value.data = at;
     struct mark_key marked = mark_key(ask->producer);
-    if (ask->producer.size) writes[ask->count] = write_of_mark(ask, &marked, &mark);
+    if (ask->producer.size) writes[count++] = write_of_mark(ask, &marked, &mark);
+    if (ask->ttl_ms)
+        writes[count++] =
+            core_deadline_write(part, ask->ttl_ms, ask->rollup && !ask->one.data.size, &deadline);
+    if (ask->head) {
+        myco_buf_u64(&head, ask->head);
+        writes[count++] = core_part_head(&head);
+    }
     writes[0].fence = myco_str(fence->name);
     writes[0].fence_epoch = fence->epoch;
     writes[0].fence_limit = core_fence_limit(part->copy->core, writes[0].fence);
     core_part_place(part, token, ask->producer.size ? ask->upto : part->next);
-    int rc = bytes.failed || mark.failed
+    int rc = bytes.failed || mark.failed || head.failed
                  ? MYCO_ENOMEM
                  : core_part_remove(part, &ask->replaced, token, writes, count);
     myco_buf_free(&bytes);
     myco_buf_free(&mark);
+    myco_buf_free(&head);
     myco_free(adding);
     if (rc) return rc;
+    if (ask->head) part->evicting = ask->head;
     for (uint32_t i = 0; i < ask->count; i++) {
         struct myco_entry entry = entry_of(part, ask, i);
         core_part_know(part, part->next++, &entry);
     }
     MYCO_METRIC_ADD(part->copy->core->env->metrics, STREAM_APPENDS, ask->count);
     return 0;
+}
+
+int core_part_append_marker(
+    struct core_part *part, struct myco_slice subject, const struct myco_offsets *expired)
+{
+    struct core_token nobody = {0};
+    struct myco_buf headers = {0};
+    char ttl[MYCO_TEXT_UNITS_MAX];
+    struct append ask = {.publisher = part->copy->core->identity.id,
+        .count = 1,
+        .messages = &ask.one,
+        .ttl_ms = core_part_options(part)->marker_ttl_ms,
+        .rollup = MYCO_ROLLUP_SUBJECT,
+        .replaced = *expired};
+    snprintf(ttl, sizeof ttl, "%llu", (unsigned long long)ask.ttl_ms);
+    struct myco_header header = {myco_str(MYCO_EXPIRY_MARKER), myco_str(ttl)};
+    int rc = myco_headers_write(&headers, &header, 1, NULL);
+    ask.one = (struct message){.subject = subject, .headers = myco_buf_as_slice(&headers)};
+    if (!rc) rc = headers.failed ? MYCO_ENOMEM : append(part, &nobody, &ask, &no_fence);
+    if (!rc) myco_subject_index_add(core_index_of(part), part->next - 1, subject);
+    myco_buf_free(&headers);
+    return rc;
 }
 
 /* The partition was shown a newer epoch, which may not be committed yet. */
@@ -390,7 +437,12 @@ static int admit(struct core_part *part, struct append *ask, const struct myco_f
         rc = reject(part, token, MYCO_ENOSPC, "maximum messages per subject exceeded");
     } else {
         rc = ask->count ? is_full(part, ask, options) : 0;
+        uint64_t replaced = ask->replaced.count;
+        if (!rc) ask->head = core_retention_evict(part, options, ask->count, &ask->replaced);
         if (!rc) rc = append(part, token, ask, fence);
+        if (!rc && ask->head)
+            MYCO_METRIC_ADD(
+                part->copy->core->env->metrics, STREAM_DROPS, ask->replaced.count - replaced);
     }
     /* Unless the messages were appended, this takes them out of the index again. */
     if (core_index_of(part)) myco_subject_index_remove(core_index_of(part), part->next, UINT64_MAX);
@@ -427,6 +479,9 @@ static int judge_append(struct core_part *part, struct append *ask, const struct
         return answer_after_message(part, token, fence, part->next - 1, MYCO_ECONFLICT,
             "cannot append: the stream's last offset is not the expected one, because another "
             "producer has appended");
+    if (ask->if_last_id.size && !is_last_id(part, ask->if_last_id))
+        return answer_after_message(part, token, fence, part->next - 1, MYCO_ECONFLICT,
+            "cannot append: the ID of the stream's last message is not the expected one");
     return (ask->if_subject.size ? admit_if_last : admit)(part, ask, fence, token);
 }
 

@@ -4,6 +4,7 @@
 
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
+#include "core/stream/deadlines.h"
 #include "core/stream/indexing.h"
 #include "core/stream/removal.h"
 
@@ -60,7 +61,9 @@ static uint64_t primary_delay_ms(
     bool has_run =
         myco_lease_valid(core->lease) && part->epoch == myco_hypha_set(part->copy->hypha)->epoch;
     if (!has_run || storage_has_work(part, options)) return 0;
-    uint64_t delay_ms = retention_delay_ms(part, options->ttl_ms);
+    uint64_t delay_ms = core_deadlines_delay_ms(part, options);
+    if (!core_deadlines_apply_ttl(part, options))
+        delay_ms = sooner(delay_ms, retention_delay_ms(part, options->ttl_ms));
     if (part->tidy_at_ms) delay_ms = sooner(delay_ms, until(part->tidy_at_ms, now_ms));
     if (part->cool_at_ms > now_ms) delay_ms = sooner(delay_ms, part->cool_at_ms - now_ms);
     MYCO_LIST_EACH (item, &part->groups) {

@@ -10,6 +10,7 @@
 #include "base/parse_units.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
+#include "core/stream/deadlines.h"
 #include "core/stream/indexing.h"
 #include "core/stream/rebuild_index.h"
 #include "core/stream/removal.h"
@@ -121,7 +122,10 @@ static uint64_t read_offset(const struct core_part *part, const char *key, uint6
 
 uint64_t core_part_trimmed(const struct core_part *part)
 {
-    return read_offset(part, CORE_HEAD_KEY, 1) - 1;
+    const struct myco_septum_options *options = core_part_options(part);
+    return read_offset(
+               part, CORE_HEAD_KEY, options && options->first_offset ? options->first_offset : 1) -
+           1;
 }
 
 static uint64_t dedupe_ms(const struct core_hypha *copy)
@@ -157,7 +161,7 @@ uint64_t core_part_ids_from(const struct core_part *part)
 void core_part_set_range(struct core_part *part, uint64_t low, uint64_t high)
 {
     uint64_t cold = core_tier_cold(part);
-    uint64_t head = read_offset(part, CORE_HEAD_KEY, 1), end = read_offset(part, CORE_END_KEY, 0);
+    uint64_t head = core_part_trimmed(part) + 1, end = read_offset(part, CORE_END_KEY, 0);
     part->last = high > cold ? high : cold;
     if (part->last < head - 1) part->last = head - 1;
     if (part->last < end) part->last = end;
@@ -172,6 +176,7 @@ struct core_part *core_part_of(struct core_hypha *copy)
         part->copy = copy;
         myco_list_init(&part->groups);
         myco_list_init(&part->asked);
+        core_deadlines_init(part);
         core_recount_start(part);
     }
     return copy->part && !copy->part->recount ? copy->part : NULL;
@@ -184,6 +189,7 @@ void core_part_free(struct core_hypha *copy)
     core_recount_stop(part);
     core_groups_close(part);
     core_ids_free(&part->ids);
+    core_deadlines_free(part);
     core_index_free(part);
     myco_offsets_free(&part->live);
     core_tier_free(part);
@@ -202,7 +208,7 @@ void core_part_lead(struct core_part *part)
     if (part->epoch == epoch) return;
     part->epoch = epoch;
     part->next = part->last;
-    part->dropping = part->cooling = part->deleting = part->cool_at_ms = 0;
+    part->evicting = part->dropping = part->cooling = part->deleting = part->cool_at_ms = 0;
     part->tidy_at_ms = part->tidy_offset = 0;
     part->retention = (struct core_retention){0};
     if (part->segment_count) core_tier_untidy(part);
@@ -231,7 +237,10 @@ void core_part_committed(struct core_hypha *copy, const struct myco_write *write
     const char *kind = write->key.data;
     uint64_t offset = myco_entry_offset(write->key);
     if (!part) return;
-    if (part->recount) {
+    if (*kind == CORE_DEADLINE_KIND) {
+        core_deadline_stored(
+            part, write->key, write->op == MYCO_OP_PUT ? write->value : myco_bytes(NULL, 0));
+    } else if (part->recount) {
         core_recount_committed(part, write);
     } else if (offset > part->last && write->op == MYCO_OP_PUT) {
         appended(part, offset, write->value);
@@ -303,7 +312,8 @@ bool core_part_over(const struct core_part *part, const struct myco_septum_optio
 bool core_part_too_old(
     const struct core_part *part, const struct myco_septum_options *options, uint64_t time_ms)
 {
-    return options->ttl_ms && time_ms <= before(core_expiry_now(part->copy), options->ttl_ms);
+    return options->ttl_ms && !core_deadlines_apply_ttl(part, options) &&
+           time_ms <= before(core_expiry_now(part->copy), options->ttl_ms);
 }
 
 void core_part_tick(struct core_hypha *copy)

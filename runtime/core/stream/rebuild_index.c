@@ -6,6 +6,7 @@
 
 #include "core/serve/table_scan.h"
 #include "core/shards/replicas.h"
+#include "core/stream/deadlines.h"
 #include "store/table_scan.h"
 
 #define STEP_READS 4096 /* Buckets or messages per event-loop iteration. */
@@ -45,6 +46,7 @@ static void note_key(struct core_part *part, struct myco_slice key)
 static bool note_item(const struct myco_table_item *item, void *data)
 {
     note_key(data, item->key);
+    core_deadline_stored(data, item->key, item->value);
     return true;
 }
 

@@ -2,6 +2,7 @@
 #include "core/stream/removal.h"
 
 #include "core/shards/replicas.h"
+#include "core/stream/deadlines.h"
 #include "core/stream/indexing.h"
 
 #define STEP_SEGMENTS 16u /* The record of each can take 32 KiB. */
@@ -120,10 +121,11 @@ void core_part_removed(struct core_part *part, uint64_t first, uint64_t last)
 {
     MYCO_LIST_EACH (item, &part->groups) {
         struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
-        if (last < part->dropping)
+        if (last < part->dropping || last < part->evicting)
             group->missed += myco_group_unsettled(group->machine, &part->live, first, last);
         myco_group_removed(group->machine, first, last);
     }
+    core_deadlines_removed(part, first, last);
     myco_offsets_remove(&part->live, first, last);
     myco_offsets_remove(&part->removing, first, last);
     if (part->index.subjects) myco_subject_index_remove(part->index.subjects, first, last);

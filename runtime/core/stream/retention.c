@@ -8,6 +8,7 @@
 
 #include "core/backup/moves.h"
 #include "core/shards/replicas.h"
+#include "core/stream/deadlines.h"
 #include "core/stream/removal.h"
 
 #define DROPS_MAX     16384 /* messages, each time */
@@ -78,7 +79,7 @@ static int drop_until(struct core_part *part, uint64_t to, struct core_token *to
         struct myco_buf head = {0};
         for (; at < to && dropping->count < DROPS_AT_ONCE; at = next_message(part, at + 1, to))
             add_drop(dropping, at);
-        myco_buf_u64(&head, at);
+        myco_buf_u64(&head, at > part->evicting ? at : part->evicting);
         dropping->writes[dropping->count] = core_part_head(&head);
         rc = core_part_begins(
             part, at == to ? token : &nobody, dropping->writes, dropping->count + 1, at, more);
@@ -179,6 +180,32 @@ static void drop_excess(struct core_part *part, const struct myco_septum_options
     if (!rc) part->retention.next = part->next;
 }
 
+/* A tiered stream drops whole segments instead, and a lowered limit is left to drop_excess(). */
+uint64_t core_retention_evict(const struct core_part *part,
+    const struct myco_septum_options *options, uint32_t added, struct myco_offsets *victims)
+{
+    if (!options->entries_max || myco_septum_refuses(options) || part->segment_count ||
+        part->cooling || !core_part_has_index_feature(part))
+        return 0;
+    uint64_t at = part->first, head = 0, limit = core_part_share(options->entries_max, options);
+    if (at < part->dropping) at = part->dropping;
+    if (at < part->evicting) at = part->evicting;
+    uint64_t count = part->live.count - myco_offsets_count(&part->live, 1, at - 1) + added +
+                     (part->next - (at > part->last ? at : part->last + 1)) -
+                     myco_offsets_count(&part->removing, at, part->next) -
+                     myco_offsets_count(victims, at, part->next);
+    for (; count > limit && added; at++) {
+        if (at <= part->last) at = next_message(part, at, part->last + 1);
+        if (at >= part->next) break;
+        if (myco_offsets_has(&part->removing, at) || myco_offsets_has(victims, at)) continue;
+        core_removal_add(part, victims, at);
+        head = at + 1;
+        count--;
+        added--;
+    }
+    return head;
+}
+
 void core_retention_check(struct core_part *part)
 {
     struct core_retention *retention = &part->retention;
@@ -199,6 +226,7 @@ void core_part_retain(struct core_part *part, const struct myco_septum_options *
 {
     struct core_token nobody = {0};
     uint64_t read = options->keep == MYCO_KEEP_UNREAD ? core_groups_have(part) : 0;
+    core_deadlines_run(part, options);
     if (part->dropping > part->first) return;
     part->retention = (struct core_retention){.next = part->retention.next};
     if (read >= part->first)

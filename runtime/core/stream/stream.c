@@ -99,6 +99,8 @@ int core_append_conditions(struct core_append *append,
     append->if_subject = myco_str(options->if_subject);
     append->if_subject_last = options->if_subject_last;
     append->rollup = options->rollup;
+    append->if_last_id = options->if_last_id;
+    append->ttl_ms = options->ttl_ms;
     if ((unsigned)options->rollup > MYCO_ROLLUP_ALL)
         return myco_err(err, MYCO_EINVAL, "the option rollup must be a value of enum myco_rollup");
     if (options->if_subject_last && !options->if_subject)
@@ -125,12 +127,14 @@ static struct core_op *new_append(struct myco_core *core, uint64_t septum,
     if (!myco_state_feature(core->state, MYCO_FEATURE_SUBJECT_INDEX) &&
         myco_subject_has_literal_wildcard(append->subject))
         op->needs = MYCO_FEATURE_SUBJECT_INDEX; /* Subscribers could not receive it. */
-    if (append->rollup || append->if_subject.size) {
+    if (append->rollup || append->if_subject.size || append->if_last_id.size || append->ttl_ms) {
         op->needs = MYCO_FEATURE_SUBJECT_INDEX;
         myco_buf_u8(&op->value, CORE_VERB_APPEND_WITH);
         myco_buf_u8(&op->value, (uint8_t)append->rollup);
         myco_buf_slice(&op->value, append->if_subject);
         myco_buf_u64(&op->value, append->if_subject_last);
+        myco_buf_slice(&op->value, append->if_last_id);
+        myco_buf_u64(&op->value, append->ttl_ms);
     }
     myco_buf_u8(&op->value, verb);
     myco_buf_u64(&op->value, core->identity.id);

@@ -8,6 +8,7 @@
  *     'e'            u64: the highest offset that was the newest when its message was deleted
  *     'g' name       the state of a consumer group (stream/consumer_group.h)
  *     't' offset     a segment: messages that lie in the object store (stream/segment.h)
+ *     'x' offset     when that message expires (core/stream/deadlines.h)
  *     'p' producer   u64, its mark: the number of its last message here (core/stream/append.c)
  *
  *     partition.c       a partition as numbers
@@ -104,8 +105,9 @@ enum core_verb {
     CORE_VERB_MARK,            /* slice producer → MessagePack: its mark */
     CORE_VERB_UNMARK,          /* slice producer: it does not come again */
     /* feature subject_index: */
-    CORE_VERB_APPEND_WITH, /* u8 rollup, slice if_subject, u64 if_subject_last, then an APPEND or APPEND_MANY */
-    CORE_VERB_SELECT, /* For these four, see core/stream/query.h. */
+    CORE_VERB_APPEND_WITH, /* u8 rollup, slice if_subject, u64 if_subject_last, slice if_last_id,
+                              u64 ttl_ms, then an APPEND or APPEND_MANY */
+    CORE_VERB_SELECT,      /* For these four, see core/stream/query.h. */
     CORE_VERB_COUNT,
     CORE_VERB_SUBJECTS,
     CORE_VERB_PURGE
@@ -141,6 +143,14 @@ struct core_part {
         uint64_t per_subject; /* The options that the review applies. */
         bool interest;
     } release;
+    struct core_deadlines {
+        struct myco_offsets by_offset, by_time;
+        uint64_t ageless;   /* The remaining messages up to this offset never expire. */
+        uint64_t oldest_ms; /* No message after `ageless` is older. */
+        struct myco_timer timer;
+    } deadlines;
+    uint64_t
+        evicting; /* As `dropping`, for messages that appends push over the option `entries`. */
     struct core_ids ids;
     struct core_recount *recount;   /* While it is set, the other fields are incomplete. */
     struct myco_map names;          /* hash → name, owned: the groups that the table has */
@@ -250,6 +260,9 @@ bool core_part_too_old(
 /* APPEND, APPEND_MANY or APPEND_NUMBERED. */
 int core_part_append(struct core_part *part, struct myco_slice key, enum core_verb verb,
     struct myco_reader *in, const struct myco_fence *fence, struct core_token *token);
+/* Appends an expiry marker, in one record with the removal of `expired`. Requires the index. */
+int core_part_append_marker(
+    struct core_part *part, struct myco_slice subject, const struct myco_offsets *expired);
 /* What is committed of a producer: {partition, number, version}, the last of its log record. */
 void core_part_mark(const struct core_part *part, struct myco_slice producer, struct myco_buf *out);
 int core_part_unmark(struct core_part *part, struct myco_slice producer, struct core_token *token);
@@ -269,6 +282,10 @@ int core_part_drop(struct core_part *part, uint64_t offset, struct core_token *t
 int core_part_trim(struct core_part *part, uint64_t to, struct core_token *token);
 /* Now and then: what the options don't keep. */
 void core_part_retain(struct core_part *part, const struct myco_septum_options *options);
+/* Adds to `victims` the oldest messages that `added` new ones push over the option `entries`.
+ * Returns the offset at which the stream then begins, or 0 if there are none. */
+uint64_t core_retention_evict(const struct core_part *part,
+    const struct myco_septum_options *options, uint32_t added, struct myco_offsets *victims);
 /* Schedules retention if enough was appended since its last pass, or if it is behind. */
 void core_retention_check(struct core_part *part);
 /* Whether appends must wait until retention has caught up. */
@@ -359,8 +376,8 @@ void core_asked_end(struct core_part *part, struct core_group *group); /* NULL: 
 struct core_append {
     struct myco_slice subject, key, id, headers, data;
     uint64_t if_next;
-    struct myco_slice if_subject;
-    uint64_t if_subject_last;
+    struct myco_slice if_subject, if_last_id;
+    uint64_t if_subject_last, ttl_ms;
     enum myco_rollup rollup;
     unsigned timeout_ms;
     struct myco_fence fence; /* name NULL: none */

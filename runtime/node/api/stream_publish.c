@@ -33,6 +33,36 @@ const char *myco_stream_keeper(struct myco *node, struct myco_slice subject)
     return stream ? myco_state_septum(node->core->state, stream)->name : NULL;
 }
 
+const char *myco_stream_relay_settings(struct myco *node, struct myco_slice subject)
+{
+    uint64_t stream = keeper_of(node, subject);
+    return stream ? myco_state_septum(node->core->state, stream)->relay_settings : NULL;
+}
+
+int myco_stream_relay_bind(struct myco *node, const char *name, const char *subjects,
+    const char *settings, myco_result_cb cb, void *data)
+{
+    struct myco_buf body = {0};
+    NODE_REQUIRE(name, myco_err_said());
+    NODE_REQUIRE(subjects, myco_err_said());
+    NODE_REQUIRE(settings, myco_err_said());
+    if (node_is_forked(node) || !node_on_loop(node) || !node->core)
+        return node_refuse(
+            MYCO_EINVAL, "call this function on the event-loop thread of an open node");
+    if (strlen(subjects) > MYCO_SUBJECTS_MAX || strlen(settings) > MYCO_SUBJECTS_MAX)
+        return node_refuse(MYCO_ETOOBIG,
+            "the subjects or the settings of the stream exceed %d bytes", MYCO_SUBJECTS_MAX);
+    bool has_feature = myco_state_feature(node->core->state, MYCO_FEATURE_SUBJECT_INDEX);
+    if (*settings && !has_feature)
+        return node_refuse(
+            MYCO_ENOTSUP, "these settings need the feature subject_index: upgrade all nodes");
+    myco_command_subjects(&body, name, subjects);
+    if (has_feature) myco_buf_str(&body, settings);
+    myco_core_submit(
+        node->core, MYCO_COMMAND_SUBJECTS, &body, 0, cb ? cb : node_ignore_result, data);
+    return 0;
+}
+
 static struct myco_slice copy(char **at, struct myco_slice bytes)
 {
     if (bytes.size) memcpy(*at, bytes.data, bytes.size);
@@ -50,7 +80,7 @@ static void on_kept(const struct myco_result *result, void *data)
     myco_free(keeping);
 }
 
-static int publish(struct myco *node, const struct myco_msg *msg,
+static int publish(struct myco *node, const struct myco_msg *msg, const char *stored_subject,
     const struct myco_stream_publish_options *options, bool always_deliver, myco_result_cb cb,
     void *data, struct myco_err *err)
 {
@@ -66,6 +96,9 @@ static int publish(struct myco *node, const struct myco_msg *msg,
         return myco_err(err, MYCO_EINVAL, "the message headers are malformed");
     struct core_append append = {
         .subject = msg->subject, .id = id, .headers = msg->headers, .data = msg->data};
+    if (stored_subject) append.subject = myco_str(stored_subject);
+    if (stored_subject && myco_subject_check_lenient(append.subject, false, err))
+        return MYCO_EINVAL;
     if (core_append_conditions(&append, options, err)) return MYCO_EINVAL;
     struct keeping *keeping = myco_try_alloc(
         sizeof *keeping + msg->subject.size + msg->reply.size + msg->headers.size + msg->data.size);
@@ -86,14 +119,14 @@ int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if
     myco_result_cb cb, void *data, struct myco_err *err)
 {
     struct myco_stream_publish_options options = {.if_next = if_next};
-    return publish(node, msg, &options, false, cb, data, err);
+    return publish(node, msg, NULL, &options, false, cb, data, err);
 }
 
 int myco_publish_kept_with(struct myco *node, const struct myco_msg *msg,
-    const struct myco_stream_publish_options *given, myco_result_cb cb, void *data,
-    struct myco_err *err)
+    const char *stored_subject, const struct myco_stream_publish_options *given, myco_result_cb cb,
+    void *data, struct myco_err *err)
 {
     struct myco_stream_publish_options options;
     int rc = NODE_GIVEN(options, myco_stream_publish_options, given, err);
-    return rc ? rc : publish(node, msg, &options, true, cb, data, err);
+    return rc ? rc : publish(node, msg, stored_subject, &options, true, cb, data, err);
 }

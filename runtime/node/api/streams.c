@@ -115,7 +115,7 @@ static int post_publish(struct myco_stream *stream, const struct core_append *ap
     struct myco_buf *many, myco_result_cb cb, void *cb_data)
 {
     size_t size = append->subject.size + append->data.size + append->key.size + append->id.size +
-                  append->headers.size + append->if_subject.size;
+                  append->headers.size + append->if_subject.size + append->if_last_id.size;
     const char *fence = append->fence.name;
     size_t fence_size = fence ? strlen(fence) + 1 : 0;
     struct publishing *publishing = myco_try_alloc(sizeof *publishing + size + fence_size);
@@ -131,6 +131,7 @@ static int post_publish(struct myco_stream *stream, const struct core_append *ap
     publishing->append.id = node_copy(&at, append->id);
     publishing->append.headers = node_copy(&at, append->headers);
     publishing->append.if_subject = node_copy(&at, append->if_subject);
+    publishing->append.if_last_id = node_copy(&at, append->if_last_id);
     publishing->append.data = node_copy(&at, append->data);
     if (many) {
         myco_buf_move(&publishing->messages, many);
@@ -219,6 +220,8 @@ int myco_stream_publish_many_async(struct myco_stream *stream,
     if (options.header_count)
         return node_refuse(
             MYCO_EINVAL, "when appending several messages, set the headers on each message");
+    if (options.ttl_ms)
+        return node_refuse(MYCO_EINVAL, "a batch cannot have a TTL: append its messages singly");
     if (count > MYCO_STREAM_PUBLISH_MAX)
         return node_refuse(MYCO_ETOOBIG, "the batch has %zu messages; the limit is %d", count,
             MYCO_STREAM_PUBLISH_MAX);

@@ -1,0 +1,86 @@
+-- Message TTLs, expiry markers, the first offset, and the limit that an append enforces itself.
+
+local helper <const> = require "spec.support.helper"
+local task <const> = require "mycorrizal.task"
+
+describe("a stream", function()
+  local folder, node
+
+  setup(function()
+    folder = helper.new_folder()
+    node = helper.open_node(folder, { timeout = "60s" })
+  end)
+
+  teardown(function()
+    node:close()
+    helper.remove(folder)
+  end)
+
+  local function contents(stream)
+    local found <const> = {}
+    for i, msg in ipairs(assert(stream:select { bytes = true })) do
+      found[i] = msg.subject .. (msg.headers and msg.headers["Expiry-Marker"] and "!" or "")
+    end
+    return table.concat(found, " ")
+  end
+
+  local function wait_for(stream, expected)
+    helper.wait_until("the messages " .. expected, 60, function() return contents(stream) == expected end)
+  end
+
+  it("expires single messages, also after a restart, and frees their deadlines", function()
+    local stream = assert(node.cytoplasm:stream("ttl", { first_offset = 100 }))
+    assert.equal(100, (stream:publish("stays", 1)))
+    assert(stream:publish("late", 1, { ttl = "1h" }))
+    assert(stream:publish("soon", 1, { ttl = "1s" }))
+    node:close()
+    node = helper.open_node(folder, { timeout = "60s" })
+    stream = assert(node.cytoplasm:stream "ttl")
+    wait_for(stream, "stays late")
+    local bytes <const> = stream:look()[1].bytes
+    for _ = 1, 20 do assert(stream:drop((assert(stream:publish("gone", 1, { ttl = "never" }))))) end
+    helper.wait_until("the deadlines are deleted", 60, function() return stream:look()[1].bytes <= bytes end)
+  end)
+
+  it("marks a subject when its last message expires", function()
+    local stream <const> = assert(node.cytoplasm:stream("marked", { marker_ttl = "1h" }))
+    assert(stream:publish("a", 1))
+    assert(stream:publish("a", 2, { ttl = "10ms" }))
+    assert(stream:publish("b", 1, { ttl = "10ms" }))
+    wait_for(stream, "a b!")
+  end)
+
+  it("ages all messages but the permanent ones, and does not mark a marker", function()
+    local stream <const> = assert(node.cytoplasm:stream("aged", { retain = "50ms", marker_ttl = "50ms" }))
+    assert(stream:publish("permanent", 1, { ttl = "never" }))
+    for batch = 1, 3 do
+      local messages <const> = {}
+      for i = 1, 1000 do messages[i] = { ("key.%d.%d"):format(batch, i % 900), i } end
+      assert(stream:publish_many(messages))
+    end
+    wait_for(stream, "permanent")
+    assert.equal(1 + 3000 + 2700, stream:look()[1].last)
+  end)
+
+  it("never exceeds its limit of messages", function()
+    local stream <const>, counts <const> = assert(node.cytoplasm:stream("ring", { messages = 3, per_subject = 2 })), {}
+    for _, subject in ipairs { "a", "b", "c" } do assert(stream:publish(subject, 0)) end
+    for i = 1, 100 do
+      task.start(function()
+        assert(stream:publish("key." .. i // 3, i))
+        table.insert(counts, (assert(stream:count {})))
+      end)
+    end
+    helper.wait_until("all appends", 60, function() return #counts == 100 end)
+    assert.equal(("3"):rep(100), table.concat(counts))
+    assert.equal("key.32 key.33 key.33", contents(stream))
+  end)
+
+  it("checks the ID of the last message, even if that was deleted", function()
+    local stream <const> = assert(node.cytoplasm:stream("chain", {}))
+    assert.equal("ECONFLICT", select(3, stream:publish("a", 1, { if_last_id = "one" })))
+    assert(stream:drop((assert(stream:publish("a", 1, { id = "one" })))))
+    assert.equal(2, (stream:publish("a", 2, { if_last_id = "one" })))
+    assert.equal("ECONFLICT", select(3, stream:publish("a", 3, { if_last_id = "one" })))
+  end)
+end)

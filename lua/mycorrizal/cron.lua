@@ -4,14 +4,12 @@ local core <const> = require "mycorrizal.core"
 
 local M <const> = {}
 
-local ZONES <const> = "/usr/share/zoneinfo/"
-
 local function read_zone(schedule)
-  local name, message, code = core.cron_zone(schedule)
-  if not name then return nil, message, code end
-  if name == "" then return false end
-  local file <close> = io.open(ZONES .. name, "rb")
-  if not file then return nil, ("cannot load the time zone: %s%s does not exist"):format(ZONES, name), "ENOTFOUND" end
+  local path, message, code = core.cron_zone(schedule)
+  if not path then return nil, message, code end
+  if path == "" then return false end
+  local file <close> = io.open(path, "rb")
+  if not file then return nil, ("cannot load the time zone: %s does not exist"):format(path), "ENOTFOUND" end
   return file:read("a")
 end
 

@@ -16,6 +16,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/system_files.h"
+
 #define SESSION_TYPE    "mycorrizal.curl.session"
 #define HEAD_MAX        ((size_t)256 * 1024)
 #define EVENTS_MAX      8
@@ -124,6 +126,13 @@ static struct session *check_open(lua_State *L)
     return session;
 }
 
+static bool set_default_ca(CURL *easy)
+{
+    char buffer[MYCO_INSTALLED_PATH_MAX];
+    const char *ca = myco_fallback_ca_file(buffer);
+    return !ca || curl_easy_setopt(easy, CURLOPT_CAINFO, ca) == CURLE_OK;
+}
+
 /* The functions below read the request table at index 2. */
 
 static bool set_strings(lua_State *L, CURL *easy)
@@ -216,7 +225,8 @@ static int start(lua_State *L)
     if (!request->easy) return fail(L, "out of memory", "ENOMEM");
     set_fixed_options(request);
     curl_easy_setopt(request->easy, CURLOPT_TIMEOUT_MS, (long)integer_field(L, "timeout_ms"));
-    if (!set_strings(L, request->easy) || !set_headers(L, request) || !set_body(L, request->easy) ||
+    if (!set_default_ca(request->easy) || !set_strings(L, request->easy) ||
+        !set_headers(L, request) || !set_body(L, request->easy) ||
         curl_multi_add_handle(session->multi, request->easy) != CURLM_OK) {
         end_request(session);
         return fail(L, "libcurl cannot start the request", "ENOMEM");

@@ -14,6 +14,7 @@
 #include <linux/sockios.h>
 #include <pthread.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
 
@@ -21,6 +22,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/system_files.h"
 
 #define CONNECTIONS 16
 #define TIMEOUT_MS  60000
@@ -382,7 +384,10 @@ int myco_curl_open(uv_loop_t *loop, const struct myco_curl_options *options,
     made->loop = loop;
     made->multi = multi;
     myco_list_init(&made->calls);
-    made->ca = options->ca != NULL ? myco_strdup(options->ca) : NULL;
+    char buffer[MYCO_INSTALLED_PATH_MAX];
+    const char *ca = options->ca != NULL ? options->ca : getenv("SSL_CERT_FILE");
+    if (ca == NULL) ca = myco_fallback_ca_file(buffer);
+    made->ca = ca != NULL && ca[0] != '\0' ? myco_strdup(ca) : NULL;
     struct myco_buf agent = {0};
     myco_buf_printf(&agent, "mycorrizal/%s", myco_version());
     myco_buf_u8(&agent, 0);

@@ -13,6 +13,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/system_files.h"
 #include "base/tls_listeners.h"
 
 #define PART 16384
@@ -105,7 +106,9 @@ static int load_trusted(SSL_CTX *context, const char *ca, struct myco_err *err)
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
     if (!is_given(ca) && SSL_CTX_set_default_verify_paths(context) != 1)
         return myco_err(err, MYCO_EIO, "cannot read the system's CA certificates");
-    if (!is_given(ca)) return 0;
+    char buffer[MYCO_INSTALLED_PATH_MAX];
+    if (!is_given(ca)) ca = myco_fallback_ca_file(buffer);
+    if (!ca) return 0;
     return SSL_CTX_load_verify_file(context, ca) == 1 ? 0 : refuse_file(ca, err);
 }
 

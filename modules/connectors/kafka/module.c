@@ -1,8 +1,10 @@
 /* The module: clients for the connector's Lua, which waits for their answers. */
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "base/system_files.h"
 #include "connectors/kafka/lua_client.h"
 
 MYCO_API int luaopen_kafka(lua_State *L);
@@ -27,11 +29,22 @@ static int close_client(lua_State *L)
     return 0;
 }
 
+/* librdkafka trusts this file in addition to ssl.ca.pem, and instead of SSL_CERT_DIR. */
+static void set_default_ca(lua_State *L, int settings, rd_kafka_conf_t *conf)
+{
+    char buffer[MYCO_INSTALLED_PATH_MAX];
+    bool has_ca = lua_getfield(L, settings, "ssl.ca.pem") != LUA_TNIL || getenv("SSL_CERT_DIR");
+    lua_pop(L, 1);
+    const char *ca = has_ca ? NULL : myco_fallback_ca_file(buffer);
+    if (ca) rd_kafka_conf_set(conf, "ssl.ca.location", ca, NULL, 0);
+}
+
 /* NULL: a setting is none, and nil and a sentence are pushed. */
 static rd_kafka_conf_t *read_settings(lua_State *L, int table)
 {
     char why[KA_TEXT_MAX];
     rd_kafka_conf_t *conf = rd_kafka_conf_new();
+    set_default_ca(L, table, conf);
     for (lua_pushnil(L); lua_next(L, table); lua_pop(L, 1)) {
         const char *name = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "?";
         const char *value = lua_tostring(L, -1); /* of a number: as text, in its place */

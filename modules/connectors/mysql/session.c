@@ -3,10 +3,12 @@
 #include <mysql.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 
 #include "base/mem.h"
+#include "base/system_files.h"
 #include "connectors/mysql/mysql.h"
 #include "connectors/worker_thread.h"
 
@@ -47,8 +49,12 @@ static void set_up(MYSQL *handle, const struct my_server *server)
     mysql_options(handle, MYSQL_OPT_WRITE_TIMEOUT, &server->patience_s);
     mysql_options(handle, MYSQL_OPT_LOCAL_INFILE, &no); /* a server must not read our files */
     if (!server->socket) mysql_options(handle, MYSQL_OPT_PROTOCOL, &protocol);
+    char path[MYCO_INSTALLED_PATH_MAX];
+    if (myco_bundled_path("mariadb", path)) mysql_options(handle, MYSQL_PLUGIN_DIR, path);
     if (!encrypt || server->socket) return;
-    mysql_ssl_set(handle, server->certificate, server->certificate, server->ca, NULL, NULL);
+    const char *ca = server->ca;
+    if (!ca && verify && !getenv("SSL_CERT_DIR")) ca = myco_fallback_ca_file(path);
+    mysql_ssl_set(handle, server->certificate, server->certificate, ca, NULL, NULL);
     mysql_options(handle, MYSQL_OPT_SSL_ENFORCE,
         &encrypt); /* a server without is let go, unless it says more: */
     mysql_options(handle, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &verify);

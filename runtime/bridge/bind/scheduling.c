@@ -3,6 +3,7 @@
 
 #include "base/cron.h"
 #include "base/err.h"
+#include "base/system_files.h"
 #include "bridge/bind/bind.h"
 
 static const char *const verbs[] = {"publish", "cron", "push", "cancel", "pause", "resume", "now",
@@ -124,13 +125,15 @@ static int later_job(lua_State *L)
     return 1;
 }
 
-/* cron_zone(line): the name of its time zone, "" for UTC; or nil, message, code: the line is wrong. */
+/* cron_zone(line): the path of its time zone, "" for UTC; or nil, message, code: the line is wrong. */
 static int cron_zone(lua_State *L)
 {
     struct myco_cron cron;
     struct myco_err err = {0};
     if (myco_cron_parse(&cron, myco__check_text(L, 1), &err)) return myco__push_err(L, &err);
-    lua_pushstring(L, cron.zone);
+    char path[MYCO_INSTALLED_PATH_MAX] = "";
+    if (cron.zone[0]) myco_zone_path(cron.zone, path);
+    lua_pushstring(L, path);
     return 1;
 }
 

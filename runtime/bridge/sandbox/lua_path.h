@@ -5,8 +5,9 @@
 #include <stdbool.h>
 
 #include "base/err.h"
+#include "base/installed_path.h"
 
-#define MYCO_LUA_PATH_MAX 4096
+#define MYCO_LUA_PATH_MAX MYCO_INSTALLED_PATH_MAX
 
 /* The first of these that there is: `wanted` or, when that is NULL, the environment's
  * MYCORRIZAL_LUA (nothing else is tried then); share/mycorrizal/lua beside the folder of the

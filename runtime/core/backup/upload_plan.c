@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/system_files.h"
 #include "consensus/state/policy_docs.h"
 #include "core/backup/maintenance.h"
 #include "core/member/idle_sleep.h"
@@ -14,14 +15,13 @@
 #define SNAPSHOT_SEGMENTS 16
 #define HOUR_MS           UINT64_C(3600000)
 #define RETAIN_MS         (7 * 24 * HOUR_MS)
-#define ZONES             "/usr/share/zoneinfo/"
 
 /* ── time zones ── read once for each plan; a node without the file goes by UTC, and says so */
 
 struct myco_zone *core_zone_read(const char *name, struct myco_err *err)
 {
-    char path[sizeof ZONES + MYCO_CRON_ZONE_MAX];
-    snprintf(path, sizeof path, ZONES "%s", name);
+    char path[MYCO_INSTALLED_PATH_MAX];
+    myco_zone_path(name, path);
     FILE *file = fopen(path, "rb");
     struct myco_buf bytes = {0};
     struct myco_zone *zone = NULL;

@@ -1,0 +1,20 @@
+/* Data files whose location differs between Linux distributions, or that a minimal system lacks.
+ * The system's files take precedence, because the system updates them. The self-contained archive
+ * (scripts/archive) has copies as a last resort. These functions block. */
+#ifndef MYCO_BASE_SYSTEM_FILES_H
+#define MYCO_BASE_SYSTEM_FILES_H
+
+#include "base/installed_path.h"
+
+/* Returns the file of CA certificates to use when OpenSSL was built for another distribution.
+ * Returns NULL if OpenSSL's default file exists, if SSL_CERT_FILE is set, or if no file was found.
+ * The result is a constant or points to `buffer`. */
+const char *myco_fallback_ca_file(char buffer[MYCO_INSTALLED_PATH_MAX]);
+
+/* Writes the path of a time zone's file. For an unknown zone, this is the system's path. */
+void myco_zone_path(const char *zone, char path[MYCO_INSTALLED_PATH_MAX]);
+
+/* Writes the path of a file or directory that only the archive has. Returns false without one. */
+bool myco_bundled_path(const char *name, char path[MYCO_INSTALLED_PATH_MAX]);
+
+#endif

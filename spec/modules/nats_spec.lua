@@ -206,6 +206,24 @@ describe("clients of the nats module", function()
     assert.is_true(ask(MEMORY) - before < 10000 * 16 * 1024)
   end)
 
+  it("lose no message that they publish just before they close a TLS connection", function()
+    local folder <const> = helper.new_folder()
+    local ca <const> = folder .. "/tls/ca.pem"
+    certificates.make(folder .. "/tls", "localhost")
+    local node <const>, address = start(folder,
+      (('certificate = "@.pem", key = "@.key"'):gsub("@", folder .. "/tls/localhost/node")))
+    finally(function()
+      helper.stop_node(node)
+      helper.remove(folder)
+    end)
+    local subscriber <close> = talk(address)
+    subscriber.connection = assert(secured.connect(subscriber.connection, "localhost", { ca = ca }))
+    subscriber:ask "SUB last 1\r\n"
+    local ran <const> = helper.run_program { "python3", "spec/nats/publish_and_close.py", address:match "%d+$", ca }
+    assert.equal(0, ran.status, ran.err)
+    assert.equal("MSG last 1 3\r\n", subscriber:line())
+  end)
+
   it("say who they are, by TLS, and may what their user may", function()
     local folder <const> = helper.new_folder()
     local tls <const> = folder .. "/tls"

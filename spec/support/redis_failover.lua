@@ -1,19 +1,16 @@
 -- Runs a program that uses a Redis client on three nodes. Kills the primary, restarts it, and kills the client's node.
 --
--- The program's arguments are a set-up ("sentinel", "balancer" or "cluster") and the addresses for that set-up. It
--- submits numbered items until it is killed, and prints "acked N" when the server has acknowledged item N, and "done N"
--- when its worker or subscriber has received the item. After an error, it continues with the next number.
+-- The program's arguments are a set-up ("sentinel", "balancer" or "cluster") and the addresses for that set-up.
+-- failover.lua describes its output.
 
-local clusters <const> = require "spec.support.cluster"
+local failover <const> = require "spec.support.failover"
 local helper <const> = require "spec.support.helper"
 local redis_nodes <const> = require "spec.support.redis_nodes"
 local resp <const> = require "spec.support.resp"
-local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
-local TIMEOUT_S <const> = 120
-local ITEMS_PER_PHASE <const> = 30
+local TIMEOUT_S <const> = failover.TIMEOUT_S
 local NODE_CONFIG <const> = 'return { modules = { { "redis", listen = %q, cluster_listen = %q, shards = %d } } }'
 local HAPROXY_CONFIG <const> = [[
 listen redis
@@ -29,43 +26,21 @@ listen redis
   server third %s backup
 ]]
 
-local Run <const> = {}
-Run.__index = Run
+local Run <const> = failover.subclass()
 
-function M.free_address() return "127.0.0.1:" .. clusters.free_ports(1)[1] end
+M.free_address = failover.free_address
 
---- Returns the command that runs a program in spec/redis. The first call installs the packages.
-function M.node_program(file)
-  local install <const> = helper.spawn {
-    "bash", "-c", ". scripts/lib.sh && install_node_tools spec/redis && command -v node",
-  }
-  assert(task.deadline(300, function() return install:wait_end() end) == 0, install.err)
-  return { install.out:match "%S+", "spec/redis/" .. file }
-end
+--- Returns the command that runs a program in spec/redis.
+function M.node_program(file) return failover.node_program("spec/redis", file) end
 
 -- ── Nodes ──
 
 --- Returns a run that has started nothing yet. Closing it stops all of its processes.
 ---@param shards 1|4? of the cluster listener (default: 4)
 function M.new(setup, shards)
-  local cluster <const> = clusters.new({ "a", "b", "c" }, { expect = 3 })
-  local self <const> = setmetatable({ setup = setup, cluster = cluster, addresses = {}, processes = {} }, Run)
-  self.shards = shards or 4
-  for _, name in ipairs(cluster.names) do self.addresses[name] = M.free_address() end
+  local self <const> = failover.new(Run)
+  self.setup, self.shards = setup, shards or 4
   return self
-end
-
-function Run:__close()
-  for _, process in ipairs(self.processes) do
-    process:kill "sigkill"
-    process:wait_end()
-  end
-  self.cluster:close()
-end
-
-function Run:spawn(argv)
-  table.insert(self.processes, helper.spawn(argv))
-  return self.processes[#self.processes]
 end
 
 local function ask(address, ...)
@@ -97,29 +72,10 @@ function Run:start(names)
   self:wait_replicated()
 end
 
-function Run:wait_replicated()
-  helper.wait_until("all shards to be replicated", TIMEOUT_S, function()
-    local shards <const>, message = self.cluster:ask("a", "hyphae")
-    for _, shard in ipairs(shards or {}) do
-      if #shard.in_sync < 2 then return false, shard.septum end
-    end
-    return shards, message
-  end, "200ms")
-end
-
 -- On the cluster listener, this shard has the keys with the hash tag {jobs}.
 function Run:primary()
   local shard <const> = self.shards == 1 and "redis-slots-0-16383" or "redis-slots-8192-12287"
   return redis_nodes.primary(self.cluster, "a", self.setup == "cluster" and shard or "redis0")
-end
-
---- Kills a node. It is paused first, so that commands are in flight when it dies.
-function Run:kill(name)
-  self:wait_replicated()
-  helper.pause(self.cluster.nodes[name].process)
-  task.sleep "100ms"
-  self.cluster:stop(name, "sigkill")
-  self.killed = name
 end
 
 -- HAProxy prefers the nodes other than the primary, so that the client's node survives the first kill.
@@ -135,35 +91,6 @@ function Run:start_balancer()
 end
 
 -- ── The program ──
-
--- Returns the set of numbers that the program has printed after a word, and the highest of them.
-function Run:reported(word)
-  local numbers, highest = {}, 0
-  for digits in self.program.out:gmatch(word .. " (%d+)\n") do
-    numbers[tonumber(digits)], highest = true, math.max(highest, tonumber(digits))
-  end
-  return numbers, highest
-end
-
-function Run:wait_for(what, condition)
-  helper.wait_until(what, TIMEOUT_S, function()
-    local errors <const> = self.program.err:sub(-4000)
-    if self.program.status then error(("the program exited before %s:\n%s"):format(what, errors)) end
-    local is_met <const>, detail = condition()
-    return is_met, detail .. "\n" .. errors
-  end, "100ms")
-end
-
-function Run:wait_progress(when)
-  local _, before <const> = self:reported "acked"
-  self:wait_for("progress " .. when, function()
-    local done <const>, acked_count, done_count = self:reported "done", 0, 0
-    for number in pairs((self:reported "acked")) do
-      if number > before then acked_count, done_count = acked_count + 1, done_count + (done[number] and 1 or 0) end
-    end
-    return done_count >= ITEMS_PER_PHASE, ("%d new items acked, %d done"):format(acked_count, done_count)
-  end)
-end
 
 -- Returns the node that receives the most commands from the program.
 function Run:client_node()
@@ -191,21 +118,6 @@ function Run:exercise(command)
   self:start { self.killed }
   self:kill(self:client_node())
   self:wait_progress "after the client's node was killed"
-end
-
---- Checks that the jobs that were acknowledged so far get done, except for at most `tolerated` of them.
-function Run:check_jobs(tolerated)
-  local acked <const>, missing = self:reported "acked", nil
-  self:wait_progress "beyond the jobs to check"
-  self:wait_for("the completion of all acknowledged jobs", function()
-    local done <const> = self:reported "done"
-    missing = {}
-    for number in pairs(acked) do
-      if not done[number] then table.insert(missing, number) end
-    end
-    return #missing <= tolerated, "missing: " .. table.concat(missing, " ")
-  end)
-  if missing[1] then print(("# %d of the acknowledged jobs did not run"):format(#missing)) end
 end
 
 --- Checks that the keys plain:N and script:N have the value N for each acknowledged item.

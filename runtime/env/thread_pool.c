@@ -2,17 +2,21 @@
  *
  *     ask ──→ waiting ──→ a thread: work ──→ answered ──→ the loop: done
  *
- * A thread is begun when a job comes and all others are busy, and stays until the crew closes. */
+ * A thread is begun when a job comes and all others are busy, and stays until the crew closes.
+ * Threads are woken after the lock is released. Otherwise they would block on it immediately. */
 #include "env/thread_pool.h"
 
 #include <signal.h>
 
 #include "base/assert.h"
 
-static void answer(struct myco_crew *crew, struct myco_crew_job *job) /* with the lock */
+/* The caller holds the lock, which is released temporarily. */
+static void answer(struct myco_crew *crew, struct myco_crew_job *job)
 {
     myco_list_append(&crew->answered, &job->link);
+    pthread_mutex_unlock(&crew->lock);
     uv_async_send(&crew->answers);
+    pthread_mutex_lock(&crew->lock);
 }
 
 static struct myco_crew_job *next(struct myco_list *line)
@@ -37,7 +41,9 @@ static void *run_thread(void *data)
         pthread_mutex_unlock(&crew->lock);
         job->work(job);
         pthread_mutex_lock(&crew->lock);
+        crew->idle_count++; /* The next job may arrive meanwhile, and needs no further thread. */
         answer(crew, job);
+        crew->idle_count--;
     }
     pthread_mutex_unlock(&crew->lock);
     return NULL;
@@ -90,9 +96,9 @@ void myco_crew_ask(struct myco_crew *crew, struct myco_crew_job *job)
     crew->waiting_count++;
     if (crew->waiting_count > crew->idle_count && crew->thread_count < MYCO_CREW_MAX)
         begin_thread(crew);
-    pthread_cond_signal(&crew->asked);
     bool alone = crew->thread_count == 0; /* the system gives no thread */
     pthread_mutex_unlock(&crew->lock);
+    pthread_cond_signal(&crew->asked);
     if (alone && myco_crew_take_back(crew, job)) job->work(job);
 }
 

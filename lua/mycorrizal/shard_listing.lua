@@ -63,17 +63,20 @@ function M.septum(node, name)
   return (node:inspect("septa/" .. name))
 end
 
+--- The options of an entry of the list of septa, by name.
+---@param septum table?
+---@return table<string, string>
+function M.options_of(septum)
+  local options <const> = {}
+  for _, option in ipairs(septum and septum.options or {}) do options[option.option] = option.value end
+  return options
+end
+
 --- Returns whether a septum stores a stream.
 ---@param node myco.node
 ---@param name any
 ---@return boolean
-function M.is_stream(node, name)
-  local septum <const> = M.septum(node, name)
-  for _, option in ipairs(septum and septum.options or {}) do
-    if option.option == "stream" then return option.value == "yes" end
-  end
-  return false
-end
+function M.is_stream(node, name) return M.options_of(M.septum(node, name)).stream == "yes" end
 
 --- Passes a long list to `send` in pages, pausing after each. Returns the rows that were not sent.
 ---@param list table[]

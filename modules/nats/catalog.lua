@@ -12,9 +12,14 @@ local fields <const> = require "nats.request_fields"
 local listing <const> = require "mycorrizal.shard_listing"
 local refusal <const> = require "nats.api_errors"
 local text <const> = require "mycorrizal.text"
+local unindexed <const> = require "nats.unindexed"
 local wire <const> = require "nats.wire"
 
-local must <const> = refusal.must
+local must <const>, options_of <const> = refusal.must, listing.options_of
+
+-- A durable septum never evicts, so `eviction` is only a mark: the _nats of version 0.1.0 lacks it. Unlike a key, an
+-- option is created atomically with its septum.
+local NOTES <const> = { kind = "durable", hyphae = 1, replicas = 2, eviction = "none" }
 
 ---@class nats.source a stream or a bucket
 ---@field name string for JetStream
@@ -53,23 +58,31 @@ end
 --- The septum of the notes.
 ---@return myco.septum
 function Catalog:notes()
-  self.septum = self.septum or must(self.node.mycel:septum("_nats", { kind = "durable", hyphae = 1, replicas = 2 }))
+  self.septum = self.septum or must(self.node.mycel:septum("_nats", NOTES))
   return self.septum
 end
 
-local function options_of(record)
-  local options <const> = {}
-  for _, option in ipairs(record.options) do options[option.option] = option.value end
-  return options
+--- Whether a new bucket is a septum instead of a stream. The programs of a cluster that ran this module in version
+--- 0.1.0 may rely on that.
+---@param bucket string
+---@param setting "auto"|"septum"|"stream" the module's option `buckets`
+---@return boolean
+function Catalog:creates_septum(bucket, setting)
+  if setting == "septum" or unindexed.applies(self.node) then return true end
+  if setting == "stream" or listing.is_stream(self.node, bucket) then return false end
+  self:notes()
+  return options_of(must(self.node:inspect "septa/_nats")).eviction ~= NOTES.eviction
 end
 
 --- JetStream's name of a septum; nil: it has none.
 ---@param record table
 ---@return string?
 function Catalog.name_of(record)
-  local is_stream <const> = options_of(record).stream == "yes"
+  local options <const> = options_of(record)
+  local is_stream <const> = options.stream == "yes"
   local bucket <const> = is_stream and record.name:match "^KV_(.*)"
-  if record.name:find "^_" or bucket and record.subjects ~= ("$KV.%s.>"):format(bucket) then return nil end
+  if record.name:find "^_" then return nil end
+  if bucket and (options.bucket ~= "yes" or record.subjects ~= ("$KV.%s.>"):format(bucket)) then return nil end
   return fields.is_name(record.name) and (is_stream and "" or "KV_") .. record.name or nil
 end
 

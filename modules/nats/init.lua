@@ -44,6 +44,9 @@ local function read_limits(options)
     return nil, "option 'unread' must be at least twice as large as option 'payload'", "EINVAL"
   end
   if options.connections < 1 then return nil, "option 'connections' must be at least 1", "EINVAL" end
+  if options.buckets ~= "auto" and options.buckets ~= "septum" and options.buckets ~= "stream" then
+    return nil, "option 'buckets' must be 'auto', 'septum' or 'stream'", "EINVAL"
+  end
   return limits
 end
 
@@ -225,9 +228,10 @@ return {
       type = "boolean", default = false,
       doc = "As long as the cluster has no users, gives clients on other machines full access without logging in.",
     },
-    septum_buckets = {
-      type = "boolean", default = false,
-      doc = "Creates key-value buckets as septa, which C and Lua programs can open by name, instead of as streams.",
+    buckets = {
+      type = "string", default = "auto",
+      doc = "How new key-value buckets are stored: 'stream', as in nats-server, or 'septum', which C and Lua programs "
+        .. "can open by name. 'auto' means 'septum' only in a cluster that ran this module in version 0.1.0.",
     },
     connections = { type = "integer", default = 10000, doc = "Maximum number of open connections." },
     subscriptions = { type = "integer", default = 65536, doc = "Maximum number of subscriptions per client." },
@@ -268,7 +272,7 @@ return {
       subscriptions = options.subscriptions, ping = limits.ping, stall = limits.stall, everybody = options.everybody,
       on_connect = function(...) start_connect(self, ...) end,
       may = function(user, since, writes, name, is_bucket)
-        local system <const> = is_bucket and "mycel" or "cytoplasm"
+        local system <const> = is_bucket and "bucket" or "cytoplasm"
         return node.access:may(who_of(user, since), system, writes and "write" or "read", name)
       end,
       on_request = function(...) self.jetstream:request(...) end,
@@ -277,7 +281,7 @@ return {
       on_trouble = function(trouble) core.report("nats: " .. trouble) end,
     }
     if not server then return nil, why, why_code end
-    self.server, self.jetstream = server, JetStream.open(node, server, who_of, options.septum_buckets)
+    self.server, self.jetstream = server, JetStream.open(node, server, who_of, options.buckets)
     local function close()
       if self.monitor then self.monitor:close() end
       self.jetstream:close()

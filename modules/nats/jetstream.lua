@@ -72,7 +72,7 @@ local UNKNOWN <const> = {
 ---@field catalog nats.catalog
 ---@field served nats.served
 ---@field who_of fun(name: string, since: integer): myco.who
----@field septum_buckets boolean whether new buckets are septa
+---@field buckets "auto"|"septum"|"stream" the form of new buckets
 ---@field counts { total: integer, errors: integer }
 ---@field private lines table<integer, nats.request[]> what waits to be begun, by client
 ---@field private tasks table<myco.task, true>
@@ -93,7 +93,8 @@ local function may(self, who, system, method, name)
   end
   local key <const> = ("%s %s %s:%s:%s"):format(who.name, who.since, system, method, name)
   if self.rights[key] == nil then
-    self.rights[key], self.rights_count = self.node.access:may(who, system, method, name) ~= nil, self.rights_count + 1
+    self.rights[key] = self.node.access:may(who, system == "mycel" and "bucket" or system, method, name) ~= nil
+    self.rights_count = self.rights_count + 1
   end
   return self.rights[key]
 end
@@ -330,12 +331,12 @@ end
 ---@param node myco.node
 ---@param server any
 ---@param who_of fun(name: string, since: integer): myco.who
----@param septum_buckets boolean
+---@param buckets "auto"|"septum"|"stream"
 ---@return nats.jetstream
-function JetStream.open(node, server, who_of, septum_buckets)
+function JetStream.open(node, server, who_of, buckets)
   local self <const> = setmetatable({
     node = node, server = server, who_of = who_of, lines = {}, tasks = {}, counts = { total = 0, errors = 0 },
-    septum_buckets = septum_buckets,
+    buckets = buckets,
   }, JetStream)
   self.catalog = Catalog.new(node, function(...) note_bucket(self, ...) end)
   self.served = Served.new(self)

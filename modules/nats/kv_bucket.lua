@@ -1,5 +1,5 @@
 -- A septum of one hypha as JetStream sees it: a key-value bucket. Keys and values are its own, revisions its versions.
--- Buckets that NATS clients create are streams (stream.lua), except in older versions and with septum_buckets.
+-- A bucket can also be a stream (stream.lua): see Catalog:creates_septum().
 
 local past <const> = require "nats.kv_history"
 local refusal <const> = require "nats.api_errors"

@@ -236,12 +236,12 @@ bool nats_take_key(struct nats_client *client, const struct myco_msg *msg)
     bool is_put;
     if (client->is_in_line || !read_subject(msg->subject, &is_put, &name, &key)) return false;
     if (!nats_may_bucket(client, is_put, name)) return false;
-    if (is_put && nats_put(client->server, client, name, msg)) {
+    const struct nats_bucket *bucket = myco_map_get(&client->server->buckets, key_of(name));
+    if (!bucket || !is_same(myco_str(bucket->name), name)) return false;
+    if (is_put && bucket->stream && nats_put(client->server, client, name, msg)) {
         nats_done(client, msg->headers.size + msg->data.size);
         return true;
     }
-    const struct nats_bucket *bucket = myco_map_get(&client->server->buckets, key_of(name));
-    if (!bucket || !is_same(myco_str(bucket->name), name)) return false;
     if (is_put && (!bucket->septum || msg->data.size > bucket->value_max ||
                       !read_condition(msg->headers, &options)))
         return false;

@@ -11,7 +11,6 @@ local json <const> = require "mycorrizal.json"
 local listing <const> = require "mycorrizal.shard_listing"
 local loop <const> = require "mycorrizal.io.loop"
 local refusal <const> = require "nats.api_errors"
-local unindexed <const> = require "nats.unindexed"
 local wire <const> = require "nats.wire"
 
 local must <const>, raise <const> = refusal.must, refusal.raise
@@ -108,7 +107,7 @@ end
 
 local function is_septum(request)
   if request.source then return request.source.septum ~= nil end
-  return request.system == "mycel" and (request.jetstream.septum_buckets or unindexed.applies(request.jetstream.node))
+  return request.system == "mycel" and request.jetstream.catalog:creates_septum(request.own, request.jetstream.buckets)
 end
 
 local function config_of(request)
@@ -138,9 +137,9 @@ local function check_subjects(request, config)
   for _, subject in ipairs(config.subjects) do
     if not had[subject] then request:need("read", subject, "cytoplasm") end
   end
-  for _, record in ipairs(must(request.jetstream.node:inspect "septum_names")) do
-    for subject in (record.name ~= config.name and record.subjects or ""):gmatch "%S+" do
-      if wire.meets(config.subjects, subject) then raise "overlap" end
+  for _, subject in ipairs(config.subjects) do
+    for _, name in ipairs(must(request.jetstream.node:inspect("streams_of/" .. subject))) do
+      if name ~= config.name then raise "overlap" end
     end
   end
 end
@@ -148,10 +147,7 @@ end
 -- A stream called KV_NAME that is not a bucket must not be taken over. One whose creation was interrupted may.
 local function check_unused(request)
   local record <const> = not request.source and listing.septum(request.jetstream.node, request.name)
-  for _, option in ipairs(record and record.options or {}) do
-    local is_foreign <const> = option.option == "per_subject" and option.value == "0"
-    if is_foreign or not Catalog.name_of(record) and (record.subjects or "") ~= "" then raise "name_in_use" end
-  end
+  if record and listing.options_of(record).bucket ~= "yes" then raise "name_in_use" end
 end
 
 local function make(request, config, options)
@@ -161,7 +157,7 @@ local function make(request, config, options)
     options.kind, options.hyphae = "durable", 1
     made, message, code = node.mycel:septum(config.name:sub(4), options)
   else
-    options.subjects = config.subjects
+    options.subjects, options.bucket = config.subjects, request.system == "mycel" and "yes" or nil
     made, message, code = node.cytoplasm:stream(config.name, options)
   end
   if code == "EEXISTS" then raise("name_in_use", "%s", message) end

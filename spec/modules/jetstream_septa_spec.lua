@@ -1,21 +1,38 @@
--- Programs that open the bucket of a NATS client as a septum either share its keys, or get an error.
+-- Programs that open the bucket of a NATS client as a septum either share its keys, or get an error. In either form, a
+-- bucket needs mycel permissions. spec/released tests the default of an upgraded cluster.
 
 local Client <const> = require "spec.nats.requests"
 local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
 local plain <const> = require "spec.nats.plain"
 
 describe("a bucket that a NATS client creates", function()
   local OPEN <const> = 'return assert(mycel:septum("carts", { kind = "durable", hyphae = 1 })):get "u"'
-  local folder, node
+  local folder, node, address
+
+  local function pulse(...)
+    local result <const> = helper.pulse(node, { ... })
+    assert.equal(0, result.status, result.err)
+    return result.out
+  end
 
   local function create_bucket(options)
-    local address
     folder = helper.new_folder()
     node, address = plain.start(folder, options)
     local client <close> = Client.connect(address)
-    local config <const> = { subjects = { "$KV.carts.>" }, max_msgs_per_subject = 1 }
+    local config <const> = { subjects = { "$KV.carts.>" }, max_msgs_per_subject = 1, allow_direct = true }
     assert.is_nil(client:api("STREAM.CREATE.KV_carts", config).error)
     assert.is_nil(client:publish("$KV.carts.u", "tea").error)
+  end
+
+  local function login(name, ...)
+    pulse("role", "set", name, "--", ...)
+    local secret <const> = pulse("user", "set", name, "--role", name):match(name .. ":(%S+)")
+    return plain.talk(address, json.encode { headers = true, user = name, pass = secret })
+  end
+
+  local function may(user, ...)
+    return pulse("-e", ("return node.access:may({ name = %q }, %q, %q, %q) or false"):format(user, ...)) == "true\n"
   end
 
   after_each(function()
@@ -23,15 +40,48 @@ describe("a bucket that a NATS client creates", function()
     helper.remove(folder)
   end)
 
-  it("is a septum with the option septum_buckets", function()
-    create_bucket "septum_buckets = true"
-    assert.matches("tea", helper.pulse(node, { "-e", OPEN }).out)
+  it("is a septum with buckets = 'septum', and no stream can take it over", function()
+    create_bucket "buckets = 'septum'"
+    assert.matches("tea", pulse("-e", OPEN))
+    assert.matches("bucket of this name already exists",
+      helper.pulse(node, { "-e", 'assert(cytoplasm:stream("KV_carts", { bucket = "yes" }))' }).err)
+    pulse("-e", 'assert(cytoplasm:stream("KV_carts", { subjects = "$KV.carts.>", per_subject = 1 }))')
+    local client <close> = Client.connect(address)
+    assert.is_nil(client:api("STREAM.INFO.KV_carts").error)
+    assert.is_nil(client:publish("$KV.carts.u", "milk").error)
+    assert.matches("milk", pulse("-e", OPEN))
   end)
 
   it("otherwise prevents a separate septum of its name, but not a stream", function()
     create_bucket()
-    assert.matches("is the stream KV_carts.*septum_buckets", helper.pulse(node, { "-e", OPEN }).err)
+    assert.matches("a stream stores the bucket.*create its septum first", helper.pulse(node, { "-e", OPEN }).err)
     assert.matches("no septum carts", helper.pulse(node, { "-e", 'assert(mycel:septum "carts")' }).err)
-    assert.equal(0, helper.pulse(node, { "stream", "create", "carts" }).status)
+    pulse("stream", "create", "carts")
+  end)
+
+  it("is not accessible with cytoplasm permissions alone", function()
+    create_bucket()
+    pulse("stream", "create", "carts")
+    pulse("stream", "create", "KV_ordinary")
+    local messaging <close> = login("messaging", "cytoplasm:*:*")
+    local both <close> = login("both", "cytoplasm:*:*", "mycel:*:carts")
+    local data <close> = login("data", "mycel:*:carts")
+    for _, need in ipairs {
+      { "cytoplasm", "read", "KV_carts" }, { "mycel", "read", "KV_carts" }, { "cytoplasm", "manage", "KV_carts" },
+      { "cytoplasm", "write", "$KV.carts.u" },
+    } do
+      assert.is_false(may("messaging", table.unpack(need)))
+      assert.is_true(may("both", table.unpack(need)))
+    end
+    assert.is_true(may("messaging", "cytoplasm", "read", "KV_ordinary"))
+
+    assert.matches("Permissions Violation", messaging:ask "SUB $KV.carts.u 1\r\n")
+    assert.matches("Permissions Violation", both:ask "SUB $KV.*.u 1\r\n")
+    assert.not_matches("Permissions Violation", both:ask "SUB $KV.carts.> 2\r\n")
+    for client, expected in pairs { [messaging] = "permission mycel:read:carts", [data] = "Nats%-Sequence: 1" } do
+      client:ask "SUB _INBOX.get 3\r\n"
+      client:send "PUB $JS.API.DIRECT.GET.KV_carts.$KV.carts.u _INBOX.get 0\r\n\r\n"
+      assert.matches(expected, client:read "\r\n\r\n")
+    end
   end)
 end)

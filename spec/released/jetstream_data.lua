@@ -56,6 +56,13 @@ function M.edit(client)
   call(client, "$KV.settings.deleted", "", "KV-Operation: DEL")
 end
 
+--- Creates the bucket "later", which is not part of the fixture.
+---@param client table
+function M.add_bucket(client)
+  call(client, "$JS.API.STREAM.CREATE.KV_later", { subjects = { "$KV.later.>" }, max_msgs_per_subject = 1 })
+  call(client, "$KV.later.key", "shared")
+end
+
 --- Returns the stream, its consumer and the bucket, in the shape of expected.json.
 ---@param client table
 ---@return table

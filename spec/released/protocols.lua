@@ -47,18 +47,36 @@ function M.write(cluster, name, phase)
   jetstream_data[phase](nats)
 end
 
---- Reads the data as a temporary user.
+local function as_temporary_user(cluster, name, use)
+  local user <const> = assert(cluster:ask(name, "user", "set", "fixture", "--role", "admin"))
+  local redis <close>, nats = connect(cluster, name, "fixture", user.credential:match ":(.*)")
+  local _ <close> = nats
+  local found <const> = use(redis, nats)
+  local removed <const> = cluster:pulse(name, "user", "remove", "fixture")
+  assert(removed.status == 0, removed.err)
+  return found
+end
+
+--- Reads the data.
 ---@param cluster spec.cluster
 ---@param name string a node
 ---@return { redis: table, jetstream: table }
 function M.read(cluster, name)
-  local user <const> = assert(cluster:ask(name, "user", "set", "fixture", "--role", "admin"))
-  local redis <close>, nats = connect(cluster, name, "fixture", user.credential:match ":(.*)")
-  local _ <close> = nats
-  local found <const> = { redis = redis_data.read(redis), jetstream = jetstream_data.read(nats) }
-  local removed <const> = cluster:pulse(name, "user", "remove", "fixture")
-  assert(removed.status == 0, removed.err)
-  return found
+  return as_temporary_user(cluster, name, function(redis, nats)
+    return { redis = redis_data.read(redis), jetstream = jetstream_data.read(nats) }
+  end)
+end
+
+--- Checks that a bucket that a NATS client creates after the upgrade is still the septum of its name.
+---@param cluster spec.cluster
+---@param name string a node
+function M.check_new_bucket(cluster, name)
+  helper.wait_until("the upgrade to finish", 60, function()
+    return cluster:pulse(name, "features").out:find "subject_index%s+true"
+  end)
+  as_temporary_user(cluster, name, function(_, nats) jetstream_data.add_bucket(nats) end)
+  local got <const> = cluster:pulse(name, "get", "later", "key")
+  assert(got.out:find "^shared", got.err)
 end
 
 return M

@@ -59,7 +59,17 @@ function M.covers(rights, system, method, name, group)
   return false
 end
 
+-- The key-value bucket whose data a subject or a stream carries. "" stands for all buckets.
+local function bucket_of(node, name)
+  local token <const> = name:match "^%$KV%.([^.]+)"
+  if token then return token:find "^[*>]$" and "" or token end
+  local bucket <const> = name:match "_(.*)"
+  return bucket and listing.options_of(listing.septum(node, name)).bucket == "yes" and bucket or nil
+end
+
 --- Like covers(), for the objects of a node. A stream is stored as a septum, but always needs a cytoplasm permission.
+--- A stream or subject that carries a key-value bucket also needs the bucket's mycel permission. The system "bucket"
+--- checks only the latter, even if an unrelated stream has the bucket's name.
 ---@param node myco.node
 ---@param rights table[]
 ---@param system string
@@ -69,7 +79,9 @@ end
 ---@return boolean
 function M.covers_on(node, rights, system, method, name, group)
   if system == "mycel" and listing.is_stream(node, name) then system = "cytoplasm" end
-  return M.covers(rights, system, method, name or "", group)
+  if not M.covers(rights, system == "bucket" and "mycel" or system, method, name or "", group) then return false end
+  local bucket <const> = system == "cytoplasm" and name and bucket_of(node, name)
+  return not bucket or M.covers(rights, "mycel", method, bucket)
 end
 
 --- Whether one of them covers it for some name.

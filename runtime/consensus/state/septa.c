@@ -117,6 +117,25 @@ static const char *unknown(
     return NULL;
 }
 
+/* The name of the key-value bucket that a septum or a stream stores, or NULL. */
+static const char *bucket_name(const char *name, const struct myco_septum_options *options)
+{
+    if (!options->stream) return name;
+    const char *separator = options->bucket ? strchr(name, '_') : NULL;
+    return separator ? separator + 1 : NULL;
+}
+
+/* Programs that use the same bucket name must not silently get separate data. */
+static bool has_bucket(const struct myco_state *state, const char *bucket)
+{
+    for (uint32_t i = 0; i < state->septum_count; i++) {
+        const struct myco_septum_record *septum = state->septa[i];
+        const char *other = septum->hidden ? NULL : bucket_name(septum->name, &septum->options);
+        if (other && strcmp(other, bucket) == 0) return true;
+    }
+    return false;
+}
+
 /* Name and options are read: the septum is made, or found as it is. `sharding` is borrowed, and is
  * the result of version `policy_version` of the sharding policy, or of the built-in one for 0. */
 static int make(struct myco__apply *apply, const char *name, struct myco_septum_options *options,
@@ -135,6 +154,15 @@ static int make(struct myco__apply *apply, const char *name, struct myco_septum_
     if (!septum) {
         if (apply->state->septum_count >= MYCO_SEPTA_MAX)
             return myco__refuse(apply, MYCO_ETOOBIG, "too many septa");
+        const char *bucket = bucket_name(name, options);
+        if (options->bucket && !bucket)
+            return myco__refuse(
+                apply, MYCO_EINVAL, "the name of a stream with bucket=yes must be PREFIX_NAME");
+        if (bucket && has_bucket(apply->state, bucket))
+            return myco__refuse(apply, MYCO_EEXISTS,
+                options->stream ? "a key-value bucket of this name already exists"
+                                : "a stream stores the bucket of this name (see pulse streams): to "
+                                  "share a bucket, create its septum first");
         const struct myco_policy_version *policy =
             myco_state_sharding_policy(apply->state, name, options);
         if ((policy ? policy->version : 0) != policy_version)

@@ -1,5 +1,4 @@
 /* Septa as this node asks for them: created, found, altered. */
-#include <stdio.h>
 #include <string.h>
 
 #include "base/hash.h"
@@ -175,24 +174,6 @@ static bool write_sharded(struct search *search, uint64_t policy_version, struct
     return rc == 0;
 }
 
-/* A program that opens a NATS bucket by name must not get a separate, empty septum if the bucket is
- * a stream. Returns true if that has ended the search. */
-static bool reject_nats_bucket(struct search *search)
-{
-    char name[sizeof "KV_" + MYCO_STATE_NAME_MAX], subjects[sizeof "$KV..>" + MYCO_STATE_NAME_MAX];
-    struct myco_err err = {0};
-    snprintf(name, sizeof name, "KV_%s", search->name);
-    snprintf(subjects, sizeof subjects, "$KV.%s.>", search->name);
-    const struct myco_septum_record *bucket = myco_state_septum_named(search->core->state, name);
-    if (!bucket || !bucket->subjects || strcmp(bucket->subjects, subjects) != 0) return false;
-    myco_err(&err, MYCO_EEXISTS,
-        "the NATS bucket of this name is the stream %s: to share it as a septum, recreate it with "
-        "the nats module's option septum_buckets",
-        name);
-    end_search(search, &(struct myco_result){.status = err.code, .message = err.message});
-    return true;
-}
-
 static void ask(void *data)
 {
     struct search *search = data;
@@ -201,7 +182,6 @@ static void ask(void *data)
     uint64_t now = myco_now_ms(core->env);
     uint8_t kind = MYCO_COMMAND_BARRIER;
     bool creates = search->spec && !myco_state_septum_named(core->state, search->name);
-    if (creates && !search->options.stream && reject_nats_bucket(search)) return;
     const struct myco_policy_version *sharding =
         creates ? myco_state_sharding_policy(core->state, search->name, &search->options) : NULL;
     if (sharding) {

@@ -20,6 +20,7 @@
 #include "core/shards/compare.h"
 #include "core/shards/replicas.h"
 #include "core/stream/maintenance.h"
+#include "stream/subjects.h"
 
 static const char *name_of(const struct myco_core *core, uint64_t id)
 {
@@ -288,6 +289,27 @@ static void septum_names(struct myco_core *core, msgpack_packer *pack)
     }
 }
 
+static bool stores_any(const struct myco_septum_record *septum, struct myco_slice wanted)
+{
+    struct myco_slice pattern;
+    for (const char *at = septum->subjects; at && myco_subjects_next(&at, &pattern);)
+        if (myco_subject_overlap(pattern, wanted)) return true;
+    return false;
+}
+
+/* The names of the streams that store a subject that matches the pattern. */
+static int streams_of(struct myco_core *core, const char *pattern, msgpack_packer *pack)
+{
+    const struct myco_state *state = core->state;
+    struct myco_slice wanted = myco_str(pattern);
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < state->septum_count; i++) count += stores_any(state->septa[i], wanted);
+    msgpack_pack_array(pack, count);
+    for (uint32_t i = 0; count && i < state->septum_count; i++)
+        if (stores_any(state->septa[i], wanted)) myco_pack_str(pack, state->septa[i]->name);
+    return 0;
+}
+
 static int one_septum(struct myco_core *core, const char *name, msgpack_packer *pack)
 {
     const struct myco_septum_record *septum = myco_state_septum_named(core->state, name);
@@ -490,7 +512,7 @@ int myco_core_inspect(struct myco_core *core, const char *topic, struct myco_buf
     static const struct {
         const char *prefix;
         int (*pack)(struct myco_core *core, const char *name, msgpack_packer *pack);
-    } named[] = {{"septa/", one_septum}, {"hyphae/", hyphae_of}};
+    } named[] = {{"septa/", one_septum}, {"hyphae/", hyphae_of}, {"streams_of/", streams_of}};
     msgpack_packer pack;
     myco_pack_init(&pack, out);
     if (strchr(topic, '/') && core_unformed(core, NULL)) return MYCO_EUNAVAILABLE;

@@ -11,12 +11,6 @@ static void open(struct myco_core *core)
     myco_list_init(&core->streams->loaded);
 }
 
-static void septum_changed(struct myco_core *core, const struct myco_septum_record *septum)
-{
-    (void)septum;
-    core_bound_changed(core);
-}
-
 static void committed(struct core_hypha *copy, const struct myco_write *write, uint64_t time_ms)
 {
     (void)time_ms;
@@ -48,7 +42,7 @@ static void free_all(struct myco_core *core)
 }
 
 const struct core_room core_stream_room = {.open = open,
-    .septum = septum_changed,
+    .septum = core_bound_changed,
     .committed = committed,
     .gone = gone,
     .stop = stop,

@@ -45,6 +45,8 @@ struct core_streams {
     uint32_t loaded_count, loading_count;
     uint64_t segments_named;
     struct myco_trie *bound; /* pattern → septum: what is kept in streams; NULL: nothing */
+    uint32_t bound_count;    /* The trie covers this many of the first septa, */
+    uint64_t bound_last;     /* up to the one with this ID. */
     bool bound_stale;
     struct myco_deferred due;
     struct myco_map retired_indexes; /* indexing.c frees them in steps. */
@@ -54,7 +56,7 @@ struct core_streams {
 
 /* ── subject_bindings.c ── */
 
-void core_bound_changed(struct myco_core *core); /* septa are others */
+void core_bound_changed(struct myco_core *core, const struct myco_septum_record *septum);
 void core_bound_close(struct myco_core *core);
 /* The stream that keeps what is published there; 0: none. */
 uint64_t core_bound_to(struct myco_core *core, struct myco_slice subject);

@@ -8,8 +8,10 @@
 #include "core/stream/stream.h"
 #include "stream/subjects.h"
 
-void core_bound_changed(struct myco_core *core)
+/* The trie is extended for a new stream, and rebuilt after a change to a septum that it covers. */
+void core_bound_changed(struct myco_core *core, const struct myco_septum_record *septum)
 {
+    if (septum->id <= core->streams->bound_last) core_bound_close(core);
     core->streams->bound_stale = true;
 }
 
@@ -17,19 +19,24 @@ void core_bound_close(struct myco_core *core)
 {
     if (core->streams->bound) myco_trie_free(core->streams->bound);
     core->streams->bound = NULL;
+    core->streams->bound_count = 0;
+    core->streams->bound_last = 0;
 }
 
 static void compile(struct myco_core *core)
 {
-    core_bound_close(core);
+    /* A snapshot can remove all the septa that the trie covers, without an event for any. */
+    if (!myco_state_septum(core->state, core->streams->bound_last)) core_bound_close(core);
     core->streams->bound_stale = false;
-    for (uint32_t i = 0; i < core->state->septum_count; i++) {
+    for (uint32_t i = core->streams->bound_count; i < core->state->septum_count; i++) {
         const struct myco_septum_record *septum = core->state->septa[i];
         const char *at = septum->subjects;
         struct myco_slice pattern;
         while (at && myco_subjects_next(&at, &pattern)) {
             if (!core->streams->bound) core->streams->bound = myco_trie_new();
             myco_trie_add(core->streams->bound, pattern, (void *)(uintptr_t)septum->id);
+            core->streams->bound_count = i + 1;
+            core->streams->bound_last = septum->id;
         }
     }
 }

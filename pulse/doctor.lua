@@ -64,6 +64,14 @@ local function inspect(client, topic, unread)
   return reply and reply.document
 end
 
+-- A follower forgets its leader for a moment when a heartbeat is late, so a missing leader is checked twice.
+local function voters_of(client, unread)
+  local voters <const> = inspect(client, "voters", unread)
+  if not voters or voters.leader then return voters end
+  task.sleep(CONFIRM_AFTER)
+  return inspect(client, "voters", unread)
+end
+
 -- What is known of daemons lies in a septum that looking does not make. None, too, where who asks may not see them.
 -- Returns nil if the request fails.
 local function ask_fleet(client, septa, command, name)
@@ -114,7 +122,7 @@ local function gather(context)
   local now_ms, offset_ms = loop.wall_ms(), median(nodes)
   for _, node in ipairs(nodes) do node.clock_ms = node.offset_ms and now_ms + node.offset_ms end
   return {
-    nodes = nodes, clock_ms = now_ms + offset_ms, voters = inspect(client, "voters", unread),
+    nodes = nodes, clock_ms = now_ms + offset_ms, voters = voters_of(client, unread),
     hyphae = inspect(client, "hyphae", unread) or {}, septa = septa, workflows = workflows, daemons = daemons,
     rollouts = rollouts, policies = inspect(client, "policies", unread) or {},
     holdings = inspect(client, "holdings", unread), unread = unread,

@@ -30,6 +30,13 @@ end
 
 function M.cluster.no_leader(report, facts)
   if not facts.voters or facts.voters.leader or has_not_joined(facts) then return end
+  for _, node in ipairs(facts.nodes) do
+    local name <const> = node.member.name
+    if node.said and node.said.status.leader == name then
+      return report("problem", ("the node that pulse is connected to has no contact with the leader, %s"):format(name),
+        "check the load of both machines, and the network between them")
+    end
+  end
   local names, voters, any_replaced = missing_voters(facts)
   local finding <const> = "the consensus group has no leader, so the cluster cannot serve requests"
   if not names[1] then

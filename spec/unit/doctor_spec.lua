@@ -72,6 +72,9 @@ local CASES <const> = {
 }
 
 local CLUSTER_CASES <const> = {
+  ["the node that pulse is connected to has no contact with the leader, b"] = function(facts)
+    facts.voters.leader, facts.nodes[2].said.status.leader = nil, "b"
+  end,
   ["carts: 1 of 1 hyphae are not served on b: that node has no connection to their primary, a"] = function(facts)
     local obstacle = {
       septum = "carts", reason = "primary_unreachable", primary = "a", primary_id = "id-a", shards = 1,

@@ -2,12 +2,16 @@
 -- command is as those of server_commands.lua; cluster_slots.c routes the others.
 
 local databases <const> = require "redis.databases"
+local health <const> = require "redis.health"
 local reply <const> = require "redis.reply"
+local task <const> = require "mycorrizal.task"
 
 local SLOTS <const> = 16384
 local SERVICE <const> = "redis-cluster"
 local PREFIX <const> = "redis-slots-"
-local CURSOR_BITS <const> = 40 -- of one database; the shard stands above them
+-- A SCAN cursor holds a topology stamp, a shard and that shard's cursor. It has 53 bits, to fit a JavaScript number.
+local STAMP_BITS <const>, SHARD_BITS <const>, CURSOR_BITS <const> = 7, 6, 40
+local TOPOLOGY_INTERVAL <const> = "250ms"
 local OK <const> = reply.text "OK"
 
 local M <const> = { commands = {} }
@@ -51,6 +55,14 @@ local function note_doors(self, offers)
   self.server:doors(self.doors)
 end
 
+-- Notices shards that move away and back while no client asks this node.
+local function follow_topology(self)
+  while true do
+    self.server:topology_version()
+    task.sleep(TOPOLOGY_INTERVAL)
+  end
+end
+
 --- Opens all shards, and has the other nodes know of this door until what is returned is called.
 ---@param self redis.server
 ---@return fun() stop
@@ -61,7 +73,9 @@ function M.start(self)
   for shard = 0, #self.septa - 1 do databases.open(self, shard, true) end
   local offer <const> = assert(self.node.hypha:advertise(SERVICE, { address = self.advertised }))
   local others <const> = assert(self.node.hypha:watch_services(SERVICE, function(offers) note_doors(self, offers) end))
+  local follower <const> = task.start(follow_topology, self)
   return function()
+    follower:cancel()
     others:close()
     offer:close()
   end
@@ -82,12 +96,15 @@ local function assign_replicas(nodes)
   end
 end
 
+-- Tools abbreviate the 40 digits to the first few.
+local function node_name(id) return ("%016x%024x"):format(id, 0) end
+
 -- Each door with its ranges of slots, in the order of their ids.
 local function layout(self)
   local nodes, by_id = {}, {}
   for id, door in pairs(self.doors) do
     local host <const>, port <const> = door.address:match "^%[?(.-)%]?:(%d+)$"
-    by_id[id] = { name = ("%040x"):format(id), host = host, port = tonumber(port), ranges = {}, is_me = id == self.id }
+    by_id[id] = { name = node_name(id), host = host, port = tonumber(port), ranges = {}, is_me = id == self.id }
     nodes[#nodes + 1] = by_id[id]
   end
   table.sort(nodes, function(a, b) return a.name < b.name end)
@@ -154,16 +171,28 @@ function cluster.nodes(self)
   return reply.bytes(table.concat(lines))
 end
 
+-- A node that cannot serve has an outdated topology. An error makes the client ask the next node.
+for _, name in ipairs { "slots", "shards", "nodes" } do
+  local describe <const> = cluster[name]
+  cluster[name] = function(self, client)
+    local problem <const> = health.problem(self)
+    if problem then return reply.error("CLUSTERDOWN this node cannot serve: " .. problem) end
+    self.server:topology_version(client.id)
+    return describe(self, client)
+  end
+end
+
 function cluster.info(self)
+  local failed <const> = health.problem(self) and SLOTS or 0
   local nodes <const> = layout(self)
   local size = 0
   for _, node in ipairs(nodes) do size = size + (node.ranges[1] and 1 or 0) end
-  return reply.bytes(("cluster_state:ok\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%d\r\n"
-    .. "cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:%d\r\ncluster_size:%d\r\n"):format(SLOTS,
-    SLOTS, #nodes, size))
+  return reply.bytes(("cluster_state:%s\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%d\r\n"
+    .. "cluster_slots_pfail:0\r\ncluster_slots_fail:%d\r\ncluster_known_nodes:%d\r\ncluster_size:%d\r\n"):format(
+    failed == 0 and "ok" or "fail", SLOTS, SLOTS - failed, failed, #nodes, size))
 end
 
-function cluster.myid(self) return reply.bytes(("%040x"):format(self.id)) end
+function cluster.myid(self) return reply.bytes(node_name(self.id)) end
 
 function cluster.keyslot(self, _, key)
   if not key then return reply.error "ERR wrong number of arguments for 'cluster|keyslot' command" end
@@ -187,10 +216,11 @@ end
 
 -- ── All keys of this node ── clients ask each one
 
-local function own_shards(self, client)
+local function own_shards(self, client, with_others)
   local shards = {}
   for shard = 0, #self.septa - 1 do
-    if self.server:place(shard) == self.id and client.reads >> shard & 1 == 1 then shards[#shards + 1] = shard end
+    local is_covered <const> = with_others or self.server:place(shard) == self.id
+    if is_covered and client.reads >> shard & 1 == 1 then shards[#shards + 1] = shard end
   end
   return shards
 end
@@ -217,10 +247,20 @@ function M.commands.randomkey(self, client)
   return reply.null(client.protocol)
 end
 
+-- Never 0. The start time distinguishes the versions from those before a restart.
+local function topology_stamp(self)
+  return 1 + (math.floor(self.since_ms) + self.server:topology_version()) % ((1 << STAMP_BITS) - 1)
+end
+
+-- If shards move during a scan, it continues with the stamp 0 over the remaining shards of all nodes. That includes
+-- the shards that it began with, and SCAN may return duplicates.
 function M.commands.scan(self, client, given, ...)
-  local cursor <const> = given:find "^%d+$" and math.tointeger(tonumber(given))
+  local cursor = given:find "^%d+$" and math.tointeger(tonumber(given))
   if not cursor then return reply.error "ERR invalid cursor" end
-  local shards <const> = own_shards(self, client)
+  local stamp = topology_stamp(self)
+  if cursor ~= 0 and cursor >> (SHARD_BITS + CURSOR_BITS) ~= stamp then stamp = 0 end
+  cursor = cursor % (1 << (SHARD_BITS + CURSOR_BITS))
+  local shards <const> = own_shards(self, client, stamp == 0)
   while shards[1] and shards[1] < cursor >> CURSOR_BITS do table.remove(shards, 1) end
   if not shards[1] then return reply.array { reply.bytes "0", reply.array {} } end
   local within <const> = shards[1] == cursor >> CURSOR_BITS and cursor % (1 << CURSOR_BITS) or 0
@@ -229,6 +269,7 @@ function M.commands.scan(self, client, given, ...)
   local place <const>, keys <const> = replied:match "^%*2\r\n%$%d+\r\n(%d+)\r\n(.*)"
   local goes_on = (shards[2] or 0) << CURSOR_BITS
   if place and place ~= "0" then goes_on = shards[1] << CURSOR_BITS | tonumber(place) end
+  if goes_on ~= 0 then goes_on = stamp << (SHARD_BITS + CURSOR_BITS) | goes_on end
   return reply.array { reply.bytes(tostring(goes_on)), keys or reply.array {} }
 end
 

@@ -1,33 +1,8 @@
 /* The door that speaks as a Redis Cluster. Its databases are shards: each has an equal range of the
  * slots. A client is sent to the node that leads the shard of its keys; where that one has no such
  * door, or there is none now, the node that was asked passes the command on, as at the other door. */
-#include <string.h>
-
 #include "base/mem.h"
 #include "redis/server.h"
-
-/* CRC-16 with the polynomial 0x1021 (XMODEM), a byte at a time. */
-static unsigned crc16(struct myco_slice bytes)
-{
-    const uint8_t *at = bytes.data;
-    unsigned crc = 0;
-    for (size_t i = 0; i < bytes.size; i++) {
-        unsigned high = (crc >> 8 ^ at[i]) & 0xff;
-        high ^= high >> 4;
-        crc = (crc << 8 ^ high << 12 ^ high << 5 ^ high) & 0xffff;
-    }
-    return crc;
-}
-
-/* What stands between the first { and the next } counts alone, unless that is nothing. */
-unsigned redis_slot_of(struct myco_slice key)
-{
-    const char *open = key.size ? memchr(key.data, '{', key.size) : NULL;
-    const char *end = (const char *)key.data + key.size;
-    const char *close = open ? memchr(open, '}', (size_t)(end - open)) : NULL;
-    if (close && close > open + 1) key = myco_bytes(open + 1, (size_t)(close - open - 1));
-    return crc16(key) % REDIS_SLOTS;
-}
 
 /* ── doors ── */
 
@@ -79,6 +54,12 @@ bool redis_route(struct redis_connection *connection, enum redis_command command
     struct redis_keys keys = redis_keys_of(command, arguments, count);
     bool is_channel = redis_names[command].flags & (REDIS_TELLS | REDIS_LISTENS) ||
                       command == REDIS_DO_sunsubscribe;
+    const char *reason = redis_refresh_reason(connection, command, arguments);
+    if (reason) {
+        myco_resp_error(
+            &connection->out, "CLUSTERDOWN %s: refresh the cluster topology and retry", reason);
+        return false;
+    }
     *shard = connection->database;
     if (!redis_keys_count(keys) || is_channel) return true; /* any node has all channels */
     unsigned slot = redis_slot_of(arguments[redis_keys_at(keys, 0)]);
@@ -89,7 +70,7 @@ bool redis_route(struct redis_connection *connection, enum redis_command command
         myco_resp_error(&connection->out, "CROSSSLOT Keys in request don't hash to the same slot");
         return false;
     }
-    *shard = slot * server->options.database_count / REDIS_SLOTS;
+    *shard = redis_shard_of(slot, server->options.database_count);
     const char *address = elsewhere(server, *shard);
     if (address) myco_resp_error(&connection->out, "MOVED %u %s", slot, address);
     queue->has_slot = queue->open;

@@ -70,6 +70,7 @@ void redis_connection_close(struct redis_connection *connection)
     myco_list_remove(&connection->unsent_link);
     myco_map_del(&connection->server->by_id, connection->id);
     myco_map_del(&connection->server->monitors, connection->id);
+    redis_topology_note_close(connection);
     redis_wait_forget(connection);
     redis_pubsub_forget(connection);
     redis_tracking_stop(connection);
@@ -239,6 +240,7 @@ void redis_connection_accept(struct redis_server *server)
     struct redis_connection *connection = myco_alloc(sizeof *connection);
     uint64_t now = uv_now(server->loop);
     connection->server = server;
+    connection->topology_version = redis_topology_version(server);
     connection->id = ++server->next_id;
     connection->since_ms = connection->last_ms = now;
     connection->waits_for = -1;

@@ -115,6 +115,13 @@ local function library_of(self, code)
   return { name = name, code = code, functions = functions }
 end
 
+-- Cluster clients send each change to every master, but the masters share their libraries. On the cluster listener,
+-- repeating a change therefore succeeds.
+local function conflicts(self, libraries, library)
+  local existing <const> = libraries[library.name]
+  return existing and not (self.doors and existing.code == library.code)
+end
+
 local function load(self, client, ...)
   local words <const> = { ... }
   local code <const> = table.remove(words)
@@ -126,7 +133,9 @@ local function load(self, client, ...)
   local library <const>, wrong = library_of(self, code)
   if not library then return wrong end
   return update(self, function(libraries)
-    if libraries[library.name] and not words[1] then return refuse("Library '%s' already exists", library.name) end
+    if conflicts(self, libraries, library) and not words[1] then
+      return refuse("Library '%s' already exists", library.name)
+    end
     libraries[library.name] = library
     return libraries
   end) or reply.bytes(library.name)
@@ -154,7 +163,9 @@ local function restore(self, client, payload, how, more)
   return update(self, function(libraries)
     if how == "flush" then libraries = {} end
     for _, library in ipairs(given) do
-      if libraries[library.name] and how ~= "replace" then return refuse("Library %s already exists", library.name) end
+      if conflicts(self, libraries, library) and how ~= "replace" then
+        return refuse("Library %s already exists", library.name)
+      end
       libraries[library.name] = library
     end
     return libraries
@@ -163,7 +174,7 @@ end
 
 local function delete(self, client, name)
   return shelves.refusal(self, client, shelves.FUNCTIONS) or update(self, function(libraries)
-    if not libraries[name] then return refuse "Library not found" end
+    if not libraries[name] and not self.doors then return refuse "Library not found" end -- see conflicts()
     libraries[name] = nil
     return libraries
   end) or OK

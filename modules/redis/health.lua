@@ -71,6 +71,17 @@ function M.refusal(self)
   return problem and reply.error("LOADING this node cannot serve: " .. problem)
 end
 
+--- Returns whether to close a connection after this reply, so that the client reconnects to another node.
+--- Health checks keep their connections.
+---@param self redis.server
+---@param command string
+---@param replied string
+---@return boolean
+function M.should_disconnect(self, command, replied)
+  if not self.unhealthy_until_ms or not replied:find "^%-LOADING" then return false end
+  return command:lower() ~= "ping" and command:lower() ~= "sentinel"
+end
+
 -- protocol.c answers PING while the last check is still valid.
 function M.commands.ping(self, client, text, more)
   if more then return reply.error "ERR wrong number of arguments for 'ping' command" end

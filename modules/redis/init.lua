@@ -114,7 +114,9 @@ end
 local function run(self, id, name, ...)
   local client <const> = self.server:clients(id)
   local replies <const> = client and commands[name:lower()](self, client, ...)
-  if client and not self.is_closed then self.server:answer(id, replies) end
+  if not client or self.is_closed then return end
+  if health.should_disconnect(self, name, replies) then self.server:stop_reading(id) end
+  self.server:answer(id, replies)
 end
 
 -- A command that raises is a fault of ours: it is reported, and its client goes on.

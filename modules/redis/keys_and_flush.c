@@ -163,7 +163,7 @@ void redis_walk_start(struct redis_connection *connection, enum redis_command co
             redis_names[command].name, keys ? "read" : "write to");
         return;
     }
-    if (connection->queue.is_replying) /* The transaction has flushed its own database. */
+    if (connection->queue.is_replying && !keys) /* The transaction has flushed its own database. */
         wanted &= ~(UINT64_C(1) << connection->queue.target);
     *walk = (struct redis_walk){.command = command, .databases = wanted, .passes = 1};
     walk->opens = count_opens(connection->server);

@@ -16,6 +16,21 @@ static int note_healthy(lua_State *L)
     return 0;
 }
 
+/* topology_version(id or nil): also notes that the given client knows this version */
+static int push_topology_version(lua_State *L)
+{
+    struct redis_server *server = redis_check_server(L);
+    struct redis_connection *connection =
+        lua_isnoneornil(L, 2) ? NULL : redis_server_find(server, (uint64_t)luaL_checkinteger(L, 2));
+    uint64_t version = redis_topology_version(server);
+    if (connection) {
+        connection->topology_version = version;
+        connection->has_read_topology = true;
+    }
+    lua_pushinteger(L, (lua_Integer)version);
+    return 1;
+}
+
 /* notify(channel, message): only to this listener's subscribers */
 static int notify(lua_State *L)
 {
@@ -249,4 +264,5 @@ const luaL_Reg redis_operation_methods[] = {{"healthy", note_healthy}, {"notify"
     {"mode", set_mode}, {"pause", set_pause}, {"thresholds", set_thresholds},
     {"slow_log", push_slow_log}, {"spikes", push_spikes}, {"command_stats", push_command_stats},
     {"error_stats", push_error_stats}, {"counts", push_counts}, {"limits", set_limits},
-    {"stop_reading", stop_reading}, {"reset", reset}, {NULL, NULL}};
+    {"stop_reading", stop_reading}, {"reset", reset}, {"topology_version", push_topology_version},
+    {NULL, NULL}};

@@ -236,7 +236,7 @@ static const char *find_obstacle(const struct redis_connection *connection,
         command == REDIS_DO_auth || command == REDIS_DO_hello || command == REDIS_DO_monitor ||
         (command == REDIS_DO_client && redis_is_word(arguments[1], "reply")) ||
         (runs_here(command, arguments, count) && strstr(redis_names[command].name, "subscribe"));
-    if (changes_protocol || redis_is_of_node(connection, command) || (flushes && is_cluster))
+    if (changes_protocol || (is_cluster && (flushes || command == REDIS_DO_flushdb)))
         return "in transactions";
     if (flushes && count > 1 &&
         (count > 2 ||
@@ -246,6 +246,9 @@ static const char *find_obstacle(const struct redis_connection *connection,
         return "without permission to write to all databases";
     if (runs_here(command, arguments, count) && !flushes) return NULL;
     if (redis_spans_databases(connection, command, arguments, count)) return NULL;
+    if (redis_is_of_node(connection, command)) return NULL;
+    if (queue->spans_databases && is_cluster)
+        return "after a command that covers several shards, such as DBSIZE: queue that one last";
     if (queue->spans_databases)
         return "after SWAPDB, MOVE or COPY to another database in a transaction: send it after "
                "EXEC";
@@ -299,7 +302,8 @@ static void keep(struct redis_connection *connection, enum redis_command command
     queue->is_pausable |= redis_is_pausable(connection, command);
     queue->needs |= redis_needs(connection->server, command, arguments, count);
     myco_resp_text(&connection->out, "QUEUED");
-    bool spans_databases = redis_spans_databases(connection, command, arguments, count);
+    bool spans_databases = redis_spans_databases(connection, command, arguments, count) ||
+                           redis_is_of_node(connection, command);
     queue->spans_databases |= spans_databases;
     if (runs_here(command, arguments, count) || spans_databases) {
         keep_local(connection, command, arguments, bytes);

@@ -59,6 +59,7 @@ static void ask_now(struct redis_connection *connection, struct myco_septum *sep
     if (connection->no_touch) flags |= MYCO_REDIS_NO_TOUCH;
     if (!connection->queue.local_count) flags |= MYCO_REDIS_PIECES;
     flags |= MYCO_REDIS_DATABASE(server->options.is_cluster ? 0 : connection->asked_database);
+    if (server->options.is_cluster) flags |= REDIS_SHARDS(server->options.database_count);
     if (connection->version == 3) flags |= MYCO_REDIS_VERSION_3;
     connection->run_ns = 0;
     /* The writes of a bundle share one version, so NOLOOP could not tell whose they are. */

@@ -212,6 +212,7 @@ static void publish(struct redis_connection *connection, enum redis_kind kind,
     if (server->is_unhealthy) {
         myco_resp_error(
             &connection->out, "LOADING this node cannot serve: publish on another node");
+        redis_connection_end(connection);
         return;
     }
     myco_buf_slice(&data, channel);

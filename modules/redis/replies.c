@@ -46,7 +46,14 @@ void redis_reply(
         return;
     }
     size_t replied = connection->out.size;
-    while (count--) myco_resp_error(&connection->out, "%s %s", code_of(result->status), message);
+    const char *code = code_of(result->status);
+    if (strcmp(code, "LOADING") == 0) { /* This alone makes the client retry on the same node. */
+        if (connection->server->options.is_cluster)
+            code = "CLUSTERDOWN";
+        else if (connection->server->is_unhealthy)
+            redis_connection_end(connection);
+    }
+    while (count--) myco_resp_error(&connection->out, "%s %s", code, message);
     if (connection->out.size > replied)
         redis_note_failures(
             connection, myco_bytes(connection->out.data + replied, connection->out.size - replied));

@@ -19,6 +19,7 @@
 #include "bridge/redis.h"
 #include "core/redis/command_table.h"
 #include "core/redis/run_report.h"
+#include "core/redis/slots.h"
 #include "listener/tls.h"
 #include "redis/batch_delay.h"
 #include "redis/diagnostics.h"
@@ -41,6 +42,7 @@ struct redis_database {
     unsigned users;           /* of that */
     uint64_t used_ms;
     uint64_t pages; /* of changes that the watch has delivered */
+    uint64_t owner; /* at the last call of redis_topology_version() */
 };
 
 /* Databases that somebody may read, or write: a bit each. */
@@ -86,6 +88,13 @@ enum redis_pause { REDIS_PAUSES_NOTHING, REDIS_PAUSES_WRITES, REDIS_PAUSES_ALL }
 enum redis_replies { REDIS_REPLIES_ON, REDIS_REPLIES_OFF, REDIS_REPLIES_SKIP };
 
 #define REDIS_SPARES_MAX 64
+#define REDIS_PROBES_MAX 256
+
+/* A closed connection that only read the topology: cluster_topology.c. */
+struct redis_probe {
+    uint32_t client; /* a hash of its host and library */
+    uint64_t version;
+};
 
 struct redis_server {
     uv_tcp_t socket;
@@ -100,6 +109,7 @@ struct redis_server {
     struct myco *node;
     uint64_t self, first_door; /* ids of nodes: this one, and the lowest with a door */
     struct myco_map doors;     /* of a cluster: id of a node → its address */
+    uint64_t topology_version;
     const struct myco_redis_calls *calls;
     struct redis_events events;
     struct redis_options options;
@@ -134,8 +144,9 @@ struct redis_server {
     uint64_t busy_ms, idle_ms, tracked_keys_max; /* settings of CONFIG SET; 0: no limit */
     struct redis_diagnostics diagnostics;
     struct myco_buf spares[REDIS_SPARES_MAX];
-    unsigned spare_count;
-    char read[64 * 1024]; /* of whichever socket is being read */
+    unsigned spare_count, probe_count;
+    struct redis_probe probes[REDIS_PROBES_MAX]; /* the oldest first */
+    char read[64 * 1024];                        /* of whichever socket is being read */
 };
 
 enum redis_end { REDIS_OPEN, REDIS_ENDING, REDIS_CLOSED }; /* ending: once all was sent */
@@ -152,7 +163,7 @@ struct redis_queue {
     struct myco_buf watched; /* keys and versions, as arguments of one command */
     uint32_t watched_count;
     struct myco_septum *watched_septum; /* that the versions belong to; NULL: no key existed */
-    bool spans_databases; /* A command for which redis_spans_databases() is true was queued. */
+    bool spans_databases; /* A command that uses several databases or shards was queued. */
     unsigned first_database, target; /* selected at MULTI; of the commands for the primary */
     bool changes_scripts;
     bool is_pausable; /* CLIENT PAUSE WRITE holds its EXEC. */
@@ -266,6 +277,7 @@ struct redis_connection {
     char user[REDIS_TEXT_MAX];
     char *name, *library, *library_version, *subcommand; /* owned; NULL: not set */
     bool no_touch, no_evict, is_paused;
+    bool has_read_topology, has_used_data;
     enum { REDIS_SCRIPT_UNCHECKED, REDIS_SCRIPT_READS, REDIS_SCRIPT_WRITES } paused_script;
     bool wants_report;  /* for the request in flight: run_report.h */
     uint64_t script_ms; /* when it was added to server->script_clients; or 0 */
@@ -283,6 +295,7 @@ struct redis_connection {
     char address[64], local_address[64];
     enum redis_command last;
     uint64_t commands;
+    uint64_t topology_version; /* that its client is assumed to know */
     struct redis_queue queue;
     unsigned asked_database;
     struct myco_septum *asked_septum;     /* of the last request; SWAPDB does not change it */
@@ -468,8 +481,6 @@ void redis_walk_go_on(struct redis_connection *connection);
 
 /* ── cluster_slots.c ── */
 
-#define REDIS_SLOTS 16384
-unsigned redis_slot_of(struct myco_slice key);
 void redis_doors_clear(struct redis_server *server);
 void redis_door_add(struct redis_server *server, uint64_t node, const char *address);
 struct myco_redis_place redis_place_of(const struct redis_server *server, unsigned database);
@@ -488,6 +499,15 @@ static inline bool redis_is_of_node(
            (redis_names[command].flags & REDIS_WHOLE || command == REDIS_DO_keys ||
                command == REDIS_DO_flushdb);
 }
+
+/* ── cluster_topology.c ── */
+
+/* Returns a number that increases if a shard has changed its owner since the last call. */
+uint64_t redis_topology_version(struct redis_server *server);
+/* Returns why the client must read the topology again before this command, or NULL. */
+const char *redis_refresh_reason(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments);
+void redis_topology_note_close(const struct redis_connection *connection);
 
 /* ── key_change_feed.c ── */
 

@@ -63,8 +63,9 @@ describe("clients of a Redis Cluster", function()
       return count == 200
     end)
     for _, client in pairs(doors) do
-      assert.equal("+OK", client:ask "flushall")
-      assert.equal(":0", client:ask "dbsize")
+      helper.wait_until("the node to be empty", 30, function()
+        return client:ask "flushall" == "+OK" and client:ask "dbsize" == ":0"
+      end)
       client:close()
     end
   end)

@@ -107,12 +107,21 @@ describe("passive Redis clients on three nodes", function()
     for _, name in ipairs { primary, third } do cluster:stop(name, "sigkill") end
     helper.wait_until("PING to fail", 60, function() return ask(client, "ping"):find "^%-LOADING" end)
     for _, connection in ipairs(passive) do assert.is_true(connection:is_over()) end
-    assert.matches("^%-LOADING", ask(client, "publish news x"))
+    local pooled <const> = {}
+    for _, command in ipairs { "publish news x", "get k", "set k w" } do
+      pooled[command] = connect(other)
+      pooled[command]:send(command .. "\n")
+    end
+    for command, connection in pairs(pooled) do
+      assert.matches("^%-LOADING", connection:read())
+      assert.is_true(connection:is_over(), command)
+    end
     assert.equal(keyspace, ask(client, "info keyspace"))
     local late <const> = connect(other)
     late:send "subscribe news\n"
     assert.is_true(late:is_over())
     cluster:spawn(third)
-    helper.wait_until("PUBLISH to succeed", 60, function() return ask(client, "publish news x") == ":0" end)
+    helper.wait_until("PING to succeed", 60, function() return ask(client, "ping") == "+PONG" end)
+    assert.equal(":0", ask(client, "publish news x"))
   end)
 end)

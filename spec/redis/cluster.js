@@ -3,6 +3,7 @@
 // It says "ready" once each client did what its users do. Then the spec kills a node, and ends stdin: all is still there.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { promisify } from "node:util";
 
 import Redis from "ioredis";
 import { createCluster } from "redis";
@@ -19,11 +20,23 @@ async function scanAll(client) {
   return found.sort();
 }
 
+// The shards of a new cluster may still be moving.
+async function withCurrentTopology(client, action) {
+  for (;;) {
+    try {
+      return await action(client);
+    } catch (error) {
+      assert.match(error.message, /^CLUSTERDOWN slots have moved/);
+      await promisify(client.refreshSlotsCache).call(client);
+    }
+  }
+}
+
 const first = new Redis.Cluster([{ host: "127.0.0.1", port }], { maxRedirections: 200 });
 first.on("error", (error) => say(`ioredis: ${error.message}`));
 await Promise.all(keys.map((key) => first.set(key, key)));
-assert.deepEqual(await scanAll(first), [...keys].sort());
-const sizes = await Promise.all(first.nodes("master").map((node) => node.dbsize()));
+assert.deepEqual(await withCurrentTopology(first, scanAll), [...keys].sort());
+const sizes = await withCurrentTopology(first, () => Promise.all(first.nodes("master").map((node) => node.dbsize())));
 assert.ok(sizes.filter((size) => size > 0).length > 1, "keys lie on several nodes");
 assert.equal(
   sizes.reduce((sum, size) => sum + size),

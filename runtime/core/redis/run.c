@@ -21,6 +21,7 @@
 #include "core/redis/redis.h"
 #include "core/redis/run_report.h"
 #include "core/redis/script_cache.h"
+#include "core/redis/slots.h"
 #include "core/redis/work_budget.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
@@ -245,6 +246,7 @@ void redis_run_begin(struct redis_run *run, struct myco_core *core, struct core_
         .in_pieces = flags & MYCO_REDIS_PIECES,
         .no_touch = flags & MYCO_REDIS_NO_TOUCH,
         .hides_subscribers = flags & MYCO_REDIS_NO_PUBSUB,
+        .shard_count = REDIS_SHARDS_OF(flags),
         .is_mute = flags & MYCO_REDIS_MUTE};
     myco_buf_reserve(&run->reply, REPLY_ROOM);
     run->has_events = run->writes && core_redis_has_events(core, septum);

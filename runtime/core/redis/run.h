@@ -30,6 +30,7 @@ struct redis_run {
     bool is_mute;                    /* its client may not publish */
     bool no_touch;                   /* its reads do not count as accesses */
     bool hides_subscribers;          /* its client may not run PUBSUB */
+    uint8_t shard_count;             /* of the Redis Cluster keyspace that it runs in, or 0 */
     bool has_events;                 /* somebody listens to what happens to keys */
     uint64_t scripts_ns;             /* that its scripts computed */
     uint64_t work;                   /* units charged so far: work_budget.h */

@@ -10,6 +10,7 @@
 #include "core/redis/long_run.h"
 #include "core/redis/run_report.h"
 #include "core/redis/script_cache.h"
+#include "core/redis/slots.h"
 #include "core/shards/replicas.h"
 
 #define SCRIPT_MS  5000 /* the default of script_time */
@@ -103,9 +104,10 @@ static bool is_ready(struct redis_call *call)
 struct running {
     struct redis_script_host host;
     struct redis_run *run;
-    bool reads;        /* and may not write */
-    bool is_elsewhere; /* It has selected another database. */
-    size_t size;       /* of the arguments of its commands, which stay until the run ends */
+    const struct redis_call *call; /* EVAL or a variant */
+    bool reads;                    /* and may not write */
+    bool is_elsewhere;             /* It has selected another database. */
+    size_t size; /* of the arguments of its commands, which stay until the run ends */
     struct myco_buf reply;
 };
 
@@ -124,6 +126,48 @@ static const char *refusal(const struct running *running, enum redis_command com
     if (running->is_elsewhere && redis_names[command].flags & (REDIS_READ | REDIS_WRITE))
         return "a script cannot use the keys of another database, because databases are stored on "
                "different nodes";
+    return NULL;
+}
+
+/* Returns the hash tag in the pattern of KEYS or SCAN. It is empty unless there is a literal one. */
+static struct myco_slice pattern_tag(
+    enum redis_command command, uint32_t count, const struct myco_slice *arguments)
+{
+    struct myco_slice pattern = command == REDIS_DO_keys ? arguments[1] : myco_str("");
+    for (uint32_t i = 2; command == REDIS_DO_scan && i + 1 < count; i += 2)
+        if (redis_is_word(arguments[i], "match")) pattern = arguments[i + 1];
+    struct myco_slice tag = redis_hash_tag(pattern);
+    for (const char *special = "*?[\\"; *special; special++)
+        if (memchr(tag.data, *special, tag.size)) return myco_str("");
+    return tag;
+}
+
+static bool is_in_declared_shard(const struct redis_call *script, struct myco_slice key)
+{
+    struct redis_keys declared = redis_keys_of(script->command, script->arguments, script->count);
+    if (!redis_keys_count(declared)) return false;
+    unsigned slot = redis_slot_of(script->arguments[redis_keys_at(declared, 0)]);
+    unsigned shard_count = script->run->shard_count;
+    return redis_shard_of(redis_slot_of(key), shard_count) == redis_shard_of(slot, shard_count);
+}
+
+/* A script runs in one shard. Returns why a command needs others, or NULL. */
+static const char *shard_refusal(const struct redis_call *script, enum redis_command command,
+    uint32_t count, const struct myco_slice *arguments)
+{
+    unsigned flags = redis_names[command].flags;
+    if (flags & REDIS_WHOLE || command == REDIS_DO_keys || command == REDIS_DO_flushdb) {
+        struct myco_slice tag = pattern_tag(command, count, arguments);
+        if (tag.size && is_in_declared_shard(script, tag)) return NULL;
+        return "a script sees only one shard in cluster mode: send this command outside the "
+               "script, or use a pattern with the hash tag of a declared key";
+    }
+    if (flags & REDIS_TELLS) return NULL; /* Every node has all channels. */
+    struct redis_keys keys = redis_keys_of(command, arguments, count);
+    for (uint32_t i = 0; i < redis_keys_count(keys); i++)
+        if (!is_in_declared_shard(script, arguments[redis_keys_at(keys, i)]))
+            return "Script attempted to access a non local key in a cluster node: declare the "
+                   "key, or give it the hash tag of a declared key";
     return NULL;
 }
 
@@ -174,6 +218,7 @@ static bool host_call(struct redis_script_host *host, unsigned version, uint32_t
                       : !redis_arity_fits(command, count)
                           ? "Wrong number of args calling command from script"
                           : refusal(running, command);
+    if (!why && run->shard_count > 1) why = shard_refusal(running->call, command, count, arguments);
     myco_buf_clear(&running->reply);
     if (why) {
         myco_resp_error(&running->reply, "ERR %s", why);
@@ -264,7 +309,8 @@ static bool work(struct redis_call *call, struct redis_job *job, redis_engine_jo
 {
     struct redis_run *run = call->run;
     struct core_scripts *room = run->core->scripts;
-    struct running running = {{host_call, host_may, host_log, NULL}, .run = run, .reads = reads};
+    struct running running = {
+        {host_call, host_may, host_log, NULL}, .run = run, .call = call, .reads = reads};
     bool compiles = how != room->calls->run, yields = run->long_run && !compiles;
     uint64_t began_ns = myco_now_ns(run->core->env),
              limit_ns = limit_ms(run->core, compiles) * 1000000;

@@ -1,0 +1,80 @@
+/* Tracks which topology each cluster client knows, to tell it when it must refresh.
+ *
+ * A new connection is assumed to know the current topology. However, some libraries read the topology
+ * on a temporary connection (a probe), and connect again only when they are first used. The version
+ * that a probe has read therefore passes to the next connection of the same host and library. */
+#include "redis/server.h"
+
+uint64_t redis_topology_version(struct redis_server *server)
+{
+    bool has_changed = false;
+    for (unsigned i = 0; server->options.is_cluster && i < server->options.database_count; i++) {
+        uint64_t owner = redis_owner_of(server, i);
+        has_changed |= owner != server->databases[i].owner;
+        server->databases[i].owner = owner;
+    }
+    server->topology_version += has_changed;
+    return server->topology_version;
+}
+
+/* A collision at worst passes a version to the wrong client. */
+static uint32_t hash_client(const struct redis_connection *connection)
+{
+    const char *port = strrchr(connection->address, ':');
+    struct myco_slice host = {connection->address, port ? (size_t)(port - connection->address) : 0};
+    return redis_crc16(host) << 16 | redis_crc16(myco_str(connection->library));
+}
+
+static void remove_probe(struct redis_server *server, unsigned index)
+{
+    struct redis_probe *probe = &server->probes[index];
+    server->probe_count--;
+    memmove(probe, probe + 1, (server->probe_count - index) * sizeof *probe);
+}
+
+void redis_topology_note_close(const struct redis_connection *connection)
+{
+    struct redis_server *server = connection->server;
+    if (!connection->has_read_topology || connection->has_used_data || !connection->library) return;
+    if (server->probe_count == REDIS_PROBES_MAX) remove_probe(server, 0);
+    server->probes[server->probe_count++] =
+        (struct redis_probe){hash_client(connection), connection->topology_version};
+}
+
+/* The newest probe comes first, because most clients connect right after their own. */
+static void inherit_version(struct redis_connection *connection)
+{
+    struct redis_server *server = connection->server;
+    if (!connection->library) return;
+    uint32_t client = hash_client(connection);
+    for (unsigned i = server->probe_count; i-- > 0;) {
+        if (server->probes[i].client != client) continue;
+        if (server->probes[i].version < connection->topology_version)
+            connection->topology_version = server->probes[i].version;
+        remove_probe(server, i);
+        return;
+    }
+}
+
+/* Clients send these commands to every master that they know, and no MOVED tells them of others. */
+static bool needs_current_topology(enum redis_command command, const struct myco_slice *arguments)
+{
+    if (command == REDIS_DO_scan) return redis_is_word(arguments[1], "0");
+    return command == REDIS_DO_dbsize || command == REDIS_DO_keys || command == REDIS_DO_flushdb ||
+           command == REDIS_DO_flushall;
+}
+
+const char *redis_refresh_reason(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments)
+{
+    struct redis_server *server = connection->server;
+    if (!(redis_names[command].flags & (REDIS_READ | REDIS_WRITE | REDIS_TELLS))) return NULL;
+    if (server->is_unhealthy) return "this node cannot serve";
+    if (!connection->has_used_data && !connection->has_read_topology) inherit_version(connection);
+    connection->has_used_data = true;
+    if (!needs_current_topology(command, arguments)) return NULL;
+    uint64_t known = connection->topology_version;
+    connection->topology_version = redis_topology_version(server);
+    return known == connection->topology_version ? NULL
+                                                 : "slots have moved, so keys could be missed";
+}

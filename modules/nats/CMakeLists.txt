@@ -2,6 +2,7 @@ myco_module(nats
   SOURCES module.c server.c protocol.c publish.c jetstream_publish.c kv_get_put.c deliver.c slow_subscriber.c headers.c ../listener/listener.c
     ../listener/client.c ../listener/tls.c ../listener/certificate.c
     websocket.c ../http/request_head.c ../http/response.c ../http/websocket_frames.c
+    republish.c subject_mapping.c
   LIBS PkgConfig::MYCO_UV PkgConfig::MYCO_LUA OpenSSL::SSL OpenSSL::Crypto Threads::Threads)
 # Lua unloads what it loaded when its state is closed; the loop may still close sockets then.
 target_link_options(myco_module_nats PRIVATE LINKER:-z,nodelete)

@@ -34,10 +34,17 @@ local KINDS <const> = {
   queue_unfiltered = { 400, 10099, "a consumer without a filter must be the only consumer of a work queue" },
   queue_overlap = { 400, 10100, "the filters of a work queue's consumers must not overlap" },
   queue_deliver = { 400, 10101, "a work queue requires deliver_policy 'all'" },
+  sealed = { 400, 10109, "invalid operation on sealed stream" },
   not_purged = { 400, 10110, "stream purge not permitted" },
   backoff = { 400, 10116, "max_deliver must not be less than the length of backoff" },
   consumer_exists = { 400, 10148, "consumer already exists" },
   consumer_absent = { 400, 10149, "consumer does not exist" },
+  ttl_invalid = { 400, 10165, "a TTL must be 'never' or a duration of at least 1s" },
+  ttl_disabled = { 400, 10166, "per-message TTL is disabled" },
+  schedule_pattern = { 400, 10189, "Nats-Schedule or its time zone is invalid" },
+  schedule_target = { 400, 10190, "Nats-Schedule-Target must be another subject of the same stream" },
+  schedule_rollup = { 400, 10192, "the roll-up of a schedule must be 'sub'" },
+  schedule_source = { 400, 10203, "Nats-Schedule-Source must be a third subject, without wildcards" },
 }
 
 local BY_CODE <const> = { EINVAL = "bad_request", ETOOBIG = "too_large", ENOSPC = "not_stored" }

@@ -82,7 +82,7 @@ function Catalog.name_of(record)
   local is_stream <const> = options.stream == "yes"
   local bucket <const> = is_stream and record.name:match "^KV_(.*)"
   if record.name:find "^_" then return nil end
-  if bucket and (options.bucket ~= "yes" or record.subjects ~= ("$KV.%s.>"):format(bucket)) then return nil end
+  if bucket and (options.bucket ~= "yes" or not record.subjects) then return nil end
   return fields.is_name(record.name) and (is_stream and "" or "KV_") .. record.name or nil
 end
 

@@ -96,6 +96,13 @@ static void put_value(struct myco_buf *to, struct myco_slice value)
         myco_buf_u8(to, at[i] == '\r' || at[i] == '\n' ? ' ' : (uint8_t)at[i]);
 }
 
+static void put_marker(struct myco_buf *to, uint64_t ttl_ms)
+{
+    myco_buf_printf(to,
+        VERSION "\r\nNats-Marker-Reason: MaxAge\r\nNats-TTL: %llus\r\nNats-Rollup: sub\r\n\r\n",
+        (unsigned long long)ttl_ms / 1000);
+}
+
 void nats_write_headers(struct myco_buf *to, const struct myco_msg *msg)
 {
     struct myco_header header;
@@ -105,6 +112,11 @@ void nats_write_headers(struct myco_buf *to, const struct myco_msg *msg)
     if (!msg->headers.size) return;
     if (myco_msg_header(msg, RAW, &raw)) {
         myco_buf_bytes(to, raw.data, raw.size);
+        return;
+    }
+    uint64_t ttl_ms;
+    if (myco_msg_header(msg, MYCO_EXPIRY_MARKER, &raw) && nats_read_number(raw, &ttl_ms)) {
+        put_marker(to, ttl_ms);
         return;
     }
     while (myco_msg_header_next(msg, &at, &header)) {

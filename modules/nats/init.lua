@@ -10,7 +10,7 @@ local native <const> = require "mycorrizal.native_module"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
-local VERSION <const> = "2.10.0"             -- whose protocol it is: clients ask for features by it
+local VERSION <const> = "2.12.0"             -- whose protocol it is: clients ask for features by it
 local PAYLOAD_MAX <const> = 8 * 1024 * 1024 -- of any message here
 local DRAIN_MS <const> = 5000               -- for the requests in flight at the end of lame duck mode
 

@@ -11,6 +11,7 @@ local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local protocol_rights <const> = require "mycorrizal.access.protocol_rights"
 local refusal <const> = require "nats.api_errors"
+local schedules <const> = require "nats.schedules"
 local streams <const> = require "nats.stream_api"
 local task <const> = require "mycorrizal.task"
 local wire <const> = require "nats.wire"
@@ -59,6 +60,7 @@ end
 local PUT <const> = {
   run = streams.put, right = protocol_rights.JETSTREAM["$KV"] or nil, type = "pub_ack", is_frequent = true,
 }
+local SCHEDULE <const> = { run = schedules.publish, type = "pub_ack" }
 local UNKNOWN <const> = {
   run = function(request)
     refusal.raise("bad_request", "the JetStream request %.99s is not supported", request.subject)
@@ -74,6 +76,7 @@ local UNKNOWN <const> = {
 ---@field who_of fun(name: string, since: integer): myco.who
 ---@field buckets "auto"|"septum"|"stream" the form of new buckets
 ---@field counts { total: integer, errors: integer }
+---@field scheduler myco.worker? runs message schedules
 ---@field private lines table<integer, nats.request[]> what waits to be begun, by client
 ---@field private tasks table<myco.task, true>
 ---@field private rights table<string, boolean>
@@ -188,6 +191,7 @@ local function find_route(request)
   local words <const> = {}
   for word in request.subject:gmatch "[^.]+" do words[#words + 1] = word end
   if words[1] == "$KV" then return PUT, "KV_" .. (words[2] or ""), {} end
+  if words[1] ~= "$JS" then return SCHEDULE, nil, {} end
   for last = 2, math.min(#words, 5) do
     local route <const> = ROUTES[table.concat(words, ".", 2, last)]
     if route and (route.right ~= nil) == (last < #words) then
@@ -300,6 +304,7 @@ local function tick(self, count)
   self.exhausted = self.exhausted or advisories.follow(self)
   self.served:tick()
   self.catalog:renew()
+  if count % TIDY_TICKS == 1 then schedules.follow(self) end
   if count % TIDY_TICKS == 0 then self.served:tidy() end
 end
 
@@ -313,6 +318,7 @@ end
 --- Before the server is closed.
 function JetStream:close()
   self.served:close()
+  if self.scheduler then self.scheduler:stop() end
   if self.exhausted then self.exhausted:close() end
   self.server = nil
   for started in pairs(self.tasks) do started:cancel() end

@@ -1,14 +1,19 @@
 /* Messages that a stream keeps, published as JetStream's clients do: with an id, on a condition, and acknowledged to
  * their reply subject once they are safe. */
+#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/parse_units.h"
 #include "nats/nats.h"
+#include "nats/republish.h"
+#include "nats/subject_mapping.h"
 #include "stream/subjects.h"
 
 #define EXPECTED_LAST "Nats-Expected-Last-Subject-Sequence"
+#define TTL_MS_MAX    9e12 /* NATS counts nanoseconds in 63 bits. */
 
 /* JetStream's numbers. */
 enum {
@@ -16,15 +21,23 @@ enum {
     UNAVAILABLE = 10008,
     TOO_LARGE = 10054,
     OTHER_STREAM = 10060,
+    WRONG_LAST_ID = 10070,
     WRONG_LAST = 10071,
     NOT_STORED = 10077,
-    ROLLUP_FAILED = 10111
+    SEALED = 10109,
+    ROLLUP_FAILED = 10111,
+    TTL_INVALID = 10165,
+    TTL_DISABLED = 10166,
+    SCHEDULES_DISABLED = 10188
 };
 
 struct keeping {
     struct nats_server *server;
     uint64_t client;
     size_t size;
+    struct nats_copy *copy; /* To be republished, or NULL. */
+    bool expects_id;        /* A conflict is about the last ID, unless `if_next` explains it. */
+    uint64_t if_next;
     char stream[NATS_NAME_MAX];
     char reply[]; /* "": nobody waits */
 };
@@ -68,8 +81,9 @@ static void put_result(struct myco_buf *out, const struct myco_result *result)
     }
 }
 
-void nats_acknowledge(struct nats_client *client, struct myco_slice reply, const char *stream,
-    const struct myco_result *result)
+/* `number` is JetStream's number of the error, or 0 to derive it from the result. */
+static void acknowledge(struct nats_client *client, struct myco_slice reply, const char *stream,
+    const struct myco_result *result, int number)
 {
     struct myco_msg msg = {.subject = reply};
     struct nats_subscription *inbox = reply.size ? nats_listener(client, reply) : NULL;
@@ -78,22 +92,63 @@ void nats_acknowledge(struct nats_client *client, struct myco_slice reply, const
     myco_buf_printf(&json, "{\"stream\":\"");
     put_text(&json, stream);
     myco_buf_printf(&json, "\",");
-    put_result(&json, result);
+    if (number)
+        put_error(&json, 400, number, result->message);
+    else
+        put_result(&json, result);
     msg.data = myco_buf_as_slice(&json);
     if (!json.failed) nats_deliver(inbox, &msg, myco_bytes(NULL, 0));
     myco_buf_free(&json);
 }
 
+void nats_acknowledge(struct nats_client *client, struct myco_slice reply, const char *stream,
+    const struct myco_result *result)
+{
+    acknowledge(client, reply, stream, result, 0);
+}
+
+static struct nats_client *client_of(const struct keeping *keeping)
+{
+    return (struct nats_client *)door_find(keeping->server->door, keeping->client);
+}
+
+static void finish(struct keeping *keeping)
+{
+    struct nats_client *client = client_of(keeping);
+    if (client) nats_done(client, keeping->size);
+    door_drop(keeping->server->door);
+    nats_copy_free(keeping->copy);
+    myco_free(keeping);
+}
+
+static void report(const struct keeping *keeping, const struct myco_result *result, int number)
+{
+    struct nats_client *client = client_of(keeping);
+    if (result->status && !*keeping->reply) keeping->server->counts.dropped++;
+    if (client) acknowledge(client, myco_str(keeping->reply), keeping->stream, result, number);
+}
+
+static void on_republished(const struct myco_result *result, void *data)
+{
+    struct keeping *keeping = data;
+    if (result->status) keeping->server->counts.dropped++;
+    finish(keeping);
+}
+
+/* A message stays in flight until it is republished, which limits the number of waiting copies. */
 static void on_kept(const struct myco_result *result, void *data)
 {
     struct keeping *keeping = data;
-    struct nats_server *server = keeping->server;
-    struct nats_client *client = (struct nats_client *)door_find(server->door, keeping->client);
-    if (result->status && !*keeping->reply) server->counts.dropped++;
-    if (client) nats_acknowledge(client, myco_str(keeping->reply), keeping->stream, result);
-    if (client) nats_done(client, keeping->size);
-    myco_free(keeping);
-    door_drop(server->door);
+    bool is_wrong_id = result->status == MYCO_ECONFLICT && keeping->expects_id &&
+                       (!keeping->if_next || keeping->if_next == result->version + 1);
+    report(keeping, result, is_wrong_id ? WRONG_LAST_ID : 0);
+    if (!keeping->copy || result->status || result->value.size) {
+        finish(keeping);
+        return;
+    }
+    int rc = nats_copy_publish(
+        keeping->server, keeping->copy, keeping->stream, result->version, on_republished, keeping);
+    if (rc) on_republished(&(struct myco_result){.status = rc}, keeping);
 }
 
 /* ── What its headers ask for ── */
@@ -106,8 +161,7 @@ struct conditions {
 
 static int refuse_unknown(struct myco_slice headers, struct myco_err *err)
 {
-    static const char *const names[] = {
-        "Nats-Expected-Last-Msg-Id", "Nats-TTL", "Nats-Batch-Id", "Nats-Schedule", "Nats-Incr"};
+    static const char *const names[] = {"Nats-Batch-Id", "Nats-Scheduler", "Nats-Incr"};
     struct myco_slice value;
     for (size_t i = 0; i < sizeof names / sizeof *names; i++)
         if (nats_header(headers, names[i], &value))
@@ -156,28 +210,132 @@ static int read_conditions(
             return myco_err(err, MYCO_EINVAL, "Nats-Msg-Id must be a string of at most 255 bytes");
         memcpy(read->id, value.data, value.size);
     }
+    nats_header(headers, "Nats-Expected-Last-Msg-Id", &read->options.if_last_id);
     return refuse_unknown(headers, err);
+}
+
+/* Reads "never", a number of seconds, or a duration such as "1h2m3.5s". */
+static bool read_ttl(struct myco_slice value, uint64_t *ttl_ms)
+{
+    const char *at = value.data, *end = at + value.size;
+    double total_ms = 0;
+    *ttl_ms = UINT64_MAX;
+    if (is_text(value, "never")) return true;
+    while (at < end) {
+        const char *digits = at;
+        double number = 0, scale = 1;
+        while (at < end && isdigit((uint8_t)*at)) number = number * 10 + (*at++ - '0');
+        if (at < end && *at == '.')
+            for (at++; at < end && isdigit((uint8_t)*at); at++)
+                number += (*at - '0') * (scale /= 10);
+        struct myco_slice unit = myco_bytes(at, 0);
+        for (; at < end && isalpha((uint8_t)*at); at++) unit.size++;
+        bool is_seconds = is_text(unit, "s") || (!unit.size && digits == value.data && at == end);
+        int unit_ms = is_seconds           ? 1000
+                      : is_text(unit, "m") ? 60000
+                      : is_text(unit, "h") ? 3600000
+                                           : is_text(unit, "ms");
+        if (unit.data == digits || !unit_ms) return false;
+        total_ms += number * unit_ms;
+    }
+    if (total_ms > TTL_MS_MAX || (total_ms > 0 && total_ms < 1000)) return false;
+    *ttl_ms = (uint64_t)total_ms;
+    return true;
+}
+
+/* ── The stream's settings ── See publish_settings.lua. */
+
+static bool has(struct myco_slice headers, const char *name)
+{
+    struct myco_slice value;
+    return headers.size && nats_header(headers, name, &value);
+}
+
+static int reject(struct myco_err *err, int number, const char *reason)
+{
+    myco_err(err, MYCO_EINVAL, "%s", reason);
+    return number;
+}
+
+/* Returns JetStream's number of the error, or 0. */
+static int check_settings(
+    struct myco_slice settings, struct myco_slice headers, uint64_t *ttl_ms, struct myco_err *err)
+{
+    struct myco_slice ttl;
+    if (has(settings, "Sealed")) return reject(err, SEALED, "invalid operation on sealed stream");
+    if (has(headers, "Nats-Schedule") && !has(settings, "Schedules"))
+        return reject(err, SCHEDULES_DISABLED,
+            "Nats-Schedule requires the stream setting allow_msg_schedules");
+    if (!headers.size || !nats_header(headers, "Nats-TTL", &ttl)) return 0;
+    if (!has(settings, "TTL")) return reject(err, TTL_DISABLED, "per-message TTL is disabled");
+    if (read_ttl(ttl, ttl_ms)) return 0;
+    return reject(err, TTL_INVALID, "Nats-TTL must be 'never' or a duration of at least 1s");
+}
+
+/* Returns the subject under which the stream stores a message. It can borrow `mapped`. */
+static struct myco_slice transform(
+    struct myco_slice settings, struct myco_slice subject, struct myco_buf *mapped)
+{
+    struct myco_slice mapping;
+    bool is_mapped = settings.size && nats_header(settings, "Transform", &mapping) &&
+                     nats_map_subject(mapping, subject, mapped);
+    return is_mapped && !mapped->failed ? myco_bytes(mapped->data, mapped->size - 1) : subject;
+}
+
+/* ── Publishing ── */
+
+static struct keeping *begin(struct nats_server *server, struct nats_client *client,
+    const char *stream, const struct myco_msg *msg, size_t size)
+{
+    struct keeping *keeping = myco_alloc(sizeof *keeping + msg->reply.size + 1);
+    keeping->server = server;
+    keeping->client = client ? client->door.id : 0;
+    keeping->size = size;
+    myco_text_copy(keeping->stream, sizeof keeping->stream, stream);
+    if (msg->reply.size) memcpy(keeping->reply, msg->reply.data, msg->reply.size);
+    door_keep(server->door);
+    if (client) nats_begin(client, size, !msg->reply.size);
+    return keeping;
+}
+
+/* schedules.lua stores the message. The client waits, so that its messages stay in order. */
+static void schedule(struct nats_client *client, struct myco_msg msg, struct myco_slice headers)
+{
+    msg.headers = headers;
+    nats_begin(client, headers.size + msg.data.size, true);
+    nats_request(client, &msg);
 }
 
 void nats_keep(struct nats_server *server, struct nats_client *client, const char *stream,
     const struct myco_msg *given, struct myco_slice headers)
 {
-    struct keeping *keeping = myco_alloc(sizeof *keeping + given->reply.size + 1);
+    const struct nats_options *host = &server->options;
     struct conditions conditions = {.options = MYCO_STREAM_PUBLISH_OPTIONS_INIT};
     struct myco_msg msg = *given;
+    struct myco_buf mapped = {0};
     struct myco_err err = {0};
-    keeping->server = server;
-    keeping->client = client ? client->door.id : 0;
-    keeping->size = headers.size + msg.data.size;
-    snprintf(keeping->stream, sizeof keeping->stream, "%s", stream);
-    if (msg.reply.size) memcpy(keeping->reply, msg.reply.data, msg.reply.size);
-    door_keep(server->door);
-    if (client) nats_begin(client, keeping->size, !msg.reply.size);
-    int rc = headers.size ? read_conditions(headers, stream, &conditions, &err) : 0;
-    if (!rc && headers.size) rc = read_subject_conditions(headers, msg.subject, &conditions, &err);
+    struct myco_slice settings = myco_str(host->calls->settings(host->node, msg.subject));
+    struct myco_slice subject = transform(settings, msg.subject, &mapped);
+    int number = check_settings(settings, headers, &conditions.options.ttl_ms, &err);
+    int rc = mapped.failed ? myco_err(&err, MYCO_ENOMEM, "out of memory") : err.code;
+    if (!rc && headers.size) rc = read_conditions(headers, stream, &conditions, &err);
+    if (!rc && headers.size) rc = read_subject_conditions(headers, subject, &conditions, &err);
+    if (!rc && client && has(headers, "Nats-Schedule")) {
+        myco_buf_free(&mapped);
+        schedule(client, msg, headers);
+        return;
+    }
+    struct keeping *keeping = begin(server, client, stream, &msg, headers.size + msg.data.size);
+    if (has(settings, "No-Ack")) *keeping->reply = 0;
+    if (settings.size) keeping->copy = nats_copy_new(settings, subject, headers, msg.data);
+    keeping->expects_id = conditions.options.if_last_id.size && !conditions.options.if_subject;
+    keeping->if_next = conditions.options.if_next;
     msg.id = conditions.id;
     if (!rc)
-        rc = server->options.calls->keep(
-            server->options.node, &msg, NULL, &conditions.options, on_kept, keeping, &err);
-    if (rc) on_kept(&(struct myco_result){.status = rc, .message = err.message}, keeping);
+        rc = host->calls->keep(host->node, &msg, (const char *)mapped.data, &conditions.options,
+            on_kept, keeping, &err);
+    myco_buf_free(&mapped);
+    if (!rc) return;
+    report(keeping, &(struct myco_result){.status = rc, .message = err.message}, number);
+    finish(keeping);
 }

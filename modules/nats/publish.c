@@ -161,6 +161,15 @@ static int keep_or_wait(
     return 0;
 }
 
+/* Subscribers can trace JetStream requests. A client with restricted permissions is left out,
+ * because it needs no permission on these subjects. */
+static void trace_request(struct nats_client *client, struct myco_msg msg)
+{
+    const struct nats_options *options = &client->server->options;
+    if (client->may_all && !client->wants_no_echo && memcmp(msg.subject.data, "$JS.A", 5) == 0)
+        options->calls->publish_now(options->node, &msg, NULL, NULL);
+}
+
 void nats_publish(struct nats_client *client, struct myco_slice subject, struct myco_slice reply,
     struct myco_slice headers, struct myco_slice data)
 {
@@ -173,6 +182,7 @@ void nats_publish(struct nats_client *client, struct myco_slice subject, struct 
     server->counts.in++;
     server->counts.in_bytes += headers.size + data.size;
     if (is_for_jetstream(subject)) {
+        trace_request(client, msg);
         msg.headers = headers;
         nats_agree(client);
         nats_begin(client, headers.size + data.size, false);

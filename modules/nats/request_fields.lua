@@ -15,6 +15,7 @@ local TIMER_MAX <const> = 30 * 86400 * SECOND
 ---@field fits fun(value: any): any
 ---@field is string for people
 ---@field default any
+---@field members table<string, nats.field>? of an object
 
 local function integer(least, most, default)
   local function fits(value) return math.type(value) == "integer" and value >= least and value <= most end
@@ -32,6 +33,10 @@ local function one_of(...)
     end
   end
   return { fits = fits, is = table.concat(choices, " or "), default = choices[1] }
+end
+
+local function object(members)
+  return { fits = function(value) return type(value) == "table" end, is = "an object", members = members }
 end
 
 local function are_subjects(list)
@@ -82,12 +87,17 @@ end
 M.STREAM = {
   name = NAME, description = TEXT, metadata = METADATA, subjects = PATTERNS,
   retention = one_of("limits", "interest", "workqueue"), discard = one_of("old", "new"),
-  storage = one_of("file", "memory"), compression = one_of "none", num_replicas = integer(1, 5, 1),
+  storage = one_of("file", "memory"), compression = one_of("none", "s2"), num_replicas = integer(1, 5, 1),
   max_consumers = LIMIT, max_msgs = LIMIT, max_bytes = LIMIT, max_msg_size = LIMIT,
   max_msgs_per_subject = LIMIT, discard_new_per_subject = FLAG, max_age = integer(1, math.maxinteger, 0),
   duplicate_window = integer(1, math.maxinteger, 120 * SECOND),
   deny_delete = FLAG, deny_purge = FLAG, allow_direct = FLAG, allow_rollup_hdrs = FLAG,
-  allow_msg_ttl = FLAG, -- The Python client sets it for every bucket. The header Nats-TTL is still rejected.
+  allow_msg_ttl = FLAG, subject_delete_marker_ttl = integer(SECOND, math.maxinteger), allow_msg_schedules = FLAG,
+  sealed = FLAG, no_ack = FLAG, first_seq = integer(1, 1 << 47),
+  persist_mode = { fits = one_of("default", "async").fits, is = "default or async" },
+  subject_transform = object { src = PATTERN, dest = TEXT },
+  republish = object { src = PATTERN, dest = TEXT, headers_only = FLAG },
+  consumer_limits = object { inactive_threshold = TIMER, max_ack_pending = integer(-1, math.maxinteger) },
 }
 
 M.CONSUMER = {
@@ -140,7 +150,7 @@ function M.check(fields, given, kind)
     if not says_nothing(value) then
       if not field then refusal.raise(kind, "the field %.80s is not supported", name) end
       if not field.fits(value) then refusal.raise(kind, "%s must be %s", name, field.is) end
-      checked[name] = value
+      checked[name] = field.members and M.check(field.members, value, kind) or value
     end
   end
   return checked

@@ -2,6 +2,7 @@
 -- The key-value bucket NAME is the stream KV_NAME, with one subject per key. Its revisions are offsets.
 
 local refusal <const> = require "nats.api_errors"
+local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local unindexed <const> = require "nats.unindexed"
 local wire <const> = require "nats.wire"
@@ -20,7 +21,9 @@ Stream.__index = Stream
 
 -- ── Its configuration ──
 
-local function check_subjects(subjects)
+--- Raises an error unless an ordinary stream may store these subjects.
+---@param subjects string[]
+function Stream.check_subjects(subjects)
   for _, subject in ipairs(subjects) do
     if subject:find "[^.][*>]" or subject:find "[*>][^.]" then
       raise("stream_config", "in the stream's subject %s, a wildcard must be a whole token", subject)
@@ -39,7 +42,6 @@ end
 ---@param existing nats.source?
 ---@return table
 function Stream.options_for(config, node, existing)
-  if not config.name:find "^KV_." then check_subjects(config.subjects) end
   if config.discard_new_per_subject and (config.discard ~= "new" or config.max_msgs_per_subject < 1) then
     raise("stream_config", "discard_new_per_subject requires discard 'new' and max_msgs_per_subject")
   end
@@ -57,7 +59,8 @@ function Stream.options_for(config, node, existing)
     eviction = config.discard == "new" and "none" or "auto", dedupe = wire.duration(wire.ms(config.duplicate_window)),
     per_subject = math.max(config.max_msgs_per_subject, 0), rollup = config.allow_rollup_hdrs and "yes" or "no",
     subject_eviction = config.discard_new_per_subject and "none" or "auto",
-    message_size = math.min(math.max(config.max_msg_size, 0), MESSAGE_MAX),
+    message_size = math.min(math.max(config.max_msg_size, 0), MESSAGE_MAX), first_offset = config.first_seq,
+    marker_ttl = wire.duration(wire.ms(config.subject_delete_marker_ttl or 0)),
   }
 end
 
@@ -72,6 +75,9 @@ function Stream.describe(options, config)
   config.max_msg_size = wire.limit(text.size_bytes(options.message_size))
   config.allow_rollup_hdrs = options.rollup == "yes" or nil
   config.discard_new_per_subject = options.subject_eviction == "none" or nil
+  local marker_ms <const> = math.tointeger(text.duration_ms(options.marker_ttl))
+  config.subject_delete_marker_ttl = marker_ms > 0 and marker_ms * 1000000 or nil
+  config.first_seq = options.first_offset ~= "0" and math.tointeger(options.first_offset) or nil
   for retention, keep in pairs(KEEP) do
     if options.keep == keep then config.retention = retention end
   end
@@ -245,6 +251,19 @@ function Stream:drop(offset)
   local done <const>, message <const>, code <const> = self.stream:drop(offset)
   if code == "ENOTFOUND" then raise "no_sequence" end
   must(done, message, code)
+end
+
+--- Gives retention a moment to apply limits that were just lowered.
+function Stream:await_limits()
+  local config <const> = self.config
+  for _ = 1, config.discard == "old" and 40 or 0 do
+    local part <const> = self:look()
+    local messages <const> = part.messages or 0
+    local is_over <const> = config.max_msgs > 0 and messages > config.max_msgs
+      or config.max_bytes > 0 and part.bytes > config.max_bytes
+    if not is_over or messages == 0 or part.stored > 0 then return end
+    task.sleep "25ms"
+  end
 end
 
 function Stream:delete() must(self.node.cytoplasm:delete_stream(self.record.name)) end

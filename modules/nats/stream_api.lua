@@ -5,18 +5,21 @@ local Catalog <const> = require "nats.catalog"
 local Stream <const> = require "nats.stream"
 local advisories <const> = require "nats.advisories"
 local base64 <const> = require "mycorrizal.base64"
+local configs <const> = require "nats.stream_config"
 local consumers <const> = require "nats.consumer_api"
 local fields <const> = require "nats.request_fields"
 local json <const> = require "mycorrizal.json"
 local listing <const> = require "mycorrizal.shard_listing"
 local loop <const> = require "mycorrizal.io.loop"
 local refusal <const> = require "nats.api_errors"
+local settings <const> = require "nats.publish_settings"
 local wire <const> = require "nats.wire"
 
 local must <const>, raise <const> = refusal.must, refusal.raise
 
 local M <const> = {}
 
+local API_LEVEL <const> = 2 -- Clients check it before they use message TTLs or schedules.
 local LISTED_MAX <const> = 256
 local SUBJECTS_MAX <const> = 100000 -- in one response
 local OURS <const> = { "max_age", "max_msgs", "max_bytes" } -- what one shows that was made by another way
@@ -29,7 +32,7 @@ local OF_STREAMS <const> = {
 local function info_of(request, source, asked)
   local state <const>, note <const> = source:state(asked or {}), source.note or {}
   state.consumer_count = #consumers.names_of(request.jetstream.catalog, source)
-  return { config = source.config, created = wire.time(note.created_ms or 0), state = state }
+  return { config = configs.show(source.config), created = wire.time(note.created_ms or 0), state = state }
 end
 
 local function page_subjects(info, offset)
@@ -86,7 +89,8 @@ function M.account(request)
     bytes, count = bytes + one.record.here.bytes, count + request.jetstream.served:count(one.record.id)
   end
   return {
-    memory = 0, storage = bytes, streams = #found, consumers = count, api = request.jetstream.counts,
+    memory = 0, storage = bytes, streams = #found, consumers = count,
+    api = { level = API_LEVEL, total = request.jetstream.counts.total, errors = request.jetstream.counts.errors },
     limits = {
       max_memory = -1, max_storage = -1, max_streams = -1, max_consumers = -1, max_ack_pending = -1,
       memory_max_stream_bytes = -1, storage_max_stream_bytes = -1, max_bytes_required = false,
@@ -105,9 +109,15 @@ local function check_bucket(request, config)
   if config.max_msgs_per_subject < 1 then raise("stream_config", "a key-value bucket needs max_msgs_per_subject") end
 end
 
-local function is_septum(request)
+-- A stream KV_NAME with other subjects is an ordinary stream, although it has the permissions of the bucket NAME.
+local function is_bucket(request, config)
+  local existing <const> = request.source and request.source.config or config
+  return request.system == "mycel" and existing.subjects[1]:find "^%$KV%." ~= nil
+end
+
+local function is_septum(request, config)
   if request.source then return request.source.septum ~= nil end
-  return request.system == "mycel" and request.jetstream.catalog:creates_septum(request.own, request.jetstream.buckets)
+  return is_bucket(request, config) and request.jetstream.catalog:creates_septum(request.own, request.jetstream.buckets)
 end
 
 local function config_of(request)
@@ -117,13 +127,14 @@ local function config_of(request)
     raise("stream_config", "the stream name must be %s, and must not begin with _", fields.STREAM.name.is)
   end
   config.name, config.subjects = request.name, config.subjects or { request.name }
-  if request.system == "mycel" then check_bucket(request, config) end
+  if is_bucket(request, config) then check_bucket(request, config) else Stream.check_subjects(config.subjects) end
+  configs.complete(request, config, is_septum(request, config))
   return config
 end
 
 -- Who asks for one copy gets two: so it goes on when a node dies.
 local function options_for(request, config)
-  local options <const> = is_septum(request) and Bucket.options_for(config)
+  local options <const> = is_septum(request, config) and Bucket.options_for(config)
     or Stream.options_for(config, request.jetstream.node, request.source)
   options.ttl, options.replicas = wire.duration(wire.ms(config.max_age)), math.max(config.num_replicas - 1, 1)
   options.size, options.entries = math.max(config.max_bytes, 0), math.max(config.max_msgs, 0)
@@ -153,15 +164,17 @@ end
 local function make(request, config, options)
   local node <const> = request.jetstream.node
   local made, message, code
-  if is_septum(request) then
+  if is_septum(request, config) then
     options.kind, options.hyphae = "durable", 1
     made, message, code = node.mycel:septum(config.name:sub(4), options)
   else
-    options.subjects, options.bucket = config.subjects, request.system == "mycel" and "yes" or nil
+    options.bucket = request.system == "mycel" and "yes" or nil
     made, message, code = node.cytoplasm:stream(config.name, options)
   end
   if code == "EEXISTS" then raise("name_in_use", "%s", message) end
   must(made, message, code)
+  local is_complete <const> = request.source and request.source.note
+  if not is_septum(request, config) and not is_complete then settings.bind(node, config) end
 end
 
 local function write_note(request, config, is_update)
@@ -189,13 +202,20 @@ local function is_as_asked(source, config)
 end
 
 function M.create(request)
-  local config <const>, is_bucket <const> = config_of(request), request.system == "mycel"
+  local config <const> = config_of(request)
   local options <const> = options_for(request, config)
   if request.source and not is_as_asked(request.source, config) then raise "name_in_use" end
-  if is_bucket then check_unused(request) else check_subjects(request, config) end
+  if request.system == "mycel" then check_unused(request) end
+  if not is_bucket(request, config) then
+    request:need("manage", config.name, "cytoplasm")
+    check_subjects(request, config)
+  end
   make(request, config, options)
   local source <const> = write_note(request, config, false)
-  if not is_as_asked(source, config) then raise "name_in_use" end
+  if not is_as_asked(source, config) then -- Another client has created it meanwhile.
+    if source.stream then settings.bind(source.node, source.note.config) end
+    raise "name_in_use"
+  end
   if not request.source then advisories.publish(request.jetstream, "STREAM.CREATED", { stream = config.name }) end
   return info_of(request, source)
 end
@@ -203,18 +223,16 @@ end
 function M.update(request)
   local config <const>, source <const> = config_of(request), request.source
   local node <const>, options <const> = source.node, options_for(request, config)
-  local fixed <const> = fields.differing(source.config, config, { "retention", "storage" })
-    or source.config.deny_delete and not config.deny_delete and "deny_delete"
-    or source.config.deny_purge and not config.deny_purge and "deny_purge"
+  local fixed <const> = configs.fixed_field(source.config, config)
     or source.has_past and config.max_msgs_per_subject == 1 and "max_msgs_per_subject (from a higher value to 1)"
   if fixed then raise("stream_config", "the field %s cannot be updated", fixed) end
-  if source.system == "cytoplasm" then
-    check_subjects(request, config)
-    must(node.cytoplasm:stream(source.own, { subjects = config.subjects }))
-  end
+  if source.stream then check_subjects(request, config) end
   must(node.mycel:alter(source.record.name, options))
+  if source.stream then settings.bind(node, config) end
   advisories.publish(request.jetstream, "STREAM.UPDATED", { stream = config.name })
-  return info_of(request, write_note(request, config, true))
+  local updated <const> = write_note(request, config, true)
+  if updated.stream then updated:await_limits() end
+  return info_of(request, updated)
 end
 
 function M.delete(request)
@@ -231,6 +249,7 @@ end
 
 function M.purge(request)
   local asked <const> = fields.read(fields.PURGE, request.data)
+  if request.source.config.sealed then raise "sealed" end
   if request.source.config.deny_purge then raise "not_purged" end
   if asked.seq and asked.keep then raise("bad_request", "seq and keep cannot be used together") end
   return { success = true, purged = request.source:purge(asked) }
@@ -238,6 +257,7 @@ end
 
 function M.drop(request)
   local offset <const> = fields.read(fields.DELETE, request.data).seq or raise("bad_request", "seq is missing")
+  if request.source.config.sealed then raise "sealed" end
   if request.source.config.deny_delete then raise "not_deleted" end
   request.source:drop(offset)
   return { success = true }

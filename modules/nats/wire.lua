@@ -39,6 +39,10 @@ function M.status(status, ...) return M.with(("%s %s\r\n\r\n"):format(VERSION, s
 ---@return string?
 function M.headers_of(ours)
   if not ours or ours["Nats-Headers"] then return ours and ours["Nats-Headers"] end
+  local ttl_ms <const> = tonumber(ours["Expiry-Marker"] or "", 10)
+  if ttl_ms then
+    return M.with(nil, "Nats-Marker-Reason", "MaxAge", "Nats-TTL", ttl_ms // 1000 .. "s", "Nats-Rollup", "sub")
+  end
   local lines <const> = {}
   for name, value in pairs(ours) do
     if name ~= "Nats-From" then lines[#lines + 1] = ("%s: %s\r\n"):format(name, (value:gsub("[\r\n]", " "))) end

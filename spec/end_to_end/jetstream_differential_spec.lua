@@ -8,8 +8,9 @@ local json <const> = require "mycorrizal.json"
 local task <const> = require "mycorrizal.task"
 
 local SEEDS <const>, STEPS <const> = tonumber(os.getenv "JETSTREAM_SEEDS") or 1, 120
-local SECOND <const> = 1000000000
+local SECOND <const>, UNAVAILABLE <const> = 1000000000, 10008
 local KEYS <const>, FILTERS <const> = { "a.1", "a.2", "b.1", "b*.2", "c" }, { "a.1", "a.*", "*.2", "b.>", "c", ">" }
+local TTLS <const> = { "1h", "3600", "1h2m3.5s", "never", "5ms", "soon", "-1s" }
 local KINDS <const> = {
   { "log", { allow_rollup_hdrs = true } },
   { "limited", { max_msgs_per_subject = 3, max_msgs = 8, discard = "new", discard_new_per_subject = true } },
@@ -17,6 +18,7 @@ local KINDS <const> = {
   { "interest", { retention = "interest" } },
   { "KV_flags", { max_msgs_per_subject = 1, discard = "new", allow_rollup_hdrs = true, allow_direct = true } },
   { "KV_history", { max_msgs_per_subject = 3, discard = "new", allow_rollup_hdrs = true, allow_direct = true } },
+  { "ring", { max_msgs = 6, max_msgs_per_subject = 3, first_seq = 5, allow_msg_ttl = true, compression = "s2" } },
 }
 
 -- A run has its own generator, because other code also uses math.random().
@@ -35,13 +37,16 @@ local function outcome(response, ...)
   return found
 end
 
--- Calls fn(client, side) for both servers. Both remove some messages in the background, so a read may be repeated.
-local function both(run, what, fn, is_read)
-  local expected, actual = fn(run.reference, 1), fn(run.clients[roll(run, #run.clients)], 2)
-  for _ = 1, is_read and 100 or 0 do
+-- Calls fn(client, side) for both servers. nats-server applies acknowledgements in the background, so its reads may be
+-- repeated. A node's first response counts, unless it is unavailable or `may_lag` is set.
+local function both(run, what, fn, is_read, may_lag)
+  local client <const> = run.clients[roll(run, #run.clients)]
+  local expected, actual = fn(run.reference, 1), fn(client, 2)
+  for _ = 1, is_read and 400 or 0 do
     if json.encode(expected) == json.encode(actual) then break end
     task.sleep "50ms"
-    expected, actual = fn(run.reference, 1), fn(run.clients[1], 2)
+    expected = fn(run.reference, 1)
+    if may_lag or actual.error == UNAVAILABLE then actual = fn(client, 2) end
   end
   run.log[#run.log + 1] = ("%s %s"):format(what, json.encode(expected))
   assert.same(expected, actual, table.concat(run.log, "\n", math.max(#run.log - 8, 1)))
@@ -61,7 +66,7 @@ local function compare_state(run)
     local info <const> = client:api("STREAM.INFO." .. run.name, { subjects_filter = ">", deleted_details = true })
     if info.state and info.state.last_seq == 0 then info.state.deleted = nil end -- nats-server lists the sequence 0.
     return outcome(info.state or info, "messages", "first_seq", "last_seq", "num_subjects", "subjects", "deleted")
-  end, true).last_seq or 0
+  end, true, run.config.retention == "interest").last_seq or 0 -- Interest is reviewed in the background.
 end
 
 local function delete_consumer(run, name)
@@ -71,7 +76,7 @@ local function delete_consumer(run, name)
   end)
 end
 
--- After a purge or a roll-up, nats-server's consumers can go on counting the removed messages, so they are replaced.
+-- nats-server's consumers can go on counting messages that were purged, rolled up or evicted, so they are replaced.
 local function delete_workers(run)
   for _, name in ipairs { "worker1", "worker2" } do
     if run.consumers[name] then delete_consumer(run, name) end
@@ -90,6 +95,9 @@ local function publish(run)
   if kind == 4 and run.config.allow_rollup_hdrs then delete_workers(run) end
   if kind == 5 then headers[1] = "KV-Operation: DEL" end
   if kind == 6 and not run.config.max_msgs then headers[1] = "Nats-Msg-Id: " .. roll(run, 3) end
+  if kind == 7 then headers[1] = "Nats-TTL: " .. TTLS[roll(run, #TTLS)] end
+  if kind == 8 then headers[1] = "Nats-Expected-Last-Msg-Id: " .. roll(run, 3) end
+  if run.config.max_msgs and not run.config.discard then delete_workers(run) end
   both(run, subject .. json.encode(headers), function(client)
     return outcome(client:publish(subject, "value " .. run.last, headers), "seq", "duplicate")
   end)
@@ -169,7 +177,7 @@ end
 local ACTIONS <const> = { publish, publish, publish, publish, publish, publish, get, remove, consume, consume, watch }
 
 describe("JetStream, compared with nats-server,", function()
-  local cluster, server, reference
+  local cluster, server, reference, ports
   local clients <const>, runs <const> = {}, {}
 
   local function connect(port)
@@ -180,7 +188,7 @@ describe("JetStream, compared with nats-server,", function()
   end
 
   setup(function()
-    local ports <const> = clusters.free_ports(4)
+    ports = clusters.free_ports(4)
     cluster = clusters.new({ "a", "b", "c" }, { expect = 3 })
     server = helper.spawn {
       "build/nats-server/bin/nats-server", "-js", "-a", "127.0.0.1", "-p", tostring(ports[4]), "-sd", cluster.folder,
@@ -218,6 +226,77 @@ describe("JetStream, compared with nats-server,", function()
     end
     runs[#runs + 1] = run
   end
+
+  -- Returns a run whose requests go through one node, which therefore knows each change of the configuration.
+  local function create(name, config)
+    local run <const> = {
+      name = name, config = config, state = 1, reference = reference, clients = { clients[2] }, log = {},
+    }
+    config.name, config.subjects = name, { name .. ".>" }
+    assert.is_nil(api(run, "STREAM.CREATE", config).error)
+    return run
+  end
+
+  local function send(run, subject, ...)
+    local headers <const> = { ... }
+    return both(run, subject, function(client) return outcome(client:publish(subject, "data", headers), "seq") end)
+  end
+
+  local function await_last(run, subject, header)
+    return both(run, "last of " .. subject, function(client)
+      local msg <const> = helper.wait_until(header, 60, function()
+        local found <const> = client:request(("$JS.API.DIRECT.GET.%s.%s"):format(run.name, subject))
+        return found.headers:find(header, 1, true) and found
+      end)
+      return { msg.data, msg.headers:match "Nats%-Rollup: %a+" or "", msg.headers:match "Colour: %a+" }
+    end)
+  end
+
+  it("transforms subjects, republishes and seals in the same way", function()
+    local run <const> = create("mapped", {
+      subject_transform = { src = "mapped.*.*.>", dest = "kept.{{partition(7,1,2)}}.$2.{{ wildcard(1) }}.>" },
+      republish = { src = ">", dest = "copy.>" },
+    })
+    local listeners <const> = { connect(ports[4]), connect(ports[2]) }
+    finally(function() for _, listener in ipairs(listeners) do listener:close() end end)
+    for _, listener in ipairs(listeners) do listener:subscribe "copy.>" end
+    for _, subject in ipairs { "mapped.a.b.c", "mapped.tea.rum.x.y", "mapped.short" } do
+      api(run, "STREAM.MSG.GET", send(run, subject, "Colour: red"), "subject")
+      both(run, "copy", function(_, side)
+        local msg <const> = listeners[side]:receive()
+        local found <const> = { subject = msg.subject, data = msg.data }
+        for _, name in ipairs { "Colour", "Nats.Stream", "Nats.Subject", "Nats.Sequence" } do
+          found[name] = msg.headers:match(name .. ": (%S+)")
+        end
+        return found
+      end)
+    end
+    run.config.sealed = true
+    assert.is_nil(api(run, "STREAM.UPDATE", run.config).error)
+    assert.equal(10109, send(run, "mapped.late").error)
+    api(run, "STREAM.PURGE", {})
+    api(run, "STREAM.MSG.DELETE", { seq = 1 })
+    run.config.sealed = nil
+    api(run, "STREAM.UPDATE", run.config)
+  end)
+
+  it("writes limit markers and runs schedules in the same way", function()
+    local marked <const> = create("marked", {
+      subject_delete_marker_ttl = 3600 * SECOND, max_msgs_per_subject = 1, allow_direct = true,
+    })
+    local timed <const> = create("timed", { allow_msg_schedules = true, allow_direct = true })
+    send(marked, "marked.a", "Nats-TTL: 1s")
+    send(marked, "marked.b", "Nats-Schedule: @hourly", "Nats-Schedule-Target: marked.c")
+    send(timed, "timed.plan", "Nats-Schedule: @sometimes", "Nats-Schedule-Target: timed.out")
+    send(timed, "timed.plan", "Nats-Schedule: @hourly", "Nats-Schedule-Target: elsewhere")
+    send(timed, "timed.plan", "Nats-Schedule: @at 2020-01-01T00:00:00Z", "Nats-Schedule-Target: timed.a", "Colour: red")
+    await_last(timed, "timed.a", "Nats-Schedule-Next: purge")
+    await_last(timed, "timed.plan", "404")
+    send(timed, "timed.plan", "Nats-Schedule: * * * * * *", "Nats-Schedule-Target: timed.b")
+    await_last(timed, "timed.b", "Nats-Scheduler: timed.plan")
+    api(timed, "STREAM.DELETE", {})
+    await_last(marked, "marked.a", "Nats-Marker-Reason: MaxAge")
+  end)
 
   it("gives the same responses, also after a node is killed", function()
     for seed = 1, SEEDS do

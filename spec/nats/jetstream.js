@@ -250,14 +250,14 @@ const DOES = {
   async refusals(here) {
     await fill(here, "plain", 1);
     for (const [name, value] of Object.entries({
-      mirror: { name: "plain" }, republish: { src: ">", dest: "to.>" }, sealed: true, compression: "s2",
+      mirror: { name: "plain" }, republish: { src: ">", dest: "_admin.>" }, sealed: true, placement: { tags: ["a"] },
     })) {
       await refused(here.streams.add({ name: "odd", [name]: value }), 10052, new RegExp(name));
     }
     for (const [name, value] of Object.entries({ replay_policy: "original", rate_limit_bps: 9 })) {
       await refused(here.consumers.add("plain", { ack_policy: "none", [name]: value }), 10012, new RegExp(name));
     }
-    await refused(here.js.publish("plain.a", "", { expect: { lastMsgID: "7" } }), 10003, /Last-Msg-Id/);
+    await refused(here.js.publish("plain.a", "", { expect: { lastMsgID: "7" } }), 10070, /last message/);
     assert.equal((await here.streams.info("plain")).state.messages, 1);
   },
 };

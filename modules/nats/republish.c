@@ -1,0 +1,60 @@
+/* See republish.h. A stream can store a copy, but does not republish it, so there are no cycles. */
+#include "nats/republish.h"
+
+#include "base/mem.h"
+#include "nats/subject_mapping.h"
+
+#define NO_HEADERS "NATS/1.0\r\n\r\n"
+
+struct nats_copy {
+    struct myco_buf subject, data;
+    struct myco_buf headers; /* Without the empty line that ends them. */
+};
+
+struct nats_copy *nats_copy_new(struct myco_slice settings, struct myco_slice subject,
+    struct myco_slice headers, struct myco_slice data)
+{
+    struct nats_copy copy = {0};
+    struct myco_slice value;
+    if (!nats_header(settings, "Republish", &value) ||
+        !nats_map_subject(value, subject, &copy.subject))
+        return NULL;
+    if (headers.size < sizeof NO_HEADERS) headers = myco_str(NO_HEADERS);
+    myco_buf_bytes(&copy.headers, headers.data, headers.size - 2);
+    myco_buf_printf(
+        &copy.headers, "Nats-Subject: %.*s\r\n", (int)subject.size, (const char *)subject.data);
+    if (nats_header(settings, "Headers-Only", &value))
+        myco_buf_printf(&copy.headers, "Nats-Msg-Size: %zu\r\n", data.size);
+    else
+        myco_buf_bytes(&copy.data, data.data, data.size);
+    return myco_memdup(&copy, sizeof copy);
+}
+
+int nats_copy_publish(struct nats_server *server, struct nats_copy *copy, const char *stream,
+    uint64_t sequence, myco_result_cb cb, void *data)
+{
+    struct myco_header headers[MYCO_HEADERS_MAX + 1];
+    struct myco_publish_options options = {.size = sizeof options, .headers = headers};
+    struct myco_buf encoded = {0};
+    myco_buf_printf(&copy->headers, "Nats-Stream: %s\r\nNats-Sequence: %llu\r\n\r\n", stream,
+        (unsigned long long)sequence);
+    if (copy->subject.failed || copy->headers.failed || copy->data.failed) return MYCO_ENOMEM;
+    int rc = nats_read_headers(&encoded, myco_buf_as_slice(&copy->headers), NULL, NULL);
+    struct myco_msg msg = {.headers = myco_buf_as_slice(&encoded)};
+    for (size_t at = 0; myco_msg_header_next(&msg, &at, &headers[options.header_count]);)
+        options.header_count++;
+    if (!rc)
+        rc = server->options.calls->publish_async(server->options.node,
+            (const char *)copy->subject.data, myco_buf_as_slice(&copy->data), &options, cb, data);
+    myco_buf_free(&encoded);
+    return rc;
+}
+
+void nats_copy_free(struct nats_copy *copy)
+{
+    if (!copy) return;
+    myco_buf_free(&copy->subject);
+    myco_buf_free(&copy->headers);
+    myco_buf_free(&copy->data);
+    myco_free(copy);
+}

@@ -1,0 +1,17 @@
+/* The stream setting republish: a copy of each stored message goes to another subject. */
+#ifndef MYCO_MODULES_NATS_REPUBLISH_H
+#define MYCO_MODULES_NATS_REPUBLISH_H
+
+#include "nats/nats.h"
+
+struct nats_copy;
+
+/* Returns NULL if the settings do not republish `subject`. `headers` are as NATS writes them. */
+struct nats_copy *nats_copy_new(struct myco_slice settings, struct myco_slice subject,
+    struct myco_slice headers, struct myco_slice data);
+/* Publishes the copy of a stored message. `cb` runs unless an error is returned. */
+int nats_copy_publish(struct nats_server *server, struct nats_copy *copy, const char *stream,
+    uint64_t sequence, myco_result_cb cb, void *data);
+void nats_copy_free(struct nats_copy *copy); /* Accepts NULL. */
+
+#endif

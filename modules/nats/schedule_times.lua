@@ -1,0 +1,54 @@
+-- Evaluates the header Nats-Schedule: "@at TIME", "@every DURATION", or a cron expression that begins with seconds.
+
+local cron <const> = require "mycorrizal.cron"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local UNITS_MS <const> = { ms = 1, s = 1000, m = 60000, h = 3600000 }
+local ALIASES <const> = { ["@annually"] = "@yearly", ["@midnight"] = "@daily" }
+
+--- Parses a duration of at least one second, such as "1h30m" or "90".
+---@param duration string
+---@return integer? ms
+function M.duration_ms(duration)
+  local ms = 0
+  local rest <const> = duration:gsub("^%d+$", "%0s"):gsub("(%d+%.?%d*)(%a+)", function(number, unit)
+    ms = ms + (tonumber(number) + 0.0) * (UNITS_MS[unit] or 0)
+    return UNITS_MS[unit] and ""
+  end)
+  return rest == "" and ms >= 1000 and ms < 2 ^ 43 and math.floor(ms) or nil
+end
+
+-- Seconds have the same range as minutes, so an hour of 1970 stands for a minute.
+local function next_second(field, after)
+  local ms <const> = cron.next(field .. " * * * *", (60 + after) * 60000)
+  return ms and ms // 60000 - 60
+end
+
+local function next_cron(pattern, zone, after_ms)
+  local seconds, line = pattern:gsub("%?", "*"):match "^(%S+)%s+(%S+%s+%S+%s+%S+%s+%S+%s+%S+)$"
+  if pattern:find "^@%l+$" then seconds, line = "0", ALIASES[pattern] or pattern end
+  local second <const> = line and next_second(seconds, after_ms // 1000 % 60)
+  if not second then return nil end
+  local this_minute <const> = after_ms - after_ms % 60000
+  local minute <const> = cron.next(zone and line .. " " .. zone or line, second < 60 and this_minute - 1 or after_ms)
+  return minute and minute + (minute == this_minute and second or next_second(seconds, -1)) * 1000
+end
+
+--- Returns the next time of a schedule, or nil if it is invalid. The time of "@at" can be in the past.
+---@param headers table<string, string>
+---@param since_ms integer the time from which "@every" counts
+---@param after_ms integer
+---@return integer? ms
+function M.next(headers, since_ms, after_ms)
+  local pattern <const>, zone <const> = headers["Nats-Schedule"], headers["Nats-Schedule-Time-Zone"]
+  local kind <const>, argument <const> = pattern:match "^@(%l+) (.+)$"
+  if not kind then return next_cron(pattern, zone, after_ms) end
+  if zone then return nil end
+  if kind == "at" then return (text.read_time(argument)) end
+  local interval <const> = kind == "every" and M.duration_ms(argument) or nil
+  return interval and since_ms + (math.max(after_ms - since_ms, 0) // interval + 1) * interval
+end
+
+return M

@@ -1,0 +1,135 @@
+-- Message schedules: a stored message with the header Nats-Schedule makes its stream append copies at later times.
+--
+-- Each run is a delayed job, so any node can do it, and a failed run is retried. A run appends the copy with an ID,
+-- and then adds the next job. A job whose message was deleted or replaced does nothing.
+
+local core <const> = require "mycorrizal.core"
+local json <const> = require "mycorrizal.json"
+local loop <const> = require "mycorrizal.io.loop"
+local refusal <const> = require "nats.api_errors"
+local times <const> = require "nats.schedule_times"
+local wire <const> = require "nats.wire"
+
+local must <const>, raise <const> = refusal.must, refusal.raise
+
+local M <const> = {}
+
+local QUEUE <const> = "_nats_schedules"
+local RETRIES <const> = 100
+local CONDITIONS <const> = {
+  ["Nats-Expected-Last-Sequence"] = "if_next", ["Nats-Expected-Last-Subject-Sequence"] = "if_subject_last",
+}
+
+local function now_ms() return math.floor(loop.wall_ms()) end
+
+local function ttl_of(source, value)
+  if not value then return nil end
+  if not source.config.allow_msg_ttl then raise "ttl_disabled" end
+  return value == "never" and value or wire.duration(times.duration_ms(value) or raise "ttl_invalid")
+end
+
+-- ── Runs ──
+
+local function id_of(run) return ("schedule-%d-%d-%d"):format(run.id, run.offset, run.due_ms) end
+
+local function plan(source, offset, due_ms)
+  local run <const> = { stream = source.name, id = source.record.id, offset = offset, due_ms = math.max(due_ms, 1000) }
+  must(source.node.jobs:push(QUEUE, run, { at = run.due_ms / 1000, unique = id_of(run), retries = RETRIES }))
+end
+
+local function append_copy(source, run, schedule, next_ms)
+  local given <const> = wire.read_headers(schedule.headers)
+  local sampled <const>, ttl <const> = given["Nats-Schedule-Source"], given["Nats-Schedule-TTL"]
+  local original <const> = sampled and source:get { last_by_subj = sampled } or schedule
+  local headers = wire.with(original.headers and (original.headers:gsub("\r\nNats%-[^\r]*", "")),
+    "Nats-Scheduler", schedule.subject, "Nats-Schedule-Next", next_ms and wire.time(next_ms) or "purge")
+  if ttl then headers = wire.with(headers, "Nats-TTL", ttl) end
+  if given["Nats-Schedule-Rollup"] then headers = wire.with(headers, "Nats-Rollup", "sub") end
+  must(source.stream:publish(given["Nats-Schedule-Target"], original.data, {
+    bytes = true, id = id_of(run), headers = { ["Nats-Headers"] = headers }, ttl = ttl_of(source, ttl),
+    rollup = given["Nats-Schedule-Rollup"] and "subject",
+  }))
+end
+
+local function fire(catalog, run)
+  local source <const> = catalog:find(run.stream)
+  if not source or source.record.id ~= run.id or source.config.sealed then return end
+  local schedule <const> = source:get { seq = run.offset }
+  if not schedule or (source:get { last_by_subj = schedule.subject } or schedule).offset ~= run.offset then return end
+  local headers <const> = wire.read_headers(schedule.headers)
+  if headers["Nats-Schedule"]:find "^@at " then
+    append_copy(source, run, schedule)
+    return must(source.stream:purge { first = run.offset, last = run.offset })
+  end
+  local next_ms <const> = times.next(headers, schedule.time_ms, math.max(now_ms(), run.due_ms))
+    or raise("schedule_pattern", "this node cannot load its time zone")
+  append_copy(source, run, schedule, next_ms)
+  plan(source, run.offset, next_ms)
+end
+
+local function work(jetstream)
+  jetstream.scheduler = jetstream.scheduler or must(jetstream.node.jobs:work(QUEUE, { concurrency = 16 }, function(job)
+    local refused <const> = refusal.catch(fire, jetstream.catalog, job.data)
+    if refused then job:fail(refused.description) end
+  end))
+end
+
+--- Starts this node's worker once a stream allows schedules.
+---@param jetstream nats.jetstream
+function M.follow(jetstream)
+  for _, record in ipairs(jetstream.scheduler and {} or must(jetstream.node:inspect "septum_names")) do
+    if (record.relay_settings or ""):find "Schedules: yes" then return work(jetstream) end
+  end
+end
+
+-- ── Publishing ──
+
+local function check(request, source, headers)
+  local target <const>, sampled <const> = headers["Nats-Schedule-Target"], headers["Nats-Schedule-Source"]
+  if not times.next(headers, 0, now_ms()) then raise "schedule_pattern" end
+  if not wire.is_subject(target) or target == request.subject or not wire.meets(source.config.subjects, target) then
+    raise "schedule_target"
+  end
+  request:need("write", target, "cytoplasm")
+  if sampled and (not wire.is_subject(sampled) or sampled == target or sampled == request.subject) then
+    raise "schedule_source"
+  end
+  if sampled then request:need("read", source.name, "cytoplasm") end
+  if (headers["Nats-Schedule-Rollup"] or "sub") ~= "sub" or (headers["Nats-Rollup"] or "sub") ~= "sub" then
+    raise "schedule_rollup"
+  end
+  ttl_of(source, headers["Nats-Schedule-TTL"])
+end
+
+local function options_of(request, source, headers)
+  local options <const> = {
+    bytes = true, rollup = "subject", headers = { ["Nats-Headers"] = request.headers }, id = headers["Nats-Msg-Id"],
+    ttl = ttl_of(source, headers["Nats-TTL"]), if_last_id = headers["Nats-Expected-Last-Msg-Id"],
+    if_subject = headers["Nats-Expected-Last-Subject-Sequence-Subject"],
+  }
+  for name, option in pairs(CONDITIONS) do options[option] = math.tointeger(tonumber(headers[name]) or false) end
+  options.if_next = options.if_next and options.if_next + 1
+  return options
+end
+
+--- Stores a schedule, and acknowledges it once its first run is planned. jetstream_publish.c has checked the
+--- permission for the subject, and the headers that any message can have.
+---@param request nats.request
+function M.publish(request)
+  local jetstream <const>, headers <const> = request.jetstream, wire.read_headers(request.headers)
+  local name <const> = core.stream_keeper(jetstream.node.handle, request.subject)
+  local source <const> = name and jetstream.catalog:find(name) or raise "no_stream"
+  check(request, source, headers)
+  local offset <const>, message <const>, code <const> =
+    source.stream:publish(request.subject, request.data, options_of(request, source, headers))
+  if code == "ECONFLICT" then raise "wrong_last" end
+  local stored <const> = source:get { seq = (must(offset, message, code)) } -- It can be an earlier duplicate.
+  local planned <const> = wire.read_headers(stored and stored.headers or "")
+  if planned["Nats-Schedule"] then
+    plan(source, offset, times.next(planned, stored.time_ms, now_ms()) or raise "schedule_pattern")
+  end
+  work(jetstream)
+  if not source.config.no_ack then request:answer(must(json.encode { stream = name, seq = offset })) end
+end
+
+return M

@@ -1,0 +1,88 @@
+-- The rules between the fields of a stream's configuration, and between its old and new values.
+
+local fields <const> = require "nats.request_fields"
+local refusal <const> = require "nats.api_errors"
+local settings <const> = require "nats.publish_settings"
+local unindexed <const> = require "nats.unindexed"
+local wire <const> = require "nats.wire"
+
+local raise <const> = refusal.raise
+
+local M <const> = {}
+
+local FIXED <const> = { "retention", "storage", "first_seq" }
+local IRREVERSIBLE <const> = { "sealed", "deny_delete", "deny_purge", "allow_msg_ttl", "allow_msg_schedules" }
+local NOT_FOR_BUCKETS <const> = { "subject_transform", "allow_msg_schedules" }
+local NOT_FOR_SEPTA <const> = { "republish", "subject_delete_marker_ttl", "sealed", "no_ack", "first_seq" }
+local ALWAYS_SHOWN <const> = {
+  "sealed", "deny_delete", "deny_purge", "allow_rollup_hdrs", "allow_direct", "mirror_direct", "allow_msg_ttl",
+}
+
+local function forbid(config, names, where)
+  for _, name in ipairs(names) do
+    if config[name] then raise("stream_config", "%s is not supported %s", name, where) end
+  end
+end
+
+-- The first token is literal, so that no publisher can steer a copy to the cluster's own subjects.
+local function check_republish(request, config)
+  local destinations <const> = settings.destinations(config.republish)
+  if destinations:find "^[_$*>]" then
+    raise("stream_config", "republish: dest must not begin with _, $ or a wildcard")
+  end
+  if wire.meets(config.subjects, destinations) then
+    raise("stream_config", "republish: dest must not overlap the stream's subjects")
+  end
+  if request.source and not fields.differing(request.source.config, config, { "republish" }) then return end
+  request:need "read"
+  request:need("write", destinations, "cytoplasm")
+end
+
+--- Checks a new configuration, and sets the fields that others imply.
+---@param request nats.request
+---@param config table
+---@param is_septum boolean
+function M.complete(request, config, is_septum)
+  if request.system == "mycel" then forbid(config, NOT_FOR_BUCKETS, "in a key-value bucket") end
+  if is_septum then forbid(config, NOT_FOR_SEPTA, "in a bucket that is a septum") end
+  if config.allow_msg_schedules then forbid(config, { "subject_transform", "republish" }, "with schedules") end
+  if config.persist_mode == "default" then config.persist_mode = nil end
+  if config.subject_delete_marker_ttl then config.allow_msg_ttl = true end
+  if config.subject_delete_marker_ttl or config.allow_msg_schedules then
+    config.allow_rollup_hdrs, config.deny_purge = true, nil
+  end
+  if config.sealed then
+    if not request.source then raise("stream_config", "a new stream cannot be sealed") end
+    config.max_age, config.discard, config.allow_rollup_hdrs = 0, "new", nil
+    config.deny_delete, config.deny_purge = true, true
+  end
+  local has_settings <const> = not is_septum and settings.compile(config) ~= ""
+  if (has_settings or config.compression ~= "none" or config.persist_mode or config.consumer_limits)
+    and unindexed.applies(request.jetstream.node) then
+    raise("stream_config", "this configuration needs the feature subject_index: upgrade all nodes first")
+  end
+  if config.republish then check_republish(request, config) end
+end
+
+--- Returns the first field that cannot be updated to its new value.
+---@param old table
+---@param new table
+---@return string?
+function M.fixed_field(old, new)
+  for _, name in ipairs(IRREVERSIBLE) do
+    if old[name] and not new[name] then return name end
+  end
+  return fields.differing(old, new, old.sealed and { "max_msgs_per_subject", table.unpack(FIXED) } or FIXED)
+end
+
+--- The configuration for a response, in which some flags appear even if they are false.
+---@param config table
+---@return table
+function M.show(config)
+  local shown <const> = {}
+  for _, name in ipairs(ALWAYS_SHOWN) do shown[name] = false end
+  for name, value in pairs(config) do shown[name] = value end
+  return shown
+end
+
+return M

@@ -1,0 +1,18 @@
+/* Subject mappings, for the stream settings subject_transform and republish. */
+#ifndef MYCO_MODULES_NATS_SUBJECT_MAPPING_H
+#define MYCO_MODULES_NATS_SUBJECT_MAPPING_H
+
+#include "base/buf.h"
+
+/* `mapping` is a pattern and the tokens of the destination, separated by spaces.
+ * publish_settings.lua compiles it. Positions count the subject's tokens from 1.
+ *
+ *     =TEXT     this text
+ *     *2        the token at position 2
+ *     >2        the tokens from position 2 on
+ *     %10,2,3   a number below 10, from a hash of these tokens, or else of the subject
+ *
+ * Appends the destination and a zero to `out`. Returns false if the subject does not match. */
+bool nats_map_subject(struct myco_slice mapping, struct myco_slice subject, struct myco_buf *out);
+
+#endif

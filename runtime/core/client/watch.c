@@ -33,6 +33,7 @@ struct core_watch {
     bool paused, ended, freed, ready, keys_only;
     unsigned held; /* calls under way that need it; freed after them */
     uint32_t count;
+    uint32_t next_part; /* Rotates, so that a busy shard cannot starve the others across pauses. */
     struct part *parts;
 };
 
@@ -310,10 +311,14 @@ void core_watch_keys_only(struct core_watch *watch)
 
 void myco_core_watch_resume(struct core_watch *watch)
 {
+    uint32_t first = watch->next_part;
     watch->paused = false;
     watch->held++;
-    for (uint32_t i = 0; i < watch->count && !watch->paused && !watch->ended; i++)
-        if (watch->parts[i].held) go_on(&watch->parts[i]);
+    for (uint32_t i = 0; i < watch->count && !watch->paused && !watch->ended; i++) {
+        struct part *part = &watch->parts[(first + i) % watch->count];
+        watch->next_part = (first + i + 1) % watch->count;
+        if (part->held) go_on(part);
+    }
     let_go(watch);
 }
 

@@ -3,6 +3,7 @@
 include(CMakePackageConfigHelpers)
 
 set(MYCO_LUA_DIR ${CMAKE_INSTALL_DATADIR}/mycorrizal/lua)
+set(MYCO_GO_DIR ${CMAKE_INSTALL_DATADIR}/mycorrizal/go)
 set(MYCO_CMAKE_DIR ${CMAKE_INSTALL_LIBDIR}/cmake/mycorrizal)
 set(library COMPONENT mycorrizal_library)
 set(dev COMPONENT mycorrizal_dev)
@@ -67,6 +68,8 @@ endif()
 install(TARGETS myco_static ARCHIVE ${dev})
 add_dependencies(myco_installed myco_static)
 install(DIRECTORY runtime/include/ TYPE INCLUDE ${dev} FILES_MATCHING PATTERN "*.h")
+install(DIRECTORY runtime/bindings/go/ DESTINATION ${MYCO_GO_DIR} ${dev}
+  FILES_MATCHING REGEX "\\.(go|mod|c|h)$" PATTERN "*_test.go" EXCLUDE)
 install(EXPORT mycorrizal NAMESPACE mycorrizal:: DESTINATION ${MYCO_CMAKE_DIR}
   FILE mycorrizal-targets.cmake ${dev})
 configure_package_config_file(cmake/mycorrizal-config.cmake.in

@@ -31,6 +31,8 @@ local STRICT_COMPILERS <const> = [[
 
 ---@class spec.reader
 ---@field folder string
+---@field prefix string where the library is installed
+---@field has_go boolean? whether the shell can build Go programs
 ---@field shell myco.process
 ---@field count integer of what was typed
 ---@field talks boolean? whether pulse was started
@@ -68,7 +70,7 @@ end
 ---@param prefix string where the library is installed
 ---@return spec.reader
 function M.new(prefix)
-  local self = setmetatable({ folder = helper.new_folder(), count = 0 }, Reader)
+  local self = setmetatable({ folder = helper.new_folder(), prefix = prefix, count = 0 }, Reader)
   for _, name in ipairs(LINKED) do assert(uv.fs_symlink(uv.cwd() .. "/" .. name, self.folder .. "/" .. name)) end
   assert(uv.fs_mkdir(self.folder .. "/.typed", 448)) -- 0700
   helper.write(self.folder .. "/.curlrc", "silent\nshow-error\n") -- as on a terminal: no progress among what it writes
@@ -246,12 +248,26 @@ end
 function run.text() end
 function run.mermaid() end
 
+-- Gives the shell a Go toolchain. A first build on a busy machine can exceed the time limit of a block, so this
+-- compiles the installed package into the build cache beforehand.
+local function prepare_go(self)
+  local process = helper.spawn({ "bash", "-ec", [[
+    settings=$(scripts/go-env)
+    eval "$settings"
+    PKG_CONFIG_PATH=$0/lib/pkgconfig go -C "$0/share/mycorrizal/go" build ./...
+    echo "$settings"]], self.prefix })
+  assert(process:wait_end() == 0, process.err)
+  self.shell:write(process.out)
+  self.has_go = true
+end
+
 --- Does what a block says. Returns what is wrong, and in which line; nil when all is as printed.
 ---@param block spec.block
 ---@param page spec.page
 ---@return string? message
 ---@return integer? line
 function Reader:run(block, page)
+  if block.language == "go" and not self.has_go then prepare_go(self) end
   if block.marks.file then
     helper.write(self.folder .. "/" .. block.marks.file, block.text)
     return nil

@@ -1,0 +1,147 @@
+package mycorrizal
+
+// #include "events.h"
+import "C"
+
+import (
+	"context"
+	"math"
+	"runtime"
+	"strings"
+	"time"
+	"unsafe"
+)
+
+// arguments converts the arguments of one C call, and keeps their memory pinned during that call.
+type arguments struct {
+	pinner runtime.Pinner
+	detail *C.struct_myco_err
+	data   unsafe.Pointer // The callback's data, if the call has a receiver.
+}
+
+// A cCall makes one call of the library, and returns its status.
+type cCall func(a *arguments) C.int
+
+// A conversion panics with an invalidArgument to prevent the C call. The panic ends in invoke.
+type invalidArgument struct{ error }
+
+func reject(format string, args ...any) { panic(invalidArgument{errorf(ErrInvalid, format, args...)}) }
+
+func invoke(data unsafe.Pointer, call cCall) (err error) {
+	a := arguments{data: data}
+	runtime.LockOSThread() // myco_why() returns the last error of the thread.
+	defer func() {
+		runtime.UnlockOSThread()
+		a.pinner.Unpin()
+		switch cause := recover().(type) {
+		case nil:
+		case invalidArgument:
+			err = cause.error
+		default:
+			panic(cause)
+		}
+	}()
+	switch status := call(&a); {
+	case status == 0:
+		return nil
+	case a.detail != nil:
+		return statusError(status, C.GoString(&a.detail.message[0]))
+	default:
+		return statusError(status, C.GoString(C.myco_why(status)))
+	}
+}
+
+// err returns the argument in which a function stores its error message.
+func (a *arguments) err() *C.struct_myco_err {
+	a.detail = new(C.struct_myco_err)
+	return a.detail
+}
+
+// text returns a copy of s that is followed by a NUL byte.
+func (a *arguments) text(s string) C.struct_myco_slice {
+	buffer := make([]byte, len(s)+1)
+	copy(buffer, s)
+	a.pinner.Pin(&buffer[0])
+	return C.struct_myco_slice{data: unsafe.Pointer(&buffer[0]), size: C.size_t(len(s))}
+}
+
+// bytes copies b, because cgo rejects a slice of an array in a struct that also holds pointers.
+func (a *arguments) bytes(b []byte) C.struct_myco_slice {
+	return a.text(unsafe.String(unsafe.SliceData(b), len(b)))
+}
+
+func (a *arguments) string(s string) *C.char {
+	if strings.ContainsRune(s, 0) {
+		reject("%.80q must not contain a NUL byte", s)
+	}
+	return (*C.char)(a.text(s).data)
+}
+
+// optional is like string, but converts "" to NULL.
+func (a *arguments) optional(s string) *C.char {
+	if s == "" {
+		return nil
+	}
+	return a.string(s)
+}
+
+// note converts a text for people, such as an error message, which must never be rejected.
+func (a *arguments) note(s string) *C.char { return a.optional(strings.ReplaceAll(s, "\x00", `\0`)) }
+
+func (a *arguments) token(t FencingToken) C.struct_myco_fence {
+	if t == (FencingToken{}) {
+		return C.struct_myco_fence{}
+	}
+	return C.struct_myco_fence{name: a.string(t.Name), epoch: C.uint64_t(t.Epoch)}
+}
+
+func (a *arguments) header(header Header) *C.struct_myco_header {
+	if len(header) == 0 {
+		return nil
+	}
+	list := make([]C.struct_myco_header, 0, len(header))
+	for name, value := range header {
+		list = append(list, C.struct_myco_header{name: a.text(name), value: a.text(value)})
+	}
+	a.pinner.Pin(&list[0])
+	return &list[0]
+}
+
+func (a *arguments) count(name string, n int) C.uint {
+	if n < 0 || n > math.MaxInt32 {
+		reject("%s is %d, but must be from 0 to %d", name, n, math.MaxInt32)
+	}
+	return C.uint(n)
+}
+
+// millis rounds up, because the library takes 0 to mean the default.
+func (a *arguments) millis(d time.Duration) C.uint64_t {
+	if d < 0 {
+		reject("the duration %v must not be negative", d)
+	}
+	return (C.uint64_t(d) + 999_999) / 1_000_000
+}
+
+// maxWaitMillis is the longest wait that the library supports, about 24 days.
+const maxWaitMillis = math.MaxInt32
+
+// pollMillis is the longest wait of one read from a stream.
+const pollMillis = 10_000
+
+func (a *arguments) wait(d time.Duration) C.uint { return C.uint(min(a.millis(d), maxWaitMillis)) }
+
+// timeout returns the time until the context's deadline, or 0 for the node's default.
+func (a *arguments) timeout(ctx context.Context) C.uint {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return 0
+	}
+	return a.wait(max(time.Until(deadline), 1))
+}
+
+func orZero[T any](options *T) *T {
+	if options == nil {
+		return new(T)
+	}
+	return options
+}

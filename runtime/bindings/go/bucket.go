@@ -1,0 +1,168 @@
+package mycorrizal
+
+/*
+#include "events.h"
+
+// These wrappers pass structs by value, because cgo moves to the heap whatever C gets a pointer to.
+struct mygo_read {
+	int status;
+	struct myco_value value;
+};
+
+static struct mygo_read mygo_get_now(struct myco_septum *septum, _GoString_ key)
+{
+	struct mygo_read read = {0};
+	read.status = myco_get_now(septum, myco_bytes(_GoStringPtr(key), _GoStringLen(key)), &read.value);
+	return read;
+}
+
+static void mygo_release(struct myco_value value)
+{
+	myco_value_release(&value);
+}
+*/
+import "C"
+
+import (
+	"context"
+	"iter"
+	"time"
+)
+
+// A Bucket is a sharded, replicated map from keys to values. The manual and pulse call it a septum.
+// Keys and values may contain any bytes.
+type Bucket struct {
+	node  *Node
+	c     *C.struct_myco_septum
+	token FencingToken
+}
+
+// An Entry is a key and its value.
+type Entry struct {
+	Key     string
+	Value   []byte
+	Version uint64        // Increases with every write to the key.
+	TTL     time.Duration // The time until the key expires, or 0 if it does not.
+}
+
+// Bucket opens a bucket, and creates it if necessary. spec lists its options, such as
+// "kind=durable replicas=2" or "kind=cache ttl=30m size=1GiB". The default kind is cache.
+// The call fails with [ErrExists] if the bucket exists with incompatible options.
+func (n *Node) Bucket(ctx context.Context, name, spec string) (*Bucket, error) {
+	e, err := n.write(ctx, func(a *arguments) C.int {
+		return C.myco_septum_async(n.c, a.string(name), a.string(spec), a.timeout(ctx),
+			C.myco_septum_cb(C.mygo_on_bucket), a.data)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &Bucket{node: n, c: (*C.struct_myco_septum)(e.pointer())}, nil
+}
+
+// DeleteBucket deletes a bucket and its data on all nodes.
+func (n *Node) DeleteBucket(ctx context.Context, name string) error {
+	return errorOf(n.write(ctx, func(a *arguments) C.int {
+		return C.myco_septum_delete_async(n.c, a.string(name), a.timeout(ctx), onResult, a.data)
+	}))
+}
+
+// Fenced returns a view of a durable bucket whose gets, writes and transactions fail with
+// [ErrFenced] once the token is stale.
+func (b *Bucket) Fenced(token FencingToken) *Bucket { return &Bucket{b.node, b.c, token} }
+
+// Get reads a key. It fails with [ErrNotFound] if the key does not exist.
+func (b *Bucket) Get(ctx context.Context, key string) (Entry, error) {
+	if b.token == (FencingToken{}) && ctx.Err() == nil {
+		if entry, err := b.getLocal(key); err == nil || err == ErrNotFound {
+			return entry, err
+		}
+	}
+	r, err := result(b.node.read(ctx, func(a *arguments) C.int {
+		options := C.struct_myco_get_options{timeout_ms: a.timeout(ctx), fence: a.token(b.token)}
+		return C.myco_get_with_async(b.c, a.text(key), &options, onResult, a.data)
+	}))
+	if err != nil {
+		return Entry{}, err
+	}
+	r.Key = key
+	return r.Entry, nil
+}
+
+// getLocal reads this node's own data without involving the event loop.
+func (b *Bucket) getLocal(key string) (Entry, error) {
+	b.node.mu.RLock()
+	defer b.node.mu.RUnlock()
+	if b.node.closed {
+		return Entry{}, errNodeClosed
+	}
+	read := C.mygo_get_now(b.c, key)
+	if read.status != 0 {
+		return Entry{}, Code(read.status)
+	}
+	defer C.mygo_release(read.value)
+	return Entry{
+		Key:     key,
+		Value:   C.GoBytes(read.value.data, C.int(read.value.size)),
+		Version: uint64(read.value.version),
+		TTL:     time.Duration(read.value.expires_in_ms) * time.Millisecond,
+	}, nil
+}
+
+// Put stores a value, and returns the key's new version.
+func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...WriteOption) (uint64, error) {
+	r, err := b.apply(ctx, OpPut(key, value, options...))
+	return r.Version, err
+}
+
+// Delete deletes a key. It fails with [ErrNotFound] if the key does not exist.
+func (b *Bucket) Delete(ctx context.Context, key string, options ...WriteOption) error {
+	_, err := b.apply(ctx, OpDelete(key, options...))
+	return err
+}
+
+// Increment atomically adds delta to a counter, and returns the sum. A counter starts at 0, and is
+// stored as decimal text.
+func (b *Bucket) Increment(ctx context.Context, key string, delta int64, options ...WriteOption) (int64, error) {
+	r, err := b.apply(ctx, OpIncrement(key, delta, options...))
+	return r.Count, err
+}
+
+// Touch reads a key, and makes it expire after ttl.
+func (b *Bucket) Touch(ctx context.Context, key string, ttl time.Duration) (Entry, error) {
+	r, err := b.apply(ctx, Op{kind: C.MYCO_CHANGE_TOUCH, key: key, ttl: ttl})
+	return r.Entry, err
+}
+
+// Count returns the number of keys that start with prefix.
+func (b *Bucket) Count(ctx context.Context, prefix string) (int64, error) {
+	r, err := result(b.node.read(ctx, func(a *arguments) C.int {
+		return C.myco_count_prefix_async(b.c, a.text(prefix), a.timeout(ctx), onResult, a.data)
+	}))
+	return r.Count, err
+}
+
+// Scan iterates over the keys that start with prefix, ordered by shard and then by key. The scan is
+// not a snapshot. It stops after yielding an error.
+func (b *Bucket) Scan(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		var cursor []byte
+		for {
+			e, err := b.node.read(ctx, func(a *arguments) C.int {
+				return C.myco_scan_async(b.c, a.text(prefix), a.bytes(cursor), 0, false, a.timeout(ctx),
+					C.myco_page_cb(C.mygo_on_entries), a.data)
+			})
+			if err != nil {
+				yield(Entry{}, err)
+				return
+			}
+			for cursor = e.bytes(); e.more(); {
+				if !yield(Entry{e.string(), e.bytes(), e.number(), e.duration()}, nil) {
+					return
+				}
+			}
+			if len(cursor) == 0 {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,3 @@
+module mycorrizal
+
+go 1.23.0

@@ -1,0 +1,136 @@
+package mycorrizal
+
+// #include "events.h"
+import "C"
+
+import (
+	"context"
+	"strings"
+)
+
+// A FencingToken proves that a write comes from the current holder of a lock or leadership.
+type FencingToken struct {
+	Name  string
+	Epoch uint64 // Increases with each new holder.
+}
+
+// A Lease is a lock or leadership that this node holds. The node renews it until you release it.
+//
+// A lease is lost if the node is cut off from the cluster, and a paused program learns of that late.
+// Pass [Lease.Token] with your writes, so that the cluster rejects those of a former holder.
+type Lease struct {
+	handle *handle
+	token  FencingToken
+}
+
+// Token returns the fencing token of the lease.
+func (l *Lease) Token() FencingToken { return l.token }
+
+// Context returns a context that ends with the lease. Its [context.Cause] is [ErrFenced] if the lease
+// was lost, and [ErrClosed] if the lease was released or the node was closed.
+func (l *Lease) Context() context.Context { return l.handle.ctx }
+
+// Release unlocks the lock, or resigns the leadership. It has no effect if the lease has ended.
+func (l *Lease) Release() { l.handle.close(errorf(ErrClosed, "%s was released", l.token.Name)) }
+
+func (n *Node) acquire(ctx context.Context, request cCall, release func()) (*Lease, error) {
+	h, err := n.openHandle(ctx, allEvents, request, release)
+	if err != nil {
+		return nil, err
+	}
+	for {
+		e, err := h.next(ctx)
+		if err != nil {
+			h.close(err)
+			return nil, err
+		}
+		if held := e.bool(); held {
+			lease := &Lease{h, e.token()}
+			go lease.endWhenLost()
+			return lease, nil
+		}
+	}
+}
+
+// endWhenLost also withdraws a candidacy, or the node could be elected again without anyone leading.
+func (l *Lease) endWhenLost() {
+	for held := true; held; {
+		e, err := l.handle.next(context.Background())
+		held = err == nil && e.bool() && e.token() == l.token
+	}
+	l.handle.close(errorf(ErrFenced, "this node has lost %s", l.token.Name))
+}
+
+// LockOptions configures [Node.Lock].
+type LockOptions struct {
+	Permits int  // More than one permit makes the lock a semaphore.
+	NoWait  bool // Lock fails with ErrBusy if the lock is taken.
+}
+
+// Lock acquires a lock, and waits for as long as the context allows. Callers get the lock in the
+// order of their requests. The lock is not re-entrant.
+func (n *Node) Lock(ctx context.Context, name string, o *LockOptions) (*Lease, error) {
+	o = orZero(o)
+	var lock *C.struct_myco_lock
+	return n.acquire(ctx, func(a *arguments) C.int {
+		options := C.struct_myco_lock_options{permits: a.count("Permits", o.Permits), wait_ms: maxWaitMillis}
+		if o.NoWait {
+			options.at_once, options.wait_ms = true, a.timeout(ctx)
+		}
+		return C.myco_lock_async(n.c, a.string(name), &options, C.myco_lock_cb(C.mygo_on_lock), a.data, &lock, a.err())
+	}, func() { C.myco_unlock(lock, nil, nil) })
+}
+
+// CampaignOptions describes a candidate to the cluster's election policy.
+type CampaignOptions struct {
+	Priority int32    // A candidate with a higher priority is preferred.
+	Labels   []string // These override the node's labels.
+}
+
+// Campaign waits until this node is elected, for as long as the context allows. When the lease ends,
+// call Campaign again to remain a candidate.
+//
+// An election chooses a node, so all campaigns of one node win together. To exclude other goroutines
+// of the same node too, use [Node.Lock].
+func (n *Node) Campaign(ctx context.Context, election string, o *CampaignOptions) (*Lease, error) {
+	o = orZero(o)
+	var candidacy *C.struct_myco_election
+	return n.acquire(ctx, func(a *arguments) C.int {
+		options := C.struct_myco_campaign_options{
+			size:     C.sizeof_struct_myco_campaign_options,
+			priority: C.int(o.Priority),
+			labels:   a.optional(strings.Join(o.Labels, ",")),
+		}
+		return C.myco_campaign_with(n.c, a.string(election), &options, C.myco_duty_cb(C.mygo_on_campaign), a.data,
+			&candidacy, a.err())
+	}, func() { C.myco_resign(candidacy, nil, nil) })
+}
+
+// A Leader is the state of an election.
+type Leader struct {
+	Node  string // The name of the leading node, or "" if there is none.
+	Epoch uint64
+}
+
+// WatchLeader reports the current leader of an election, and then each change. A slow reader
+// receives only the latest state.
+func (n *Node) WatchLeader(ctx context.Context, election string) (*Subscription[Leader], error) {
+	if strings.HasSuffix(election, "*") {
+		return nil, errorf(ErrInvalid, "cannot watch %q: pass the name of one election, without a wildcard", election)
+	}
+	var observer *C.struct_myco_observer
+	h, err := n.openHandle(ctx, latestEvent, func(a *arguments) C.int {
+		return C.myco_observe(n.c, a.string(election), C.myco_leadership_cb(C.mygo_on_leader), a.data,
+			&observer, a.err())
+	}, func() { C.myco_unobserve(observer, nil, nil) })
+	if err != nil {
+		return nil, err
+	}
+	return newSubscription(h, func(ctx context.Context) ([]Leader, error) {
+		e, err := h.next(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return []Leader{{e.string(), e.number()}}, nil
+	}), nil
+}

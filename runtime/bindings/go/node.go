@@ -1,0 +1,160 @@
+package mycorrizal
+
+// #cgo pkg-config: mycorrizal
+// #include "events.h"
+import "C"
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Options configures a node. The zero value starts a cluster of one node.
+type Options struct {
+	Name      string   // Unique in the cluster. The default is the host name.
+	Cluster   string   // Nodes of other clusters are rejected. The default is "default".
+	DataDir   string   // The default is NAME.myco.
+	Listen    string   // TCP and UDP address for peers. The default is a free port of 127.0.0.1.
+	Advertise string   // Address at which peers reach this node, if it differs from Listen.
+	Join      []string // Addresses of peers, or discovery sources such as "dns:NAME".
+	Expect    int      // Number of new nodes that bootstrap a cluster together.
+	Labels    []string // Labels for policies, such as "zone=a".
+	Admin     string   // TCP address for pulse, in addition to the socket in DataDir.
+
+	TLSDir          string // Directory with ca.pem, node.pem and node.key, for mutual TLS.
+	TLSMode         string // "require" (the default), "prefer" or "accept".
+	GossipKeyFile   string // The default is gossip.key in TLSDir.
+	InsecureNetwork bool   // Allows an address other than loopback without TLS.
+
+	Store        string // Object store for backups: "file:DIR" or "s3://…".
+	StoreKeyFile string // Keys that encrypt the backups, or "env:NAME".
+
+	Timeout   time.Duration // For calls without a deadline. The default is 5 s.
+	Lease     time.Duration // Minimum lease duration of a new cluster. The default is 300 ms.
+	MaxMemory uint64        // Memory limit of the whole process in bytes, including the Go heap.
+	Config    string        // Lua source code that declares buckets, policies and modules.
+
+	// Logger receives the node's log. By default, warnings and errors go to [slog.Default].
+	Logger *slog.Logger
+}
+
+// A Node is a member of a cluster.
+type Node struct {
+	c          *C.struct_myco
+	name, addr string
+	timeout    time.Duration
+	events     *dispatcher
+	log        *logForwarder
+	ctx        context.Context // Ends when the node starts to close.
+	cancel     context.CancelCauseFunc
+	closeOnce  func() error
+
+	loopMu sync.Mutex   // See onLoop.
+	mu     sync.RWMutex // Read-locked during each C call.
+	closed bool
+}
+
+// Open starts a node. It returns when the node has loaded its data directory and is listening.
+// Call [Node.WaitReady] to wait until it has joined its cluster.
+func Open(o Options) (*Node, error) {
+	events, err := newDispatcher()
+	if err != nil {
+		return nil, fmt.Errorf("mycorrizal: cannot open the node: %w", err)
+	}
+	n := &Node{events: events, log: newLogForwarder(o.Logger), timeout: cmp.Or(o.Timeout, 5*time.Second)}
+	logs := &receiver{deliver: n.log.enqueue}
+	events.add(logs)
+	var node *C.struct_myco
+	err = invoke(logs.data, func(a *arguments) C.int {
+		options := o.convert(a)
+		options.log, options.log_data = C.myco_log_cb(C.mygo_on_log), a.data
+		options.log_level = C.int(n.log.minLevel)
+		return C.myco_open(&node, &options, a.err())
+	})
+	if err != nil {
+		events.close()
+		n.log.close()
+		return nil, err
+	}
+	n.c, n.name, n.addr = node, C.GoString(C.myco_name(node)), C.GoString(C.myco_listen(node))
+	n.ctx, n.cancel = context.WithCancelCause(context.Background())
+	n.closeOnce = sync.OnceValue(n.shutDown)
+	return n, nil
+}
+
+func (o *Options) convert(a *arguments) C.struct_myco_options {
+	options := C.struct_myco_options{
+		size:       C.sizeof_struct_myco_options,
+		name:       a.optional(o.Name),
+		cluster:    a.optional(o.Cluster),
+		data:       a.optional(o.DataDir),
+		listen:     a.optional(o.Listen),
+		advertise:  a.optional(o.Advertise),
+		join:       a.optional(strings.Join(o.Join, ",")),
+		expect:     a.count("Expect", o.Expect),
+		labels:     a.optional(strings.Join(o.Labels, ",")),
+		admin:      a.optional(o.Admin),
+		tls:        a.optional(o.TLSDir),
+		tls_mode:   a.optional(o.TLSMode),
+		key:        a.optional(o.GossipKeyFile),
+		store:      a.optional(o.Store),
+		store_key:  a.optional(o.StoreKeyFile),
+		timeout_ms: a.wait(o.Timeout),
+		lease_ms:   a.wait(o.Lease),
+		memory_max: C.uint64_t(o.MaxMemory),
+		config:     a.optional(o.Config),
+	}
+	if o.InsecureNetwork {
+		options.insecure_network = 1
+	}
+	return options
+}
+
+// Name returns the name of the node.
+func (n *Node) Name() string { return n.name }
+
+// Addr returns the address on which the node listens for peers, with the actual port.
+func (n *Node) Addr() string { return n.addr }
+
+// WaitReady waits until the node has joined its cluster and all replicas are in sync. It waits for
+// as long as the context allows.
+func (n *Node) WaitReady(ctx context.Context) error {
+	return errorOf(n.read(ctx, func(a *arguments) C.int {
+		return C.myco_ready_async(n.c, a.timeout(ctx), onResult, a.data)
+	}))
+}
+
+// Close ends all subscriptions and leases, hands the node's data and roles to other nodes, and stops
+// the node. Later calls on the node fail with [ErrClosed].
+//
+// Close returns [ErrUnavailable] if no other node could take over some data. The data directory then
+// holds the only copy. Closing a node again returns the same result.
+func (n *Node) Close() error { return n.closeOnce() }
+
+func (n *Node) shutDown() error {
+	n.cancel(errNodeClosed)
+	n.mu.Lock()
+	n.closed = true
+	n.mu.Unlock()
+
+	C.myco_keep(n.c)
+	C.myco_close(n.c)
+	err := invoke(nil, func(a *arguments) C.int { return C.myco_close_status(n.c, a.err()) })
+	C.myco_let_go(n.c)
+	n.events.close()
+	n.log.close()
+	return err
+}
+
+// withTimeout applies the default timeout to a wait that the library does not limit.
+func (n *Node) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, n.timeout)
+}

@@ -1,0 +1,94 @@
+package mycorrizal
+
+// #include "events.h"
+import "C"
+
+import (
+	"context"
+	"time"
+)
+
+// A Queue is a durable job queue. Each job runs at least once, on a worker of any node.
+type Queue struct {
+	node *Node
+	name string
+}
+
+// Queue returns the job queue with this name, which must not contain spaces, dots or slashes.
+func (n *Node) Queue(name string) *Queue { return &Queue{n, name} }
+
+// JobOptions configures a job.
+type JobOptions struct {
+	ID          string // While a job with this ID is waiting or running, Push adds no other.
+	Delay       time.Duration
+	Priority    int32         // Jobs with a higher priority run first.
+	MaxAttempts int           // The default is 6.
+	Backoff     time.Duration // The first retry delay, which then doubles. The default is 1 s.
+	Timeout     time.Duration // An attempt fails if its node is unresponsive for this long. The default is 1 min.
+	Token       FencingToken
+}
+
+func (q *Queue) describeJob(a *arguments, verb uint32, data []byte, o *JobOptions) C.struct_myco_later {
+	job := C.struct_myco_later{
+		verb:           verb,
+		queue:          a.string(q.name),
+		data:           a.bytes(data),
+		id:             a.optional(o.ID),
+		delay_ms:       a.millis(max(o.Delay, 0)),
+		priority:       C.int(o.Priority),
+		backoff_ms:     a.wait(o.Backoff),
+		job_timeout_ms: a.wait(o.Timeout),
+		shown:          a.token(o.Token),
+	}
+	if attempts := a.count("MaxAttempts", o.MaxAttempts); attempts == 1 {
+		job.retries = -1 // 0 would select the default.
+	} else if attempts > 1 {
+		job.retries = C.int(attempts - 1)
+	}
+	return job
+}
+
+func (q *Queue) send(ctx context.Context, describe func(*arguments) C.struct_myco_later) (*event, error) {
+	return q.node.write(ctx, func(a *arguments) C.int {
+		request := describe(a)
+		request.size, request.timeout_ms = C.sizeof_struct_myco_later, a.timeout(ctx)
+		return C.myco_later_async(q.node.c, &request, onResult, a.data)
+	})
+}
+
+// Push adds a job, and returns its ID once the job is durable.
+func (q *Queue) Push(ctx context.Context, data []byte, o *JobOptions) (id string, err error) {
+	r, err := result(q.send(ctx, func(a *arguments) C.struct_myco_later {
+		return q.describeJob(a, C.MYCO_LATER_PUSH, data, orZero(o))
+	}))
+	return string(r.Value), err
+}
+
+// Cancel deletes a job. It fails with [ErrNotFound] if the job has finished. A running job learns of
+// its cancellation through [Job.Progress].
+func (q *Queue) Cancel(ctx context.Context, id string) error {
+	return errorOf(q.send(ctx, func(a *arguments) C.struct_myco_later {
+		return C.struct_myco_later{verb: C.MYCO_LATER_CANCEL, queue: a.string(q.name), id: a.string(id)}
+	}))
+}
+
+// Schedule pushes a job whenever a cron expression such as "0 3 * * * Europe/Berlin" matches. The name
+// identifies the schedule in the whole cluster, so every instance can define it at startup.
+// The options must not set ID or Delay.
+func (q *Queue) Schedule(ctx context.Context, name, cron string, data []byte, o *JobOptions) error {
+	if o = orZero(o); o.ID != "" || o.Delay != 0 {
+		return errorf(ErrInvalid, "schedule %q: the options ID and Delay apply only to Push", name)
+	}
+	return errorOf(q.send(ctx, func(a *arguments) C.struct_myco_later {
+		schedule := q.describeJob(a, C.MYCO_LATER_CRON, data, o)
+		schedule.id, schedule.line = a.string(name), a.string(cron)
+		return schedule
+	}))
+}
+
+// Unschedule deletes a schedule.
+func (q *Queue) Unschedule(ctx context.Context, name string) error {
+	return errorOf(q.send(ctx, func(a *arguments) C.struct_myco_later {
+		return C.struct_myco_later{verb: C.MYCO_LATER_CANCEL, schedule: true, id: a.string(name)}
+	}))
+}

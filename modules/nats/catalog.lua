@@ -25,7 +25,7 @@ local NOTES <const> = { kind = "durable", hyphae = 1, replicas = 2, eviction = "
 ---@field name string for JetStream
 ---@field own string in permissions
 ---@field system "cytoplasm"|"mycel" of the rights on it
----@field record table as mycel:septa() has it
+---@field record table as mycel:septa() has it, without `options`
 ---@field options table<string, string>
 ---@field key string of its note; those of its consumers begin so
 ---@field note table?
@@ -35,12 +35,16 @@ local NOTES <const> = { kind = "durable", hyphae = 1, replicas = 2, eviction = "
 ---@class nats.catalog
 ---@field node myco.node
 ---@field private opened table<string, nats.stream|nats.bucket>
+---@field private names table<string, string> of those, by the key of their note
 ---@field changed fun(name: string, source: nats.stream|nats.bucket|nil) of those
 ---@field private septum myco.septum?
 local Catalog <const> = {}
 Catalog.__index = Catalog
 
 local function set(self, name, source)
+  local before <const> = self.opened[name]
+  if before then self.names[before.key] = nil end
+  if source then self.names[source.key] = name end
   self.opened[name] = source
   self.changed(name, source)
   return source
@@ -68,9 +72,9 @@ end
 ---@param setting "auto"|"septum"|"stream" the module's option `buckets`
 ---@return boolean
 function Catalog:creates_septum(bucket, setting)
+  self:notes()
   if setting == "septum" or unindexed.applies(self.node) then return true end
   if setting == "stream" or listing.is_stream(self.node, bucket) then return false end
-  self:notes()
   return options_of(must(self.node:inspect "septa/_nats")).eviction ~= NOTES.eviction
 end
 
@@ -110,7 +114,12 @@ local function config_of(source, kind)
   return config
 end
 
---- Of one of mycel:septa().
+--- The key of the note of one of mycel:septa().
+---@param record table
+---@return string
+function Catalog.key_of(record) return ("%d/"):format(record.id) end
+
+--- Of one of mycel:septa(). The source takes over the record.
 ---@param record table
 ---@return nats.stream|nats.bucket
 function Catalog:open(record)
@@ -119,10 +128,11 @@ function Catalog:open(record)
   local kind <const> = record.name == name and Stream or Bucket
   local source <const> = {
     node = self.node, name = name, own = own, system = system, record = record, options = options_of(record),
-    key = ("%d/"):format(record.id),
+    key = Catalog.key_of(record),
   }
   source.note = must(self:notes():get(source.key))
   source.config = config_of(source, kind)
+  record.options = nil -- With their descriptions, they would be most of a source's memory.
   return set(self, name, kind.open(source))
 end
 
@@ -131,19 +141,26 @@ local function record_of(self, septum, name)
   return record and Catalog.name_of(record) == name and record
 end
 
+--- The record of a stream or bucket, as far as this node has applied the consensus log.
+---@param name string
+---@return table?
+function Catalog:record(name)
+  local own <const> = Catalog.own(name)
+  return record_of(self, name, name) or own ~= name and record_of(self, own, name) or nil
+end
+
 --- As it is now, whichever node was told last; nil: there is none.
 ---@param name string
 ---@return nats.stream|nats.bucket?
 function Catalog:find(name)
   set(self, name, nil)
   must(self.node.nodosum:sync())
-  local own <const> = Catalog.own(name)
-  local record <const> = record_of(self, name, name) or own ~= name and record_of(self, own, name)
+  local record <const> = self:record(name)
   if not record then return nil end
   if record.hyphae == 1 then return self:open(record) end
   refusal.raise("bad_request",
     "%s has %d shards or partitions, but JetStream clients can use it only if it has exactly one",
-    own, record.hyphae)
+    record.name, record.hyphae)
 end
 
 --- As it was last seen.
@@ -164,14 +181,14 @@ end
 --- Lets go of the one whose note has changed.
 ---@param key string
 function Catalog:forget(key)
-  for name, source in pairs(self.opened) do
-    if source.key == key then set(self, name, nil) end
-  end
+  if self.names[key] then set(self, self.names[key], nil) end
 end
 
 ---@param node myco.node
 ---@param changed fun(name: string, source: nats.stream|nats.bucket|nil) one was opened, or is let go of
 ---@return nats.catalog
-function Catalog.new(node, changed) return setmetatable({ node = node, opened = {}, changed = changed }, Catalog) end
+function Catalog.new(node, changed)
+  return setmetatable({ node = node, opened = {}, names = {}, changed = changed }, Catalog)
+end
 
 return Catalog

@@ -179,15 +179,15 @@ end
 
 local function write_note(request, config, is_update)
   local catalog <const> = request.jetstream.catalog
-  local source <const> = catalog:find(config.name) or raise "no_stream"
-  must(catalog:notes():update(source.key, function(note)
+  local record <const> = catalog:record(config.name) or raise "no_stream"
+  must(catalog:notes():update(Catalog.key_of(record), function(note)
     if note and note.config and not is_update then return nil end
     note = note or {}
-    note.config, note.version = config, source.record.version
+    note.config, note.version = config, record.version
     note.created_ms = note.created_ms or math.floor(loop.wall_ms())
     return note
   end))
-  return catalog:open(source.record)
+  return catalog:open(record)
 end
 
 -- One without a note was made by another way, or is being made by another client now.

@@ -160,7 +160,9 @@ static void on_election(const struct myco_election_record *election, void *data)
 static void on_septum(struct myco_septum_record *septum, void *data)
 {
     const struct myco_core *core = data;
-    if (core->events.on_buried) core->events.on_buried(core->events.data);
+    /* This visits all handles to find swapped names, and a stream cannot be swapped. */
+    if (core->events.on_buried && !septum->options.stream)
+        core->events.on_buried(core->events.data);
     CORE_TELL(septum, data, septum);
     core_refresh_soon(data);
 }

@@ -258,6 +258,20 @@ describe("a stream", function()
     assert.equal("EEXISTS", (select(3, cytoplasm:stream("greedy", { subjects = ">" }))))
   end)
 
+  it("stores a subject in the right stream while streams are added, changed and deleted", function()
+    local function stores(subject) return math.type(assert(cytoplasm:publish(subject, "x"))) ~= nil end
+    assert(cytoplasm:stream("older", {}))
+    for _, name in ipairs { "newer", "newest", "older" } do
+      assert.is_false(stores("moved." .. name))
+      assert(cytoplasm:stream(name, { subjects = "moved." .. name }))
+      assert.is_true(stores("moved." .. name))
+    end
+    assert(cytoplasm:stream("newest", { subjects = "moved.away" }))
+    assert.same({ false, true }, { stores "moved.newest", stores "moved.away" })
+    assert(cytoplasm:delete_stream "newer")
+    assert.same({ false, true }, { stores "moved.newer", stores "moved.older" })
+  end)
+
   -- Would catch: a policy that is agreed on and changes nothing; options that get lost on the way; keys by the whole
   -- subject; a message that is larger than its stream takes.
   it("is made by the policy topics, with its subjects, its key and its limits", function()

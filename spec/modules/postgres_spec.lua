@@ -208,7 +208,6 @@ describe("postgres", function()
   end)
 
   it("knows that a batch arrived though COMMIT was not answered", function()
-    -- The first commit lasts until the second session waits for its lock.
     server:ask [[create table t (id int);
       create function slow() returns trigger language plpgsql as $$ begin
         for i in 1..300 loop exit when exists (select from pg_locks where not granted); perform pg_sleep(0.1); end loop;
@@ -227,8 +226,8 @@ describe("postgres", function()
     assert.is_nil(done)
     assert.equal("ENOTCONN", code, message)
     assert.equal(1, broken)
-    assert.equal("0", server:ask("select count(*) from t")) -- the old session is still at it
-    assert.is_true(destination:write({ { id = 1 } }, nil, 1)) -- and waits for it
+    assert.equal("0", server:ask("select count(*) from t")) -- the commit lasts until a session waits for it
+    assert.is_true(destination:write({ { id = 1 } }, nil, 1))
     assert.equal("1", server:ask("select count(*) from t"))
     way.close()
   end)

@@ -3,7 +3,7 @@
 #ifndef MYCO_BRIDGE_NATS_H
 #define MYCO_BRIDGE_NATS_H
 
-#include "mycorrizal.h"
+#include "mycorrizal_relay.h"
 
 struct myco_nats_calls {
     size_t size; /* sizeof(struct myco_nats_calls): it may grow at the end */
@@ -28,6 +28,19 @@ struct myco_nats_calls {
         myco_result_cb cb, void *data);
     int (*select)(struct myco_stream *stream, const struct myco_stream_query *query,
         myco_kept_cb cb, void *data);
+    int (*count)(struct myco_stream *stream, const struct myco_stream_query *query,
+        myco_result_cb cb, void *data);
+    int (*read)(struct myco_stream *stream, uint32_t partition, enum myco_from from, uint64_t at,
+        unsigned count, unsigned wait_ms, myco_kept_cb cb, void *data);
+    int (*fetch)(struct myco_consumer *consumer, unsigned count, unsigned wait_ms, myco_kept_cb cb,
+        void *data);
+    int (*ack)(struct myco_consumer *consumer, const struct myco_position *position);
+    int (*settle)(struct myco_stream *stream, const char *group, uint32_t partition,
+        const struct myco_settlement *items, size_t count, unsigned timeout_ms, myco_result_cb cb,
+        void *data);
+    int (*reached)(struct myco_stream *stream, const char *reader,
+        const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data);
+    uint64_t (*access_version)(struct myco *node);
 };
 
 #endif

@@ -68,6 +68,38 @@ MYCO_API int myco_stream_settle_async(struct myco_stream *stream, const char *gr
     const struct myco_position *position, enum myco_verdict verdict, unsigned after_ms,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
+/* One acknowledgement for myco_stream_settle_many_async(). */
+struct myco_settlement {
+    uint64_t offset;           /* The offset of the message. */
+    enum myco_verdict verdict; /* What became of the message. */
+    unsigned after_ms;         /* The retry delay for MYCO_VERDICT_NACK. */
+};
+
+/* Like myco_stream_settle_async(), but for 1 to 1,024 messages of one partition. `items` is copied,
+ * and is applied in order. If `timeout_ms` is 0, the node's default timeout applies. May be called
+ * from any thread. The callback runs once on the event-loop thread, unless the call itself returns
+ * an error. */
+MYCO_API int myco_stream_settle_many_async(struct myco_stream *stream, const char *group,
+    uint32_t partition, const struct myco_settlement *items, size_t count, unsigned timeout_ms,
+    myco_result_cb cb, void *data);
+
+/* Makes a consumer group continue at `position`, which may be earlier or later than its current
+ * position. The group forgets its deliveries, attempts and acknowledgements in that partition.
+ * Fails with MYCO_ENOTFOUND if the group does not exist, and with MYCO_EVERSION until all cluster
+ * members support the feature `subject_index`. If `timeout_ms` is 0, the node's default timeout
+ * applies. May be called from any thread. The callback runs once on the event-loop thread, unless
+ * the call itself returns an error. */
+MYCO_API int myco_stream_seek_async(struct myco_stream *stream, const char *group,
+    const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Describes one partition, as one entry of myco_stream_look_async(). Its field `groups` has only
+ * the consumer group `group`, and is empty if that is NULL or does not exist. During a rolling
+ * upgrade, it may list all groups. If `timeout_ms` is 0, the node's default timeout applies. May be
+ * called from any thread. The callback runs once on the event-loop thread, unless the call itself
+ * returns an error. */
+MYCO_API int myco_stream_look_group_async(struct myco_stream *stream, const char *group,
+    uint32_t partition, unsigned timeout_ms, myco_result_cb cb, void *data);
+
 #ifdef __cplusplus
 }
 #endif

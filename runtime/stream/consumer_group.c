@@ -75,16 +75,29 @@ struct myco_group *myco_group_new(uint64_t floor)
     return group;
 }
 
-void myco_group_free(struct myco_group *group)
+static void forget_messages(struct myco_group *group)
 {
-    if (!group) return;
     MYCO_RUNS_EACH (run, &group->slots, 1) free_slot(group, run.first, run.value);
     myco_offsets_free(&group->slots);
     myco_offsets_free(&group->settled);
     myco_offsets_free(&group->abandoned);
     myco_map_free(&group->keys);
     myco_map_free(&group->tried);
+}
+
+void myco_group_free(struct myco_group *group)
+{
+    if (group) forget_messages(group);
     myco_free(group);
+}
+
+void myco_group_seek(struct myco_group *group, uint64_t floor)
+{
+    forget_messages(group);
+    group->floor = floor;
+    group->cursor = floor + 1;
+    group->first_ready = group->last_ready = group->pending = 0;
+    group->changes++;
 }
 
 /* ── options ── */
@@ -135,6 +148,19 @@ static void queue_push(struct myco_group *group, uint64_t offset)
     else
         group->first_ready = offset;
     group->last_ready = offset;
+}
+
+/* Puts a message back where it was taken: at the front, or behind its queued predecessor. */
+static void queue_restore(struct myco_group *group, uint64_t offset)
+{
+    struct myco__slot *slot = slot_at(group, offset);
+    struct myco__slot *before = slot_at(group, myco_offsets_previous(&group->slots, offset - 1));
+    uint64_t *link =
+        before && before->state == MYCO__SLOT_READY ? &before->next : &group->first_ready;
+    slot->state = MYCO__SLOT_READY;
+    slot->member = 0;
+    slot->next = *link;
+    *link = offset;
 }
 
 static void queue_remove(struct myco_group *group, uint64_t offset)
@@ -446,7 +472,10 @@ void myco_group_return(struct myco_group *group, uint64_t member, uint64_t offse
     struct myco__slot *slot = given_to(group, member, offset);
     if (!slot) return;
     untry(group, slot);
-    queue_push(group, offset);
+    if (offset < group->last_ready)
+        queue_restore(group, offset);
+    else
+        queue_push(group, offset);
     group->changes += group->options.relayed;
 }
 
@@ -474,7 +503,9 @@ uint64_t myco_group_tick(struct myco_group *group, uint64_t now_ms)
             myco_group_fail(
                 group, 0, at, group->options.relayed ? 0 : UINT32_MAX, no_answer, now_ms);
         bool waits = slot->state == MYCO__SLOT_WAITING;
-        if (waits && slot->due_ms <= now_ms && slot->change <= group->kept)
+        /* A relayed group does not wait for the commit, so that no new message overtakes a retry. */
+        if (waits && slot->due_ms <= now_ms &&
+            (group->options.relayed || slot->change <= group->kept))
             queue_push(group, at);
         else if (waits || slot->state == MYCO__SLOT_GIVEN)
             due_at(group, slot, slot->due_ms);
@@ -527,7 +558,8 @@ void myco_group_count(const struct myco_group *group, struct myco_group_counts *
     MYCO_RUNS_EACH (run, &group->slots, 1) {
         const struct myco__slot *slot = run.value;
         uint8_t state = slot->state;
-        counts->retried += slot->attempts && state != MYCO__SLOT_SETTLED;
+        counts->retried +=
+            slot->attempts + (state == MYCO__SLOT_GIVEN) > 1 && state != MYCO__SLOT_SETTLED;
         counts->given += state == MYCO__SLOT_GIVEN;
         counts->waiting += state == MYCO__SLOT_WAITING || state == MYCO__SLOT_READY;
         counts->held += state == MYCO__SLOT_HELD;

@@ -117,6 +117,9 @@ uint64_t myco_group_tick(struct myco_group *group, uint64_t now_ms);
 /* Messages up to `floor` are gone from the stream. Returns how many of them were not settled. */
 uint64_t myco_group_trim(struct myco_group *group, uint64_t floor);
 
+/* Forgets all deliveries and acknowledgements. Only the messages up to `floor` are then settled. */
+void myco_group_seek(struct myco_group *group, uint64_t floor);
+
 /* The next dead message whose death is committed, from `after` on (exclusive); reason lent. */
 bool myco_group_dead(const struct myco_group *group, uint64_t after, uint64_t *offset,
     uint32_t *attempts, const char **reason);
@@ -131,7 +134,7 @@ struct myco_group_counts {
     uint64_t floor;   /* all up to it is settled */
     uint64_t settled; /* above the floor */
     uint32_t given, waiting, held, dead;
-    uint32_t retried;  /* Unsettled messages of which an attempt has failed. */
+    uint32_t retried;  /* Unsettled messages that were delivered more than once. */
     uint64_t reached;  /* The highest offset that was delivered or skipped. */
     uint64_t failures; /* attempts that failed, since this node serves the group */
 };

@@ -373,6 +373,32 @@ static int stream_settle(lua_State *L)
         call);
 }
 
+/* stream_seek(stream, group, partition, offset, timeout_ms, callback) */
+static int stream_seek(lua_State *L)
+{
+    struct myco_stream *stream = check_stream(L, 1);
+    const char *group = myco__check_text(L, 2);
+    struct myco_position position = {
+        (uint32_t)luaL_checkinteger(L, 3), (uint64_t)luaL_checkinteger(L, 4)};
+    unsigned timeout_ms = myco__optional_ms(L, 5);
+    struct myco__call *call = myco__call_new(L, 6);
+    return myco__started(
+        L, myco_stream_seek_async(stream, group, &position, timeout_ms, on_ready, call), call);
+}
+
+/* stream_look_group(stream, group or nil, partition, timeout_ms, callback): MessagePack. */
+static int stream_look_group(lua_State *L)
+{
+    struct myco_stream *stream = check_stream(L, 1);
+    const char *group = myco__opt_text(L, 2, NULL);
+    uint32_t partition = (uint32_t)luaL_checkinteger(L, 3);
+    unsigned timeout_ms = myco__optional_ms(L, 4);
+    struct myco__call *call = myco__call_new(L, 5);
+    return myco__started(L,
+        myco_stream_look_group_async(stream, group, partition, timeout_ms, myco__give_bytes, call),
+        call);
+}
+
 /* stream_subjects(stream, patterns with spaces between, timeout_ms, callback) */
 static int stream_subjects(lua_State *L)
 {
@@ -559,6 +585,16 @@ static int consumer_settle(lua_State *L)
     return 1;
 }
 
+/* consumer_pointer(consumer): struct myco_consumer *, for a native module. */
+static int consumer_pointer(lua_State *L)
+{
+    struct myco__held *held = myco__check_held(L, 1);
+    if (!held || held->release != close_consumer)
+        return luaL_argerror(L, 1, "the stream consumer is closed");
+    lua_pushlightuserdata(L, held->handle);
+    return 1;
+}
+
 const luaL_Reg myco__bind_streams[] = {{"stream", stream_open}, {"stream_publish", stream_publish},
     {"stream_publish_many", stream_publish_many}, {"stream_carry", stream_carry},
     {"stream_marks", stream_marks}, {"stream_unmark", stream_unmark}, {"stream_trim", stream_trim},
@@ -567,4 +603,5 @@ const luaL_Reg myco__bind_streams[] = {{"stream", stream_open}, {"stream_publish
     {"stream_subjects", stream_subjects}, {"stream_relay_bind", stream_relay_bind},
     {"consume", stream_consume}, {"fetch", stream_fetch}, {"stream_query", stream_query},
     {"stream_pointer", stream_pointer}, {"stream_settle", stream_settle},
-    {"settle", consumer_settle}, {NULL, NULL}};
+    {"settle", consumer_settle}, {"stream_seek", stream_seek},
+    {"stream_look_group", stream_look_group}, {"consumer_pointer", consumer_pointer}, {NULL, NULL}};

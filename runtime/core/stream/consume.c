@@ -8,7 +8,7 @@
 #include "base/parse_units.h"
 #include "core/client/op.h"
 #include "core/stream/consumer.h"
-#include "core/stream/stream.h"
+#include "core/stream/group_requests.h"
 
 #define ACK_MS    30000 /* as stream/consumer_groups.c has it */
 #define IN_FLIGHT 256
@@ -98,7 +98,7 @@ static uint64_t out_key(const struct myco_position *position)
     return (uint64_t)position->partition << 48 | position->offset;
 }
 
-void core_consumer_hold(struct core_consumer *consumer, const struct myco_position *position)
+static void hold(struct core_consumer *consumer, const struct myco_position *position)
 {
     uint64_t until_ms = myco_now_ms(consumer->core->env) + consumer->ack_ms;
     myco_map_del(&consumer->out, out_key(position)); /* in the order of their ends */
@@ -177,7 +177,7 @@ static void hand_over(struct core_consumer_part *part, struct myco_slice page)
     struct myco_reader in = myco_reader(page.data, page.size);
     struct myco_kept kept;
     while (myco_read_left(&in) && !consumer->closed && core_kept_read(&in, part->index, &kept)) {
-        core_consumer_hold(consumer, &kept.position);
+        hold(consumer, &kept.position);
         consumer->cb(&kept, consumer->data);
     }
 }
@@ -242,12 +242,9 @@ void core_consumer_settle(struct core_consumer *consumer, const struct myco_posi
     if (position->partition >= consumer->count) return;
     struct core_consumer_part *part = &consumer->parts[position->partition];
     snprintf(shortened, sizeof shortened, "%s", reason ? reason : "");
-    myco_buf_u64(&part->settled, position->offset);
-    myco_buf_u8(&part->settled, (uint8_t)verdict);
-    myco_buf_u32(&part->settled, after_ms);
-    myco_buf_str(&part->settled, shortened);
+    core_settle_request_add(&part->settled, position->offset, verdict, after_ms, shortened);
     if (verdict == CORE_SETTLE_WORKING)
-        core_consumer_hold(consumer, position);
+        hold(consumer, position);
     else
         myco_map_del(&consumer->out, out_key(position));
     if (verdict == CORE_SETTLE_RETURN) /* else it would come back at once */

@@ -56,7 +56,6 @@ struct core_consumer {
 
 /* ── core/stream/consume.c ── */
 void core_consumer_ask(struct core_consumer_part *part, uint32_t count, uint32_t wait_ms);
-void core_consumer_hold(struct core_consumer *consumer, const struct myco_position *position);
 void core_consumer_run_soon(struct core_consumer *consumer);
 /* After `held` was raised: false: it was closed meanwhile, and is gone now. */
 bool core_consumer_leave(struct core_consumer *consumer);

@@ -20,6 +20,8 @@
 
 #define MEMBER_IDLE_MS    60000 /* one that asked nothing for so long is forgotten */
 #define BURY_MS           5000
+#define TIMER_MS_MIN      20   /* Deadlines that are this close together are handled together. */
+#define TIMER_MS_MAX      1000 /* A later deadline is seen again by a periodic tick. */
 #define EXHAUSTED_SUBJECT "_stream.exhausted"
 
 struct member {
@@ -51,6 +53,7 @@ static void group_free(struct core_group *group)
 {
     core_asked_end(group->part, group);
     MYCO_LIST_EACH (item, &group->members) member_free(MYCO_CONTAINER(item, struct member, link));
+    myco_timer_stop(&group->timer);
     group->part->group_count--;
     myco_list_remove(&group->link);
     myco_group_free(group->machine);
@@ -72,6 +75,19 @@ static uint64_t floor_of(const struct core_group *group)
     return counts.floor;
 }
 
+static void on_deadline(void *data)
+{
+    core_asked_due(data);
+}
+
+void core_group_expire(struct core_group *group)
+{
+    uint64_t now = myco_now_ms(group->part->copy->core->env);
+    uint64_t due_ms = myco_group_tick(group->machine, now);
+    if (due_ms <= now || due_ms > now + TIMER_MS_MAX) return; /* The first waits for a commit. */
+    myco_timer_start(&group->timer, due_ms - now < TIMER_MS_MIN ? TIMER_MS_MIN : due_ms - now, 0);
+}
+
 static struct core_group *group_add(
     struct core_part *part, const char *name, struct myco_group *machine)
 {
@@ -80,6 +96,7 @@ static struct core_group *group_add(
     group->machine = machine;
     group->asked_ms = myco_now_ms(part->copy->core->env);
     myco_text_copy(group->name, sizeof group->name, name);
+    myco_timer_init(&group->timer, part->copy->core->env, on_deadline, part);
     myco_list_init(&group->members);
     myco_list_append(&part->groups, &group->link);
     part->group_count++;
@@ -155,6 +172,17 @@ void core_group_forget(struct core_group *group)
     if (core_give_token(part->copy->core, part->copy, &write, &token)) return;
     group_free(group);
     core_release_interest(part, part->first, part->last);
+}
+
+void core_group_seek(struct core_group *group, uint64_t offset)
+{
+    struct core_part *part = group->part;
+    uint64_t floor = (offset > part->first ? offset : part->first) - 1;
+    if (floor > part->last) floor = part->last;
+    myco_group_seek(group->machine, floor);
+    if (floor < group->floor) group->floor = floor;
+    if (floor < group->floor_writing) group->floor_writing = floor;
+    core_release_interest(part, part->first, floor);
 }
 
 uint64_t core_groups_have(const struct core_part *part)
@@ -348,6 +376,7 @@ uint32_t core_group_page(
     /* The group may have skipped messages that match its filter. */
     core_release_interest(
         group->part, unseen, world.last - myco_group_ahead(group->machine, world.last));
+    if (got) core_group_expire(group);
     if (given.more) core_asked_due(group->part);
     return got;
 }
@@ -362,7 +391,7 @@ void core_group_settle(struct core_group *group, uint64_t member, struct myco_re
         uint8_t verdict = myco_read_u8(in);
         uint32_t after_ms = myco_read_u32(in);
         myco_read_str(in, reason, sizeof reason);
-        if (in->bad || offset > group->part->last) return;
+        if (in->bad || offset > group->part->last) continue;
         if (verdict == CORE_SETTLE_ACK) {
             myco_group_settle(group->machine, offset);
             core_release_acknowledged(group->part, offset);

@@ -52,7 +52,6 @@ static void finish(struct core_consumer *consumer, int status, const char *messa
     pull->cb = NULL;
     myco_timer_stop(&pull->timer);
     page.count = read_all(consumer, myco_buf_as_slice(&pages), items, status ? 0 : pull->wanted);
-    for (size_t i = 0; i < page.count; i++) core_consumer_hold(consumer, &items[i].position);
     consumer->held++;
     cb(&page, pull->data);
     myco_free(items);

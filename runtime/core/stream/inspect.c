@@ -32,7 +32,22 @@ static void pack_group(msgpack_packer *pack, const struct core_group *group)
     core_group_pack_members(pack, group);
 }
 
-void core_part_look(struct core_part *part, struct myco_buf *out)
+static void pack_groups(msgpack_packer *pack, struct core_part *part, const char *only)
+{
+    struct core_group *group;
+    if (!only) {
+        msgpack_pack_array(pack, part->group_count);
+        MYCO_LIST_EACH (item, &part->groups)
+            pack_group(pack, MYCO_CONTAINER(item, struct core_group, link));
+    } else if (*only && core_group_open(part, only, NULL, 0, &group) == 0) {
+        msgpack_pack_array(pack, 1);
+        pack_group(pack, group);
+    } else {
+        msgpack_pack_array(pack, 0);
+    }
+}
+
+void core_part_look(struct core_part *part, const char *only_group, struct myco_buf *out)
 {
     msgpack_packer pack;
     struct myco_entry entry = {0};
@@ -53,9 +68,7 @@ void core_part_look(struct core_part *part, struct myco_buf *out)
         core_part_find(part, part->first, NULL, &entry);
     myco_pack_key_u64(&pack, "first_ms", entry.time_ms);
     myco_pack_str(&pack, "groups");
-    msgpack_pack_array(&pack, part->group_count);
-    MYCO_LIST_EACH (item, &part->groups)
-        pack_group(&pack, MYCO_CONTAINER(item, struct core_group, link));
+    pack_groups(&pack, part, only_group);
 }
 
 static void report_lag(struct core_hypha *copy, uint64_t lag)

@@ -119,7 +119,7 @@ static void run_due(void *data)
         core_release_run(part, core_part_options(part));
         MYCO_LIST_EACH (item, &part->groups) {
             struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
-            myco_group_tick(group->machine, myco_now_ms(core->env));
+            core_group_expire(group);
             core_group_write(group);
         }
         MYCO_LIST_EACH (item, &part->asked) answer(MYCO_CONTAINER(item, struct core_asked, link));
@@ -259,6 +259,21 @@ static int serve_settle(struct core_part *part, struct myco_reader *in,
     return park(part, token, &asked, 0, given);
 }
 
+static int serve_seek(struct core_part *part, struct myco_reader *in,
+    const struct core_token *token, struct core_asked **given)
+{
+    char name[MYCO_STATE_NAME_MAX + 1];
+    struct core_asked asked = {0};
+    myco_read_str(in, name, sizeof name);
+    uint64_t offset = myco_read_u64(in);
+    if (!myco_read_done(in)) return MYCO_EPROTO;
+    int rc = core_group_open(part, name, NULL, 0, &asked.group);
+    if (rc) return rc;
+    core_group_seek(asked.group, offset);
+    asked.change = myco_group_changes(asked.group->machine);
+    return park(part, token, &asked, 0, given);
+}
+
 /* A reader without members says how far it is. */
 static int serve_reach(struct core_part *part, struct myco_reader *in,
     const struct core_token *token, struct core_asked **given)
@@ -283,6 +298,20 @@ static void say_now(struct core_part *part, const struct core_token *token, stru
 {
     struct core_asked asked = {.part = part, .asker = *token};
     say(&asked, 0, value);
+}
+
+static int serve_look(
+    struct core_part *part, struct myco_reader *in, const struct core_token *token)
+{
+    char name[MYCO_STATE_NAME_MAX + 1];
+    struct myco_buf out = {0};
+    bool names_group = myco_read_left(in) > 0;
+    if (names_group) myco_read_str(in, name, sizeof name);
+    if (in->bad) return MYCO_EPROTO;
+    core_part_look(part, names_group ? name : NULL, &out);
+    say_now(part, token, myco_buf_as_slice(&out));
+    myco_buf_free(&out);
+    return 0;
 }
 
 /* Else it would be given what comes next, and nobody would hear it. */
@@ -336,7 +365,6 @@ int core_serve_stream(struct core_hypha *copy, struct myco_slice key, struct myc
     struct core_part *part = core_part_of(copy);
     struct myco_reader in = myco_reader(value.data, value.size);
     struct core_token kept = *token;
-    struct myco_buf out = {0};
     if (!part) return copy->part ? MYCO_EUNAVAILABLE : MYCO_EINVAL; /* still being counted */
     core_part_lead(part);
     enum core_verb verb = (enum core_verb)myco_read_u8(&in);
@@ -353,11 +381,8 @@ int core_serve_stream(struct core_hypha *copy, struct myco_slice key, struct myc
     case CORE_VERB_FETCH: return serve_fetch(part, &in, token, given);
     case CORE_VERB_SETTLE: return serve_settle(part, &in, token, given);
     case CORE_VERB_LEAVE: return serve_leave(part, &in, token);
-    case CORE_VERB_LOOK:
-        core_part_look(part, &out);
-        say_now(part, token, myco_buf_as_slice(&out));
-        myco_buf_free(&out);
-        return 0;
+    case CORE_VERB_SEEK: return serve_seek(part, &in, token, given);
+    case CORE_VERB_LOOK: return serve_look(part, &in, token);
     case CORE_VERB_MARK:
     case CORE_VERB_UNMARK: return serve_mark(part, verb, &in, &kept);
     case CORE_VERB_REACH: return serve_reach(part, &in, token, given);

@@ -301,21 +301,6 @@ void core_stream_reach(struct myco_core *core, uint64_t septum, const char *read
     core_stream_ask(core, septum, position->partition, &asked, timeout_ms, cb, data);
 }
 
-void core_stream_settle(struct myco_core *core, uint64_t septum, const char *group,
-    const struct myco_position *position, enum core_verdict verdict, uint32_t after_ms,
-    unsigned timeout_ms, myco_result_cb cb, void *data)
-{
-    struct myco_buf asked = {0};
-    myco_buf_u8(&asked, CORE_VERB_SETTLE);
-    myco_buf_str(&asked, group);
-    myco_buf_u64(&asked, 0); /* whoever has it */
-    myco_buf_u64(&asked, position->offset);
-    myco_buf_u8(&asked, (uint8_t)verdict);
-    myco_buf_u32(&asked, after_ms);
-    myco_buf_str(&asked, "");
-    core_stream_ask(core, septum, position->partition, &asked, timeout_ms, cb, data);
-}
-
 void core_stream_forget(struct myco_core *core, uint64_t septum, const char *reader,
     uint32_t partition, unsigned timeout_ms, myco_result_cb cb, void *data)
 {

@@ -79,7 +79,7 @@ void core_asked_forget(struct core_asked *asked);
 #define CORE_FETCH_COUNT_MAX 1024u
 #define CORE_FETCH_SIZE_MAX  (256u * 1024)         /* of a page; a larger message goes alone */
 #define CORE_FETCH_WAIT_MS   10000u                /* a question is parked so long at most */
-#define CORE_GROUPS_MAX      256u                  /* of a partition */
+#define CORE_GROUPS_MAX      4096u                 /* of a partition */
 #define CORE_IDS_MAX         262144u               /* remembered by a partition */
 #define CORE_NUMBERED_MAX    (MYCO_GROUP_MAX - 1u) /* messages at once, and the mark */
 
@@ -93,8 +93,8 @@ enum core_verb {
     CORE_VERB_SETTLE, /* str group, u64 member, then of each: u64 offset, u8 verdict, u32
                          after_ms, str reason */
     CORE_VERB_LEAVE,  /* str group, u64 member, u8 forget; if relayed, u32 unanswered question */
-    CORE_VERB_LOOK,   /* → MessagePack: the partition and its groups */
-    CORE_VERB_DROP,   /* u64 offset: one message, for good */
+    CORE_VERB_LOOK, /* optional str group → MessagePack: the partition, and all groups or that one */
+    CORE_VERB_DROP, /* u64 offset: one message, for good */
     /* feature readers: */
     CORE_VERB_TRIM, /* u64 offset: those before it → version: where the stream begins; u8 more */
     CORE_VERB_APPEND_MANY, /* u64 publisher, u64 if_next, slice id, u32 count, of each: slice
@@ -112,7 +112,8 @@ enum core_verb {
     CORE_VERB_SELECT,      /* For these four, see core/stream/query.h. */
     CORE_VERB_COUNT,
     CORE_VERB_SUBJECTS,
-    CORE_VERB_PURGE
+    CORE_VERB_PURGE,
+    CORE_VERB_SEEK /* str group, u64 offset */
 };
 
 enum core_verdict { CORE_SETTLE_ACK, CORE_SETTLE_NACK, CORE_SETTLE_WORKING, CORE_SETTLE_RETURN };
@@ -190,7 +191,8 @@ struct core_group {
     uint32_t waiting; /* members that wait for messages */
     struct core_part *part;
     struct myco_group *machine;
-    uint64_t writing; /* the number of the change that is on its way into the log; 0: none */
+    struct myco_timer timer; /* Runs until its next redelivery, if that is near. */
+    uint64_t writing;        /* the number of the change that is on its way into the log; 0: none */
     uint64_t floor, floor_writing; /* settled up to there: committed, and in that change */
     uint64_t burying;              /* the dead message that is being put aside; 0: none */
     uint64_t asked_ms;             /* last */
@@ -339,6 +341,9 @@ static inline void core_stream_trace(struct myco_core *core, const char *what, c
 int core_group_open(struct core_part *part, const char *name,
     const struct myco_group_options *options, uint64_t begin, struct core_group **group);
 void core_group_forget(struct core_group *group); /* for good */
+void core_group_seek(struct core_group *group, uint64_t offset);
+/* Ends the deliveries and retry delays that are due, and sets the timer for the next. */
+void core_group_expire(struct core_group *group);
 /* All groups have what is up to there, and that is committed; 0: there is none. */
 uint64_t core_groups_have(const struct core_part *part);
 void core_groups_close(struct core_part *part); /* this node does not lead any more */
@@ -361,7 +366,7 @@ uint32_t core_group_page(struct core_group *group, uint64_t member, uint32_t cou
 void core_group_settle(struct core_group *group, uint64_t member, struct myco_reader *in);
 
 /* ── core/stream/inspect.c ── */
-void core_part_look(struct core_part *part, struct myco_buf *out);
+void core_part_look(struct core_part *part, const char *only_group, struct myco_buf *out);
 void core_streams_measure(struct myco_core *core);
 void core_stream_look(
     struct myco_core *core, uint64_t septum, unsigned timeout_ms, myco_result_cb cb, void *data);
@@ -410,9 +415,6 @@ void core_stream_trim(struct myco_core *core, uint64_t septum, const struct myco
     unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_stream_reach(struct myco_core *core, uint64_t septum, const char *reader,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data);
-void core_stream_settle(struct myco_core *core, uint64_t septum, const char *group,
-    const struct myco_position *position, enum core_verdict verdict, uint32_t after_ms,
-    unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_stream_forget(struct myco_core *core, uint64_t septum, const char *reader,
     uint32_t partition, unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_stream_read(struct myco_core *core, uint64_t septum, uint32_t partition,

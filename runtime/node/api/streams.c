@@ -300,8 +300,6 @@ struct asking {
     struct myco_position at;
     char *text; /* subjects, or the name of a reader; NULL: none */
     unsigned timeout_ms;
-    enum core_verdict verdict; /* of one that settles */
-    unsigned after_ms;
 };
 
 static void release_text(struct node_ask *ask)
@@ -315,7 +313,7 @@ static void begin_ask(struct myco *node, struct node_ask *ask)
     asked->run(node->core, asked);
 }
 
-static struct asking *new_ask(struct myco_stream *stream,
+static int post_ask(struct myco_stream *stream,
     void (*run)(struct myco_core *core, const struct asking *asked), struct myco_position at,
     const char *text, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
@@ -327,15 +325,7 @@ static struct asking *new_ask(struct myco_stream *stream,
         .at = at,
         .text = text ? myco_strdup(text) : NULL,
         .timeout_ms = timeout_ms};
-    return asked;
-}
-
-static int post_ask(struct myco_stream *stream,
-    void (*run)(struct myco_core *core, const struct asking *asked), struct myco_position at,
-    const char *text, unsigned timeout_ms, myco_result_cb cb, void *data)
-{
-    return node_ask(
-        stream->septum.node, &new_ask(stream, run, at, text, timeout_ms, cb, data)->ask);
+    return node_ask(stream->septum.node, &asked->ask);
 }
 
 static void look(struct myco_core *core, const struct asking *asked)
@@ -404,27 +394,6 @@ int myco_stream_forget_async(struct myco_stream *stream, const char *reader, uin
     struct myco_position at = {partition, 0};
     if (!reader || !myco__state_name_ok(reader)) return node_refuse(MYCO_EINVAL, NO_READER);
     return post_ask(stream, forget, at, reader, timeout_ms, cb, data);
-}
-
-static void settle_anybodys(struct myco_core *core, const struct asking *asked)
-{
-    core_stream_settle(core, asked->septum, asked->text, &asked->at, asked->verdict,
-        asked->after_ms, asked->timeout_ms, asked->ask.cb, asked->ask.data);
-}
-
-int myco_stream_settle_async(struct myco_stream *stream, const char *group,
-    const struct myco_position *position, enum myco_verdict verdict, unsigned after_ms,
-    unsigned timeout_ms, myco_result_cb cb, void *data)
-{
-    static const enum core_verdict verdicts[] = {
-        CORE_SETTLE_ACK, CORE_SETTLE_NACK, CORE_SETTLE_WORKING, CORE_SETTLE_RETURN};
-    if (!group || !myco__state_name_ok(group)) return node_refuse(MYCO_EINVAL, NO_READER);
-    if ((unsigned)verdict > MYCO_VERDICT_PUT_BACK)
-        return node_refuse(MYCO_EINVAL, "invalid acknowledgement verdict");
-    struct asking *asked = new_ask(stream, settle_anybodys, *position, group, timeout_ms, cb, data);
-    asked->verdict = verdicts[verdict];
-    asked->after_ms = after_ms;
-    return node_ask(stream->septum.node, &asked->ask);
 }
 
 static void bind_subjects(struct myco_core *core, const struct asking *asked)

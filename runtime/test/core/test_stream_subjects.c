@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "core/shards/replicas.h"
+#include "core/stream/group_requests.h"
 #include "core/stream/indexing.h"
 #include "core/stream/query.h"
 #include "core_kit.h"
@@ -223,11 +224,13 @@ static void remove_some(bool by_ack)
         if (!world.model[at.offset].subject || random_below(3)) continue;
         world.model[at.offset].subject = NULL;
         count++;
-        if (by_ack)
-            core_stream_settle(
-                any_node(), world.stream, "workers", &at, CORE_SETTLE_ACK, 0, 0, on_result, NULL);
-        else
+        if (by_ack) {
+            struct myco_buf request = core_settle_request("workers");
+            core_settle_request_add(&request, at.offset, CORE_SETTLE_ACK, 0, "");
+            core_stream_ask(any_node(), world.stream, 0, &request, 0, on_result, NULL);
+        } else {
             core_stream_drop(any_node(), world.stream, &at, 0, on_result, NULL);
+        }
     }
     await(count);
 }

@@ -1,0 +1,33 @@
+/* Encodes the requests about a consumer group that need no membership, for core_stream_ask(). */
+#ifndef MYCO_CORE_STREAM_GROUP_REQUESTS_H
+#define MYCO_CORE_STREAM_GROUP_REQUESTS_H
+
+#include "core/stream/stream.h"
+
+/* A request about one group: CORE_VERB_LOOK as it is, or CORE_VERB_SEEK with a u64 offset. */
+static inline struct myco_buf core_group_request(enum core_verb verb, const char *group)
+{
+    struct myco_buf request = {0};
+    myco_buf_u8(&request, verb);
+    myco_buf_str(&request, group);
+    return request;
+}
+
+/* Begins a request that settles messages, whichever member has them. */
+static inline struct myco_buf core_settle_request(const char *group)
+{
+    struct myco_buf request = core_group_request(CORE_VERB_SETTLE, group);
+    myco_buf_u64(&request, 0);
+    return request;
+}
+
+static inline void core_settle_request_add(struct myco_buf *request, uint64_t offset,
+    enum core_verdict verdict, uint32_t after_ms, const char *reason)
+{
+    myco_buf_u64(request, offset);
+    myco_buf_u8(request, (uint8_t)verdict);
+    myco_buf_u32(request, after_ms);
+    myco_buf_str(request, reason);
+}
+
+#endif

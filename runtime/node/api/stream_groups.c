@@ -1,0 +1,82 @@
+/* The public calls that act on a consumer group without joining it. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "core/stream/group_requests.h"
+#include "mycorrizal_relay.h"
+#include "node/call.h"
+
+#define BAD_NAME "a consumer group's name must be 1 to 63 printable characters without spaces"
+
+struct group_call {
+    struct node_ask ask;
+    uint64_t septum;
+    uint32_t partition;
+    unsigned timeout_ms;
+    struct myco_buf request;
+};
+
+static void begin(struct myco *node, struct node_ask *ask)
+{
+    struct group_call *call = MYCO_CONTAINER(ask, struct group_call, ask);
+    core_stream_ask(node->core, call->septum, call->partition, &call->request, call->timeout_ms,
+        ask->cb, ask->data);
+}
+
+static void release(struct node_ask *ask)
+{
+    myco_buf_free(&MYCO_CONTAINER(ask, struct group_call, ask)->request);
+}
+
+static int post(struct myco_stream *stream, uint32_t partition, struct myco_buf request,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct group_call *call = myco_alloc(sizeof *call);
+    *call = (struct group_call){{.begin = begin, .release = release, .cb = cb, .data = data},
+        stream->septum.id, partition, timeout_ms, request};
+    return node_ask(stream->septum.node, &call->ask);
+}
+
+int myco_stream_settle_many_async(struct myco_stream *stream, const char *group, uint32_t partition,
+    const struct myco_settlement *items, size_t count, unsigned timeout_ms, myco_result_cb cb,
+    void *data)
+{
+    static const enum core_verdict verdicts[] = {
+        CORE_SETTLE_ACK, CORE_SETTLE_NACK, CORE_SETTLE_WORKING, CORE_SETTLE_RETURN};
+    if (!group || !myco__state_name_ok(group)) return node_refuse(MYCO_EINVAL, BAD_NAME);
+    if (!items || !count || count > CORE_FETCH_COUNT_MAX)
+        return node_refuse(MYCO_EINVAL, "one call can acknowledge 1 to 1,024 messages");
+    for (size_t i = 0; i < count; i++)
+        if ((unsigned)items[i].verdict > MYCO_VERDICT_PUT_BACK)
+            return node_refuse(MYCO_EINVAL, "invalid acknowledgement verdict");
+    struct myco_buf request = core_settle_request(group);
+    for (const struct myco_settlement *item = items; item < items + count; item++)
+        core_settle_request_add(
+            &request, item->offset, verdicts[item->verdict], item->after_ms, "");
+    return post(stream, partition, request, timeout_ms, cb, data);
+}
+
+int myco_stream_settle_async(struct myco_stream *stream, const char *group,
+    const struct myco_position *position, enum myco_verdict verdict, unsigned after_ms,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct myco_settlement item = {position->offset, verdict, after_ms};
+    return myco_stream_settle_many_async(
+        stream, group, position->partition, &item, 1, timeout_ms, cb, data);
+}
+
+int myco_stream_seek_async(struct myco_stream *stream, const char *group,
+    const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    if (!group || !myco__state_name_ok(group)) return node_refuse(MYCO_EINVAL, BAD_NAME);
+    struct myco_buf request = core_group_request(CORE_VERB_SEEK, group);
+    myco_buf_u64(&request, position->offset);
+    return post(stream, position->partition, request, timeout_ms, cb, data);
+}
+
+int myco_stream_look_group_async(struct myco_stream *stream, const char *group, uint32_t partition,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    if (group && !myco__state_name_ok(group)) return node_refuse(MYCO_EINVAL, BAD_NAME);
+    struct myco_buf request = core_group_request(CORE_VERB_LOOK, group ? group : "");
+    return post(stream, partition, request, timeout_ms, cb, data);
+}

@@ -1,15 +1,20 @@
--- JetStream's requests about consumers, and what clients say to them: pulls, acknowledgements, flow control.
+-- JetStream's requests about consumers.
 
 local Group <const> = require "nats.durable_consumer"
 local Served <const> = require "nats.consumer_registry"
 local advisories <const> = require "nats.advisories"
+local configs <const> = require "nats.consumer_config"
+local core <const> = require "mycorrizal.core"
 local fields <const> = require "nats.request_fields"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
+local priority <const> = require "nats.consumer_priority"
 local refusal <const> = require "nats.api_errors"
+local task <const> = require "mycorrizal.task"
+local unindexed <const> = require "nats.unindexed"
 local wire <const> = require "nats.wire"
 
-local must <const>, raise <const> = refusal.must, refusal.raise
+local check <const>, must <const>, raise <const> = configs.check, refusal.must, refusal.raise
 
 local M <const> = {}
 
@@ -17,6 +22,7 @@ local CONSUMERS_MAX <const> = 16384 -- of a stream or bucket
 local LISTED_MAX <const> = 256
 local FIXED <const> = {
   "deliver_policy", "opt_start_seq", "opt_start_time", "ack_policy", "durable_name", "flow_control", "idle_heartbeat",
+  "replay_policy",
 }
 
 ---@class nats.consumer its note
@@ -25,6 +31,8 @@ local FIXED <const> = {
 ---@field filters string[]
 ---@field made string tells it from others that had its name
 ---@field edition integer how often it was updated
+---@field resets integer? how often it was reset
+---@field pin nats.pin?
 ---@field created_ms integer
 ---@field is_group boolean
 ---@field before integer the offset behind which it began
@@ -63,18 +71,24 @@ end
 
 -- ── How far one is ──
 
-local function add_progress(info, source, consumer)
-  local part <const> = consumer.is_group and source:look() or nil
-  local group <const> = part and Group.find(part, consumer.config.name)
-  local offset, floor, open = consumer.offset, consumer.offset, 0
-  if part and group then
-    open = group.open or group.given + group.waiting + group.held + group.dead -- Older nodes report less.
-    offset, floor = group.reached or part.last - (group.lag - open), group.floor
-    info.num_ack_pending, info.num_redelivered = open, group.retried or group.waiting
-  end
-  info.delivered = { consumer_seq = consumer.sequence, stream_seq = offset }
-  info.ack_floor = { consumer_seq = math.max(consumer.sequence - open, 0), stream_seq = floor }
-  info.num_pending = source:pending(consumer, offset)
+local function add_progress(info, source, consumer, serving)
+  local progress <const> = Group.progress(source, consumer)
+  if serving and serving.handle then serving:refresh() end
+  info.num_ack_pending, info.num_redelivered = progress.open, progress.retried
+  info.delivered = { consumer_seq = consumer.sequence, stream_seq = progress.offset }
+  info.num_pending = source:pending(consumer, progress.offset)
+  local above_floor <const> = progress.open > 0 and source:pending(consumer, progress.floor) - info.num_pending or 0
+  info.ack_floor = {
+    consumer_seq = progress.floor > consumer.before and math.max(consumer.sequence - above_floor, 0) or 0,
+    stream_seq = progress.floor,
+  }
+end
+
+local function priority_groups_of(consumer)
+  local names <const> = consumer.config.priority_groups
+  local pin <const> = priority.left_ms(consumer.pin) > 0 and consumer.pin
+  if not pin then return names and { { group = names[1] } } end
+  return { { group = names[1], pinned_client_id = pin.id, pinned_ts = wire.time(pin.since_ms) } }
 end
 
 local function add_pause(response, config)
@@ -87,17 +101,15 @@ local function info_of(request, consumer)
   local source <const>, config <const> = request.source, consumer.config
   local serving = request.jetstream.served:peek(source.key .. config.name)
   if serving and serving.consumer.made ~= consumer.made then serving = nil end
-  if serving then
-    serving:follow(consumer)
-    serving.takers:tidy()
-  end
-  local takers <const> = serving and serving.takers:count() or 0
+  if serving then serving:follow(consumer) end
+  local receivers <const> = serving and serving.receivers or 0
   local info <const> = {
-    stream_name = source.name, name = config.name, created = wire.time(consumer.created_ms), config = config,
-    num_ack_pending = 0, num_redelivered = 0, num_waiting = config.deliver_subject and 0 or takers,
-    push_bound = config.deliver_subject and takers > 0 or nil,
+    stream_name = source.name, name = config.name, created = wire.time(consumer.created_ms),
+    config = configs.shown(config),
+    num_waiting = config.deliver_subject and 0 or receivers, priority_groups = priority_groups_of(consumer),
+    push_bound = config.deliver_subject and receivers > 0 or nil, ts = wire.time(math.floor(loop.wall_ms())),
   }
-  add_progress(info, source, serving and serving.consumer or consumer)
+  add_progress(info, source, serving and serving.consumer or consumer, serving)
   return add_pause(info, config)
 end
 
@@ -123,42 +135,6 @@ function M.list(request)
 end
 
 -- ── Making one ──
-
-local function check(condition, ...)
-  if not condition then raise("consumer_config", ...) end
-end
-
-local function check_together(config)
-  local policy <const> = config.deliver_policy
-  check((policy == "by_start_sequence") == (config.opt_start_seq ~= nil),
-    "opt_start_seq and deliver_policy by_start_sequence must be used together")
-  check((policy == "by_start_time") == (config.opt_start_time ~= nil),
-    "opt_start_time and deliver_policy by_start_time must be used together")
-  check(not (config.filter_subject and config.filter_subjects),
-    "filter_subject and filter_subjects cannot be used together")
-  check(config.idle_heartbeat or not config.flow_control, "flow_control requires idle_heartbeat")
-  check(#table.concat(config.filter_subjects or {}, " ") < 4096, "filter_subjects must not exceed 4,095 bytes in total")
-  if config.backoff and config.max_deliver > 0 and config.max_deliver < #config.backoff then raise "backoff" end
-  local is_push <const> = config.deliver_subject ~= nil
-  for _, name in ipairs(is_push and { "max_waiting", "max_batch", "max_expires", "max_bytes" }
-    or { "deliver_group", "flow_control", "idle_heartbeat" }) do
-    check(not config[name], "the field %s is not valid for a %s consumer", name, is_push and "push" or "pull")
-  end
-end
-
-local function config_of(given, name, is_durable)
-  local config <const> = fields.check(fields.CONSUMER, given, "consumer_config")
-  name = name or config.name or config.durable_name or new_name()
-  check(fields.is_name(name), "the consumer name must be %s", fields.CONSUMER.name.is)
-  check((config.name or name) == name and (config.durable_name or name) == name,
-    "the consumer name in the subject, 'name' and 'durable_name' must match")
-  check(config.durable_name or not is_durable, "durable_name is missing")
-  check_together(config)
-  config.name, config.ack_wait = name, config.backoff and config.backoff[1] or config.ack_wait
-  if not config.deliver_subject then config.max_waiting = config.max_waiting or 512 end
-  if not config.durable_name then config.inactive_threshold = config.inactive_threshold or 5000000000 end
-  return config
-end
 
 -- A filter that takes all is none: it costs nothing then.
 local function filters_of(source, config)
@@ -192,6 +168,11 @@ local function advise(request, kind, name, event)
   advisories.publish(request.jetstream, "CONSUMER." .. kind, event)
 end
 
+local function change(request, consumer, edit)
+  local key <const> = request.source.key .. consumer.config.name
+  return request.jetstream.served:change(key, consumer, edit) or raise "no_consumer"
+end
+
 local function update(request, old, new)
   if json.encode(old.config) == json.encode(new.config) then return old end
   local fixed <const> = fields.differing(old.config, new.config, FIXED)
@@ -199,13 +180,12 @@ local function update(request, old, new)
   check((old.config.deliver_subject == nil) == (new.config.deliver_subject == nil),
     "a consumer cannot be changed between pull and push")
   check_work_queue(request, new)
-  new.before, new.latest_at = old.before, old.latest_at
+  new.before, new.latest_at, new.made = old.before, old.latest_at, old.made
   if old.is_group then Group.open(request.source, new):close() end -- The group's filter decides what is retained.
-  return must(request.jetstream.catalog:notes():update(request.source.key .. new.config.name, function(consumer)
-    if not consumer or consumer.made ~= old.made then raise "no_consumer" end
+  return change(request, new, function(consumer)
     consumer.config, consumer.filters, consumer.edition = new.config, new.filters, consumer.edition + 1
-    return consumer
-  end, { ttl = Served.ttl_of(new.config) }))
+    if new.config.priority_policy ~= "pinned_client" then priority.release(consumer) end
+  end)
 end
 
 -- At once, so that it holds back what it has not got.
@@ -218,7 +198,7 @@ local function add_group(request, consumer, notes)
   if not refused then return end
   must(notes:del(source.key .. consumer.config.name))
   error(refused.cause == "ETOOBIG" and refusal.new("consumers",
-    "a stream can have at most 256 consumers, counting those that are durable or use acknowledgements") or refused)
+    "a stream can have at most 4,096 consumers, counting those that are durable or use acknowledgements") or refused)
 end
 
 -- nil: another was quicker.
@@ -229,7 +209,7 @@ local function add(request, consumer)
   if others >= math.min(most > 0 and most or CONSUMERS_MAX, CONSUMERS_MAX) then raise "consumers" end
   check_work_queue(request, consumer)
   local goes <const> = consumer.is_group and not consumer.config.durable_name
-  if goes and Group.find(source:look(), consumer.config.name) then request:need "manage" end -- it takes that along
+  if goes and Group.find(source, consumer.config.name) then request:need "manage" end -- it takes that along
   consumer.before, consumer.latest_at = source:before(consumer.config, consumer.filters)
   consumer.offset = consumer.before
   local key <const> = source.key .. consumer.config.name
@@ -241,10 +221,21 @@ local function add(request, consumer)
   return consumer
 end
 
+local function name_in(given)
+  return given.name ~= "" and given.name or given.durable_name ~= "" and given.durable_name or new_name()
+end
+
 local function create(request, name, is_durable)
   local asked <const>, source <const> = fields.read(fields.CREATE, request.data), request.source
   if asked.stream_name ~= source.name then raise "other_name" end
-  local config <const> = config_of(asked.config or {}, name, is_durable)
+  local given <const> = asked.config or {}
+  name = name or name_in(given)
+  check(fields.is_name(name), "the consumer name must be %s", fields.CONSUMER.name.is)
+  local old = noted(request, name)
+  if old and (given.durable_name or "") == "" then given.durable_name = old.config.durable_name end
+  local config <const> = configs.read(given, name, source)
+  check(config.durable_name or not is_durable, "durable_name is missing")
+  check(not config.priority_policy or not unindexed.applies(source.node), "priority_policy: upgrade all nodes first")
   local new <const> = {
     stream = source.name, config = config, filters = filters_of(source, config), made = new_name(), edition = 0,
     created_ms = math.floor(loop.wall_ms()), sequence = 0,
@@ -255,7 +246,6 @@ local function create(request, name, is_durable)
   -- Delivering is publishing, because every NATS subscriber of the subject receives the messages.
   local target <const> = config.deliver_subject
   if target and not target:find "^_INBOX%.[^*>]" then request:need("write", target, "cytoplasm") end
-  local old = noted(request, config.name)
   if not old and asked.action == "update" then raise "consumer_absent" end
   local consumer = not old and add(request, new)
   if not consumer then
@@ -282,6 +272,40 @@ function M.pause(request, name)
   return add_pause({ pause_until = time or "0001-01-01T00:00:00Z" }, new.config)
 end
 
+-- A consumer can return to any message that its deliver policy includes.
+local function check_reset(source, consumer, offset)
+  local config <const>, policy <const> = consumer.config, consumer.config.deliver_policy
+  local lowest <const> = policy == "all" and 1 or config.opt_start_seq
+    or policy == "by_start_time" and source:before(config, consumer.filters) + 1
+  if not lowest then raise("invalid_reset", "the deliver_policy %s does not allow a sequence", policy) end
+  if offset < lowest then raise("invalid_reset", "the consumer starts at sequence %d", lowest) end
+end
+
+--- Makes a consumer forget its deliveries, and continue at a sequence or after its acknowledged messages.
+function M.reset(request, name)
+  local source <const>, offset = request.source, fields.read(fields.RESET, request.data).seq
+  local old <const> = noted(request, name) or raise "no_consumer"
+  if not source.stream then raise("invalid_reset", "the bucket is a septum: create a new consumer instead") end
+  if unindexed.applies(source.node) then raise("invalid_reset", "upgrade all nodes first") end
+  if offset then check_reset(source, old, offset) end
+  offset = math.min(offset or info_of(request, old).ack_floor.stream_seq + 1, source:look().last + 1)
+  if old.is_group then must(task.await(core.stream_seek, source.stream.handle, name, 0, offset, 0)) end
+  local info <const> = info_of(request, change(request, old, function(note)
+    note.sequence, note.offset, note.edition, note.resets = 0, offset - 1, note.edition + 1, (note.resets or 0) + 1
+  end))
+  info.reset_seq = offset
+  return info
+end
+
+--- Lets another client become the pinned one.
+function M.unpin(request, name)
+  local group <const> = fields.read(fields.UNPIN, request.data).group
+  local old <const> = noted(request, name) or raise "no_consumer"
+  if not group or group ~= (old.config.priority_groups or {})[1] then raise "no_priority_group" end
+  info_of(request, change(request, old, priority.release)) -- This node obeys before it responds.
+  return {}
+end
+
 function M.delete(request, name)
   local consumer <const>, key <const> = noted(request, name) or raise "no_consumer", request.source.key .. name
   if consumer.config.durable_name then request:need "manage" else need(request, consumer) end
@@ -291,59 +315,13 @@ function M.delete(request, name)
   return { success = true }
 end
 
--- ── What is said to one ──
-
-local function serving_of(request, name)
+--- Opens the consumer here, and passes it a pull request, an acknowledgement or a response to flow control. Further
+--- ones go straight to consumer_request.c.
+function M.forward(request, name)
   if not fields.is_name(name) then raise "no_consumer" end
   local serving <const> = request.jetstream.served:get(request.source, name)
   need(request, serving.consumer)
-  return serving
-end
-
-local function pull(request, serving, bytes)
-  local listener <const> = request:listener()
-  if not listener then return end
-  if serving.consumer.config.deliver_subject then
-    return serving:say(listener, wire.status "409 Consumer is push based")
-  end
-  serving.takers:add(listener, fields.read(fields.PULL, bytes:find "^%d+$" and ('{"batch":%s}'):format(bytes) or bytes))
-  serving:wake()
-end
-
-function M.next(request, name) pull(request, serving_of(request, name), request.data) end
-
-local VERDICTS <const> = {
-  [""] = "ack", ["+ACK"] = "ack", ["+NXT"] = "ack", ["+TERM"] = "ack", ["-NAK"] = "nack", ["+WPI"] = "working",
-}
-local ADVISORIES <const> = { ["-NAK"] = "MSG_NAKED", ["+TERM"] = "MSG_TERMINATED" }
-
---- $JS.ACK.STREAM.CONSUMER.ATTEMPT.OFFSET.…; who asks hears once it is committed.
-function M.acknowledge(request, name, attempt, digits, sequence)
-  local serving <const>, stream <const> = serving_of(request, name), request.source.stream
-  local word <const>, rest <const> = request.data:match "^(%S*)%s*(.*)$"
-  local offset <const>, policy <const> = math.tointeger(tonumber(digits or "")), serving.consumer.config.ack_policy
-  if not VERDICTS[word] or not offset or offset < 1 then raise("bad_request", "invalid acknowledgement") end
-  serving:wake()
-  if policy == "all" and VERDICTS[word] == "ack" and word ~= "+TERM" then
-    must(stream:reached(name, offset))
-  elseif policy ~= "none" then
-    local delay <const> = word == "-NAK" and fields.read(fields.NAK, rest).delay or 0
-    must(stream:settle(name, offset, VERDICTS[word], { after = wire.duration(wire.ms(delay)) }))
-    if ADVISORIES[word] then
-      advise(request, ADVISORIES[word], name, {
-        stream_seq = offset, consumer_seq = math.tointeger(sequence), deliveries = math.tointeger(attempt),
-        reason = word == "+TERM" and rest ~= "" and utf8.len(rest) and rest or nil,
-      })
-    end
-  end
-  if word == "+NXT" then return pull(request, serving, rest) end
-  request:answer ""
-end
-
-function M.go_on(request, name)
-  local serving <const> = serving_of(request, name)
-  if serving.consumer.config.deliver_subject then serving.takers:go_on() end
-  serving:wake()
+  serving.handle:request(request.client, request.subject, request.reply, request.data)
 end
 
 return M

@@ -1,230 +1,169 @@
--- A consumer at a node that has clients of it. No node owns a consumer: each takes from a feed of its own what its
--- clients have room for, so one that goes to another node goes on there.
---
---     durable_consumer.lua, ordered_consumer.lua, kv_watch.lua  →  here  →  pull_consumer.lua, push_consumer.lua
+-- A consumer at a node that has clients of it. consumer.c delivers its messages and takes its acknowledgements. This
+-- file configures that code, opens the source of its messages, and applies the changes of the consumer's note.
 
 local Changes <const> = require "nats.kv_watch"
 local Group <const> = require "nats.durable_consumer"
-local Pull <const> = require "nats.pull_consumer"
-local Push <const> = require "nats.push_consumer"
-local Reader <const> = require "nats.ordered_consumer"
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
+local priority <const> = require "nats.consumer_priority"
 local refusal <const> = require "nats.api_errors"
-local task <const> = require "mycorrizal.task"
+local unindexed <const> = require "nats.unindexed"
 local wire <const> = require "nats.wire"
 
-local finally <const> = refusal.finally
-
-local TAKEN_MAX <const> = 256           -- at once
-local UNREAD_MAX <const> = 1024 * 1024  -- bytes that a client has not taken: then it gets no more
-local WAIT_MS <const> = 1000            -- for messages, before it is seen whether somebody still wants them
-local RESTS_MS <const> = 5000           -- nobody wanted anything for so long: it is closed here
-
----@class nats.feed
----@field take fun(self: any, count: integer, wait_ms: number): nats.entry[] perhaps more, perhaps none
----@field given fun(self: any, entry: nats.entry)?
----@field put_back fun(self: any, entry: nats.entry)? without it what was taken waits here
----@field reached (fun(self: any): integer?)? an offset up to which all was taken
----@field close fun(self: any)
-
----@class nats.takers
----@field room fun(self: any): integer, number for how many messages, and for how many milliseconds
----@field give fun(self: any, message: table): boolean
----@field drained fun(self: any) there is nothing now
----@field tidy fun(self: any) lets go of who is gone
----@field count fun(self: any): integer
----@field close fun(self: any, status: string?)
-
----@class nats.listener a subscription of a client
----@field client integer
----@field sid string
----@field subject string
----@field who myco.who
+local IDLE_MS <const> = 5000 -- A consumer that has no clients here for this long is closed here.
 
 ---@class nats.serving
 ---@field jetstream nats.jetstream
 ---@field source nats.stream|nats.bucket
----@field consumer nats.consumer with `offset` and `sequence` as they are here
----@field takers nats.pull|nats.push
----@field is_unsaved boolean?
+---@field key string of its note
+---@field consumer nats.consumer with this node's `offset` and `sequence`, as of the last refresh()
+---@field handle any from consumer_binding.c, or nil once it is closed
+---@field receivers integer the number of waiting pull requests or push subscriptions
 ---@field used_ms number
+---@field pinned_ms integer the time left until the pin expires
 ---@field saved_ms number
+---@field saved_sequence integer
 ---@field is_saving boolean?
----@field private feed nats.feed?
----@field private taken nats.entry[] the next is the last
----@field private is_working boolean?
----@field private is_waiting boolean? for messages
----@field private is_stale boolean? its feed
----@field private trouble string?
+---@field is_coordinating boolean? whether a task of consumer_priority.lua is running
+---@field private feed { member: myco.consumer?, changes: nats.changes? }
+---@field private trouble string? the last failure that was logged
 local Serving <const> = {}
 Serving.__index = Serving
 
--- ── To clients ──
+-- ── The feed ──
 
---- Bytes that its client has not taken; nil: it is gone, or may not have these messages.
----@param listener nats.listener
----@return integer?
-function Serving:unread(listener)
-  return self.jetstream:may_consume(listener.who, self.source, self.consumer)
-    and self.jetstream.server:unread(listener.client, listener.sid) or nil
+local function close_feed(feed)
+  if feed.member then feed.member:close() end
+  if feed.changes then feed.changes:close() end
 end
-
---- A status.
----@param listener nats.listener
----@param headers string
----@param reply string?
-function Serving:say(listener, headers, reply)
-  self.jetstream.server:send(listener.client, listener.sid, listener.subject, reply, headers)
-end
-
---- A message, if it has room.
----@param listener nats.listener
----@param message table
----@return boolean
-function Serving:send(listener, message)
-  return (self:unread(listener) or UNREAD_MAX) < UNREAD_MAX and self.jetstream.server:send(
-    listener.client, listener.sid, message.subject, message.reply, message.headers, message.data)
-end
-
----@return string headers
-function Serving:heartbeat()
-  local consumer <const> = self.consumer
-  return wire.status("100 Idle Heartbeat", "Nats-Last-Consumer", consumer.sequence, "Nats-Last-Stream", consumer.offset)
-end
-
-local function message_of(self, entry)
-  local config <const>, sequence <const> = self.consumer.config, self.consumer.sequence + 1
-  local headers, data = entry.headers, entry.data
-  if config.headers_only then headers, data = wire.with(headers, "Nats-Msg-Size", #data), "" end
-  local reply <const> = ("$JS.ACK.%s.%s.%d.%d.%d.%d.%d"):format(
-    self.source.name, config.name, entry.attempt or 1, entry.offset, sequence, entry.time_ms * 1000000, entry.pending)
-  return {
-    subject = entry.subject, reply = reply, headers = headers, data = data, sequence = sequence,
-    size = #entry.subject + #reply + #(headers or "") + #data,
-  }
-end
-
--- ── From the feed ──
-
-local function put_back(self)
-  if not self.feed or not self.feed.put_back then return end
-  while self.taken[1] do self.feed:put_back(table.remove(self.taken)) end
-end
-
-local function close_feed(self)
-  put_back(self)
-  if self.feed then self.feed:close() end
-  self.feed, self.taken, self.is_stale = nil, {}, false
-end
-
-local function take(self, wait_ms)
-  local count <const>, left_ms <const> = self.takers:room()
-  if count == 0 then return end
-  local entries <const> = self.feed:take(math.min(count, TAKEN_MAX), math.min(wait_ms, math.max(left_ms, 1)))
-  for i = #entries, 1, -1 do self.taken[#self.taken + 1] = entries[i] end
-end
-
-local function fill(self)
-  take(self, 0)
-  if self.taken[1] then return end
-  self.takers:drained()
-  self.is_waiting = true
-  take(self, WAIT_MS)
-end
-
-local function hand_over(self)
-  local consumer <const> = self.consumer
-  while self.taken[1] and self.takers:give(message_of(self, self.taken[#self.taken])) do
-    local entry <const> = table.remove(self.taken)
-    consumer.sequence, consumer.offset = consumer.sequence + 1, math.max(consumer.offset, entry.offset)
-    self.is_unsaved, self.used_ms = true, loop.now_ms()
-    if self.feed.given then self.feed:given(entry) end
-  end
-end
-
-local function step(self)
-  local kind <const> = self.source.septum and Changes or self.consumer.is_group and Group or Reader
-  self.feed = self.feed or kind.open(self.source --[[@as any]], self.consumer)
-  if not self.taken[1] then fill(self) end
-  if self.is_stale then return end
-  hand_over(self)
-  self.takers:tidy()
-  if self.taken[1] and self.takers:room() > 0 then task.sleep "5ms" end -- a client is behind
-end
-
-local function note_trouble(self, refused)
-  local trouble <const> = refused and not self.is_stale and refused.description or nil
-  if trouble and trouble ~= self.trouble then
-    core.note("nats", ("consumer %s of stream %s: %s"):format(self.consumer.config.name, self.source.name, trouble))
-  end
-  self.trouble = trouble
-  if trouble then task.sleep "200ms" end
-end
-
--- The registry wakes a paused consumer once a second, as long as it has clients.
-local function is_paused(self) return wire.ms_until(self.consumer.config.pause_until) > 0 end
-
-local function work(self)
-  local _ <close> = finally(function(raised)
-    self.is_working = false
-    if raised or self.is_stale then close_feed(self) else put_back(self) end
-  end)
-  while self.takers:room() > 0 and not is_paused(self) do
-    if self.is_stale then close_feed(self) end
-    local refused <const> = refusal.catch(step, self)
-    self.is_waiting = false
-    note_trouble(self, refused)
-  end
-end
-
---- Somebody has room, or has done something.
-function Serving:wake()
-  self.used_ms = loop.now_ms()
-  if self.is_waiting or is_paused(self) then self.takers:drained() end
-  if self.is_working or self.takers:room() == 0 then return end
-  self.is_working = true
-  self.jetstream:start(work, self)
-end
-
--- ── Its life ──
 
 local function renew_feed(self)
-  self.is_stale = true
-  if not self.is_working then return close_feed(self) end
-  put_back(self)
-  if self.feed then self.feed:close() end -- which ends its waiting
+  self.handle:detach()
+  close_feed(self.feed)
+  self.feed = {}
 end
 
---- Its note has changed: by an update, or because another node has delivered, too.
+-- Runs a step that the handle waits for. The feed may be replaced while the step is suspended.
+local function run_step(self, feed, step, ...)
+  local refused
+  local _ <close> = refusal.finally(function(raised)
+    if feed ~= self.feed then return close_feed(feed) end
+    if raised or refused then self.handle:fail(tostring(raised or refused)) end
+  end)
+  if feed == self.feed then refused = refusal.catch(step, self, feed, ...) end
+end
+
+local function attach_stream(self, feed)
+  local consumer <const>, is_unindexed <const> = self.consumer, unindexed.applies(self.source.node)
+  feed.member = consumer.is_group and Group.open(self.source, consumer) or nil
+  if feed ~= self.feed then return end
+  self.handle:attach(feed.member and core.consumer_pointer(feed.member.held), table.concat(consumer.filters, " "),
+    consumer.latest_at, is_unindexed)
+end
+
+local function supply_changes(self, feed, count, wait_ms)
+  feed.changes = feed.changes or Changes.open(self.source, self.consumer)
+  local entries <const> = feed.changes:take(count, wait_ms)
+  if feed ~= self.feed then return end
+  for _, entry in ipairs(entries) do
+    self.handle:add(entry.subject, entry.headers, entry.data, entry.offset, entry.time_ms)
+  end
+  self.handle:ready(entries[1] and entries[#entries].pending)
+end
+
+local function supply_count(self, feed, offset)
+  local remaining <const> = self.source:pending(self.consumer, offset)
+  if feed == self.feed then self.handle:ready(remaining) end
+end
+
+-- ── The handle's events: see struct nats_consumer_events ──
+
+---@param user string
+---@param since integer
+---@return boolean
+function Serving:may(user, since)
+  return self.jetstream:may_consume(self.jetstream.who_of(user, since), self.source, self.consumer)
+end
+
+---@param count integer
+---@param wait_ms integer
+function Serving:on_starved(count, wait_ms)
+  local step <const> = self.source.septum and supply_changes or attach_stream
+  self.jetstream:start(run_step, self, self.feed, step, count, wait_ms)
+end
+
+---@param offset integer
+function Serving:on_count(offset) self.jetstream:start(run_step, self, self.feed, supply_count, offset) end
+
+---@param message string
+function Serving:on_failed(message)
+  if message == self.trouble then return end
+  self.trouble = message
+  core.note("nats", ("consumer %s of stream %s: %s"):format(self.consumer.config.name, self.source.name, message))
+end
+
+Serving.on_unpinned, Serving.on_measure = priority.compete, priority.measure
+
+-- ── State ──
+
+--- Copies the handle's state. This also drops the clients that have left or lost their permission.
+function Serving:refresh()
+  local own <const>, before <const> = self.consumer, self.consumer.sequence
+  local idle_ms
+  own.sequence, own.offset, self.receivers, idle_ms, self.pinned_ms = self.handle:state()
+  self.used_ms = loop.now_ms() - idle_ms
+  if own.sequence ~= before then self.trouble = nil end
+end
+
+local function configure(self)
+  local config <const> = self.consumer.config
+  self.handle:configure(config, config.priority_groups and config.priority_groups[1] or "",
+    wire.ms_until(config.pause_until))
+end
+
+local function set_position(self, sequence, offset)
+  self.consumer.sequence, self.consumer.offset, self.saved_sequence = sequence, offset, sequence
+  self.handle:set_position(sequence, offset)
+end
+
+--- Applies an update, a reset, a new pin, or the deliveries of another node.
 ---@param noted nats.consumer
 function Serving:follow(noted)
   local own <const> = self.consumer
+  self:refresh()
+  if noted.edition < own.edition then return end
   local is_updated <const>, is_passed <const> = noted.edition > own.edition, noted.sequence > own.sequence
-  if is_updated then own.config, own.filters, own.edition = noted.config, noted.filters, noted.edition end
-  if is_passed then own.sequence, own.offset = noted.sequence, math.max(own.offset, noted.offset) end
+  if noted.resets ~= own.resets then
+    set_position(self, noted.sequence, noted.offset)
+  elseif is_passed then
+    set_position(self, noted.sequence, math.max(own.offset, noted.offset))
+  end
+  own.config, own.filters, own.edition, own.resets = noted.config, noted.filters, noted.edition, noted.resets
+  if is_updated then configure(self) end
   if is_updated or is_passed and not own.is_group then renew_feed(self) end
+  priority.follow(self, noted.pin)
 end
 
---- The offset behind which another node would go on.
+--- The offset after which another node would continue.
 ---@return integer
 function Serving:reached()
-  local feed <const> = not self.taken[1] and not self.is_stale and self.feed
-  return math.max(self.consumer.offset, feed and feed.reached and feed:reached() or 0)
+  local searched <const>, changes <const> = self.handle:reached(), self.feed.changes
+  return math.max(self.consumer.offset, searched and changes and changes:reached() or searched or 0)
 end
 
---- Whether nobody here needs it. A member that left would give back what its clients may still be at.
+--- Whether no client here needs it. Leaving a group earlier could return messages that clients are still processing.
 ---@return boolean
 function Serving:rests()
   local config <const> = self.consumer.config
-  local for_ms <const> = math.max(RESTS_MS, config.ack_policy ~= "none" and wire.ms(config.ack_wait) + WAIT_MS or 0)
-  return self.takers:count() == 0 and not self.is_unsaved and loop.now_ms() >= self.used_ms + for_ms
+  local for_ms <const> = math.max(IDLE_MS, config.ack_policy ~= "none" and wire.ms(config.ack_wait) + 1000 or 0)
+  return self.receivers == 0 and loop.now_ms() >= self.used_ms + for_ms
 end
 
----@param status string? that its clients hear
+---@param status string? for the waiting pull requests
 function Serving:close(status)
-  self.takers:close(status)
-  renew_feed(self)
+  self.handle:close(status)
+  close_feed(self.feed)
+  self.handle, self.feed = nil, {}
 end
 
 ---@param jetstream nats.jetstream
@@ -232,10 +171,15 @@ end
 ---@param consumer nats.consumer
 ---@return nats.serving
 function Serving.new(jetstream, source, consumer)
+  local name <const> = consumer.config.name
   local self <const> = setmetatable({
-    jetstream = jetstream, source = source, consumer = consumer, taken = {}, used_ms = loop.now_ms(), saved_ms = 0,
+    jetstream = jetstream, source = source, consumer = consumer, key = source.key .. name, feed = {}, saved_ms = 0,
   }, Serving)
-  self.takers = (consumer.config.deliver_subject and Push or Pull).new(self)
+  local stream <const> = source.stream and core.stream_pointer(source.stream.handle)
+  self.handle = jetstream.server:open_consumer(self, stream, source.name, name)
+  configure(self)
+  set_position(self, consumer.sequence, consumer.offset)
+  self:follow(consumer)
   return self
 end
 

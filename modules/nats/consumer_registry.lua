@@ -4,6 +4,7 @@
 local Group <const> = require "nats.durable_consumer"
 local Serving <const> = require "nats.consumer_delivery"
 local loop <const> = require "mycorrizal.io.loop"
+local priority <const> = require "nats.consumer_priority"
 local refusal <const> = require "nats.api_errors"
 local value <const> = require "mycorrizal.value"
 local wire <const> = require "nats.wire"
@@ -30,6 +31,20 @@ Served.__index = Served
 function Served.ttl_of(config)
   if not config.inactive_threshold then return false end
   return wire.duration(wire.ms_until(config.pause_until) + wire.ms(config.inactive_threshold) + GRACE_MS)
+end
+
+--- Edits a consumer's note atomically. Returns the new note, or nil if the consumer was deleted.
+---@param key string
+---@param consumer nats.consumer its configuration determines when the note expires
+---@param edit fun(note: nats.consumer)
+---@return nats.consumer?
+function Served:change(key, consumer, edit)
+  local noted <const> = must(self.jetstream.catalog:notes():update(key, function(note)
+    if not note or note.made ~= consumer.made then return nil end
+    edit(note)
+    return note
+  end, { ttl = Served.ttl_of(consumer.config) }))
+  return noted and noted.made == consumer.made and noted or nil
 end
 
 --- What serves it here, if anything does.
@@ -65,24 +80,15 @@ end
 
 -- ── Push consumers, and who listens ──
 
-local function listeners_of(self, subject)
-  local listeners <const> = self.jetstream.server:listeners(subject)
-  for _, listener in ipairs(listeners) do
-    listener.subject, listener.who = subject, self.jetstream.who_of(listener.user, listener.since)
-  end
-  return listeners
-end
-
 local function connect(self, key)
   local noted <const> = self.notes[key]
-  if not noted or not self.servings[key] and not listeners_of(self, noted.config.deliver_subject)[1] then return end
+  local target <const> = noted and noted.config.deliver_subject
+  if not target or not self.servings[key] and not self.jetstream.server:has_subscriber(target) then return end
   local source <const> = self.jetstream.catalog:recall(noted.stream)
   if not source or source.key .. noted.config.name ~= key then return end
   local serving <const> = self:get(source, noted.config.name)
   local subject <const> = serving.consumer.config.deliver_subject
-  if not subject then return end
-  serving.takers:set(listeners_of(self, subject))
-  serving:wake()
+  if subject then serving.handle:connect(subject) end
 end
 
 -- What can't be had now is tried again: the client only waits.
@@ -121,6 +127,9 @@ function Served:heard(key, note)
   self.notes[key] = note
   if key:find "/$" then return self.jetstream.catalog:forget(key) end
   index(self, key, subject_of(before), subject_of(note))
+  if note and not before and not serving then -- A deleted stream may have had the same name.
+    self.jetstream.server:unroute(("%s.%s"):format(note.stream, note.config.name))
+  end
   if serving and note and note.made == serving.consumer.made then
     serving:follow(note)
   elseif serving and (not before or before.made == serving.consumer.made) then
@@ -174,26 +183,27 @@ end
 -- ── Now and then ──
 
 local function save(self, key, serving)
-  local own <const>, sequence <const>, offset <const> = serving.consumer, serving.consumer.sequence, serving:reached()
   local _ <close> = finally(function() serving.is_saving = false end)
-  local noted <const> = must(self.jetstream.catalog:notes():update(key, function(note)
-    if not note or note.made ~= own.made then return nil end
-    if sequence >= note.sequence then note.sequence, note.offset = sequence, math.max(offset, note.offset) end
-    return note
-  end, { ttl = Served.ttl_of(own.config) }))
-  serving.saved_ms, serving.is_unsaved = loop.now_ms(), own.sequence ~= sequence
-  local is_gone <const> = not noted or noted.made ~= own.made
-  if is_gone and self.servings[key] == serving then close(self, key, "409 Consumer Deleted") end
+  if not serving.handle then return end
+  serving:refresh()
+  local own <const>, pin <const> = serving.consumer, priority.extension(serving)
+  local sequence <const>, offset <const>, resets <const> = own.sequence, serving:reached(), own.resets
+  local noted <const> = self:change(key, own, function(note)
+    if pin and pin.term == note.pin.term then note.pin.until_ms = math.max(note.pin.until_ms, pin.until_ms) end
+    if sequence < note.sequence or resets ~= note.resets then return end
+    note.sequence, note.offset = sequence, math.max(offset, note.offset)
+  end)
+  serving.saved_ms, serving.saved_sequence = loop.now_ms(), sequence
+  if not noted and self.servings[key] == serving then close(self, key, "409 Consumer Deleted") end
 end
 
 local function look_after(self, key, serving)
   local threshold <const> = serving.consumer.config.inactive_threshold
-  serving.takers:tidy()
-  if serving.takers:count() > 0 then serving:wake() end
+  serving:refresh()
   local is_due <const> = threshold and serving.used_ms > serving.saved_ms
     and loop.now_ms() >= serving.saved_ms + wire.ms(threshold) / 3
   if serving.is_saving then return end
-  if serving.is_unsaved or is_due then
+  if serving.consumer.sequence ~= serving.saved_sequence or is_due or priority.extension(serving) then
     serving.is_saving = true
     self.jetstream:try(save, self, key, serving)
   elseif serving:rests() and not (threshold and serving.used_ms > serving.saved_ms) then
@@ -203,7 +213,7 @@ end
 
 --- Ends the pending pulls and the push deliveries of clients that have lost a permission.
 function Served:review()
-  for _, serving in pairs(self.servings) do serving.takers:tidy() end
+  for _, serving in pairs(self.servings) do serving:refresh() end
 end
 
 --- Once a second.

@@ -158,6 +158,7 @@ bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struc
     }
     struct nats_subscription *made = myco_alloc(sizeof *made + subject.size + 1);
     made->client = client;
+    made->is_queued = queue.size > 0;
     memcpy(made->sid, sid.data, sid.size);
     memcpy(made->subject, subject.data, subject.size);
     snprintf(

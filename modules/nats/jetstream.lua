@@ -45,12 +45,14 @@ local ROUTES <const> = {
   ["API.CONSUMER.DURABLE.CREATE"] = { run = consumers.create_durable, type = "consumer_create" },
   ["API.CONSUMER.DELETE"] = { run = consumers.delete, type = "consumer_delete" },
   ["API.CONSUMER.PAUSE"] = { run = consumers.pause, type = "consumer_pause" },
+  ["API.CONSUMER.RESET"] = { run = consumers.reset, type = "consumer_reset" },
+  ["API.CONSUMER.UNPIN"] = { run = consumers.unpin, type = "consumer_unpin" },
   ["API.CONSUMER.INFO"] = { run = consumers.info, type = "consumer_info" },
   ["API.CONSUMER.NAMES"] = { run = consumers.names, type = "consumer_names" },
   ["API.CONSUMER.LIST"] = { run = consumers.list, type = "consumer_list" },
-  ["API.CONSUMER.MSG.NEXT"] = { run = consumers.next, is_frequent = true },
-  ["ACK"] = { run = consumers.acknowledge, is_frequent = true },
-  ["FC"] = { run = consumers.go_on, is_frequent = true },
+  ["API.CONSUMER.MSG.NEXT"] = { run = consumers.forward, is_frequent = true },
+  ["ACK"] = { run = consumers.forward, is_frequent = true },
+  ["FC"] = { run = consumers.forward, is_frequent = true },
 }
 for name, route in pairs(ROUTES) do
   local method <const> = protocol_rights.JETSTREAM[name]
@@ -151,18 +153,11 @@ function Request:need(method, name, system)
   end
 end
 
---- Where its answers go; nil: nowhere.
----@return nats.listener?
-function Request:listener()
-  local sid <const> = self.reply ~= "" and self.jetstream.server:listener(self.client, self.reply)
-  return sid and { client = self.client, sid = sid, subject = self.reply, who = self.who } or nil
-end
-
 ---@param data string
 ---@param headers string?
 function Request:answer(data, headers)
-  local listener <const> = self:listener()
-  if listener then self.jetstream.server:send(self.client, listener.sid, self.reply, nil, headers, data) end
+  local sid <const> = self.reply ~= "" and self.jetstream.server:listener(self.client, self.reply)
+  if sid then self.jetstream.server:send(self.client, sid, self.reply, nil, headers, data) end
 end
 
 local function answer_json(request, answer)

@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "http/listeners.h"
 #include "listener/file_limit.h"
-#include "nats/nats.h"
+#include "nats/binding.h"
 #include "nats/websocket.h"
 #include "stream/subjects.h"
 
@@ -25,7 +25,7 @@ struct holder {
         on_trouble; /* references */
 };
 
-static struct nats_server *check_server(lua_State *L)
+struct nats_server *nats_check_server(lua_State *L)
 {
     struct holder **holder = luaL_checkudata(L, 1, SERVER);
     struct nats_server *server = *holder ? (*holder)->server : NULL;
@@ -58,6 +58,16 @@ static bool call(struct holder *holder, int count)
     }
     lua_settop(L, base - 1);
     return is_true;
+}
+
+lua_State *nats_lua_of(const struct nats_server *server)
+{
+    return ((const struct holder *)server->events.data)->L;
+}
+
+bool nats_call_lua(const struct nats_server *server, int argument_count)
+{
+    return call(server->events.data, argument_count);
 }
 
 /* on_connect(id, options as JSON, whether it is on another machine, address) */
@@ -266,7 +276,7 @@ static int forget_server(lua_State *L)
 
 static int push_address(lua_State *L)
 {
-    const struct door *door = check_server(L)->door;
+    const struct door *door = nats_check_server(L)->door;
     lua_pushstring(L, door->address);
     lua_pushinteger(L, door->options.port);
     return 2;
@@ -275,7 +285,7 @@ static int push_address(lua_State *L)
 /* listen_websocket(host, port): the bound address and port, or nil, message and code */
 static int listen_websocket(lua_State *L)
 {
-    struct nats_server *server = check_server(L);
+    struct nats_server *server = nats_check_server(L);
     const char *host = luaL_checkstring(L, 2);
     int port = (int)luaL_checkinteger(L, 3);
     struct myco_err err = {0};
@@ -292,14 +302,14 @@ static int listen_websocket(lua_State *L)
 
 static int stop_listening(lua_State *L)
 {
-    door_stop_listening(check_server(L)->door);
+    door_stop_listening(nats_check_server(L)->door);
     return 0;
 }
 
 /* dismiss(spared): as nats_dismiss(); returns the number of open connections */
 static int dismiss(lua_State *L)
 {
-    struct nats_server *server = check_server(L);
+    struct nats_server *server = nats_check_server(L);
     nats_dismiss(server, (size_t)luaL_checkinteger(L, 2));
     lua_pushinteger(L, server->door->client_count);
     return 1;
@@ -308,7 +318,7 @@ static int dismiss(lua_State *L)
 /* inform(JSON without its end, whether clients have to say who they are, whether it is for WebSocket) */
 static int inform(lua_State *L)
 {
-    struct nats_server *server = check_server(L);
+    struct nats_server *server = nats_check_server(L);
     struct myco_slice info;
     info.data = luaL_checklstring(L, 2, &info.size);
     server->secured = lua_toboolean(L, 3);
@@ -325,7 +335,7 @@ static void set_field(lua_State *L, const char *name, uint64_t number)
 /* counts(): { connections =, open =, refused =, received =, sent =, slow =, dropped =, … } */
 static int push_counts(lua_State *L)
 {
-    const struct nats_server *server = check_server(L);
+    const struct nats_server *server = nats_check_server(L);
     size_t subscriptions = 0;
     MYCO_LIST_EACH (link, &server->door->clients)
         subscriptions += MYCO_CONTAINER(link, struct nats_client, door.link)->subscriptions.count;
@@ -351,7 +361,7 @@ static int push_counts(lua_State *L)
 static struct nats_client *find_client(lua_State *L)
 {
     return (struct nats_client *)door_find(
-        check_server(L)->door, (uint64_t)luaL_checkinteger(L, 2));
+        nats_check_server(L)->door, (uint64_t)luaL_checkinteger(L, 2));
 }
 
 /* admit(id, user, since, whether it may all, options of CONNECT) */
@@ -392,7 +402,7 @@ static int judge(lua_State *L)
  * … } */
 static int push_clients(lua_State *L)
 {
-    struct nats_server *server = check_server(L);
+    struct nats_server *server = nats_check_server(L);
     lua_Integer count = 0;
     lua_newtable(L);
     MYCO_LIST_EACH (link, &server->door->clients) {
@@ -447,7 +457,7 @@ static int note_begun(lua_State *L)
 /* bucket(name, stream or nil, septum or nil, bytes of its largest value): for kv_get_put.c */
 static int note_bucket(lua_State *L)
 {
-    nats_note_bucket(check_server(L), luaL_checkstring(L, 2), lua_touserdata(L, 3),
+    nats_note_bucket(nats_check_server(L), luaL_checkstring(L, 2), lua_touserdata(L, 3),
         lua_touserdata(L, 4), (size_t)luaL_optinteger(L, 5, 0));
     return 0;
 }
@@ -460,7 +470,7 @@ static int put(lua_State *L)
         .reply = optional_slice(L, 5),
         .headers = optional_slice(L, 6),
         .data = optional_slice(L, 7)};
-    lua_pushboolean(L, nats_put(check_server(L), client, optional_slice(L, 3), &msg));
+    lua_pushboolean(L, nats_put(nats_check_server(L), client, optional_slice(L, 3), &msg));
     return 1;
 }
 
@@ -483,52 +493,10 @@ static int push_listener(lua_State *L)
     return 1;
 }
 
-/* listeners(subject): { { client =, sid =, user =, since = }, … } of those who subscribe to just that */
-static int push_listeners(lua_State *L)
-{
-    struct nats_server *server = check_server(L);
-    const char *subject = luaL_checkstring(L, 2);
-    lua_Integer count = 0;
-    lua_newtable(L);
-    MYCO_LIST_EACH (link, &server->door->clients) {
-        struct nats_client *client =
-            (struct nats_client *)MYCO_CONTAINER(link, struct door_client, link);
-        MYCO_MAP_EACH (const struct nats_subscription, subscription, &client->subscriptions) {
-            if (strcmp(subscription->subject, subject) != 0) continue;
-            lua_createtable(L, 0, 4);
-            set_field(L, "client", client->door.id);
-            set_field(L, "since", client->since);
-            lua_pushstring(L, client->user);
-            lua_setfield(L, -2, "user");
-            lua_pushstring(L, subscription->sid);
-            lua_setfield(L, -2, "sid");
-            lua_rawseti(L, -2, ++count);
-        }
-    }
-    return 1;
-}
-
 static struct nats_subscription *find_subscription(lua_State *L)
 {
     struct nats_client *client = find_client(L);
     return client ? nats_subscription(client, optional_slice(L, 3)) : NULL;
-}
-
-/* deny_subscription(id, sid): sends a permissions error, if the subscription still exists */
-static int deny_subscription(lua_State *L)
-{
-    const struct nats_subscription *subscription = find_subscription(L);
-    if (subscription) nats_deny_subscription(subscription->client, myco_str(subscription->subject));
-    return 0;
-}
-
-/* unread(id, sid): bytes that its client has not taken; nil: the subscription is gone */
-static int push_unread(lua_State *L)
-{
-    const struct nats_subscription *subscription = find_subscription(L);
-    if (!subscription) return 0;
-    lua_pushinteger(L, (lua_Integer)door_unsent(&subscription->client->door));
-    return 1;
 }
 
 /* send(id, sid, subject, reply, headers, data): whether the subscription was there */
@@ -570,15 +538,14 @@ int luaopen_nats(lua_State *L)
         {"listen_websocket", listen_websocket}, {"stop_listening", stop_listening},
         {"dismiss", dismiss}, {"counts", push_counts}, {"admit", admit}, {"refuse", refuse},
         {"judge", judge}, {"clients", push_clients}, {"done", done}, {"begun", note_begun},
-        {"put", put}, {"bucket", note_bucket}, {"deny", deny},
-        {"deny_subscription", deny_subscription}, {"listener", push_listener},
-        {"listeners", push_listeners}, {"unread", push_unread}, {"send", send_message},
-        {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
+        {"put", put}, {"bucket", note_bucket}, {"deny", deny}, {"listener", push_listener},
+        {"send", send_message}, {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {
         {"open", open_server}, {"is_subject", is_subject}, {"overlap", overlap}, {NULL, NULL}};
     http_listeners_share(L);
     luaL_newmetatable(L, SERVER);
     luaL_setfuncs(L, methods, 0);
+    nats_bind_consumers(L);
     lua_pushvalue(L, -1);
     lua_setfield(L, -2, "__index");
     lua_pop(L, 1);

@@ -4,6 +4,7 @@
  *     door → protocol.c ── PUB ──→ the bus ──→ deliver.c → door
  *               ├── PUB that a stream keeps ──→ jetstream_publish.c
  *               ├── PUB that puts or gets a key ──→ kv_get_put.c
+ *               ├── PUB that pulls or acknowledges ──→ consumer.h
  *               ├── PUB on $JS.… and $KV.… ──→ jetstream.lua
  *               └── CONNECT, rights ──→ init.lua
  */
@@ -69,9 +70,10 @@ struct nats_server {
     struct myco_buf headers;        /* of the message that is being published, ours */
     struct myco_buf block;          /* of the one that is being delivered, theirs */
     struct myco_map buckets;        /* that kv_get_put.c serves, by the hash of their names */
-    uint64_t mark;                  /* of this server: who wants no echo */
-    bool secured;                   /* clients have to say who they are */
-    bool serves_all;                /* while they have not to: those of other machines, too */
+    struct myco_map consumers; /* that consumer_request.c serves, by the hash of their addresses */
+    uint64_t mark;             /* of this server: who wants no echo */
+    bool secured;              /* clients have to say who they are */
+    bool serves_all;           /* while they have not to: those of other machines, too */
     struct nats_counts counts;
 };
 
@@ -103,6 +105,7 @@ struct nats_subscription {
     struct nats_client *client;
     struct myco_sub *sub;
     uint64_t most, count; /* messages; most 0: no end */
+    bool is_queued;
     char sid[NATS_SID_MAX];
     char subject[]; /* as it was asked for */
 };
@@ -178,6 +181,16 @@ void nats_note_bucket(struct nats_server *server, const char *name, struct myco_
 void nats_forget_buckets(struct nats_server *server);
 /* A request that was begun, its headers as NATS writes them. false: it is for jetstream.lua. */
 bool nats_take_key(struct nats_client *client, const struct myco_msg *msg);
+
+/* ── consumer_request.c ── */
+
+/* Returns false unless the message is for a consumer that is open here and that the client may use. */
+bool nats_take_consumer_request(struct nats_client *client, const struct myco_msg *msg);
+
+/* ── consumer_pull.c ── */
+
+/* Ends the client's pull requests, because the server is shutting down. */
+void nats_dismiss_pulls(const struct nats_client *client);
 
 /* ── deliver.c ── subscriptions, and what they get */
 

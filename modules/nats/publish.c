@@ -17,8 +17,8 @@ void nats_begin(struct nats_client *client, size_t size, bool waits)
 {
     client->begun++;
     client->begun_size += size;
-    client->is_ahead = waits || has_begun_enough(client);
-    client->wants_all_done = waits;
+    if (waits) client->wants_all_done = true;
+    if (waits || has_begun_enough(client)) client->is_ahead = true;
     if (client->is_ahead) door_hold(&client->door);
 }
 
@@ -28,7 +28,7 @@ void nats_done(struct nats_client *client, size_t size)
     client->begun_size -= size;
     if (!client->is_ahead || (client->wants_all_done ? client->begun : has_begun_enough(client)))
         return;
-    client->is_ahead = false;
+    client->is_ahead = client->wants_all_done = false;
     door_go_on(&client->door);
 }
 
@@ -185,6 +185,7 @@ void nats_publish(struct nats_client *client, struct myco_slice subject, struct 
         trace_request(client, msg);
         msg.headers = headers;
         nats_agree(client);
+        if (nats_take_consumer_request(client, &msg)) return;
         nats_begin(client, headers.size + data.size, false);
         if (!nats_take_key(client, &msg)) nats_request(client, &msg);
         return;

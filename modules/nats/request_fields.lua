@@ -76,6 +76,15 @@ local COUNT <const> = integer(1, math.maxinteger)
 local LIMIT <const> = integer(-1, math.maxinteger, -1)
 local TIMER <const> = integer(1, TIMER_MAX)
 
+local function is_percentage(value)
+  return type(value) == "string" and (tonumber(value:match "^(%d+)%%?$") or math.huge) <= 100
+end
+
+local function is_one_group(list)
+  local name <const> = type(list) == "table" and #list == 1 and list[1]
+  return type(name) == "string" and #name <= 16 and name:find "^[%w/_=-]+$"
+end
+
 local function are_timers(list)
   if type(list) ~= "table" or not json.is_array(list) or #list > 32 then return false end
   for _, timer in ipairs(list) do
@@ -107,7 +116,11 @@ M.CONSUMER = {
   ack_policy = one_of("none", "explicit", "all"), ack_wait = integer(1, TIMER_MAX, 30 * SECOND),
   max_deliver = integer(-1, 65534, -1), max_ack_pending = integer(-1, math.maxinteger, 1000),
   backoff = { fits = are_timers, is = "a list of at most 32 durations of up to 30 days" },
-  replay_policy = one_of "instant", headers_only = FLAG, inactive_threshold = TIMER, pause_until = TIME,
+  replay_policy = one_of("instant", "original"), sample_freq = { fits = is_percentage, is = 'a string such as "50%"' },
+  priority_policy = one_of("none", "overflow", "pinned_client", "prioritized"),
+  priority_timeout = integer(SECOND, TIMER_MAX),
+  priority_groups = { fits = is_one_group, is = "a list with one name of at most 16 letters, digits and - _ / =" },
+  headers_only = FLAG, inactive_threshold = TIMER, pause_until = TIME,
   max_waiting = integer(1, 65536), max_batch = COUNT, max_expires = COUNT, max_bytes = COUNT,
   deliver_subject = SUBJECT, deliver_group = TEXT, flow_control = FLAG,
   idle_heartbeat = integer(SECOND // 10, TIMER_MAX), num_replicas = integer(1, 5, 0), mem_storage = FLAG,
@@ -117,17 +130,14 @@ M.CREATE = {
   stream_name = NAME, action = one_of("either", "create", "update"),
   config = { fits = function(value) return type(value) == "table" end, is = "an object" },
 }
-M.PULL = {
-  batch = integer(1, math.maxinteger, 1), max_bytes = COUNT, no_wait = FLAG, expires = TIMER,
-  idle_heartbeat = integer(SECOND // 10, TIMER_MAX),
-}
 M.LIST = { offset = integer(1, 1 << 31, 0), subject = PATTERN }
 M.INFO = { offset = COUNT, deleted_details = FLAG, subjects_filter = PATTERN }
 M.PURGE = { seq = COUNT, keep = COUNT, filter = PATTERN }
 M.GET = { seq = COUNT, last_by_subj = PATTERN, next_by_subj = PATTERN }
 M.DELETE = { seq = COUNT, no_erase = FLAG }
 M.PAUSE = { pause_until = TIME }
-M.NAK = { delay = TIMER }
+M.RESET = { seq = COUNT }
+M.UNPIN = { group = TEXT }
 
 local function says_nothing(value)
   if type(value) ~= "table" then return value == false or value == 0 or value == "" end

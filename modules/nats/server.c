@@ -129,6 +129,7 @@ void nats_dismiss(struct nats_server *server, size_t spared)
             (struct nats_client *)MYCO_CONTAINER(link, struct door_client, link);
         client->is_dismissed = true;
         if (client->begun) continue;
+        nats_dismiss_pulls(client);
         nats_unsubscribe_all(client);
         door_end(&client->door);
     }

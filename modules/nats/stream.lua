@@ -1,6 +1,8 @@
 -- A stream of ours as JetStream sees it: sequences are the offsets of its one partition.
 -- The key-value bucket NAME is the stream KV_NAME, with one subject per key. Its revisions are offsets.
 
+local core <const> = require "mycorrizal.core"
+local msgpack <const> = require "mycorrizal.msgpack"
 local refusal <const> = require "nats.api_errors"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -99,13 +101,16 @@ end
 function Stream.entry_of(msg)
   return {
     subject = msg.subject, data = msg.data, headers = wire.headers_of(msg.headers), offset = msg.offset,
-    time_ms = msg.time_ms, attempt = msg.attempt,
+    time_ms = msg.time_ms,
   }
 end
 
 --- Its partition, as stream:look() has it.
+---@param group string? the only consumer group that must be listed
 ---@return table
-function Stream:look() return must(self.stream:look())[1] end
+function Stream:look(group)
+  return (msgpack.unpack((must(task.await(core.stream_look_group, self.stream.handle, group, 0, 0)))))
+end
 
 --- As stream:select(), with undecoded payloads. The filter is a list.
 ---@param query table
@@ -122,34 +127,13 @@ end
 
 local function last_of(self, filters) return self:select { filter = filters, reverse = true, count = 1 }[1] end
 
---- The query for a consumer's messages after an offset. Consumers that are past their initial state share one view of
---- the index.
----@param consumer nats.consumer
----@param offset integer
----@return table
-function Stream.query_after(consumer, offset)
-  local latest_at <const> = consumer.latest_at and consumer.latest_at > offset and consumer.latest_at or nil
-  return { filter = consumer.filters, first = offset + 1, latest_at = latest_at }
-end
-
 --- The number of a consumer's messages after an offset.
 ---@param consumer nats.consumer
 ---@param offset integer
 ---@return integer
-function Stream:pending(consumer, offset) return count(self, Stream.query_after(consumer, offset)) end
-
---- Sets `pending` in the entries that a consumer is about to deliver. Redeliveries do not count as pending.
----@param consumer nats.consumer
----@param entries nats.entry[]
-function Stream:set_pending(consumer, entries)
-  if not entries[1] then return end
-  local highest = consumer.offset
-  for _, entry in ipairs(entries) do highest = math.max(highest, entry.offset) end
-  local pending = self:pending(consumer, highest)
-  for i = #entries, 1, -1 do
-    entries[i].pending = pending
-    if (entries[i].attempt or 1) == 1 then pending = pending + 1 end
-  end
+function Stream:pending(consumer, offset)
+  local latest_at <const> = consumer.latest_at and consumer.latest_at > offset and consumer.latest_at or nil
+  return count(self, { filter = consumer.filters, first = offset + 1, latest_at = latest_at })
 end
 
 --- One message, by seq, last_by_subj or next_by_subj.

@@ -14,8 +14,6 @@ local VERSION <const> = "NATS/1.0"
 ---@field headers string? as NATS writes them
 ---@field offset integer its sequence, or revision
 ---@field time_ms integer
----@field attempt integer? of a consumer
----@field msg myco.kept? the message as a consumer group delivered it
 ---@field pending integer? how many that consumer has still to get
 
 --- These headers with more: a name, its value, and so on.

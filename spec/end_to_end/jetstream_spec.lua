@@ -2,6 +2,7 @@
 -- when the node is killed that they speak to and that leads their stream. Catches: an answer that a client does not
 -- take, a message that is lost, kept twice or out of its order, and a consumer or watch that stays behind.
 
+local Client <const> = require "spec.nats.requests"
 local cluster_module <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
 local task <const> = require "mycorrizal.task"
@@ -64,6 +65,27 @@ describe("clients of JetStream", function()
     run(node, "spec/nats/jetstream.js", addresses.a, addresses.b)
     run(program, "nats://" .. addresses.b)
     for _, client in ipairs(running) do wait_for(client, "done") end
+  end)
+
+  it("share one pin across nodes", function()
+    start({ "a", "b" }, "10s")
+    local first <close> = Client.connect(addresses.a)
+    local second <close> = Client.connect(addresses.b)
+    local NEXT <const>, HOUR <const> = "$JS.API.CONSUMER.MSG.NEXT.jobs.c", 3600 * 1000000000
+    local function pin_of(msg) return (assert(msg.headers:match "Nats%-Pin%-Id: (%w+)", msg.headers)) end
+    assert.is_nil(first:api("STREAM.CREATE.jobs").error)
+    assert.is_nil(first:add_consumer("jobs", {
+      name = "c", durable_name = "c", ack_policy = "explicit", ack_wait = HOUR,
+      priority_policy = "pinned_client", priority_groups = { "g" }, priority_timeout = HOUR,
+    }).error)
+    for _ = 1, 3 do assert.is_nil(first:publish("jobs", "job").error) end
+    local pin <const> = pin_of(first:request(NEXT, { group = "g" }))
+    assert.matches("404 No Messages", second:request(NEXT, { group = "g", no_wait = true }).headers)
+    assert.equal(pin, pin_of(second:request(NEXT, { group = "g", id = pin })))
+    second:send(NEXT, { group = "g" })
+    assert.is_nil(first:api("CONSUMER.UNPIN.jobs.c", { group = "g" }).error)
+    assert.not_equal(pin, pin_of(second:receive()))
+    assert.matches("^NATS/1.0 423", first:request(NEXT, { group = "g", id = pin }).headers)
   end)
 
   it("go on over a failover", function()

@@ -3,6 +3,7 @@
 local Client <const> = require "spec.nats.requests"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
+local loop <const> = require "mycorrizal.io.loop"
 local plain <const> = require "spec.nats.plain"
 
 local SECOND <const> = 1000000000
@@ -86,7 +87,7 @@ describe("JetStream", function()
     local deadline <const> = os.time() + 2
     client:api("CONSUMER.PAUSE.paused.worker", { pause_until = os.date("!%Y-%m-%dT%H:%M:%SZ", deadline) })
     assert.equal("2", next_of("paused").data)
-    assert.is_true(os.time() >= deadline)
+    assert.is_true(loop.wall_ms() >= deadline * 1000)
   end)
 
   it("delivers to plain subscribers what a full stream rejects, and nothing when a push consumer is deleted", function()

@@ -169,7 +169,7 @@ describe("JetStream", function()
     local function status(asked) return (select(2, ask(one, "$JS.API.CONSUMER.MSG.NEXT.quiet.d", asked))) end
     assert.equal("NATS/1.0 404 No Messages\r\n\r\n", status { no_wait = true })
     assert.matches("408 Request Timeout\r\nNats%-Pending%-Messages: 3", status { batch = 3, expires = 1000000 })
-    assert.matches("^NATS/1.0 400 bad request: the field priority is not supported", status { priority = 1 })
+    assert.matches("^NATS/1.0 400 bad request: the field colour is not supported", status { colour = 1 })
     ask(one, "quiet", ("x"):rep(200))
     assert.matches("^NATS/1.0 409 Message Size Exceeds MaxBytes", status { max_bytes = 100 })
     assert.matches("^%$JS%.ACK%.quiet%.d%.1%.1%.", (select(4, ask(one, "$JS.API.CONSUMER.MSG.NEXT.quiet.d"))))

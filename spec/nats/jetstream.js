@@ -254,9 +254,7 @@ const DOES = {
     })) {
       await refused(here.streams.add({ name: "odd", [name]: value }), 10052, new RegExp(name));
     }
-    for (const [name, value] of Object.entries({ replay_policy: "original", rate_limit_bps: 9 })) {
-      await refused(here.consumers.add("plain", { ack_policy: "none", [name]: value }), 10012, new RegExp(name));
-    }
+    await refused(here.consumers.add("plain", { ack_policy: "none", rate_limit_bps: 9 }), 10012, /rate_limit_bps/);
     await refused(here.js.publish("plain.a", "", { expect: { lastMsgID: "7" } }), 10070, /last message/);
     assert.equal((await here.streams.info("plain")).state.messages, 1);
   },

@@ -49,6 +49,7 @@ M.JETSTREAM = {
   ["API.INFO"] = false, ["API.STREAM.NAMES"] = false, ["API.STREAM.LIST"] = false,
   ["API.STREAM.CREATE"] = "manage", ["API.STREAM.UPDATE"] = "manage", ["API.STREAM.DELETE"] = "manage",
   ["API.STREAM.PURGE"] = "manage", ["API.STREAM.MSG.DELETE"] = "manage", ["API.CONSUMER.PAUSE"] = "manage",
+  ["API.CONSUMER.RESET"] = "manage", ["API.CONSUMER.UNPIN"] = "manage",
   ["API.STREAM.INFO"] = "read", ["API.STREAM.MSG.GET"] = "read", ["API.DIRECT.GET"] = "read",
   ["API.CONSUMER.CREATE"] = "read", ["API.CONSUMER.DURABLE.CREATE"] = "read", ["API.CONSUMER.DELETE"] = "read",
   ["API.CONSUMER.INFO"] = "read", ["API.CONSUMER.NAMES"] = "read", ["API.CONSUMER.LIST"] = "read",

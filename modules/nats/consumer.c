@@ -1,0 +1,186 @@
+/* Moves a consumer's messages from its feed to its receivers: see consumer.h. */
+#include "nats/consumer.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/mem.h"
+
+enum {
+    PAGE_MAX = 256,
+    WAIT_MS = 1000, /* The longest that one fetch waits for messages. */
+    RETRY_MS = 5    /* The delay if a message waits for a slow client, or for a pin. */
+};
+
+bool nats_consumer_may(struct nats_consumer *consumer, const struct nats_client *client)
+{
+    const struct nats_options *options = &consumer->server->options;
+    uint64_t version = options->calls->access_version(options->node);
+    uint64_t user = myco_hash(client->user, strlen(client->user)) + client->since;
+    if (version != consumer->access_version) myco_map_free(&consumer->allowed);
+    consumer->access_version = version;
+    if (myco_map_get(&consumer->allowed, user)) return true;
+    if (!consumer->events.may(client, consumer->events.data)) return false;
+    myco_map_put(&consumer->allowed, user, consumer);
+    return true;
+}
+
+static bool add_headers(const struct nats_consumer *consumer, struct myco_msg *msg)
+{
+    struct myco_buf *headers = &consumer->server->block;
+    bool is_pinned = consumer->config.priority_policy == NATS_PINNED;
+    if (!is_pinned && !consumer->config.headers_only) return true;
+    myco_buf_clear(headers);
+    if (msg->headers.size > 2)
+        myco_buf_bytes(headers, msg->headers.data, msg->headers.size - 2);
+    else
+        myco_buf_printf(headers, "NATS/1.0\r\n");
+    if (is_pinned) myco_buf_printf(headers, "Nats-Pin-Id: %s\r\n", consumer->pin.id);
+    if (consumer->config.headers_only) {
+        myco_buf_printf(headers, "Nats-Msg-Size: %zu\r\n", msg->data.size);
+        msg->data.size = 0;
+    }
+    myco_buf_printf(headers, "\r\n");
+    msg->headers = myco_buf_as_slice(headers);
+    return !headers->failed;
+}
+
+static bool deliver(
+    struct nats_consumer *consumer, const struct nats_entry *entry, uint64_t pending)
+{
+    char reply[sizeof consumer->address + 128];
+    struct myco_msg msg = entry->msg;
+    snprintf(reply, sizeof reply,
+        "$JS.ACK.%s.%" PRIu32 ".%" PRIu64 ".%" PRIu64 ".%" PRIu64 ".%" PRIu64, consumer->address,
+        entry->attempt, entry->offset, consumer->sequence + 1, entry->time_ms * 1000000, pending);
+    msg.reply = myco_str(reply);
+    consumer->backlog.pending = pending + (entry->attempt == 1);
+    if (!add_headers(consumer, &msg)) return false;
+    if (!(consumer->config.is_push ? nats_push_deliver : nats_pull_deliver)(consumer, &msg))
+        return false;
+    consumer->backlog.pending = pending;
+    consumer->sequence++;
+    if (entry->offset > consumer->offset) consumer->offset = entry->offset;
+    nats_sample_delivery(consumer, entry->offset);
+    if (entry->attempt > 1) return true;
+    consumer->replay.stored_ms = entry->time_ms;
+    consumer->replay.sent_ms = nats_consumer_now(consumer);
+    if (!pending) consumer->replay.has_caught_up = true;
+    return true;
+}
+
+static bool is_replaying(const struct nats_consumer *consumer)
+{
+    return consumer->config.replays_original && !consumer->replay.has_caught_up;
+}
+
+/* A replay keeps the intervals at which the messages were stored. Returns true if it must wait. */
+static bool delay_replay(struct nats_consumer *consumer, const struct nats_entry *entry)
+{
+    uint64_t last_ms = consumer->replay.stored_ms;
+    if (!is_replaying(consumer) || !last_ms || entry->time_ms <= last_ms) return false;
+    consumer->replay.due_ms = consumer->replay.sent_ms + (entry->time_ms - last_ms);
+    return consumer->replay.due_ms > nats_consumer_now(consumer);
+}
+
+/* Nothing can be delivered now. A message that stayed in the feed would use up its `ack_wait`. */
+static uint64_t suspend(struct nats_consumer *consumer, uint64_t until_ms)
+{
+    nats_feed_put_back(consumer->feed);
+    nats_pull_drained(consumer);
+    return until_ms;
+}
+
+static bool has_demand(const struct nats_consumer *consumer)
+{
+    MYCO_LIST_EACH (link, &consumer->receivers)
+        if (nats_priority_allows(consumer, &nats_receiver_of(link)->pull))
+            return !consumer->window.is_full;
+    return false;
+}
+
+/* Delivers the current page and fetches the next. Returns when to call it again. */
+static uint64_t pump(struct nats_consumer *consumer)
+{
+    uint64_t now = nats_consumer_now(consumer), pending;
+    unsigned count = is_replaying(consumer) ? 1 : PAGE_MAX, wait_ms = WAIT_MS;
+    struct nats_entry entry;
+    if (now < consumer->config.paused_until_ms)
+        return suspend(consumer, consumer->config.paused_until_ms);
+    if (now < consumer->replay.due_ms) return suspend(consumer, consumer->replay.due_ms);
+    while (has_demand(consumer) && nats_feed_peek(consumer->feed, &entry, &pending)) {
+        if (delay_replay(consumer, &entry)) return suspend(consumer, consumer->replay.due_ms);
+        if (deliver(consumer, &entry, pending))
+            nats_feed_delivered(consumer->feed, &entry);
+        else if (has_demand(consumer))
+            return now + RETRY_MS;
+    }
+    if (!has_demand(consumer)) return suspend(consumer, NATS_NEVER);
+    if (!consumer->config.is_push) nats_pull_demand(consumer, &count, &wait_ms);
+    return nats_feed_fetch(consumer->feed, count, wait_ms);
+}
+
+static uint64_t earlier(uint64_t one_ms, uint64_t other_ms)
+{
+    return one_ms < other_ms ? one_ms : other_ms;
+}
+
+static void on_timer(uv_timer_t *timer)
+{
+    struct nats_consumer *consumer = timer->data;
+    uint64_t now = nats_consumer_now(consumer);
+    consumer->is_due = false;
+    nats_acks_flush(consumer); /* This comes first, because it makes room below max_ack_pending. */
+    nats_receivers_prune(consumer);
+    if (consumer->receiver_count) consumer->used_ms = now;
+    uint64_t due_ms = nats_receivers_tick(consumer);
+    due_ms = earlier(due_ms, nats_priority_tick(consumer));
+    due_ms = earlier(due_ms, pump(consumer));
+    if (!consumer->is_due && due_ms != NATS_NEVER)
+        uv_timer_start(&consumer->timer, on_timer, due_ms - now, 0);
+}
+
+void nats_consumer_wake(struct nats_consumer *consumer)
+{
+    if (!consumer->is_due) uv_timer_start(&consumer->timer, on_timer, 0, 0);
+    consumer->is_due = true;
+}
+
+struct nats_consumer *nats_consumer_open(struct nats_server *server, struct myco_stream *stream,
+    const char *stream_name, const char *name, const struct nats_consumer_events *events)
+{
+    struct nats_consumer *consumer = myco_alloc(sizeof *consumer);
+    consumer->server = server;
+    consumer->stream = stream;
+    consumer->events = *events;
+    snprintf(consumer->address, sizeof consumer->address, "%.127s.%.63s", stream_name, name);
+    consumer->name = strrchr(consumer->address, '.') + 1;
+    myco_list_init(&consumer->receivers);
+    uv_timer_init(server->door->loop, &consumer->timer);
+    consumer->timer.data = consumer;
+    consumer->used_ms = nats_consumer_now(consumer);
+    consumer->feed = nats_feed_open(consumer);
+    door_keep(server->door);
+    return consumer;
+}
+
+static void on_closed(uv_handle_t *timer)
+{
+    struct nats_consumer *consumer = timer->data;
+    door_drop(consumer->server->door);
+    myco_map_free(&consumer->allowed);
+    myco_map_free(&consumer->samples);
+    myco_free(consumer);
+}
+
+void nats_consumer_close(struct nats_consumer *consumer, const char *status)
+{
+    nats_consumer_unroute(consumer->server, consumer->address);
+    MYCO_LIST_EACH (link, &consumer->receivers)
+        nats_receiver_end(consumer, nats_receiver_of(link), status);
+    nats_feed_close(consumer->feed);
+    nats_acks_flush(consumer);
+    uv_close((uv_handle_t *)&consumer->timer, on_closed);
+}

@@ -1,0 +1,100 @@
+/* Sends the acknowledgements that arrive together to the stream's primary as one request. A batch
+ * does not wait for the commit of earlier batches, but counts towards its client's in-flight limit.
+ * If a batch fails, its messages are redelivered after `ack_wait`. */
+#include "base/mem.h"
+#include "nats/consumer.h"
+
+enum { BATCH_MAX = 256, REPLIES_SIZE_MAX = 4096 };
+
+struct nats_acks {
+    struct nats_server *server;
+    uint64_t client; /* 0 if there is none. */
+    bool is_cumulative;
+    struct myco_buf replies; /* The subjects that get a confirmation, as slices. */
+    size_t count;
+    struct myco_settlement items[BATCH_MAX];
+};
+
+static struct nats_client *client_of(const struct nats_acks *acks)
+{
+    return (struct nats_client *)door_find(acks->server->door, acks->client);
+}
+
+static void confirm(struct nats_client *client, struct myco_slice reply, int status)
+{
+    struct nats_subscription *inbox = client ? nats_listener(client, reply) : NULL;
+    if (status)
+        nats_send_status(inbox, reply, NULL, "503");
+    else if (inbox)
+        nats_deliver(inbox, &(struct myco_msg){.subject = reply}, myco_bytes(NULL, 0));
+}
+
+static void finish(struct nats_acks *acks, int status)
+{
+    struct myco_reader replies = myco_reader(acks->replies.data, acks->replies.size);
+    while (!acks->replies.failed && myco_read_left(&replies))
+        confirm(client_of(acks), myco_read_slice(&replies), status);
+    door_drop(acks->server->door);
+    myco_buf_free(&acks->replies);
+    myco_free(acks);
+}
+
+static void on_committed(const struct myco_result *result, void *data)
+{
+    struct nats_acks *acks = data;
+    struct nats_client *client = client_of(acks);
+    bool is_deleted = result->status == MYCO_ENOTFOUND || result->status == MYCO_ECLOSED;
+    if (result->status && !is_deleted) acks->server->counts.dropped += acks->count;
+    if (client) nats_done(client, 0);
+    finish(acks, result->status);
+}
+
+static int submit(const struct nats_consumer *consumer, struct nats_acks *acks)
+{
+    const struct myco_nats_calls *calls = consumer->server->options.calls;
+    struct myco_position highest = {0};
+    if (!consumer->stream) return MYCO_ECLOSED;
+    if (!acks->is_cumulative)
+        return calls->settle(
+            consumer->stream, consumer->name, 0, acks->items, acks->count, 0, on_committed, acks);
+    for (size_t i = 0; i < acks->count; i++)
+        if (acks->items[i].offset > highest.offset) highest.offset = acks->items[i].offset;
+    return calls->reached(consumer->stream, consumer->name, &highest, 0, on_committed, acks);
+}
+
+void nats_acks_flush(struct nats_consumer *consumer)
+{
+    struct nats_acks *acks = consumer->acks;
+    if (!acks) return;
+    struct nats_client *client = client_of(acks);
+    consumer->acks = NULL;
+    door_keep(acks->server->door);
+    int rc = submit(consumer, acks);
+    if (rc)
+        finish(acks, rc);
+    else if (client)
+        nats_begin(client, 0, false);
+}
+
+void nats_acks_add(
+    struct nats_consumer *consumer, struct nats_client *client, const struct nats_ack *ack)
+{
+    uint64_t id = client ? client->door.id : 0;
+    if (client && consumer->config.ack_policy == NATS_ACK_NONE) {
+        if (ack->reply.size) confirm(client, ack->reply, 0);
+        return;
+    }
+    struct nats_acks *acks = consumer->acks;
+    if (!acks || acks->client != id || acks->is_cumulative != ack->is_cumulative) {
+        nats_acks_flush(consumer);
+        acks = consumer->acks = myco_alloc(sizeof *acks);
+        acks->server = consumer->server;
+        acks->client = id;
+        acks->is_cumulative = ack->is_cumulative;
+        nats_consumer_wake(consumer);
+    }
+    acks->items[acks->count++] = ack->settlement;
+    if (ack->reply.size) myco_buf_slice(&acks->replies, ack->reply);
+    if (acks->count == BATCH_MAX || acks->replies.size >= REPLIES_SIZE_MAX)
+        nats_acks_flush(consumer);
+}

@@ -1,0 +1,312 @@
+/* The Lua handle of a consumer: see consumer.h. Events call the methods of the handle's owner. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "nats/binding.h"
+#include "nats/consumer.h"
+
+#define CONSUMER "mycorrizal.nats.consumer"
+
+struct handle {
+    struct nats_consumer *consumer; /* NULL once it is closed. */
+    int owner;                      /* A reference in the registry. */
+};
+
+static struct nats_consumer *check_consumer(lua_State *L)
+{
+    const struct handle *handle = luaL_checkudata(L, 1, CONSUMER);
+    luaL_argcheck(L, handle->consumer, 1, "the consumer is closed");
+    MYCO_ASSERT(handle->consumer);
+    return handle->consumer;
+}
+
+static uint64_t number_at(lua_State *L, int index)
+{
+    return (uint64_t)luaL_optinteger(L, index, 0);
+}
+
+static struct myco_slice slice_at(lua_State *L, int index)
+{
+    struct myco_slice bytes;
+    bytes.data = luaL_optlstring(L, index, "", &bytes.size);
+    return bytes;
+}
+
+/* Pushes a field of the second argument, and returns its index. */
+static int field(lua_State *L, const char *name)
+{
+    luaL_checkstack(L, 1, name);
+    lua_getfield(L, 2, name);
+    return lua_gettop(L);
+}
+
+/* Converts a duration to a time on the loop's clock, which is rounded down. 0 stays 0. */
+static uint64_t deadline_after(const struct nats_consumer *consumer, uint64_t ms)
+{
+    uv_update_time(consumer->timer.loop);
+    return ms ? nats_consumer_now(consumer) + ms + 2 : 0;
+}
+
+/* ── Events ── */
+
+/* Calls owner:method(text, first, second), without `text` if that is NULL. */
+static bool notify(const struct handle *handle, const char *method, const char *text,
+    uint64_t first, uint64_t second)
+{
+    lua_State *L = nats_lua_of(handle->consumer->server);
+    if (!L || !lua_checkstack(L, LUA_MINSTACK)) return false;
+    lua_rawgeti(L, LUA_REGISTRYINDEX, handle->owner);
+    lua_getfield(L, -1, method);
+    lua_insert(L, -2);
+    if (text) lua_pushstring(L, text);
+    lua_pushinteger(L, (lua_Integer)first);
+    lua_pushinteger(L, (lua_Integer)second);
+    return nats_call_lua(handle->consumer->server, text ? 4 : 3);
+}
+
+static bool on_may(const struct nats_client *client, void *data)
+{
+    return notify(data, "may", client->user, client->since, 0);
+}
+
+static void on_starved(unsigned count, unsigned wait_ms, void *data)
+{
+    notify(data, "on_starved", NULL, count, wait_ms);
+}
+
+static void on_count(uint64_t offset, void *data)
+{
+    notify(data, "on_count", NULL, offset, 0);
+}
+
+static void on_failed(const char *message, void *data)
+{
+    notify(data, "on_failed", message, 0, 0);
+}
+
+static void on_unpinned(void *data)
+{
+    notify(data, "on_unpinned", NULL, 0, 0);
+}
+
+static void on_measure(void *data)
+{
+    notify(data, "on_measure", NULL, 0, 0);
+}
+
+/* ── Methods of a consumer ── */
+
+/* configure(JetStream configuration, priority group, milliseconds until a pause ends) */
+static int configure(lua_State *L)
+{
+    static const char *const acks[] = {"none", "explicit", "all", NULL};
+    static const char *const priorities[] = {
+        "none", "overflow", "pinned_client", "prioritized", NULL};
+    struct nats_consumer *consumer = check_consumer(L);
+    struct nats_consumer_config *config = &consumer->config;
+    config->ack_policy =
+        (enum nats_ack_policy)luaL_checkoption(L, field(L, "ack_policy"), NULL, acks);
+    config->is_push = lua_toboolean(L, field(L, "deliver_subject"));
+    config->headers_only = lua_toboolean(L, field(L, "headers_only"));
+    config->flow_control = lua_toboolean(L, field(L, "flow_control"));
+    config->replays_original = strcmp(slice_at(L, field(L, "replay_policy")).data, "original") == 0;
+    config->sample_percent = strtoul(slice_at(L, field(L, "sample_freq")).data, NULL, 10);
+    config->max_waiting = number_at(L, field(L, "max_waiting"));
+    config->max_batch = number_at(L, field(L, "max_batch"));
+    config->max_bytes = number_at(L, field(L, "max_bytes"));
+    config->max_expires_ms = nats_ms_of(number_at(L, field(L, "max_expires")));
+    config->heartbeat_ms = nats_ms_of(number_at(L, field(L, "idle_heartbeat")));
+    config->pin_ttl_ms = nats_ms_of(number_at(L, field(L, "priority_timeout")));
+    config->priority_policy = (enum nats_priority_policy)luaL_checkoption(
+        L, field(L, "priority_policy"), "none", priorities);
+    snprintf(config->priority_group, sizeof config->priority_group, "%s", luaL_checkstring(L, 3));
+    config->paused_until_ms = deadline_after(consumer, number_at(L, 4));
+    nats_consumer_wake(consumer);
+    return 0;
+}
+
+/* set_position(sequence, offset) */
+static int set_position(lua_State *L)
+{
+    struct nats_consumer *consumer = check_consumer(L);
+    consumer->sequence = number_at(L, 2);
+    consumer->offset = number_at(L, 3);
+    if (!consumer->sequence) memset(&consumer->replay, 0, sizeof consumer->replay);
+    return 0;
+}
+
+/* state(): sequence, offset, receivers, idle milliseconds, and milliseconds until the pin expires */
+static int state(lua_State *L)
+{
+    struct nats_consumer *consumer = check_consumer(L);
+    uint64_t now = nats_consumer_now(consumer), pinned_ms = consumer->pin.until_ms;
+    nats_acks_flush(consumer);
+    nats_receivers_prune(consumer);
+    if (consumer->receiver_count) consumer->used_ms = now;
+    lua_pushinteger(L, (lua_Integer)consumer->sequence);
+    lua_pushinteger(L, (lua_Integer)consumer->offset);
+    lua_pushinteger(L, consumer->receiver_count);
+    lua_pushinteger(L, (lua_Integer)(now - consumer->used_ms));
+    lua_pushinteger(L, pinned_ms > now ? (lua_Integer)(pinned_ms - now) : 0);
+    return 5;
+}
+
+/* reached(): the offset from nats_feed_reached(), or nil */
+static int reached(lua_State *L)
+{
+    uint64_t offset;
+    if (!nats_feed_reached(check_consumer(L)->feed, &offset)) return 0;
+    lua_pushinteger(L, (lua_Integer)offset);
+    return 1;
+}
+
+/* request(client, subject, reply, data) */
+static int request(lua_State *L)
+{
+    struct nats_consumer *consumer = check_consumer(L);
+    struct door_client *client = door_find(consumer->server->door, number_at(L, 2));
+    struct myco_msg msg = {
+        .subject = slice_at(L, 3), .reply = slice_at(L, 4), .data = slice_at(L, 5)};
+    nats_consumer_request(consumer, (struct nats_client *)client, &msg);
+    return 0;
+}
+
+/* connect(subject) */
+static int connect_subscribers(lua_State *L)
+{
+    nats_push_connect(check_consumer(L), luaL_checkstring(L, 2));
+    return 0;
+}
+
+/* attach(member or nil, filter, latest_at or nil, is_unindexed) */
+static int attach(lua_State *L)
+{
+    struct nats_feed_options options = {
+        lua_touserdata(L, 2), luaL_checkstring(L, 3), number_at(L, 4), lua_toboolean(L, 5)};
+    nats_feed_attach(check_consumer(L)->feed, &options);
+    return 0;
+}
+
+/* detach(): replaces the feed with one that has no stream */
+static int detach(lua_State *L)
+{
+    struct nats_consumer *consumer = check_consumer(L);
+    nats_feed_close(consumer->feed);
+    consumer->feed = nats_feed_open(consumer);
+    nats_consumer_wake(consumer);
+    return 0;
+}
+
+/* add(subject, headers or nil, data, offset, time_ms) */
+static int add(lua_State *L)
+{
+    struct nats_entry entry = {
+        .msg = {.subject = slice_at(L, 2), .headers = slice_at(L, 3), .data = slice_at(L, 4)},
+        .offset = number_at(L, 5),
+        .time_ms = number_at(L, 6),
+        .attempt = 1};
+    nats_feed_add(check_consumer(L)->feed, &entry);
+    return 0;
+}
+
+/* ready(remaining) */
+static int ready(lua_State *L)
+{
+    nats_feed_ready(check_consumer(L)->feed, number_at(L, 2));
+    return 0;
+}
+
+/* fail(message) */
+static int fail(lua_State *L)
+{
+    nats_feed_fail(check_consumer(L)->feed, luaL_checkstring(L, 2));
+    return 0;
+}
+
+/* pin(id, milliseconds until it expires, is_won) */
+static int pin(lua_State *L)
+{
+    struct nats_consumer *consumer = check_consumer(L);
+    nats_priority_pin(consumer, luaL_checkstring(L, 2), deadline_after(consumer, number_at(L, 3)),
+        lua_toboolean(L, 4));
+    return 0;
+}
+
+/* set_backlog(pending, ack_pending) */
+static int set_backlog(lua_State *L)
+{
+    struct nats_consumer *consumer = check_consumer(L);
+    consumer->backlog.pending = number_at(L, 2);
+    consumer->backlog.ack_pending = number_at(L, 3);
+    nats_consumer_wake(consumer);
+    return 0;
+}
+
+/* close(status or nil) */
+static int close_consumer(lua_State *L)
+{
+    struct handle *handle = luaL_checkudata(L, 1, CONSUMER);
+    if (!handle->consumer) return 0;
+    nats_consumer_close(handle->consumer, lua_tostring(L, 2));
+    handle->consumer = NULL;
+    luaL_unref(L, LUA_REGISTRYINDEX, handle->owner);
+    return 0;
+}
+
+/* An open handle is collected only when the Lua state closes. Its stream may then be gone. */
+static int collect(lua_State *L)
+{
+    const struct handle *handle = luaL_checkudata(L, 1, CONSUMER);
+    if (handle->consumer) handle->consumer->stream = NULL;
+    return close_consumer(L);
+}
+
+/* ── Methods of the server ── */
+
+/* open_consumer(owner, stream or nil, stream name, consumer name): the owner must store the handle */
+static int open_consumer(lua_State *L)
+{
+    struct nats_server *server = nats_check_server(L);
+    const char *stream_name = luaL_checkstring(L, 4), *name = luaL_checkstring(L, 5);
+    struct handle *handle = lua_newuserdatauv(L, sizeof *handle, 0);
+    struct nats_consumer_events events = {
+        on_may, on_starved, on_count, on_failed, on_unpinned, on_measure, handle};
+    lua_pushvalue(L, 2);
+    handle->owner = luaL_ref(L, LUA_REGISTRYINDEX);
+    handle->consumer = nats_consumer_open(server, lua_touserdata(L, 3), stream_name, name, &events);
+    luaL_setmetatable(L, CONSUMER);
+    return 1;
+}
+
+/* unroute("STREAM.CONSUMER") */
+static int unroute(lua_State *L)
+{
+    nats_consumer_unroute(nats_check_server(L), luaL_checkstring(L, 2));
+    return 0;
+}
+
+/* has_subscriber(subject) */
+static int has_subscriber(lua_State *L)
+{
+    lua_pushboolean(L, nats_push_has_subscriber(nats_check_server(L), luaL_checkstring(L, 2)));
+    return 1;
+}
+
+void nats_bind_consumers(lua_State *L)
+{
+    static const luaL_Reg server_methods[] = {{"open_consumer", open_consumer},
+        {"unroute", unroute}, {"has_subscriber", has_subscriber}, {NULL, NULL}};
+    static const luaL_Reg methods[] = {{"configure", configure}, {"set_position", set_position},
+        {"state", state}, {"reached", reached}, {"request", request},
+        {"connect", connect_subscribers}, {"attach", attach}, {"detach", detach}, {"add", add},
+        {"ready", ready}, {"fail", fail}, {"pin", pin}, {"set_backlog", set_backlog},
+        {"close", close_consumer}, {"__gc", collect}, {NULL, NULL}};
+    luaL_setfuncs(L, server_methods, 0);
+    luaL_newmetatable(L, CONSUMER);
+    luaL_setfuncs(L, methods, 0);
+    lua_pushvalue(L, -1);
+    lua_setfield(L, -2, "__index");
+    lua_pop(L, 1);
+}

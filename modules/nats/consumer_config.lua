@@ -1,0 +1,113 @@
+-- Validates the configuration of a consumer, and fills in its defaults.
+
+local fields <const> = require "nats.request_fields"
+local refusal <const> = require "nats.api_errors"
+local wire <const> = require "nats.wire"
+
+local raise <const> = refusal.raise
+
+local M <const> = {}
+
+local SECOND <const> = 1000000000
+
+--- Rejects the configuration unless the condition holds.
+---@param condition any
+---@param ... any the format of the reason, and its arguments
+function M.check(condition, ...)
+  if not condition then raise("consumer_config", ...) end
+end
+
+local check <const> = M.check
+
+local function check_together(config)
+  local policy <const> = config.deliver_policy
+  check((policy == "by_start_sequence") == (config.opt_start_seq ~= nil),
+    "opt_start_seq and deliver_policy by_start_sequence must be used together")
+  check((policy == "by_start_time") == (config.opt_start_time ~= nil),
+    "opt_start_time and deliver_policy by_start_time must be used together")
+  if config.flow_control and not config.idle_heartbeat then raise "flow_control" end
+  if config.backoff and config.max_deliver > 0 and config.max_deliver < #config.backoff then raise "backoff" end
+  local is_push <const> = config.deliver_subject ~= nil
+  for _, name in ipairs(is_push and { "max_waiting", "priority_groups" } or { "flow_control", "idle_heartbeat" }) do
+    check(not config[name], "the field %s is not valid for a %s consumer", name, is_push and "push" or "pull")
+  end
+end
+
+-- Whether one filter matches every subject that the other matches.
+local function contains(outer, inner)
+  local rest <const> = inner:gmatch "[^.]+"
+  for token in outer:gmatch "[^.]+" do
+    local other <const> = rest()
+    if token == ">" or not other then return other ~= nil end
+    if other == ">" or token ~= "*" and token ~= other then return false end
+  end
+  return rest() == nil
+end
+
+local function check_filters(config)
+  local filters <const> = config.filter_subjects or {}
+  if config.filter_subject and filters[1] then raise "both_filters" end
+  check(#table.concat(filters, " ") < 4096, "filter_subjects must not exceed 4,095 bytes in total")
+  local earlier <const> = {}
+  for i, filter in ipairs(filters) do
+    for _, other in ipairs(wire.meets(earlier, filter) and earlier or {}) do
+      if contains(filter, other) or contains(other, filter) then raise("filter_overlap", "%s and %s", other, filter) end
+    end
+    earlier[i] = filter
+  end
+end
+
+local function apply_priority(config)
+  if config.priority_policy == "none" then config.priority_policy = nil end
+  check(not config.priority_policy == not config.priority_groups,
+    "priority_policy and priority_groups must be used together")
+  check(config.priority_policy or not config.priority_timeout, "priority_timeout requires a priority_policy")
+  if config.priority_policy ~= "pinned_client" then return end
+  config.priority_timeout = config.priority_timeout or 120 * SECOND
+end
+
+-- The stream's consumer_limits are both defaults and upper bounds.
+local function apply_limits(config, given, limits)
+  for _, name in ipairs { "inactive_threshold", "max_ack_pending" } do
+    local limit <const> = limits[name] or 0
+    if limit > 0 and (not config[name] or (given[name] or 0) == 0) then config[name] = limit end
+    if limit > 0 and config[name] > limit then raise(name, "the limit is %d", limit) end
+  end
+end
+
+--- Returns the complete configuration of the consumer `name`.
+---@param given table
+---@param name string
+---@param source nats.source
+---@return table
+function M.read(given, name, source)
+  for _, filter in ipairs(type(given.filter_subjects) == "table" and given.filter_subjects or {}) do
+    if filter == "" then raise "empty_filter" end
+  end
+  local config <const> = fields.check(fields.CONSUMER, given, "consumer_config")
+  check((config.name or name) == name and (config.durable_name or name) == name,
+    "the consumer name in the subject, 'name' and 'durable_name' must match")
+  check_together(config)
+  check_filters(config)
+  apply_priority(config)
+  apply_limits(config, given, source.config.consumer_limits or {})
+  config.name, config.ack_wait = name, config.backoff and config.backoff[1] or config.ack_wait
+  if not config.deliver_subject then config.max_waiting = config.max_waiting or 512 end
+  if not config.durable_name then config.inactive_threshold = config.inactive_threshold or 5 * SECOND end
+  return config
+end
+
+--- The configuration that clients see. Without acknowledgements, it leaves out the defaults that concern them.
+---@param config table
+---@return table
+function M.shown(config)
+  if config.ack_policy ~= "none" then return config end
+  local shown <const> = {}
+  for name, value in pairs(config) do shown[name] = value end
+  for _, name in ipairs { "ack_wait", "max_ack_pending" } do
+    if shown[name] == fields.CONSUMER[name].default then shown[name] = nil end
+  end
+  return shown
+end
+
+return M

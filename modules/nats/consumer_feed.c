@@ -1,0 +1,273 @@
+/* Fetches a consumer's messages one page at a time: from its consumer group, by reading its stream,
+ * or from Lua if it watches a septum. Each delivery states how many messages are pending, so a page
+ * is ready only when the messages after it have been counted.
+ *
+ *     EMPTY → FETCHING → COUNTING → READY → EMPTY
+ *
+ * After a failure, the page is given back, and is fetched again a little later. */
+#include "base/mem.h"
+#include "nats/consumer.h"
+#include "stream/filter.h"
+
+enum { RETRY_MS = 200 };
+
+struct nats_feed {
+    struct nats_consumer *consumer; /* NULL once the feed is closed. */
+    struct myco_consumer *member;
+    char *filter; /* NULL until a stream is attached. */
+    uint64_t latest_at;
+    bool is_unindexed;
+    enum { EMPTY, FETCHING, COUNTING, READY } state;
+    bool is_calling; /* The node has yet to call back, so the feed cannot be freed. */
+    bool is_waiting; /* The current fetch waits for messages. */
+    bool is_drained; /* The last fetch found nothing. */
+    uint64_t retry_ms;
+    uint64_t searched; /* A reader continues after this offset. */
+    uint64_t pending;  /* The first attempts in the page, and all messages after it. */
+    struct myco_buf page;
+    size_t position, next_position; /* Of the next entry in `page`, and of the one after it. */
+};
+
+static const struct myco_nats_calls *calls_of(const struct nats_feed *feed)
+{
+    return feed->consumer->server->options.calls;
+}
+
+/* ── The page ── */
+
+void nats_feed_add(struct nats_feed *feed, const struct nats_entry *entry)
+{
+    myco_buf_u64(&feed->page, entry->offset);
+    myco_buf_u64(&feed->page, entry->time_ms);
+    myco_buf_u32(&feed->page, entry->attempt);
+    myco_buf_slice(&feed->page, entry->msg.subject);
+    myco_buf_slice(&feed->page, entry->msg.headers);
+    myco_buf_slice(&feed->page, entry->msg.data);
+    feed->pending += entry->attempt == 1;
+}
+
+static bool read_entry(struct nats_feed *feed, struct nats_entry *entry)
+{
+    if (feed->position == feed->page.size) return false;
+    struct myco_reader in =
+        myco_reader(feed->page.data + feed->position, feed->page.size - feed->position);
+    *entry = (struct nats_entry){.offset = myco_read_u64(&in)};
+    entry->time_ms = myco_read_u64(&in);
+    entry->attempt = myco_read_u32(&in);
+    entry->msg.subject = myco_read_slice(&in);
+    entry->msg.headers = myco_read_slice(&in);
+    entry->msg.data = myco_read_slice(&in);
+    feed->next_position = feed->page.size - myco_read_left(&in);
+    return !in.bad;
+}
+
+/* The undelivered messages go back to the consumer group, without counting as attempts. */
+static void release_page(struct nats_feed *feed)
+{
+    struct nats_entry entry;
+    for (; feed->member && read_entry(feed, &entry); feed->position = feed->next_position) {
+        struct nats_ack unused = {.settlement = {entry.offset, MYCO_VERDICT_PUT_BACK, 0}};
+        nats_acks_add(feed->consumer, NULL, &unused);
+    }
+    myco_buf_free(&feed->page);
+    feed->position = feed->pending = 0;
+    feed->state = EMPTY;
+}
+
+bool nats_feed_peek(struct nats_feed *feed, struct nats_entry *entry, uint64_t *pending)
+{
+    if (feed->state != READY || !read_entry(feed, entry)) return false;
+    *pending = feed->pending - (entry->attempt == 1);
+    return true;
+}
+
+/* This fails only if the stream or the node is gone, which the next fetch reports. */
+static void acknowledge(const struct nats_feed *feed, uint64_t offset)
+{
+    if (feed->member) calls_of(feed)->ack(feed->member, &(struct myco_position){0, offset});
+}
+
+void nats_feed_delivered(struct nats_feed *feed, const struct nats_entry *entry)
+{
+    if (feed->consumer->config.ack_policy == NATS_ACK_NONE) acknowledge(feed, entry->offset);
+    feed->pending -= entry->attempt == 1;
+    feed->position = feed->next_position;
+    if (feed->position == feed->page.size) release_page(feed);
+}
+
+void nats_feed_put_back(struct nats_feed *feed)
+{
+    feed->is_drained = false; /* Nothing watches the stream until the next request. */
+    if (feed->member && feed->state == READY) release_page(feed);
+}
+
+bool nats_feed_reached(const struct nats_feed *feed, uint64_t *offset)
+{
+    *offset = feed->searched;
+    return !feed->page.size;
+}
+
+/* ── Results ── */
+
+void nats_feed_fail(struct nats_feed *feed, const char *message)
+{
+    struct nats_consumer *consumer = feed->consumer;
+    release_page(feed);
+    feed->searched = consumer->offset;
+    feed->is_drained = false;
+    feed->retry_ms = nats_consumer_now(consumer) + RETRY_MS;
+    nats_consumer_wake(consumer);
+    consumer->events.failed(message, consumer->events.data);
+}
+
+void nats_feed_ready(struct nats_feed *feed, uint64_t remaining)
+{
+    if (feed->page.failed) {
+        nats_feed_fail(feed, calls_of(feed)->strerror(MYCO_ENOMEM));
+        return;
+    }
+    feed->pending += remaining;
+    feed->is_drained = !feed->page.size;
+    feed->state = feed->is_drained ? EMPTY : READY;
+    if (feed->is_drained && !feed->is_waiting) nats_pull_drained(feed->consumer);
+    nats_consumer_wake(feed->consumer);
+}
+
+static void begin_call(struct nats_feed *feed, int rc)
+{
+    feed->is_calling = rc == 0;
+    if (rc) nats_feed_fail(feed, calls_of(feed)->strerror(rc));
+}
+
+/* Returns false if the call has failed, or if the feed was closed in the meantime. */
+static bool end_call(struct nats_feed *feed, int status, const char *message)
+{
+    if (!feed->consumer) {
+        myco_free(feed);
+        return false;
+    }
+    feed->is_calling = false;
+    if (status) nats_feed_fail(feed, message);
+    return !status;
+}
+
+/* ── Fetching ── */
+
+/* Consumers that are past their initial state share one view of the index. */
+static struct myco_stream_query query_after(const struct nats_feed *feed, uint64_t offset)
+{
+    return (struct myco_stream_query){.size = sizeof(struct myco_stream_query),
+        .filter = feed->filter,
+        .first = offset + 1,
+        .latest_at = feed->latest_at > offset ? feed->latest_at : 0};
+}
+
+static void on_counted(const struct myco_result *result, void *data)
+{
+    if (end_call(data, result->status, result->message)) nats_feed_ready(data, result->count);
+}
+
+static void count_after(struct nats_feed *feed, uint64_t offset)
+{
+    struct nats_consumer *consumer = feed->consumer;
+    struct myco_stream_query query = query_after(feed, offset);
+    feed->state = COUNTING;
+    if (feed->is_unindexed)
+        consumer->events.count(offset, consumer->events.data);
+    else
+        begin_call(feed, calls_of(feed)->count(consumer->stream, &query, on_counted, feed));
+}
+
+static void add_kept(struct nats_feed *feed, const struct myco_kept *kept)
+{
+    struct myco_buf *headers = &feed->consumer->server->block;
+    struct nats_entry entry = {
+        kept->msg, kept->position.offset, kept->time_ms, kept->attempt ? kept->attempt : 1};
+    if (feed->is_unindexed && !myco_filter_match(myco_str(feed->filter), kept->msg.subject)) {
+        acknowledge(feed, entry.offset);
+        return;
+    }
+    myco_buf_clear(headers);
+    nats_write_headers(headers, &kept->msg);
+    if (headers->failed) feed->page.failed = true;
+    entry.msg.headers = myco_buf_as_slice(headers);
+    nats_feed_add(feed, &entry);
+}
+
+static void on_page(const struct myco_kept_page *page, void *data)
+{
+    struct nats_feed *feed = data;
+    if (!end_call(feed, page->status, page->message)) return;
+    uint64_t highest = feed->consumer->offset;
+    for (size_t i = 0; i < page->count; i++) {
+        add_kept(feed, &page->items[i]);
+        if (page->items[i].position.offset > highest) highest = page->items[i].position.offset;
+    }
+    if (!feed->member) feed->searched = page->next - 1;
+    if (feed->page.size) {
+        count_after(feed, highest);
+    } else if (!page->count || feed->page.failed) {
+        nats_feed_ready(feed, 0);
+    } else { /* The filter has rejected the whole page. */
+        feed->state = EMPTY;
+        nats_consumer_wake(feed->consumer);
+    }
+}
+
+static int request_page(struct nats_feed *feed, unsigned count, unsigned wait_ms)
+{
+    const struct myco_nats_calls *calls = calls_of(feed);
+    struct myco_stream *stream = feed->consumer->stream;
+    struct myco_stream_query query = query_after(feed, feed->searched);
+    if (feed->member) return calls->fetch(feed->member, count, wait_ms, on_page, feed);
+    if (feed->is_unindexed)
+        return calls->read(stream, 0, MYCO_FROM_OFFSET, query.first, 0, wait_ms, on_page, feed);
+    query.count = count;
+    query.wait_ms = wait_ms;
+    return calls->select(stream, &query, on_page, feed);
+}
+
+/* A fetch waits only after another has found nothing. While it waits, there are thus no messages. */
+uint64_t nats_feed_fetch(struct nats_feed *feed, unsigned count, unsigned wait_ms)
+{
+    struct nats_consumer *consumer = feed->consumer;
+    if (feed->state == FETCHING && feed->is_waiting && !wait_ms) nats_pull_drained(consumer);
+    if (feed->state != EMPTY) return NATS_NEVER;
+    if (nats_consumer_now(consumer) < feed->retry_ms) return feed->retry_ms;
+    if (!feed->is_drained) wait_ms = 0;
+    feed->state = FETCHING;
+    feed->is_waiting = wait_ms > 0;
+    if (feed->filter)
+        begin_call(feed, request_page(feed, count, wait_ms));
+    else
+        consumer->events.starved(count, wait_ms, consumer->events.data);
+    return NATS_NEVER;
+}
+
+/* ── Opening and closing ── */
+
+struct nats_feed *nats_feed_open(struct nats_consumer *consumer)
+{
+    struct nats_feed *feed = myco_alloc(sizeof *feed);
+    feed->consumer = consumer;
+    return feed;
+}
+
+void nats_feed_attach(struct nats_feed *feed, const struct nats_feed_options *options)
+{
+    feed->member = options->member;
+    feed->filter = myco_strdup(options->filter);
+    feed->latest_at = options->latest_at;
+    feed->is_unindexed = options->is_unindexed;
+    feed->searched = feed->consumer->offset;
+    feed->state = EMPTY;
+    nats_consumer_wake(feed->consumer);
+}
+
+void nats_feed_close(struct nats_feed *feed)
+{
+    release_page(feed);
+    myco_free(feed->filter);
+    feed->consumer = NULL;
+    if (!feed->is_calling) myco_free(feed);
+}

@@ -1,0 +1,99 @@
+/* Decides which pull requests of a consumer with a priority group may receive messages.
+ *
+ * - overflow: a request with a threshold waits until the consumer's backlog reaches it.
+ * - pinned_client: only requests with the pin's ID receive. When there is a message but no pin, the
+ *   nodes compete for a new pin, and the winner gives it to its first request.
+ * - prioritized: all requests are eligible, and consumer_receivers.c keeps them in order.
+ *
+ * consumer_priority.lua provides what all nodes share: the backlog and the pin. */
+#include <stdio.h>
+#include <string.h>
+
+#include "nats/consumer.h"
+
+#define WRONG_PIN "423 Nats-Wrong-Pin-Id"
+
+enum { MEASURE_MS = 50, PRIORITY_MAX = 9 };
+
+static bool has_threshold(const struct nats_pull *pull)
+{
+    return pull->min_pending || pull->min_ack_pending;
+}
+
+static bool has_pin(const struct nats_consumer *consumer)
+{
+    return nats_consumer_now(consumer) < consumer->pin.until_ms;
+}
+
+static bool holds_pin(const struct nats_consumer *consumer, const struct nats_pull *pull)
+{
+    return has_pin(consumer) && strcmp(pull->pin, consumer->pin.id) == 0;
+}
+
+const char *nats_priority_admit(struct nats_consumer *consumer, const struct nats_pull *pull)
+{
+    const struct nats_consumer_config *config = &consumer->config;
+    if (has_threshold(pull) && config->priority_policy != NATS_OVERFLOW)
+        return "400 bad request: min_pending and min_ack_pending require the priority_policy "
+               "overflow";
+    if (pull->priority && config->priority_policy != NATS_PRIORITIZED)
+        return "400 bad request: priority requires the priority_policy prioritized";
+    if (pull->priority > PRIORITY_MAX) return "400 bad request: priority must be from 0 to 9";
+    if (config->priority_policy && strcmp(pull->group, config->priority_group) != 0)
+        return "400 bad request: group must name the consumer's priority group";
+    if (!*pull->pin) return NULL;
+    if (!holds_pin(consumer, pull)) return WRONG_PIN;
+    consumer->pin.until_ms = nats_consumer_now(consumer) + config->pin_ttl_ms;
+    return NULL;
+}
+
+bool nats_priority_allows(const struct nats_consumer *consumer, const struct nats_pull *pull)
+{
+    if (has_pin(consumer)) return consumer->pin.is_unclaimed || holds_pin(consumer, pull);
+    return !has_threshold(pull) ||
+           (pull->min_pending && consumer->backlog.pending >= pull->min_pending) ||
+           (pull->min_ack_pending && consumer->backlog.ack_pending >= pull->min_ack_pending);
+}
+
+bool nats_priority_claim(struct nats_consumer *consumer, struct nats_pull *pull)
+{
+    if (consumer->config.priority_policy != NATS_PINNED) return true;
+    if (!has_pin(consumer)) {
+        consumer->events.unpinned(consumer->events.data);
+        return false;
+    }
+    memcpy(pull->pin, consumer->pin.id, sizeof pull->pin);
+    consumer->pin.is_unclaimed = false;
+    return true;
+}
+
+void nats_priority_pin(
+    struct nats_consumer *consumer, const char *id, uint64_t until_ms, bool is_won)
+{
+    if (strcmp(id, consumer->pin.id) != 0) memset(&consumer->pin, 0, sizeof consumer->pin);
+    snprintf(consumer->pin.id, sizeof consumer->pin.id, "%s", id);
+    if (until_ms > consumer->pin.until_ms) consumer->pin.until_ms = until_ms;
+    if (is_won) consumer->pin.is_unclaimed = true;
+    nats_consumer_wake(consumer);
+}
+
+uint64_t nats_priority_tick(struct nats_consumer *consumer)
+{
+    uint64_t now = nats_consumer_now(consumer);
+    bool needs_backlog = false;
+    MYCO_LIST_EACH (link, &consumer->receivers) {
+        struct nats_receiver *request = nats_receiver_of(link);
+        if (has_threshold(&request->pull)) needs_backlog = true;
+        if (*request->pull.pin && !holds_pin(consumer, &request->pull))
+            nats_receiver_end(consumer, request, WRONG_PIN);
+    }
+    if (!needs_backlog) {
+        memset(&consumer->backlog, 0, sizeof consumer->backlog);
+        return has_pin(consumer) ? consumer->pin.until_ms : NATS_NEVER;
+    }
+    if (consumer->backlog.due_ms <= now) {
+        consumer->backlog.due_ms = now + MEASURE_MS;
+        consumer->events.measure(consumer->events.data);
+    }
+    return consumer->backlog.due_ms;
+}

@@ -1,0 +1,102 @@
+/* The waiting requests of a pull consumer take turns, until each has its batch or expires. */
+#include <inttypes.h>
+
+#include "nats/consumer.h"
+
+static bool exceeds(uint64_t value, uint64_t limit)
+{
+    return limit && value > limit;
+}
+
+void nats_pull_add(struct nats_consumer *consumer, struct nats_subscription *inbox,
+    struct myco_slice reply, const struct nats_pull *pull)
+{
+    const struct nats_consumer_config *config = &consumer->config;
+    const char *rejection = nats_priority_admit(consumer, pull);
+    if (config->is_push)
+        nats_send_status(inbox, reply, NULL, "409 Consumer is push based");
+    else if (pull->has_rare_heartbeat)
+        nats_send_status(inbox, reply, NULL, "400 Bad Request - heartbeat value too large");
+    else if (rejection)
+        nats_send_status(inbox, reply, NULL, "%s", rejection);
+    else if (exceeds(pull->batch, config->max_batch))
+        nats_send_status(
+            inbox, reply, NULL, "409 Exceeded MaxRequestBatch of %" PRIu64, config->max_batch);
+    else if (exceeds(pull->expires_ms, config->max_expires_ms))
+        nats_send_status(inbox, reply, NULL, "409 Exceeded MaxRequestExpires of %" PRIu64 "ms",
+            config->max_expires_ms);
+    else if (exceeds(pull->max_bytes, config->max_bytes))
+        nats_send_status(
+            inbox, reply, NULL, "409 Exceeded MaxRequestMaxBytes of %" PRIu64, config->max_bytes);
+    else if (consumer->receiver_count >= config->max_waiting)
+        nats_send_status(inbox, reply, NULL, "409 Exceeded MaxWaiting");
+    else
+        nats_receiver_add(consumer, inbox, reply, pull);
+}
+
+/* With both `no_wait` and `expires`, a request waits for its first message. */
+static bool waits(const struct nats_receiver *request)
+{
+    return !request->pull.no_wait || (request->pull.expires_ms && !request->has_received);
+}
+
+void nats_pull_demand(const struct nats_consumer *consumer, unsigned *count, unsigned *wait_ms)
+{
+    uint64_t now = nats_consumer_now(consumer), wanted = 0, until_ms = now + 1;
+    MYCO_LIST_EACH (link, &consumer->receivers) {
+        const struct nats_receiver *request = nats_receiver_of(link);
+        if (wanted < *count && nats_priority_allows(consumer, &request->pull))
+            wanted += request->pull.batch;
+        if (request->expiry_ms > until_ms) until_ms = request->expiry_ms;
+        if (!waits(request)) *wait_ms = 0;
+    }
+    if (wanted < *count) *count = (unsigned)wanted;
+    if (until_ms - now < *wait_ms) *wait_ms = (unsigned)(until_ms - now);
+}
+
+static void count_delivery(
+    struct nats_consumer *consumer, struct nats_receiver *request, size_t size)
+{
+    struct nats_pull *pull = &request->pull;
+    bool has_all_bytes = pull->max_bytes == size;
+    if (pull->max_bytes) pull->max_bytes -= size;
+    if (--pull->batch == 0 || has_all_bytes)
+        nats_receiver_end(consumer, request, pull->max_bytes ? "409 Batch Completed" : NULL);
+}
+
+bool nats_pull_deliver(struct nats_consumer *consumer, const struct myco_msg *msg)
+{
+    size_t size = nats_delivery_size(msg);
+    MYCO_LIST_EACH (link, &consumer->receivers) {
+        struct nats_receiver *request = nats_receiver_of(link);
+        if (!nats_priority_allows(consumer, &request->pull)) continue;
+        if (exceeds(size, request->pull.max_bytes)) {
+            nats_receiver_end(consumer, request, "409 Message Size Exceeds MaxBytes");
+        } else if (nats_receiver_has_room(consumer, request)) {
+            if (!nats_priority_claim(consumer, &request->pull)) return false;
+            nats_receiver_send(consumer, request, msg);
+            nats_receiver_yield(consumer, request);
+            count_delivery(consumer, request, size);
+            return true;
+        }
+    }
+    return false;
+}
+
+void nats_pull_drained(struct nats_consumer *consumer)
+{
+    MYCO_LIST_EACH (link, &consumer->receivers) {
+        struct nats_receiver *request = nats_receiver_of(link);
+        if (waits(request)) continue;
+        nats_receiver_end(
+            consumer, request, request->has_received ? "408 Request Timeout" : "404 No Messages");
+    }
+}
+
+void nats_dismiss_pulls(const struct nats_client *client)
+{
+    MYCO_MAP_EACH (struct nats_consumer, consumer, &client->server->consumers)
+        MYCO_LIST_EACH (link, &consumer->receivers)
+            if (nats_receiver_of(link)->client == client->door.id)
+                nats_receiver_end(consumer, nats_receiver_of(link), "409 Server Shutdown");
+}

@@ -1,0 +1,145 @@
+/* What pull requests and push subscriptions have in common. A receiver refers to its subscription
+ * by name, because any delivery can end that subscription or close its client. */
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "nats/consumer.h"
+
+enum { BACKLOG_MAX = 1024 * 1024 }; /* A client with this many unread bytes gets no messages. */
+
+void nats_send_status(struct nats_subscription *subscription, struct myco_slice subject,
+    const char *reply, const char *format, ...)
+{
+    char status[512], headers[sizeof status + 16];
+    struct myco_msg msg = {.subject = subject, .reply = myco_str(reply)};
+    va_list arguments;
+    if (!subscription) return;
+    va_start(arguments, format);
+    vsnprintf(status, sizeof status, format, arguments);
+    va_end(arguments);
+    snprintf(headers, sizeof headers, "NATS/1.0 %s\r\n\r\n", status);
+    nats_deliver(subscription, &msg, myco_str(headers));
+}
+
+static uint64_t due_after(const struct nats_consumer *consumer, uint64_t interval_ms)
+{
+    return interval_ms ? nats_consumer_now(consumer) + interval_ms : NATS_NEVER;
+}
+
+void nats_receiver_add(struct nats_consumer *consumer, const struct nats_subscription *subscription,
+    struct myco_slice subject, const struct nats_pull *pull)
+{
+    struct nats_receiver *receiver = myco_alloc(sizeof *receiver + subject.size + 1);
+    receiver->client = subscription->client->door.id;
+    receiver->pull = *pull;
+    receiver->expiry_ms = due_after(consumer, pull->expires_ms);
+    receiver->heartbeat_due_ms = due_after(consumer, pull->heartbeat_ms);
+    receiver->is_queued = subscription->is_queued;
+    memcpy(receiver->sid, subscription->sid, sizeof receiver->sid);
+    memcpy(receiver->subject, subject.data, subject.size);
+    myco_list_init(&receiver->link);
+    nats_receiver_yield(consumer, receiver);
+    consumer->receiver_count++;
+    nats_consumer_wake(consumer);
+}
+
+struct nats_subscription *nats_receiver_subscription(
+    const struct nats_consumer *consumer, const struct nats_receiver *receiver)
+{
+    struct door_client *client = door_find(consumer->server->door, receiver->client);
+    return client ? nats_subscription((struct nats_client *)client, myco_str(receiver->sid)) : NULL;
+}
+
+/* Clients use the remaining counts to size their next request. */
+static void send_final_status(
+    const struct nats_consumer *consumer, const struct nats_receiver *receiver, const char *status)
+{
+    struct nats_subscription *subscription = nats_receiver_subscription(consumer, receiver);
+    if (strncmp(status, "403", 3) != 0 && strncmp(status, "404", 3) != 0)
+        nats_send_status(subscription, myco_str(receiver->subject), NULL,
+            "%s\r\nNats-Pending-Messages: %" PRIu64 "\r\nNats-Pending-Bytes: %" PRIu64, status,
+            receiver->pull.batch, receiver->pull.max_bytes);
+    else
+        nats_send_status(subscription, myco_str(receiver->subject), NULL, "%s", status);
+}
+
+void nats_receiver_end(
+    struct nats_consumer *consumer, struct nats_receiver *receiver, const char *status)
+{
+    /* A push client would pass the status to its application as an empty message. */
+    if (status && !consumer->config.is_push) send_final_status(consumer, receiver, status);
+    myco_list_remove(&receiver->link);
+    consumer->receiver_count--;
+    myco_free(receiver);
+}
+
+bool nats_receiver_has_room(
+    const struct nats_consumer *consumer, const struct nats_receiver *receiver)
+{
+    const struct nats_subscription *subscription = nats_receiver_subscription(consumer, receiver);
+    return subscription && door_unsent(&subscription->client->door) < BACKLOG_MAX;
+}
+
+void nats_receiver_send(const struct nats_consumer *consumer, struct nats_receiver *receiver,
+    const struct myco_msg *msg)
+{
+    struct nats_subscription *subscription = nats_receiver_subscription(consumer, receiver);
+    if (subscription) nats_deliver(subscription, msg, msg->headers);
+    receiver->has_received = true;
+    receiver->heartbeat_due_ms = due_after(consumer, receiver->pull.heartbeat_ms);
+}
+
+void nats_receiver_yield(struct nats_consumer *consumer, struct nats_receiver *receiver)
+{
+    myco_list_remove(&receiver->link);
+    struct myco_list *next = &consumer->receivers;
+    while (next->prev != &consumer->receivers &&
+           nats_receiver_of(next->prev)->pull.priority > receiver->pull.priority)
+        next = next->prev;
+    myco_list_append(next, &receiver->link);
+}
+
+void nats_receivers_prune(struct nats_consumer *consumer)
+{
+    MYCO_LIST_EACH (link, &consumer->receivers) {
+        struct nats_receiver *receiver = nats_receiver_of(link);
+        const struct nats_subscription *subscription =
+            nats_receiver_subscription(consumer, receiver);
+        if (subscription && nats_consumer_may(consumer, subscription->client)) continue;
+        if (subscription && consumer->config.is_push)
+            nats_deny_subscription(subscription->client, myco_str(subscription->subject));
+        nats_receiver_end(consumer, receiver, "403 Permissions Violation");
+    }
+}
+
+static void send_heartbeat(const struct nats_consumer *consumer, struct nats_receiver *receiver)
+{
+    char stalled[sizeof consumer->address + 64] = "";
+    if (consumer->window.is_full)
+        snprintf(stalled, sizeof stalled, "\r\nNats-Consumer-Stalled: " NATS_FLOW_SUBJECT,
+            consumer->address, (unsigned long long)consumer->sequence);
+    nats_send_status(nats_receiver_subscription(consumer, receiver), myco_str(receiver->subject),
+        NULL,
+        "100 Idle Heartbeat\r\nNats-Last-Consumer: %" PRIu64 "\r\nNats-Last-Stream: %" PRIu64 "%s",
+        consumer->sequence, consumer->offset, stalled);
+    receiver->heartbeat_due_ms = due_after(consumer, receiver->pull.heartbeat_ms);
+}
+
+uint64_t nats_receivers_tick(struct nats_consumer *consumer)
+{
+    uint64_t now = nats_consumer_now(consumer), next_ms = NATS_NEVER;
+    MYCO_LIST_EACH (link, &consumer->receivers) {
+        struct nats_receiver *receiver = nats_receiver_of(link);
+        if (receiver->expiry_ms <= now) {
+            nats_receiver_end(consumer, receiver, "408 Request Timeout");
+            continue;
+        }
+        if (receiver->heartbeat_due_ms <= now) send_heartbeat(consumer, receiver);
+        if (receiver->heartbeat_due_ms < next_ms) next_ms = receiver->heartbeat_due_ms;
+        if (receiver->expiry_ms < next_ms) next_ms = receiver->expiry_ms;
+    }
+    return next_ms;
+}

@@ -21,6 +21,7 @@ local KINDS <const> = {
   no_message = { 404, 10037, "no message found" },
   no_sequence = { 400, 10043, "no message has this sequence" },
   stream_config = { 400, 10052, "invalid stream config" },
+  mirror_direct = { 500, 10052, "stream has no mirror but does have mirror direct" },
   too_large = { 400, 10054, "message size exceeds maximum allowed" },
   other_name = { 400, 10056, "stream name in subject does not match request" },
   not_deleted = { 400, 10057, "message delete not permitted" },

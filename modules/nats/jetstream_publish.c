@@ -267,9 +267,10 @@ static int check_settings(
         return reject(err, SCHEDULES_DISABLED,
             "Nats-Schedule requires the stream setting allow_msg_schedules");
     if (!headers.size || !nats_header(headers, "Nats-TTL", &ttl)) return 0;
-    if (!has(settings, "TTL")) return reject(err, TTL_DISABLED, "per-message TTL is disabled");
-    if (read_ttl(ttl, ttl_ms)) return 0;
-    return reject(err, TTL_INVALID, "Nats-TTL must be 'never' or a duration of at least 1s");
+    if (!read_ttl(ttl, ttl_ms))
+        return reject(err, TTL_INVALID, "Nats-TTL must be 'never' or a duration of at least 1s");
+    if (!*ttl_ms || has(settings, "TTL")) return 0;
+    return reject(err, TTL_DISABLED, "per-message TTL is disabled");
 }
 
 /* Returns the subject under which the stream stores a message. It can borrow `mapped`. */
@@ -294,7 +295,8 @@ static struct keeping *begin(struct nats_server *server, struct nats_client *cli
     myco_text_copy(keeping->stream, sizeof keeping->stream, stream);
     if (msg->reply.size) memcpy(keeping->reply, msg->reply.data, msg->reply.size);
     door_keep(server->door);
-    if (client) nats_begin(client, size, !msg->reply.size);
+    if (client && msg->reply.size) nats_begin(client, size, false);
+    if (client && !msg->reply.size) nats_begin_unanswered(client, size, msg->subject);
     return keeping;
 }
 

@@ -95,9 +95,10 @@ struct nats_client {
     } stall; /* it waits for one that is far behind */
     unsigned begun;
     size_t begun_size;
-    uint64_t inbox; /* the key of the subscription that was answered last */
-    unsigned pings; /* that it has not answered */
-    uint64_t since; /* of the user */
+    uint64_t storing; /* The hash of the subject of its unanswered publishes in flight, or 0. */
+    uint64_t inbox;   /* the key of the subscription that was answered last */
+    unsigned pings;   /* that it has not answered */
+    uint64_t since;   /* of the user */
     char user[NATS_NAME_MAX];
 };
 
@@ -163,6 +164,11 @@ void nats_deny(
 /* Something of a client that takes its time, and ends. waits: nothing else of it is taken meanwhile. */
 void nats_begin(struct nats_client *client, size_t size, bool waits);
 void nats_done(struct nats_client *client, size_t size);
+/* As nats_begin(), for a message without a reply subject that a stream stores. Until it is done,
+ * only further messages on the same subject may follow it. */
+void nats_begin_unanswered(struct nats_client *client, size_t size, struct myco_slice subject);
+/* Makes the client wait if the command at the start of `input` may not follow those messages. */
+bool nats_waits_for_stream(struct nats_client *client, struct myco_slice input);
 
 /* ── jetstream_publish.c ── */
 

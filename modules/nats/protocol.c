@@ -284,6 +284,8 @@ size_t nats_received(struct door_client *door, const uint8_t *bytes, size_t size
     const uint8_t *at = bytes, *end = bytes + size;
     if (client->is_dismissed) door_hold(door);
     while (at < end && goes_on(client)) {
+        if (client->storing && nats_waits_for_stream(client, myco_bytes(at, (size_t)(end - at))))
+            break;
         size_t used = take_plain(client, at, end);
         if (!used) used = take_line(client, at, end);
         if (client->door.is_ending || client->door.is_closed)

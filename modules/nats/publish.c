@@ -3,8 +3,12 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/hash.h"
 #include "base/mem.h"
 #include "nats/nats.h"
+
+/* Of all clients. It is below the node's limit of operations, because nobody would see an error. */
+#define UNANSWERED_MAX 16384
 
 /* ── What takes its time ── */
 
@@ -22,10 +26,29 @@ void nats_begin(struct nats_client *client, size_t size, bool waits)
     if (client->is_ahead) door_hold(&client->door);
 }
 
+void nats_begin_unanswered(struct nats_client *client, size_t size, struct myco_slice subject)
+{
+    client->storing = myco_hash(subject.data, subject.size) | 1;
+    nats_begin(client, size,
+        client->begun + 1 >= UNANSWERED_MAX / (client->server->door->client_count + 1));
+}
+
+bool nats_waits_for_stream(struct nats_client *client, struct myco_slice input)
+{
+    const char *at = input.data;
+    const char *end =
+        input.size > 4 && memcmp(at, "PUB ", 4) == 0 ? memchr(at + 4, ' ', input.size - 4) : NULL;
+    if (end && (myco_hash(at + 4, (size_t)(end - at) - 4) | 1) == client->storing) return false;
+    client->is_ahead = client->wants_all_done = true;
+    door_hold(&client->door);
+    return true;
+}
+
 void nats_done(struct nats_client *client, size_t size)
 {
     client->begun--;
     client->begun_size -= size;
+    if (!client->begun) client->storing = 0;
     if (!client->is_ahead || (client->wants_all_done ? client->begun : has_begun_enough(client)))
         return;
     client->is_ahead = client->wants_all_done = false;

@@ -102,7 +102,7 @@ M.STREAM = {
   duplicate_window = integer(1, math.maxinteger, 120 * SECOND),
   deny_delete = FLAG, deny_purge = FLAG, allow_direct = FLAG, allow_rollup_hdrs = FLAG,
   allow_msg_ttl = FLAG, subject_delete_marker_ttl = integer(SECOND, math.maxinteger), allow_msg_schedules = FLAG,
-  sealed = FLAG, no_ack = FLAG, first_seq = integer(1, 1 << 47),
+  sealed = FLAG, mirror_direct = FLAG, no_ack = FLAG, first_seq = integer(1, 1 << 47),
   persist_mode = { fits = one_of("default", "async").fits, is = "default or async" },
   subject_transform = object { src = PATTERN, dest = TEXT },
   republish = object { src = PATTERN, dest = TEXT, headers_only = FLAG },
@@ -133,7 +133,7 @@ M.CREATE = {
 M.LIST = { offset = integer(1, 1 << 31, 0), subject = PATTERN }
 M.INFO = { offset = COUNT, deleted_details = FLAG, subjects_filter = PATTERN }
 M.PURGE = { seq = COUNT, keep = COUNT, filter = PATTERN }
-M.GET = { seq = COUNT, last_by_subj = PATTERN, next_by_subj = PATTERN }
+M.GET = { seq = COUNT, last_by_subj = TEXT, next_by_subj = PATTERN }
 M.DELETE = { seq = COUNT, no_erase = FLAG }
 M.PAUSE = { pause_until = TIME }
 M.RESET = { seq = COUNT }

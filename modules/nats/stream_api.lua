@@ -268,6 +268,7 @@ local function entry_for(request, query)
     raise("bad_request",
       "the request must select a message either with last_by_subj, or with seq, next_by_subj or both")
   end
+  if query.last_by_subj and not wire.is_subject(query.last_by_subj, true) then raise "no_message" end
   return request.source:get(query) or raise "no_message"
 end
 

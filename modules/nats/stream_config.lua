@@ -43,6 +43,7 @@ end
 ---@param config table
 ---@param is_septum boolean
 function M.complete(request, config, is_septum)
+  if config.mirror_direct then raise "mirror_direct" end
   if request.system == "mycel" then forbid(config, NOT_FOR_BUCKETS, "in a key-value bucket") end
   if is_septum then forbid(config, NOT_FOR_SEPTA, "in a bucket that is a septum") end
   if config.allow_msg_schedules then forbid(config, { "subject_transform", "republish" }, "with schedules") end

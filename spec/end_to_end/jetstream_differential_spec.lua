@@ -252,7 +252,7 @@ describe("JetStream, compared with nats-server,", function()
     end)
   end
 
-  it("transforms subjects, republishes and seals in the same way", function()
+  local function compare_mappings_and_sealing()
     local run <const> = create("mapped", {
       subject_transform = { src = "mapped.*.*.>", dest = "kept.{{partition(7,1,2)}}.$2.{{ wildcard(1) }}.>" },
       republish = { src = ">", dest = "copy.>" },
@@ -278,9 +278,9 @@ describe("JetStream, compared with nats-server,", function()
     api(run, "STREAM.MSG.DELETE", { seq = 1 })
     run.config.sealed = nil
     api(run, "STREAM.UPDATE", run.config)
-  end)
+  end
 
-  it("writes limit markers and runs schedules in the same way", function()
+  local function compare_markers_and_schedules()
     local marked <const> = create("marked", {
       subject_delete_marker_ttl = 3600 * SECOND, max_msgs_per_subject = 1, allow_direct = true,
     })
@@ -291,14 +291,35 @@ describe("JetStream, compared with nats-server,", function()
     send(timed, "timed.plan", "Nats-Schedule: @hourly", "Nats-Schedule-Target: elsewhere")
     send(timed, "timed.plan", "Nats-Schedule: @at 2020-01-01T00:00:00Z", "Nats-Schedule-Target: timed.a", "Colour: red")
     await_last(timed, "timed.a", "Nats-Schedule-Next: purge")
-    await_last(timed, "timed.plan", "404")
+    await_last(timed, "timed.plan", "NATS/1.0 404")
     send(timed, "timed.plan", "Nats-Schedule: * * * * * *", "Nats-Schedule-Target: timed.b")
     await_last(timed, "timed.b", "Nats-Scheduler: timed.plan")
     api(timed, "STREAM.DELETE", {})
     await_last(marked, "marked.a", "Nats-Marker-Reason: MaxAge")
-  end)
+  end
+
+  -- The fourth append must be retried, because the third is still removing the message that it asks about.
+  local function check_pipelined_order()
+    create("piped", { allow_rollup_hdrs = true })
+    local messages <const> = {
+      { "a" }, { "b" }, { "b", "Nats-Rollup: all" }, { "a", "Nats-Expected-Last-Subject-Sequence: 0" }, { "c" },
+    }
+    for round, client in ipairs(clients) do
+      local commands <const> = {}
+      for i, message in ipairs(messages) do commands[i] = client:command("piped." .. message[1], "", { message[2] }) end
+      client:api "STREAM.INFO.piped"
+      client.talk:send(table.concat(commands))
+      for _ in ipairs(messages) do assert.is_nil(json.decode(client:receive().data).error) end
+      assert.equal("piped.c", client:api("STREAM.MSG.GET.piped", { seq = round * #messages }).message.subject)
+    end
+    clients[1].talk:send(("PUB piped.a 0\r\n\r\n"):rep(2000))
+    assert.equal(2015, clients[1]:api("STREAM.INFO.piped").state.last_seq)
+  end
 
   it("gives the same responses, also after a node is killed", function()
+    check_pipelined_order()
+    compare_mappings_and_sealing()
+    compare_markers_and_schedules()
     for seed = 1, SEEDS do
       for number, kind in ipairs(KINDS) do compare_stream(kind[1] .. seed, kind[2], seed * 100 + number) end
     end

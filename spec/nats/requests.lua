@@ -30,13 +30,14 @@ function Client:receive()
   }
 end
 
-function Client:send(subject, data, headers)
+function Client:command(subject, data, headers)
   data = type(data) == "table" and (next(data) and json.encode(data) or "") or data or ""
   local block <const> = headers and headers[1] and ("NATS/1.0\r\n%s\r\n\r\n"):format(table.concat(headers, "\r\n"))
   local sizes <const> = block and ("%d %d"):format(#block, #block + #data) or #data
-  self.talk:send(("%sPUB %s %s %s\r\n%s%s\r\n"):format(block and "H" or "", subject, self.inbox, sizes,
-    block or "", data))
+  return ("%sPUB %s %s %s\r\n%s%s\r\n"):format(block and "H" or "", subject, self.inbox, sizes, block or "", data)
 end
+
+function Client:send(...) self.talk:send(self:command(...)) end
 
 function Client:request(...)
   self:send(...)

@@ -23,6 +23,7 @@
 #include "core/serve/key_update.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
+#include "core/stream/append_order.h"
 #include "core/stream/stream.h"
 
 #define RETRY_MS 10    /* between attempts of what waits */
@@ -66,6 +67,7 @@ static bool tells_version(const struct core_op *op)
 
 void core_op_finish(struct core_op *op, const struct myco_result *result)
 {
+    if (op->order.number) core_order_leave(op);
     core_failures_note(op, result);
     core_operation_latency_note(op);
     if (tells_version(op)) core_near_told(op->core, op->septum, op->hypha, result);
@@ -319,6 +321,7 @@ static void attempt(struct core_op *op)
     if (!primary || hypha->from_store) return;
     if (core_op_writes(op) && hypha->set.in_sync_count < septum->options.min_in_sync) return;
     if (!myco_list_empty(&core->ask->registrations) && core_registrations_delay(op)) return;
+    if (op->order.number && !core_order_attempt(op)) return;
     if (op->what == MYCO_REQUEST_GET) core_gate_led(core, septum, op->hypha, primary);
     if (primary == core->identity.id)
         core_op_here(op);

@@ -41,6 +41,10 @@ struct core_op {
     uint64_t version_min;     /* GET: what is behind it does not answer */
     /* calls under way that need it until they return: what is answered meanwhile is told later */
     unsigned held;
+    struct {
+        uint64_t number; /* 0 if it may overtake others. */
+        struct core_op *previous, *next;
+    } order; /* See core/stream/append_order.h. */
     struct myco_deferred later;
     struct myco_result result;
     struct myco_buf kept;

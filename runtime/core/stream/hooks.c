@@ -38,6 +38,7 @@ static void close(struct myco_core *core)
 
 static void free_all(struct myco_core *core)
 {
+    myco_map_free(&core->streams->last_appends);
     myco_free(core->streams);
 }
 

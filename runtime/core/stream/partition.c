@@ -189,6 +189,7 @@ void core_part_free(struct core_hypha *copy)
     core_recount_stop(part);
     core_groups_close(part);
     core_ids_free(&part->ids);
+    myco_map_free(&part->undecided);
     core_deadlines_free(part);
     core_index_free(part);
     myco_offsets_free(&part->live);
@@ -207,6 +208,7 @@ void core_part_lead(struct core_part *part)
     struct myco_table_item item;
     if (part->epoch == epoch) return;
     part->epoch = epoch;
+    myco_map_free(&part->undecided);
     part->next = part->last;
     part->evicting = part->dropping = part->cooling = part->deleting = part->cool_at_ms = 0;
     part->tidy_at_ms = part->tidy_offset = 0;

@@ -8,6 +8,7 @@
 #include "core/member/idle_sleep.h"
 #include "core/serve/serve.h"
 #include "core/shards/active.h"
+#include "core/stream/append_order.h"
 #include "core/stream/query.h"
 #include "core/stream/removal.h"
 
@@ -373,6 +374,7 @@ int core_serve_stream(struct core_hypha *copy, struct myco_slice key, struct myc
     case CORE_VERB_APPEND_WITH:
     case CORE_VERB_APPEND_MANY:
     case CORE_VERB_APPEND_NUMBERED: return core_part_append(part, key, verb, &in, fence, &kept);
+    case CORE_VERB_IN_ORDER: return core_order_serve(part, key, &in, fence, &kept);
     case CORE_VERB_READ: return serve_read(part, &in, token, given);
     case CORE_VERB_SELECT:
     case CORE_VERB_COUNT:

@@ -184,8 +184,8 @@ static void drop_excess(struct core_part *part, const struct myco_septum_options
 uint64_t core_retention_evict(const struct core_part *part,
     const struct myco_septum_options *options, uint32_t added, struct myco_offsets *victims)
 {
-    if (!options->entries_max || myco_septum_refuses(options) || part->segment_count ||
-        part->cooling || !core_part_has_index_feature(part))
+    if (!options->entries_max || myco_septum_refuses(options) || options->memory_max ||
+        part->segment_count || part->cooling || !core_part_has_index_feature(part))
         return 0;
     uint64_t at = part->first, head = 0, limit = core_part_share(options->entries_max, options);
     if (at < part->dropping) at = part->dropping;

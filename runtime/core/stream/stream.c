@@ -7,10 +7,11 @@
 #include "base/parse_units.h"
 #include "core/client/client_internal.h"
 #include "core/client/op.h"
+#include "core/stream/append_order.h"
 #include "core/stream/stream.h"
 #include "stream/subjects.h"
 
-#define APPEND_ROOM   32 /* for numbers and sizes */
+#define APPEND_ROOM   48 /* for numbers and sizes */
 #define KEPT_SIZE_MIN 32 /* No message of a page is shorter. */
 
 /* ── made, or found ── */
@@ -123,6 +124,7 @@ static struct core_op *new_append(struct myco_core *core, uint64_t septum,
     myco_buf_bytes(&op->key, key.data, key.size);
     myco_buf_reserve(&op->value, APPEND_ROOM + append->subject.size + append->id.size +
                                      append->headers.size + append->data.size);
+    if (append->in_order) core_order_join(op);
     if (verb == CORE_VERB_APPEND_MANY) op->needs = MYCO_FEATURE_READERS;
     if (!myco_state_feature(core->state, MYCO_FEATURE_SUBJECT_INDEX) &&
         myco_subject_has_literal_wildcard(append->subject))

@@ -52,6 +52,8 @@ struct core_streams {
     struct myco_map retired_indexes; /* indexing.c frees them in steps. */
     struct myco_deferred shrink;
     bool stopped;
+    struct myco_map last_appends; /* append_order.c: the newest unfinished one of each partition. */
+    uint64_t appends;
 };
 
 /* ── subject_bindings.c ── */
@@ -113,7 +115,8 @@ enum core_verb {
     CORE_VERB_COUNT,
     CORE_VERB_SUBJECTS,
     CORE_VERB_PURGE,
-    CORE_VERB_SEEK /* str group, u64 offset */
+    CORE_VERB_IN_ORDER, /* u64 previous, u64 number, then an append: core/stream/append_order.h */
+    CORE_VERB_SEEK      /* str group, u64 offset */
 };
 
 enum core_verdict { CORE_SETTLE_ACK, CORE_SETTLE_NACK, CORE_SETTLE_WORKING, CORE_SETTLE_RETURN };
@@ -154,6 +157,7 @@ struct core_part {
     } deadlines;
     uint64_t
         evicting; /* As `dropping`, for messages that appends push over the option `entries`. */
+    struct myco_map undecided; /* node → the lowest number of its appends that may be undecided */
     struct core_ids ids;
     struct core_recount *recount;   /* While it is set, the other fields are incomplete. */
     struct myco_map names;          /* hash → name, owned: the groups that the table has */
@@ -386,6 +390,7 @@ struct core_append {
     struct myco_slice if_subject, if_last_id;
     uint64_t if_subject_last, ttl_ms;
     enum myco_rollup rollup;
+    bool in_order; /* It does not overtake this node's earlier appends that have this flag. */
     unsigned timeout_ms;
     struct myco_fence fence; /* name NULL: none */
 };

@@ -94,8 +94,11 @@ static int publish(struct myco *node, const struct myco_msg *msg, const char *st
             MYCO_ENTRY_TEXT_MAX);
     if (!myco_headers_ok(msg->headers))
         return myco_err(err, MYCO_EINVAL, "the message headers are malformed");
-    struct core_append append = {
-        .subject = msg->subject, .id = id, .headers = msg->headers, .data = msg->data};
+    struct core_append append = {.subject = msg->subject,
+        .id = id,
+        .headers = msg->headers,
+        .data = msg->data,
+        .in_order = true};
     if (stored_subject) append.subject = myco_str(stored_subject);
     if (stored_subject && myco_subject_check_lenient(append.subject, false, err))
         return MYCO_EINVAL;

@@ -1,0 +1,23 @@
+/* Keeps the pipelined appends of a node to a partition in order. Otherwise, an append that must be
+ * retried, because the log is full or the primary changes, would be overtaken by the next one.
+ *
+ * Each attempt names its own number and that of the previous unfinished append. The primary makes
+ * it wait until it has decided that one. The oldest unfinished append has no predecessor, so a new
+ * primary needs no state, and an append that fails does not block the others. */
+#ifndef MYCO_CORE_STREAM_APPEND_ORDER_H
+#define MYCO_CORE_STREAM_APPEND_ORDER_H
+
+#include "core/stream/stream.h"
+
+/* Queues a new operation, which has its key, and begins its value with CORE_VERB_IN_ORDER. Does
+ * nothing while the cluster lacks the feature subject_index. */
+void core_order_join(struct core_op *op);
+/* Prepares an attempt. Returns false if the predecessor must be sent first. */
+bool core_order_attempt(struct core_op *op);
+void core_order_leave(struct core_op *op);
+
+/* Serves CORE_VERB_IN_ORDER at the primary, as core_part_append() does. */
+int core_order_serve(struct core_part *part, struct myco_slice key, struct myco_reader *in,
+    const struct myco_fence *fence, struct core_token *token);
+
+#endif

@@ -58,6 +58,17 @@ program() {
   find "build/$2" -type f -name "$1" -perm -u+x -not -path '*/CMakeFiles/*' 2>/dev/null | head -n 1
 }
 
+# bootstrap_debian SUITE DIRECTORY [sudo]: installs a minimal Debian from the mirror that apt uses.
+bootstrap_debian() {
+  local mirror log=build/test/debootstrap-$1.log
+  # shellcheck disable=SC2016 # apt's own variable
+  mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' | sed -n 1p)
+  [ -n "$mirror" ] || die "apt has no Debian mirror: run apt-get update on a Debian system, and retry"
+  say "# a fresh $1 from $mirror"
+  mkdir -p build/test
+  "${@:3}" debootstrap --variant=minbase "$1" "$2" "$mirror" >"$log" 2>&1 || die "debootstrap failed: see $log"
+}
+
 # What the page is tested and checked with.
 install_page_tools() { install_node_tools spec/page; }
 

@@ -28,6 +28,7 @@
 --
 --   <!-- after: first-steps.md#three-nodes -->   Runs that section's blocks first. The path is relative to the page.
 --   <!-- elsewhere: reason -->                   No block of the page can run here. This counts as one of the ten.
+--   <!-- spec: spec/deploy/image.lua -->         That spec runs the page, which needs more than an installation.
 --
 -- A page states once, at its top, where its examples run. Blocks see the installed library and the directories
 -- scripts/, lua/, modules/ and runtime/. The shell has an isolated network, so addresses and ports work as printed.
@@ -92,7 +93,11 @@ teardown(function() helper.remove(prefix) end)
 
 for _, path in ipairs(chosen_pages()) do
   local page = pages.read(path)
-  if page.marks.elsewhere then
+  if page.marks.spec then
+    local spec <close> = assert(io.open(page.marks.spec))
+    assert(spec:read("a"):find(path, 1, true), ("%s does not run %s"):format(page.marks.spec, path))
+    page.blocks = {}
+  elseif page.marks.elsewhere then
     elsewhere[#elsewhere + 1] = ("%s: %s"):format(path, page.marks.elsewhere)
     page.blocks = {}
   end

@@ -13,7 +13,7 @@ for _, name in ipairs(LASTING) do require(name) end
 
 local FOLDERS <const> = {
   "spec/unit", "spec/lua_api", "spec/modules", "spec/connectors", "spec/control", "spec/pulse", "spec/end_to_end",
-  "spec/doctor", "spec/released", "spec/docs",
+  "spec/doctor", "spec/released", "spec/docs", "spec/deploy",
 }
 
 local function has_specs(folder)

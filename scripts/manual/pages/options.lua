@@ -33,7 +33,7 @@ local VARIABLES <const> = {
   { "NOTIFY_SOCKET", "Nodes", "Socket for status notifications. systemd sets it." },
   { "OTEL_*", "Nodes", "OpenTelemetry settings. See [Distributed tracing](../traces.md)." },
   { "SSL_CERT_DIR", "Workflows", "Directory of CA certificates for HTTP connectors without the option `ca`." },
-  { "SSL_CERT_FILE", "Workflows", "File of CA certificates for HTTP connectors without the option `ca`." },
+  { "SSL_CERT_FILE", "Workflows", "File of CA certificates for connectors and S3 stores without the option `ca`." },
   { "PAGER", "`pulse`", "Program that displays long output." },
   { "PATH", "Workflows", "Directories that are searched for the program of a `process` step." },
   { "PGHOST", "Workflows", "Default host for the PostgreSQL connectors." },

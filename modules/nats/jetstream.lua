@@ -77,7 +77,7 @@ local UNKNOWN <const> = {
 ---@field served nats.served
 ---@field who_of fun(name: string, since: integer): myco.who
 ---@field buckets "auto"|"septum"|"stream" the form of new buckets
----@field counts { total: integer, errors: integer }
+---@field counts { total: integer, errors: integer } of management requests, as in nats-server
 ---@field scheduler myco.worker? runs message schedules
 ---@field private lines table<integer, nats.request[]> what waits to be begun, by client
 ---@field private tasks table<myco.task, true>
@@ -170,7 +170,7 @@ local STATUSES <const> = { [10037] = "404 Message Not Found", [10014] = "503", [
 
 local function refuse(request, refused)
   local self <const>, route <const> = request.jetstream, request.route
-  self.counts.errors = self.counts.errors + 1
+  if not route.is_frequent then self.counts.errors = self.counts.errors + 1 end
   if request.reply == "" then
     if refused.code == 403 then self.server:deny(request.client, request.subject) end
   elseif not route.type then
@@ -265,7 +265,7 @@ function JetStream:request(client, user, since, subject, reply, headers, data)
     headers = headers, data = data,
   }, Request)
   request.route, request.name, request.words = find_route(request)
-  self.counts.total = self.counts.total + 1
+  if not request.route.is_frequent then self.counts.total = self.counts.total + 1 end
   if self.lines[client] then return table.insert(self.lines[client], request) end
   self.lines[client] = { request }
   self:start(work, self, client)

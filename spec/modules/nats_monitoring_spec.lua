@@ -69,6 +69,8 @@ describe("like nats-server, the nats module", function()
       for seq = 1, 3 do assert.equal(seq, client:publish("s", "data").seq) end
       assert.is_nil(client:add_consumer("S", { name = "C", durable_name = "C", ack_policy = "explicit" }).error)
       client:request(client:fetch("S", "C", 2)[1].reply, "+ACK")
+      assert(client:api("STREAM.INFO.MISSING").error)
+      assert(client:api("STREAM.MSG.GET.S", { seq = 1 }).message)
       assert.is_nil(get(server, "/jsz").account_details)
       assert.equal(400, (select(2, get(server, "/jsz?streams=perhaps"))))
       local report <const> = get(server, "/jsz?consumers=true&config=1")
@@ -78,6 +80,7 @@ describe("like nats-server, the nats module", function()
         pick(report, "streams consumers messages memory accounts"), report.account_details[1].name, stream.name,
         stream.config.subjects, pick(stream.state, "messages first_seq last_seq consumer_count"),
         pick(stream.consumer_detail[1], "name stream_name num_pending num_ack_pending"),
+        pick(report.api, "total errors"),
       }
     end)
   end)

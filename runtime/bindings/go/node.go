@@ -137,9 +137,9 @@ func (n *Node) WaitReady(ctx context.Context) error {
 func (n *Node) Close() error { return n.closeOnce() }
 
 func (n *Node) shutDown() error {
-	n.cancel(errNodeClosed)
 	n.mu.Lock()
 	n.closed = true
+	n.cancel(errNodeClosed) // Under the lock, so that an ending lease cannot pass to a local waiter.
 	n.mu.Unlock()
 
 	C.myco_keep(n.c)

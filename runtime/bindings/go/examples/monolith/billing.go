@@ -18,7 +18,7 @@ type billing struct {
 }
 
 func startBilling(ctx context.Context, a *app, sessions *sessions) (*billing, error) {
-	receipts, err := a.node.Bucket(ctx, "receipts", "kind=durable replicas=2")
+	receipts, err := declare(ctx, a.node.Bucket, "receipts", "kind=durable replicas=2")
 	if err != nil {
 		return nil, err
 	}

@@ -77,7 +77,7 @@ func (a *app) start(ctx context.Context) (err error) {
 	if err := a.node.WaitReady(ctx); err != nil {
 		return err
 	}
-	if a.events, err = a.node.Stream(ctx, "events", "replicas=2 ttl=7d"); err != nil {
+	if a.events, err = declare(ctx, a.node.Stream, "events", "replicas=2 ttl=7d"); err != nil {
 		return err
 	}
 	sessions, err := startSessions(ctx, a)
@@ -90,6 +90,17 @@ func (a *app) start(ctx context.Context) (err error) {
 		return err
 	}
 	return startReports(ctx, a, billing)
+}
+
+// declare opens a bucket or stream. That is idempotent, so it is repeated if a failover interrupts it.
+func declare[T any](ctx context.Context, open func(context.Context, string, string) (T, error), name, spec string) (T, error) {
+	for {
+		opened, err := open(ctx, name, spec)
+		if !errors.Is(err, mycorrizal.ErrOutcomeUnknown) {
+			return opened, err
+		}
+		log.Printf("opening %s again: %v", name, err)
+	}
 }
 
 // supervise runs a background task until the context ends, and restarts it when it fails.

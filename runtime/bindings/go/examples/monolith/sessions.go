@@ -13,7 +13,7 @@ import (
 type sessions struct{ users *mycorrizal.Bucket }
 
 func startSessions(ctx context.Context, a *app) (*sessions, error) {
-	users, err := a.node.Bucket(ctx, "sessions", "kind=durable replicas=2 ttl=30m")
+	users, err := declare(ctx, a.node.Bucket, "sessions", "kind=durable replicas=2 ttl=30m")
 	if err != nil {
 		return nil, err
 	}

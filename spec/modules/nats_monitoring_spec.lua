@@ -32,6 +32,7 @@ describe("like nats-server, the nats module", function()
     reference = helper.spawn {
       "build/nats-server/bin/nats-server", "-js", "-sd", folder, "-a", "127.0.0.1",
       "-m", tostring(ports[2]), "-p", tostring(ports[3]),
+      "-c", helper.write(folder .. "/nats.conf", 'lame_duck_grace_period: "30m", lame_duck_duration: "1h"'),
     }
     node, ours.address = plain.start(folder, ('monitor_listen = %q, lame_duck = "1h"'):format(ours.monitor))
     for _, server in ipairs { ours, theirs } do

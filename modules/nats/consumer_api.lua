@@ -19,6 +19,7 @@ local check <const>, must <const>, raise <const> = configs.check, refusal.must, 
 local M <const> = {}
 
 local CONSUMERS_MAX <const> = 16384 -- of a stream or bucket
+local INITIAL_VALUES_POLLS <const> = 500
 local LISTED_MAX <const> = 256
 local FIXED <const> = {
   "deliver_policy", "opt_start_seq", "opt_start_time", "ack_policy", "durable_name", "flow_control", "idle_heartbeat",
@@ -225,6 +226,20 @@ local function name_in(given)
   return given.name ~= "" and given.name or given.durable_name ~= "" and given.durable_name or new_name()
 end
 
+-- Clients expect a watch to report the values at its creation, even if they replace one as soon as they have the
+-- response. The wait is limited, because another client may have removed those values.
+local function await_initial_values(request, consumer)
+  local jetstream <const>, config <const> = request.jetstream, consumer.config
+  if config.deliver_policy ~= "last_per_subject" or consumer.is_group or not config.deliver_subject then return end
+  for _ = 1, INITIAL_VALUES_POLLS do
+    local serving <const> = jetstream.served:peek(request.source.key .. config.name)
+    if serving then serving:refresh() end
+    if serving and serving.consumer.sequence > 0 then return end
+    if not jetstream.server:has_subscriber(config.deliver_subject) then return end
+    task.sleep "1ms"
+  end
+end
+
 local function create(request, name, is_durable)
   local asked <const>, source <const> = fields.read(fields.CREATE, request.data), request.source
   if asked.stream_name ~= source.name then raise "other_name" end
@@ -255,7 +270,9 @@ local function create(request, name, is_durable)
     if asked.action == "create" and json.encode(old.config) ~= json.encode(config) then raise "consumer_exists" end
     consumer = update(request, old, new)
   end
-  return info_of(request, consumer)
+  local info <const> = info_of(request, consumer)
+  if not old and info.num_pending > 0 then await_initial_values(request, consumer) end
+  return info
 end
 
 function M.create(request, name) return create(request, name, false) end

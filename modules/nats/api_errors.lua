@@ -16,6 +16,7 @@ local KINDS <const> = {
   unavailable = { 503, 10008, "JetStream system temporarily unavailable" },
   consumer_config = { 500, 10012, "invalid consumer config" },
   no_consumer = { 404, 10014, "consumer not found" },
+  consumer_name = { 400, 10017, "consumer name in subject does not match durable name in request" },
   bad_json = { 400, 10025, "invalid JSON" },
   consumers = { 400, 10026, "maximum consumers limit reached" },
   no_message = { 404, 10037, "no message found" },

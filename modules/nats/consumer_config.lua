@@ -85,8 +85,7 @@ function M.read(given, name, source)
     if filter == "" then raise "empty_filter" end
   end
   local config <const> = fields.check(fields.CONSUMER, given, "consumer_config")
-  check((config.name or name) == name and (config.durable_name or name) == name,
-    "the consumer name in the subject, 'name' and 'durable_name' must match")
+  if (config.name or name) ~= name or (config.durable_name or name) ~= name then raise "consumer_name" end
   check_together(config)
   check_filters(config)
   apply_priority(config)

@@ -127,7 +127,7 @@ function Served:heard(key, note)
   self.notes[key] = note
   if key:find "/$" then return self.jetstream.catalog:forget(key) end
   index(self, key, subject_of(before), subject_of(note))
-  if note and not before and not serving then -- A deleted stream may have had the same name.
+  if note and note.made and not before and not serving then -- A deleted stream may have had the same name.
     self.jetstream.server:unroute(("%s.%s"):format(note.stream, note.config.name))
   end
   if serving and note and note.made == serving.consumer.made then

@@ -549,11 +549,22 @@ uint64_t myco_group_ahead(const struct myco_group *group, uint64_t last)
     return last >= group->cursor ? last + 1 - group->cursor : 0;
 }
 
+/* The newest messages do not count as delivered if they were put back before their first attempt. */
+static uint64_t reached(const struct myco_group *group)
+{
+    uint64_t top = myco__group_top(group);
+    for (uint64_t at; (at = myco_offsets_previous(&group->slots, top)); top = at - 1) {
+        const struct myco__slot *slot = slot_at(group, at);
+        if (slot->state != MYCO__SLOT_READY || slot->attempts) break;
+    }
+    return top;
+}
+
 void myco_group_count(const struct myco_group *group, struct myco_group_counts *counts)
 {
     *counts = (struct myco_group_counts){.floor = group->floor,
         .settled = group->settled.count,
-        .reached = myco__group_top(group),
+        .reached = reached(group),
         .failures = group->failures};
     MYCO_RUNS_EACH (run, &group->slots, 1) {
         const struct myco__slot *slot = run.value;

@@ -65,7 +65,7 @@ describe("a JetStream consumer", function()
     assert.same({ stream_seq = 600, consumer_seq = 600 }, api("INFO").ack_floor)
   end)
 
-  it("keeps the order of messages that did not fit a pull request", function()
+  it("leaves the messages that did not fit a pull request pending, and in order", function()
     add {}
     publish(12, ("x"):rep(1000))
     for seq = 1, 6 do
@@ -73,6 +73,8 @@ describe("a JetStream consumer", function()
       assert.same({ seq, 1 }, { msg.seq, msg.attempt })
       assert.matches("409 Message Size Exceeds MaxBytes", client:receive().headers)
     end
+    local info <const> = api "INFO"
+    assert.same({ 6, 6, 6 }, { info.delivered.stream_seq, info.num_ack_pending, info.num_pending })
   end)
 
   it("redelivers a rejected message before newer ones, and then counts it as redelivered", function()

@@ -198,7 +198,7 @@ describe("JetStream", function()
       { "STREAM.UPDATE.there", '{"retention":"interest"}', "retention cannot be updated" },
       { "CONSUMER.INFO.there", "", "consumer not found" },
       { "CONSUMER.CREATE.there", '{"stream_name":"there","config":{"opt_start_seq":1}}', "must be used together" },
-      { "CONSUMER.CREATE.there.a", '{"stream_name":"there","config":{"name":"b"}}', "'durable_name' must match" },
+      { "CONSUMER.CREATE.there.a", '{"stream_name":"there","config":{"name":"b"}}', "does not match" },
     } do
       assert.matches(case[3], api(one, case[1], case[2]).error.description, 1, true)
     end

@@ -221,13 +221,13 @@ static int transfer(struct myco_council *council, uint64_t to)
 }
 
 /* To a voter that stays. If it does not take over, it is tried again after as long a calm. */
-static bool hand_over(struct myco_council *council, const struct group *group)
+static bool hand_over(struct myco_council *council, const struct group *group, bool to_slow)
 {
     for (size_t i = 0; i < group->count; i++) {
         uint64_t id = group->servers[i].id;
         if (group->servers[i].role != MYCO_ROLE_VOTER || id == council->options.self ||
             wanted_role(council, id) != MYCO_ROLE_VOTER || !has_log(council, id) ||
-            myco__council_slow(council, id) || transfer(council, id))
+            myco__council_slow(council, id) != to_slow || transfer(council, id))
             continue;
         MYCO_INFO(council->options.env->log, "nodosum",
             "transferring consensus leadership, because another node will replace this one as a "
@@ -249,7 +249,11 @@ static bool dismiss(struct myco_council *council, const struct group *group)
             wanted_role(council, server->id) != MYCO_ROLE_VOTER)
             return assign(council, server->id, MYCO_ROLE_STANDBY);
     }
-    return hand_over(council, group);
+    /* A drain must finish even if all other voters are slow. */
+    const struct myco_member_record *self =
+        myco_state_member(council->options.state, council->options.self);
+    return hand_over(council, group, false) ||
+           (self && self->draining && hand_over(council, group, true));
 }
 
 /* Stand-bys that are not wanted tail the log, as all others do. */

@@ -86,11 +86,20 @@ bool core_member_slow(struct myco_core *core, uint64_t node)
     return member && myco_node_meta_read(member, &meta) && meta.slow;
 }
 
-/* A late loop is still better than a disk that hangs. */
+static bool is_draining(const struct myco_core *core, uint64_t node)
+{
+    const struct myco_member_record *record = myco_state_member(core->state, node);
+    return record && record->draining;
+}
+
+/* A late loop is still better than a disk that hangs. It is also better than a draining node, whose
+ * drain could otherwise never finish. */
 bool core_member_fitter(struct myco_core *core, uint64_t node)
 {
     if (core_peer_stalled(core, node)) return false;
-    return core_disk_hangs(core) || !core_member_slow(core, node);
+    if (core_disk_hangs(core)) return true;
+    bool drains = is_draining(core, core->identity.id);
+    return drains != is_draining(core, node) ? drains : !core_member_slow(core, node);
 }
 
 static bool is_well(struct myco_core *core, uint64_t node)

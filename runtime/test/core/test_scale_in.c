@@ -1,6 +1,7 @@
 /* Scale-in of a cluster of five. Catches: last copies that stay on a node that has left, a failed
  * hand-over that is reported as a success, a slow shutdown of the whole cluster, and a drain or a
  * removal that loses data. */
+#include "core/member/member.h"
 #include "core_kit.h"
 
 #define NODES       5
@@ -341,6 +342,29 @@ static void test_partition_is_no_departure(void)
         "it is a full member again when the network heals");
 }
 
+/* The nodes that take over the work of a draining node are the ones that become slow. */
+static void test_drain_among_slow_nodes(void)
+{
+    unsigned leader = 0, copies = 0;
+    create_cluster(7, 1);
+    while (!myco_rlog_is_leader(core_of(leader)->log)) leader++;
+    struct myco_core *core = core_of(leader);
+    for (unsigned second = 0; second < 40; second++) {
+        for (unsigned host = 0; host < NODES; host++) {
+            struct core_lag *lag = &core_of(host)->member->lag;
+            lag->slow = host != leader;
+            lag->late_at_ms = myco_now_ms(core_of(host)->env);
+        }
+        if (second == 5) is_int(drain(leader, core->name, false), 0, "the leader starts to drain");
+        myco_sim_run(cluster.sim, 1000);
+    }
+    const struct myco_septum_record *septum = myco_state_septum(core->state, cluster.septum);
+    for (uint32_t i = 0; i < septum->options.hyphae; i++)
+        copies += myco_set_has(&septum->hyphae[i].set, core->identity.id, 0);
+    is_int(copies, 0, "slow nodes take over its shards");
+    ok(myco_rlog_role(core->log, core->identity.id) != MYCO_ROLE_VOTER, "and its vote");
+}
+
 int main(void)
 {
     test_leaving_together();
@@ -349,6 +373,7 @@ int main(void)
     test_failed_hand_over();
     test_leaving_with_a_dead_peer();
     test_drain();
+    test_drain_among_slow_nodes();
     test_replacement(10);
     test_replacement(60000);
     test_partition_is_no_departure();

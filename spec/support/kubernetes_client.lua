@@ -1,0 +1,55 @@
+-- A Redis client that runs inside scripts/kubernetes-lab, and finds the ready pods through the chart's Service.
+--
+--   write FILE   writes new keys and appends each acknowledged one to FILE, until FILE is deleted
+--   verify FILE  reads all those keys, and fails if one is missing
+
+local dns = require "mycorrizal.io.dns"
+local helper = require "spec.support.helper"
+local resp = require "spec.support.resp"
+local task = require "mycorrizal.task"
+local uv = require "luv"
+
+local mode, path = ...
+local DATABASES <const> = 6 -- Each is one shard.
+local clients = {}
+
+local function send(database, ...)
+  if not clients[database] then
+    local addresses = assert(dns.resolve("mycorrizal.default.svc.cluster.local.", "A", "127.0.0.1:53"))
+    clients[database] = resp.connect(addresses[math.random(#addresses)] .. ":6379")
+    assert(clients[database]:ask("AUTH", "app", "secret") == "+OK")
+    assert(clients[database]:ask("SELECT", database) == "+OK")
+  end
+  return clients[database]:ask(...)
+end
+
+-- Returns nil after an error. The next call then connects again.
+local function ask(database, ...)
+  local ok, reply = task.deadline(5, pcall, send, database, ...)
+  if ok and reply:sub(1, 1) ~= "-" then return reply end
+  if clients[database] then clients[database]:close() end
+  clients[database] = nil
+  return nil, reply
+end
+
+local function write(database)
+  local file <close> = assert(io.open(path, "a"))
+  while uv.fs_stat(path) do
+    local key = ("%016x"):format(math.random(0))
+    if ask(database, "SET", key, key) == "+OK" then assert(file:write(database, " ", key, "\n"):flush()) end
+    task.sleep "50ms"
+  end
+  os.exit(0)
+end
+
+local function verify(database)
+  local file <close> = assert(io.open(path))
+  local keys = {}
+  for key in file:read "a":gmatch(database .. " (%x+)\n") do keys[#keys + 1] = key end
+  local reply = helper.wait_until("a read", 120, function() return ask(database, "MGET", table.unpack(keys)) end)
+  local _, lost = reply:gsub("%$%-1", "")
+  assert(reply == '*["' .. table.concat(keys, '" "') .. '"]', ("lost %d of %d keys"):format(lost, #keys))
+  clients[database]:close()
+end
+
+for database = 1, DATABASES do task.spawn(mode == "write" and write or verify, database) end

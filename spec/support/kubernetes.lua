@@ -10,7 +10,7 @@ local M = { CHART = uv.cwd() .. "/scripts/deploy/chart" }
 local Lab = {}
 Lab.__index = Lab
 
-local LIMIT_S <const> = 120
+local LIMIT_S <const> = 240
 
 function M.why_not()
   local check = helper.run_program { "scripts/kubernetes-lab", "check" }

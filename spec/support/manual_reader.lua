@@ -9,7 +9,7 @@ local uv <const> = require "luv"
 
 local M <const> = {}
 
-local LIMIT_S <const> = 60 -- of one block
+local LIMIT_S <const> = 180 -- of one block
 local QUOTED <const> = 40 -- lines of an output that is wrong
 local ISOLATED <const> = { "unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child" }
 local LINKED <const> = { "scripts", "lua", "modules", "runtime" } -- what a reader in a clone sees

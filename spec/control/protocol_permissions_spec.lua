@@ -105,8 +105,9 @@ describe("the protocol servers", function()
         local talk <const> = nats_client(guest.credential)
         for name, method in pairs(rows.JETSTREAM) do
           if method then
-            talk:send(("PUB %s _INBOX.a.1 2\r\n{}\r\n"):format(
-              name == "$KV" and "$KV.absent.k" or ("$JS.%s.KV_absent.c"):format(name)))
+            local body <const> = name == "API.STREAM.CREATE" and '{"subjects":["$KV.absent.>"]}' or "{}"
+            talk:send(("PUB %s _INBOX.a.1 %d\r\n%s\r\n"):format(
+              name == "$KV" and "$KV.absent.k" or ("$JS.%s.KV_absent.c"):format(name), #body, body))
             local size <const> = talk:read "MSG [^\r]*\r\n":match "(%d+)\r\n$"
             local reply <const> = talk:read(("."):rep(size + 2))
             assert.equal(method == lacking, reply:find "requires the permission" ~= nil, name .. reply)

@@ -95,7 +95,8 @@ local function publish(run)
   if kind == 4 and run.config.allow_rollup_hdrs then delete_workers(run) end
   if kind == 5 then headers[1] = "KV-Operation: DEL" end
   if kind == 6 and not run.config.max_msgs then headers[1] = "Nats-Msg-Id: " .. roll(run, 3) end
-  if kind == 7 then headers[1] = "Nats-TTL: " .. TTLS[roll(run, #TTLS)] end
+  -- nats-server does not validate the TTL of a message in which no consumer has interest.
+  if kind == 7 and run.config.retention ~= "interest" then headers[1] = "Nats-TTL: " .. TTLS[roll(run, #TTLS)] end
   if kind == 8 then headers[1] = "Nats-Expected-Last-Msg-Id: " .. roll(run, 3) end
   if run.config.max_msgs and not run.config.discard then delete_workers(run) end
   both(run, subject .. json.encode(headers), function(client)

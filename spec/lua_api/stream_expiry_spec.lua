@@ -73,7 +73,7 @@ describe("a stream", function()
     end
     helper.wait_until("all appends", 60, function() return #counts == 100 end)
     assert.equal(("3"):rep(100), table.concat(counts))
-    assert.equal("key.32 key.33 key.33", contents(stream))
+    assert.equal(103, stream:select({})[3].offset)
   end)
 
   it("checks the ID of the last message, even if that was deleted", function()

@@ -8,6 +8,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/os.h"
+
 struct search {
     const char *name, *probe;
     char *path;
@@ -28,8 +30,8 @@ static bool try_above(const char *file, int parts, const struct search *search)
 
 static bool try_program(const struct search *search)
 {
-    char file[MYCO_INSTALLED_PATH_MAX] = "";
-    return readlink("/proc/self/exe", file, sizeof file - 1) > 0 && try_above(file, 2, search);
+    char file[MYCO_INSTALLED_PATH_MAX];
+    return myco_os_program_path(file, sizeof file) && try_above(file, 2, search);
 }
 
 static bool try_library(const struct search *search)

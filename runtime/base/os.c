@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 
@@ -147,4 +148,12 @@ bool myco_os_is_mount(const char *folder)
     return lstat(folder, &info) == 0 &&
            S_ISLNK(info.st_mode); /* a mount says so when it is moved */
 #endif
+}
+
+bool myco_os_program_path(char *path, size_t size)
+{
+    ssize_t length = readlink("/proc/self/exe", path, size);
+    if (length <= 0 || (size_t)length == size) return false;
+    path[length] = '\0';
+    return true;
 }

@@ -37,4 +37,7 @@ void myco_os_advise_pages(void *base, size_t size, enum myco_os_pages pages);
 /* The folder is where another file system begins, or a link: what is beside it may lie on another disk. */
 bool myco_os_is_mount(const char *folder);
 
+/* Writes the path of the running program. Returns false if it is unknown or does not fit. */
+bool myco_os_program_path(char *path, size_t size);
+
 #endif

@@ -63,7 +63,7 @@ local function apply_priority(config)
     "priority_policy and priority_groups must be used together")
   check(config.priority_policy or not config.priority_timeout, "priority_timeout requires a priority_policy")
   if config.priority_policy ~= "pinned_client" then return end
-  config.priority_timeout = config.priority_timeout or 120 * SECOND
+  config.priority_timeout = config.priority_timeout or (120 * SECOND)
 end
 
 -- The stream's consumer_limits are both defaults and upper bounds.
@@ -92,7 +92,7 @@ function M.read(given, name, source)
   apply_limits(config, given, source.config.consumer_limits or {})
   config.name, config.ack_wait = name, config.backoff and config.backoff[1] or config.ack_wait
   if not config.deliver_subject then config.max_waiting = config.max_waiting or 512 end
-  if not config.durable_name then config.inactive_threshold = config.inactive_threshold or 5 * SECOND end
+  if not config.durable_name then config.inactive_threshold = config.inactive_threshold or (5 * SECOND) end
   return config
 end
 

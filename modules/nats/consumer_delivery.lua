@@ -53,12 +53,13 @@ local function run_step(self, feed, step, ...)
   if feed == self.feed then refused = refusal.catch(step, self, feed, ...) end
 end
 
+local function pointer_of(member) return member and core.consumer_pointer(member.held) end
+
 local function attach_stream(self, feed)
   local consumer <const>, is_unindexed <const> = self.consumer, unindexed.applies(self.source.node)
   feed.member = consumer.is_group and Group.open(self.source, consumer) or nil
   if feed ~= self.feed then return end
-  self.handle:attach(feed.member and core.consumer_pointer(feed.member.held), table.concat(consumer.filters, " "),
-    consumer.latest_at, is_unindexed)
+  self.handle:attach(pointer_of(feed.member), table.concat(consumer.filters, " "), consumer.latest_at, is_unindexed)
 end
 
 local function supply_changes(self, feed, count, wait_ms)

@@ -13,7 +13,7 @@ local finally <const>, must <const> = refusal.finally, refusal.must
 local WAITING_MAX <const> = 1024 -- changes that wait here; more do at the primary
 local CATCH_UP_MS <const> = 5000
 
----@class nats.changes: nats.feed
+---@class nats.changes
 ---@field private bucket nats.bucket
 ---@field private filters string[]
 ---@field private only_last boolean

@@ -52,6 +52,10 @@ function Who:refresh()
   end
 end
 
+local WRONG_PASSWORD <const> = "WRONGPASS invalid username-password pair or user is disabled."
+local NO_PASSWORD <const> = "ERR AUTH <password> called without any password configured for the default user. "
+  .. "Are you sure your configuration is correct?"
+
 --- A client shows who it is. nil: an error for it.
 ---@param id integer
 ---@param name string? without one the secret says it, or it is "default"
@@ -62,14 +66,15 @@ function Who:login(id, name, secret)
   local client <const> = self.server:clients(id)
   local credential <const> = name and ("%s:%s"):format(name, secret) or secret
   if not self.node.access:is_secured() then
-    return nil, "ERR AUTH called without any user configured: are you sure your configuration is correct?"
+    if name == "default" then return true end -- As in Redis, a user without a password accepts any password.
+    return nil, name and WRONG_PASSWORD or NO_PASSWORD
   end
   local found <const>, _, code = self.node.access:login(credential,
     "redis " .. (client and client.address or "client"), not name)
   if code == "EUNAVAILABLE" or code == "EFULL" then
     return nil, "LOADING users and permissions are not available yet: retry later"
   end
-  if not found then return nil, "WRONGPASS invalid username-password pair or user is disabled." end
+  if not found then return nil, WRONG_PASSWORD end
   self:refresh() -- the cached permissions may be older than the user
   local since <const> = self.node.access:since(found)
   self.server:user(id, found, since or 0, rights_of_user(self, found, since))

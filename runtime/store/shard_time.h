@@ -12,4 +12,8 @@ void myco_hypha_thaw_time(struct myco_hypha *hypha);
  * a key expire that a pending write has renewed. */
 void myco_hypha_freeze_until_applied(struct myco_hypha *hypha);
 
+/* Finds the latest value of a key, if it has expired and its deletion is not logged yet. */
+bool myco_hypha_find_expired(
+    struct myco_hypha *hypha, struct myco_slice key, struct myco_table_item *item);
+
 #endif

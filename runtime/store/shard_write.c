@@ -5,6 +5,7 @@
  * is: the answer says that it exists, and it may still be lost.
  */
 #include "store/shard_internal.h"
+#include "store/shard_time.h"
 
 #include <string.h>
 
@@ -133,6 +134,14 @@ bool myco_hypha_latest(
     struct present present = find_present(hypha, key);
     *item = present.item;
     return present.there && !present.expired;
+}
+
+bool myco_hypha_find_expired(
+    struct myco_hypha *hypha, struct myco_slice key, struct myco_table_item *item)
+{
+    struct present present = find_present(hypha, key);
+    *item = present.item;
+    return present.expired;
 }
 
 /* 0: go on. Else what the write is answered with, and *version. */

@@ -146,6 +146,25 @@ describe("a watch", function()
     assert.equal(61, #seen)
   end)
 
+  it("reports an expiry before the write that replaces the expired entry", function()
+    local kinds = {}
+    local _ <close> = assert(septum:watch("e:", function(event) kinds[#kinds + 1] = event.kind end))
+    for _, write in ipairs {
+      function() return septum:put("e:1", 1) end,
+      function() return septum:put("e:1", 1, { if_absent = true }) end,
+      function() return septum:incr("e:1") end,
+      function() return septum:commit { { "put", "e:1", 1 } } end,
+    } do
+      kinds = {}
+      assert(septum:put("e:1", 1, { ttl = "1ms" }))
+      while septum:get "e:1" do task.sleep "1ms" end
+      assert(write())
+      assert(septum:del "e:1")
+      helper.wait_until("the deletion", 60, function() return kinds[#kinds] == "del" end)
+      assert.same({ "put", "expire", "put", "del" }, kinds)
+    end
+  end)
+
   it("goes on from a token", function()
     local seen = {}
     local watch = assert(septum:watch("t:", function() end))

@@ -75,6 +75,8 @@ int redis_commit(struct redis_run *run, size_t done, const struct core_token *to
         return 0;
     }
     int rc = !look && run->septum->options.compressed ? store_all(run) : 0;
+    if (!rc && (run->has_events || core_expire_is_due(run->copy)))
+        rc = core_expire_replaced(run->copy, writes, count);
     if (rc) return rc;
     replies.reply = myco_alloc(sizeof *replies.reply);
     replies.reply->look = look;

@@ -3,6 +3,7 @@
  * committed container; later edits change the run's own version in place. */
 #include "core/redis/containers.h"
 #include "core/redis/hash_expiry.h"
+#include "core/redis/notifications.h"
 #include "core/redis/work_budget.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
@@ -191,6 +192,7 @@ static bool edit(struct redis_run *run, struct myco_slice key, struct myco_slice
     struct myco_write write = {.key = key,
         .expires_ms = there ? redis_inherited_expiry(run, &entry) : redis_default_expiry(run)};
     struct myco__editing editing = {.container = hold(entry.container), .string = entry.value};
+    uint64_t expired = run->has_events ? myco_hash_expired_count(entry.container, run->now_ms) : 0;
     if (edited) { /* the run's reference goes, so that the edit can be made in place */
         myco__container_drop(chunks_of(run), edited->container);
         edited->container = NULL;
@@ -199,6 +201,8 @@ static bool edit(struct redis_run *run, struct myco_slice key, struct myco_slice
     }
     if (!apply(run, &editing, edits)) return false;
     *next = editing.container;
+    if (expired && myco_hash_expired_count(*next, run->now_ms) < expired)
+        redis_notify_expired_fields(run, key);
     if (edited)
         return draft_edits(
             run, write, edited, drafted->value, without_type(edits), editing.container);
@@ -225,8 +229,10 @@ bool redis_edit_anew(struct redis_call *call, struct myco_slice key, struct myco
     *next = editing.container;
     if (done && editing.container)
         done = draft_edits(run, write, NULL, myco_bytes(NULL, 0), bytes, editing.container);
-    else if (done)
+    else if (done && redis_look(run, key, &(struct redis_entry){0}))
         redis_del(run, key);
+    else if (done)
+        redis_del_absent(run, key);
     myco_buf_free(edits);
     return done;
 }

@@ -139,7 +139,6 @@ static bool drop_expired(struct request *request)
         myco_edits_begin(&edits, MYCO_TYPE_HASH);
         left -= myco_edit_drop_expired(&edits, request->hash, run->now_ms, left);
         if (!apply(request, &edits)) return false;
-        notify(request, 'x', "hexpired");
     }
     return true;
 }

@@ -1,6 +1,7 @@
 /* Commands of keys, whatever their values are. */
 #include "core/internal.h"
 #include "core/redis/containers.h"
+#include "core/redis/notifications.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 #include "store/hash_expiry.h"
@@ -38,6 +39,8 @@ void redis_do_del(struct redis_call *call)
             redis_del(call->run, call->arguments[i]);
         else
             redis_del_absent(call->run, call->arguments[i]);
+        /* The draft does not retain the order of several keys. */
+        if (call->count > 2 && is_cached) redis_notify(call->run, 'g', "del", call->arguments[i]);
         count += is_cached;
     }
     myco_resp_integer(call->out, count);

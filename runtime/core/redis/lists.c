@@ -1,6 +1,7 @@
 /* Commands of lists. */
 #include "base/list.h"
 #include "core/redis/containers.h"
+#include "core/redis/notifications.h"
 #include "core/redis/range_reply.h"
 #include "core/redis/work_budget.h"
 
@@ -178,6 +179,8 @@ void redis_do_ltrim(struct redis_call *call)
             myco_edit_remove(&edits, (int64_t)(from + count), all - from - count);
         if (from) myco_edit_remove(&edits, 0, from);
         if (!redis_edit(call, call->arguments[1], &edits, &list)) return;
+    } else if (list) {
+        redis_notify(call->run, 'l', "ltrim", call->arguments[1]);
     }
     myco_resp_text(call->out, "OK");
 }

@@ -14,6 +14,7 @@
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 #include "store/hash_expiry.h"
+#include "store/shard_time.h"
 
 /* ── publishing ── */
 
@@ -96,7 +97,14 @@ static void add_event(struct myco_buf *told, const struct myco_septum_record *se
 
 void redis_notify(struct redis_run *run, char class, const char *event, struct myco_slice key)
 {
-    if (run->has_events) add_event(&run->told, run->septum, class, event, key);
+    if (!run->has_events) return;
+    add_event(&run->told, run->septum, class, event, key);
+    run->notified_call = run->calls;
+}
+
+void redis_notify_expired_fields(struct redis_run *run, struct myco_slice key)
+{
+    add_event(&run->told, run->septum, 'x', "hexpired", key);
 }
 
 static void add_drop_events(struct myco_buf *told, const struct myco_septum_record *septum,
@@ -104,7 +112,7 @@ static void add_drop_events(struct myco_buf *told, const struct myco_septum_reco
 {
     struct myco_table_item item;
     bool lost_last_field = drop->if_expired &&
-                           myco_table_find(myco_hypha_table(copy->hypha), drop->key, &item) &&
+                           myco_hypha_find_expired(copy->hypha, drop->key, &item) &&
                            myco_item_deadline(&item) != item.expires_ms;
     if (lost_last_field || drop->op == MYCO_OP_EDIT)
         add_event(told, septum, 'x', "hexpired", drop->key);
@@ -135,15 +143,15 @@ static const struct event {
     char class;
     const char *first, *others; /* of its first key; and of the others, if that differs */
 } events[] = {{"decr", '$', "incrby"}, {"decrby", '$', "incrby"}, {"incr", '$', "incrby"},
-    {"getset", '$', "set"}, {"mset", '$', "set"}, {"msetnx", '$', "set"}, {"psetex", '$', "set"},
-    {"setex", '$', "set"}, {"setnx", '$', "set"}, {"bitfield", '$', "setbit"},
-    {"bitop", '$', "set"}, {"pfmerge", '$', "pfadd"}, {"expireat", 'g', "expire"},
-    {"pexpire", 'g', "expire"}, {"pexpireat", 'g', "expire"}, {"getex", 'g', "expire"},
-    {"copy", 'g', "copy_to"}, {"rename", 'g', "rename_from", "rename_to"},
+    {"getset", '$', "set"}, {"psetex", '$', "set"}, {"setex", '$', "set"}, {"setnx", '$', "set"},
+    {"bitfield", '$', "setbit"}, {"bitop", '$', "set"}, {"pfmerge", '$', "pfadd"},
+    {"expireat", 'g', "expire"}, {"pexpire", 'g', "expire"}, {"pexpireat", 'g', "expire"},
+    {"getex", 'g', "expire"}, {"copy", 'g', "copy_to"}, {"rename", 'g', "rename_from", "rename_to"},
     {"renamenx", 'g', "rename_from", "rename_to"}, {"hmset", 'h', "hset"}, {"hsetnx", 'h', "hset"},
     {"lpushx", 'l', "lpush"}, {"rpushx", 'l', "rpush"}, {"rpoplpush", 'l', "rpop", "lpush"},
     {"sort", 'l', "sortstore"}, {"smove", 's', "srem", "sadd"}, {"zincrby", 'z', "zincr"},
     {"geoadd", 'z', "zadd"}, {"move_from", 'g', "move_from", "move_from"},
+    {"georadius", 'z', "georadiusstore"}, {"georadiusbymember", 'z', "georadiusstore"},
     {"restorepart", 'g', "restore"}};
 
 static char class_of(const char *family)
@@ -159,6 +167,16 @@ static bool says(const struct redis_call *call, uint32_t from, const char *word)
 {
     for (uint32_t i = from; i < call->count; i++)
         if (redis_is_word(call->arguments[i], word)) return true;
+    return false;
+}
+
+/* The options of ZADD end at the first score. */
+static bool increments_score(const struct redis_call *call)
+{
+    double score;
+    for (uint32_t i = 2; i < call->count && !redis_read_score(call->arguments[i], &score, NULL);
+         i++)
+        if (redis_is_word(call->arguments[i], "incr")) return true;
     return false;
 }
 
@@ -188,6 +206,8 @@ static struct event event_of(const struct redis_call *call)
         event.others = redis_is_word(call->arguments[4], "left") ? "lpush" : "rpush";
     } else if (call->command == REDIS_DO_getex && says(call, 2, "persist")) {
         event.first = "persist";
+    } else if (call->command == REDIS_DO_zadd && increments_score(call)) {
+        event.first = "zincr";
     }
     return event;
 }
@@ -229,11 +249,18 @@ static void tell_writes(const struct redis_call *call, const struct event *event
 void redis_tell_events(const struct redis_call *call)
 {
     uint32_t at = 0;
-    if (call->run->told.size > call->run->told_before) return; /* it has used redis_notify() */
+    if (call->run->notified_call == call->run->calls) return;
     if (!redis_draft_next(&call->run->draft, &at)) return;
+    if (call->command == REDIS_DO_mset || call->command == REDIS_DO_msetnx) {
+        for (uint32_t i = 1; i < call->count && redis_work_argument(call, i); i += 2)
+            redis_notify(call->run, '$', "set", call->arguments[i]);
+        return;
+    }
     struct event event = event_of(call);
     if (!event.first) return;
     bool arrives_first = event.class == 'l'; /* as Redis tells a move */
+    if (arrives_first && event.others && redis_compare(call->arguments[1], call->arguments[2]) == 0)
+        redis_notify(call->run, event.class, event.others, call->arguments[2]);
     tell_writes(call, &event, !arrives_first);
     tell_writes(call, &event, arrives_first);
 }

@@ -46,8 +46,9 @@ struct redis_run {
     struct redis_draft draft;
     struct redis_keyspace keyspace;
     /* private */
-    size_t told_before; /* the command that is running */
-    uint32_t calls;     /* commands that have begun */
+    size_t told_before;     /* the command that is running */
+    uint32_t calls;         /* commands that have begun */
+    uint32_t notified_call; /* the last of them that used redis_notify() */
 };
 
 struct redis_call {

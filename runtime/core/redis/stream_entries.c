@@ -1,6 +1,7 @@
 /* Commands of the entries of streams. */
 #include <string.h>
 
+#include "core/redis/notifications.h"
 #include "core/redis/stream.h"
 
 /* With "~" entries go in batches, as they do in Redis: so most of XADD trim nothing. */
@@ -150,9 +151,13 @@ static void add(struct stream *stream, struct adding *adding)
     stream_put_entry(
         stream, adding->id, call->arguments + adding->fields, call->count - adding->fields);
     stream_put_head(stream);
-    stream_remove(
-        stream, (struct stream_span){0, count_trimmed(stream, &adding->trimming, &adding->id)});
-    if (stream_save(stream)) stream_reply_id(call->out, adding->id);
+    uint64_t trimmed = count_trimmed(stream, &adding->trimming, &adding->id);
+    stream_remove(stream, (struct stream_span){0, trimmed});
+    if (!stream_save(stream)) return;
+    stream_reply_id(call->out, adding->id);
+    if (!trimmed) return;
+    redis_notify(call->run, 't', "xadd", stream->key);
+    redis_notify(call->run, 't', "xtrim", stream->key);
 }
 
 void redis_do_xadd(struct redis_call *call)

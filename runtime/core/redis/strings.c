@@ -6,6 +6,7 @@
 #include "base/locale.h"
 #include "core/internal.h"
 #include "core/redis/expiry.h"
+#include "core/redis/notifications.h"
 #include "core/redis/string_value.h"
 #include "core/redis/work_budget.h"
 
@@ -263,6 +264,7 @@ void redis_do_append(struct redis_call *call)
     if (!redis_string_open(call, call->arguments[1], &string)) return;
     bool changes = !string.exists || more.size;
     if (changes && !redis_string_write(call, &string, string.size, more)) return;
+    if (!changes) redis_notify(call->run, '$', "append", string.key);
     myco_resp_integer(call->out, (int64_t)string.size);
 }
 

@@ -134,6 +134,21 @@ static int drop_fields(struct sample *sample, struct myco_slice key)
     return rc;
 }
 
+/* `idle_version` is the version that has been idle for too long, or 0 if the TTL has elapsed. */
+static int log_expiry(
+    struct core_hypha *copy, struct myco_slice key, uint64_t now_ms, uint64_t idle_version)
+{
+    /* Watches recognise an expiry by the time in the deletion. */
+    struct myco_write write = {.op = MYCO_OP_DEL,
+        .key = key,
+        .expires_ms = now_ms,
+        .if_version = idle_version,
+        .if_expired = !idle_version};
+    int rc = core_redis_drop(copy->core, copy, &write);
+    if (!rc) core_use(copy->core, copy->septum)->expirations++;
+    return rc;
+}
+
 /* Returns false if the shard accepts no more writes for now. */
 static bool delete_expired(struct sample *sample)
 {
@@ -148,18 +163,10 @@ static bool delete_expired(struct sample *sample)
             if (drop_fields(sample, key)) return false;
             continue;
         }
-        bool by_ttl = cause == BY_TTL;
         struct myco_table_item latest;
         myco_hypha_latest(copy->hypha, key, &latest);
         if (latest.version != version) continue; /* A newer write awaits its commit. */
-        /* Watches recognise an expiry by the time in the deletion. */
-        struct myco_write write = {.op = MYCO_OP_DEL,
-            .key = key,
-            .expires_ms = sample->now_ms,
-            .if_version = by_ttl ? 0 : version,
-            .if_expired = by_ttl};
-        if (core_redis_drop(copy->core, copy, &write)) return false;
-        core_use(copy->core, copy->septum)->expirations++;
+        if (log_expiry(copy, key, sample->now_ms, cause == BY_TTL ? 0 : version)) return false;
         add_to_batch(copy, 1);
     }
     return true;
@@ -252,6 +259,34 @@ int core_expire_fields(struct core_hypha *copy, struct myco_slice key)
     }
     core_expire_hurry(copy, key);
     return MYCO_EUNAVAILABLE;
+}
+
+/* ── Keys that are written before the sweep finds them ── */
+
+bool core_expire_is_due(const struct core_hypha *copy)
+{
+    return myco_table_expires(myco_hypha_table(copy->hypha)) && core_expire_delay_ms(copy) == 0;
+}
+
+/* Write-behind decides by the committed entry whether an expiry also deletes the database's row. */
+static bool awaits_writer(const struct core_hypha *copy, const struct myco_table_item *item)
+{
+    const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
+    return core_backlog_covers(septum, item->key) &&
+           (item->version > myco_hypha_committed(copy->hypha) || core_backlog_holds(copy, item));
+}
+
+int core_expire_replaced(struct core_hypha *copy, const struct myco_write *writes, size_t count)
+{
+    int rc = 0;
+    for (const struct myco_write *write = writes; write < writes + count && !rc; write++) {
+        struct myco_table_item item;
+        if (write->look || write->if_expired || write->op == MYCO_OP_NOOP) continue;
+        if (!myco_hypha_find_expired(copy->hypha, write->key, &item)) continue;
+        if (core_is_tombstone(item.expires_ms) || awaits_writer(copy, &item)) continue;
+        rc = log_expiry(copy, write->key, core_expiry_now(copy), 0);
+    }
+    return rc;
 }
 
 /* ── Pacing ── */

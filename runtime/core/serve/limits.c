@@ -446,7 +446,9 @@ int core_limits_claim(struct myco_core *core, struct core_hypha *copy,
     if (!options) return 0;
     if (wants_hints(copy, options) && !myco_table_hinted(myco_hypha_table(copy->hypha)))
         keep_hints(copy, options);
-    int rc = 0;
+    /* A writer with a view has logged the expiries before it took the view. */
+    bool expires = !writes->view && !options->stream && core_expire_is_due(copy);
+    int rc = expires ? core_expire_replaced(copy, writes, count) : 0;
     for (size_t i = 0; i < count && !rc; i++) rc = prepare(core, copy, options, &writes[i]);
     enum core_pressure pressure = core_memory_pressure(copy, NULL);
     bool copies = refers_to_other_keys(writes, count);

@@ -58,6 +58,10 @@ void core_expire_hurry(struct core_hypha *copy, struct myco_slice key);
 /* Drops the expired fields from the latest value of a key. Returns EUNAVAILABLE if they are too
  * many for one step: the sweep then continues with them, and the caller's client retries. */
 int core_expire_fields(struct core_hypha *copy, struct myco_slice key);
+/* Returns false if no committed key can have expired. */
+bool core_expire_is_due(const struct core_hypha *copy);
+/* Logs the expiry of the keys that `writes` are about to replace, which the sweep would never see. */
+int core_expire_replaced(struct core_hypha *copy, const struct myco_write *writes, size_t count);
 /* Discards the sweep's state, after the table or the septum's options have changed. */
 void core_expire_reset(struct core_hypha *copy);
 /* The time until a key may have to be deleted: 0 means now, and UINT64_MAX means never. */

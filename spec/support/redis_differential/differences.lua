@@ -108,6 +108,20 @@ return {
   { "`RENAME` and `COPY` of a collection" },
   { "Some commands take more than about 10 ms" },
 
+  -- Keyspace notifications
+  {
+    "an expiry time in the past", commands = "^notifications",
+    mask = function(events) return (events:gsub(" expired%(", " del(")) end,
+  },
+  {
+    "`BITFIELD` sends `setbit`", commands = "^notifications",
+    accepts = function(expected, actual, words)
+      return table.concat(words):find "OVERFLOW FAIL" and #actual > #expected
+        and expected:gsub(" setbit%b()", "") == actual:gsub(" setbit%b()", "")
+    end,
+  },
+  { "`move_to` before `move_from`" },
+
   -- Replication and server commands
   { "only the changed elements are written" },
   { "For a string of 2 KiB or more" },

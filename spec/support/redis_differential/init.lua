@@ -1,4 +1,5 @@
--- Sends the same random commands to Valkey and to Mycorrizal, and compares the replies and the final data.
+-- Sends the same random commands to Valkey and to Mycorrizal, and compares the replies, the keyspace notifications and
+-- the final data.
 
 local differences <const> = require "spec.support.redis_differential.differences"
 local generator <const> = require "spec.support.redis_differential.generator"
@@ -54,6 +55,12 @@ local function exchange(run, client, commands)
   return expected
 end
 
+local function compare_notifications(run, commands)
+  local words <const> = { "notifications of" }
+  for i, command in ipairs(commands) do words[i + 1] = table.concat(command, " ") end
+  compare(run, words, run.listeners[1]:take(), run.listeners[2]:take())
+end
+
 local READERS <const> = {
   ["+string"] = { "GET ?" }, ["+list"] = { "LRANGE ? 0 -1" }, ["+set"] = { "SMEMBERS ?" },
   ["+hash"] = { "HGETALL ?", "HPEXPIRETIME ? FIELDS 5 f g h 1 ''" }, ["+zset"] = { "ZRANGE ? 0 -1 WITHSCORES" },
@@ -72,16 +79,20 @@ end
 
 --- Runs one seed, and returns descriptions of the mismatches. Odd seeds use RESP2, and even seeds RESP3.
 --- Each pipeline goes to a random one of `clients`. With `traces`, all commands and Valkey's replies are printed.
-function M.run(seed, valkey, clients, traces)
+--- `listeners` are those of notifications.lua, for Valkey and for Mycorrizal.
+function M.run(seed, valkey, clients, listeners, traces)
   local protocol <const>, source <const> = 3 - seed % 2, generator.new(seed)
   local run <const> = {
     name = ("seed %d, RESP%d"):format(seed, protocol), valkey = valkey, clients = clients, traces = traces,
-    mismatches = {},
+    listeners = listeners, mismatches = {},
   }
   for _, client in ipairs { valkey, table.unpack(clients) } do client:ask("hello", protocol) end
   exchange(run, clients[1], { { "SELECT", "0" }, { "FLUSHALL" } })
+  for _, listener in ipairs(listeners) do listener:take() end
   for _ = 1, PIPELINES do
-    exchange(run, source:pick(clients), source:pipeline())
+    local client <const>, commands <const> = source:pick(clients), source:pipeline()
+    exchange(run, client, commands)
+    compare_notifications(run, commands)
     if run.mismatches[1] then return run.mismatches end -- The data may differ from here on.
   end
   compare_data(run, "0")

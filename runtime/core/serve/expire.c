@@ -337,7 +337,10 @@ void core_expire_tick(struct core_hypha *copy)
         expiry->epoch = myco_hypha_set(copy->hypha)->epoch;
         expiry->idle_ms = core_idle_limit_ms(&septum->options);
     }
-    if (!may_expire(copy)) return;
+    if (!may_expire(copy)) {
+        expiry->next_ms = UINT64_MAX; /* No pass is needed to find the earliest expiry. */
+        return;
+    }
     expiry->buckets_due += buckets_per_tick(copy, &septum->options);
     expiry->written_bytes = 0;
     enqueue(copy);

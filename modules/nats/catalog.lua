@@ -38,6 +38,7 @@ local NOTES <const> = { kind = "durable", hyphae = 1, replicas = 2, eviction = "
 ---@field private names table<string, string> of those, by the key of their note
 ---@field changed fun(name: string, source: nats.stream|nats.bucket|nil) of those
 ---@field private septum myco.septum?
+---@field private cluster_name string?
 local Catalog <const> = {}
 Catalog.__index = Catalog
 
@@ -76,6 +77,25 @@ function Catalog:creates_septum(bucket, setting)
   if setting == "septum" or unindexed.applies(self.node) then return true end
   if setting == "stream" or listing.is_stream(self.node, bucket) then return false end
   return options_of(must(self.node:inspect "septa/_nats")).eviction ~= NOTES.eviction
+end
+
+--- The `cluster` field of a stream and of its consumers: the primary and the other replicas of its shard.
+---@param source nats.source
+---@return table
+function Catalog:cluster_of(source)
+  local shard <const> = must(self.node:inspect("hyphae/" .. source.record.name))[1]
+  local states <const>, replicas <const> = {}, {}
+  for _, member in ipairs(must(self.node:inspect "members")) do states[member.name] = member.state end
+  for _, names in ipairs { shard.in_sync, shard.joining } do
+    for _, name in ipairs(names) do
+      local is_online <const> = states[name] == "alive" or states[name] == "suspect"
+      if name ~= shard.primary then
+        table.insert(replicas, { name = name, current = is_online and names == shard.in_sync, offline = not is_online })
+      end
+    end
+  end
+  self.cluster_name = self.cluster_name or must(self.node:inspect "status").cluster
+  return { name = self.cluster_name, leader = shard.primary, replicas = replicas[1] and replicas }
 end
 
 --- JetStream's name of a septum; nil: it has none.

@@ -106,7 +106,7 @@ local function info_of(request, consumer)
   local receivers <const> = serving and serving.receivers or 0
   local info <const> = {
     stream_name = source.name, name = config.name, created = wire.time(consumer.created_ms),
-    config = configs.shown(config),
+    config = configs.shown(config), cluster = request.jetstream.catalog:cluster_of(source),
     num_waiting = config.deliver_subject and 0 or receivers, priority_groups = priority_groups_of(consumer),
     push_bound = config.deliver_subject and receivers > 0 or nil, ts = wire.time(math.floor(loop.wall_ms())),
   }

@@ -136,6 +136,17 @@ void nats_deny_subscription(struct nats_client *client, struct myco_slice subjec
         (const char *)subject.data);
 }
 
+/* Clients close their connection after any -ERR but a permissions violation. */
+static void reject_overlong(
+    struct nats_client *client, struct myco_slice subject, struct myco_slice queue)
+{
+    nats_error(client,
+        "Permissions Violation for Subscription to \"%.*s%s%.*s\": %s is longer than %d bytes",
+        (int)subject.size, (const char *)subject.data, queue.size ? "\" using queue \"" : "",
+        (int)queue.size, queue.size ? (const char *)queue.data : "",
+        subject.size > MYCO_SUBJECT_SIZE_MAX ? "subject" : "queue name", MYCO_SUBJECT_SIZE_MAX);
+}
+
 bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struct myco_slice queue,
     struct myco_slice sid)
 {
@@ -143,11 +154,15 @@ bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struc
     struct myco_subscribe_options own = MYCO_SUBSCRIBE_OPTIONS_INIT;
     struct myco_err err = {0};
     char group[MYCO_SUBJECT_SIZE_MAX + 1];
-    if (sid.size >= NATS_SID_MAX || queue.size >= sizeof group) {
+    if (sid.size >= NATS_SID_MAX) {
         nats_refuse(client, "Parser Error");
         return false;
     }
     if (nats_subscription(client, sid)) return true;
+    if (subject.size > MYCO_SUBJECT_SIZE_MAX || queue.size >= sizeof group) {
+        reject_overlong(client, subject, queue);
+        return false;
+    }
     if (client->subscriptions.count >= options->subscriptions_max) {
         nats_refuse(client, "maximum subscriptions exceeded");
         return false;

@@ -19,7 +19,7 @@ struct line {
 
 void nats_error(struct nats_client *client, const char *format, ...)
 {
-    char text[512];
+    char text[NATS_LINE_MAX + 512]; /* Clients find the failed operation by its whole subject. */
     va_list arguments;
     va_start(arguments, format);
     vsnprintf(text, sizeof text, format, arguments);

@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "nats/nats.h"
+#include "stream/subjects.h"
 
 /* Of all clients. It is below the node's limit of operations, because nobody would see an error. */
 #define UNANSWERED_MAX 16384
@@ -126,6 +127,35 @@ static void tell_nobody(struct nats_client *client, struct myco_slice reply)
     server->options.calls->publish_now(server->options.node, &msg, NULL, NULL);
 }
 
+/* The stream for which a message is meant, or NULL. An overlong subject counts by its beginning. */
+static const char *intended_stream(const struct nats_options *options, struct myco_slice subject)
+{
+    if (subject.size > MYCO_SUBJECT_SIZE_MAX) {
+        subject.size = MYCO_SUBJECT_SIZE_MAX;
+        if (((const char *)subject.data)[subject.size - 1] == '.') subject.size--;
+    }
+    if (myco_subject_check_lenient(subject, false, NULL)) return NULL;
+    return options->calls->keeper(options->node, subject);
+}
+
+/* Fails one message. Clients close their connection after any -ERR but a permissions violation. */
+static void reject(
+    struct nats_client *client, const struct myco_msg *msg, int status, const char *reason)
+{
+    const struct nats_options *options = &client->server->options;
+    bool is_request = msg->reply.size && nats_listener(client, msg->reply);
+    const char *stream = is_request ? intended_stream(options, msg->subject) : NULL;
+    if (!*reason) reason = options->calls->strerror(status);
+    if (stream) {
+        nats_acknowledge(
+            client, msg->reply, stream, &(struct myco_result){.status = status, .message = reason});
+        return;
+    }
+    nats_error(client, "Permissions Violation for Publish to \"%.*s\": %s", (int)msg->subject.size,
+        (const char *)msg->subject.data, reason);
+    if (is_request && client->wants_no_responders) tell_nobody(client, msg->reply);
+}
+
 /* Rights on these are those on the stream or septum that is meant. */
 static bool is_for_jetstream(struct myco_slice subject)
 {
@@ -169,7 +199,7 @@ bool nats_put(struct nats_server *server, struct nats_client *client, struct myc
     else if (!rc)
         nats_keep(server, client, stream, &msg, put->headers);
     else if (client)
-        nats_error(client, "%s", err.message);
+        reject(client, &msg, rc, err.message);
     return true;
 }
 
@@ -229,9 +259,9 @@ void nats_publish(struct nats_client *client, struct myco_slice subject, struct 
     server->publisher = NULL;
     if (rc == MYCO_EBUSY) {
         rc = keep_or_wait(client, &msg, headers);
-        if (rc) nats_error(client, "%s", server->options.calls->strerror(rc));
+        if (rc) reject(client, &msg, rc, "");
     } else if (rc) {
-        nats_error(client, "%s", *err.message ? err.message : server->options.calls->strerror(rc));
+        reject(client, &msg, rc, err.message);
     } else if (!receivers && reply.size && client->wants_no_responders) {
         tell_nobody(client, reply);
     }

@@ -68,9 +68,11 @@ local TEXT <const> = {
 local TIME <const> = {
   fits = function(value) return type(value) == "string" and text.read_time(value) end, is = "an RFC 3339 timestamp",
 }
-local SUBJECT <const> = { fits = wire.is_subject, is = "a subject without wildcards" }
-local PATTERN <const> = { fits = function(value) return wire.is_subject(value, true) end, is = "a subject" }
-local PATTERNS <const> = { fits = are_subjects, is = "a list of subjects" }
+local SUBJECT <const> = { fits = wire.is_subject, is = "a subject of at most 255 bytes, without wildcards" }
+local PATTERN <const> = {
+  fits = function(value) return wire.is_subject(value, true) end, is = "a subject of at most 255 bytes",
+}
+local PATTERNS <const> = { fits = are_subjects, is = "a list of subjects of at most 255 bytes each" }
 local METADATA <const> = { fits = are_texts, is = "a JSON object of at most 16 KiB whose values are all strings" }
 local COUNT <const> = integer(1, math.maxinteger)
 local LIMIT <const> = integer(-1, math.maxinteger, -1)

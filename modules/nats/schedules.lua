@@ -102,6 +102,7 @@ local function check(request, source, headers)
 end
 
 local function options_of(request, source, headers)
+  ---@type table<string, any>
   local options <const> = {
     bytes = true, rollup = "subject", headers = { ["Nats-Headers"] = request.headers }, id = headers["Nats-Msg-Id"],
     ttl = ttl_of(source, headers["Nats-TTL"]), if_last_id = headers["Nats-Expected-Last-Msg-Id"],

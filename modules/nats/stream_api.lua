@@ -32,7 +32,10 @@ local OF_STREAMS <const> = {
 local function info_of(request, source, asked)
   local state <const>, note <const> = source:state(asked or {}), source.note or {}
   state.consumer_count = #consumers.names_of(request.jetstream.catalog, source)
-  return { config = configs.show(source.config), created = wire.time(note.created_ms or 0), state = state }
+  return {
+    config = configs.show(source.config), created = wire.time(note.created_ms or 0), state = state,
+    cluster = request.jetstream.catalog:cluster_of(source),
+  }
 end
 
 local function page_subjects(info, offset)

@@ -288,6 +288,7 @@ describe("JetStream, compared with nats-server,", function()
     local timed <const> = create("timed", { allow_msg_schedules = true, allow_direct = true })
     send(marked, "marked.a", "Nats-TTL: 1s")
     send(marked, "marked.b", "Nats-Schedule: @hourly", "Nats-Schedule-Target: marked.c")
+    send(create("untimed", {}), "untimed.a", "Nats-TTL: soon")
     send(timed, "timed.plan", "Nats-Schedule: @sometimes", "Nats-Schedule-Target: timed.out")
     send(timed, "timed.plan", "Nats-Schedule: @hourly", "Nats-Schedule-Target: elsewhere")
     send(timed, "timed.plan", "Nats-Schedule: @at 2020-01-01T00:00:00Z", "Nats-Schedule-Target: timed.a", "Colour: red")
@@ -317,7 +318,30 @@ describe("JetStream, compared with nats-server,", function()
     assert.equal(2015, clients[1]:api("STREAM.INFO.piped").state.last_seq)
   end
 
+  -- Waits until the stream "placed" and its consumer report exactly these nodes as up to date.
+  local function await_replicas(expected)
+    for _, request in ipairs { "STREAM.INFO.placed", "CONSUMER.INFO.placed.worker" } do
+      helper.wait_until(("the replicas %s in %s"):format(expected, request), 90, function()
+        local reported <const> = clients[1]:api(request).cluster or {}
+        local names <const> = { reported.leader }
+        for _, peer in ipairs(reported.replicas or {}) do names[#names + 1] = peer.current and peer.name or nil end
+        table.sort(names)
+        return reported.leader and table.concat(names, " ") == expected
+      end)
+    end
+  end
+
+  local function check_replicas()
+    assert.is_nil(clients[1]:api("STREAM.CREATE.placed", { num_replicas = 3 }).error)
+    clients[1]:add_consumer("placed", { name = "worker", durable_name = "worker", ack_policy = "explicit" })
+    await_replicas "a b c"
+    for _, request in ipairs { "STREAM.LEADER.STEPDOWN.placed", "CONSUMER.LEADER.STEPDOWN.placed.worker" } do
+      assert.matches(request .. " is not supported", clients[1]:api(request).error.description)
+    end
+  end
+
   it("gives the same responses, also after a node is killed", function()
+    check_replicas()
     check_pipelined_order()
     compare_mappings_and_sealing()
     compare_markers_and_schedules()
@@ -335,6 +359,7 @@ describe("JetStream, compared with nats-server,", function()
       compare_state(run)
       for i = 1, 2 do fetch(run, "worker" .. i, 100) end
     end
+    await_replicas "a b"
     assert.not_matches("stack traceback", cluster:log "a" .. cluster:log "b" .. cluster:log "c")
   end)
 end)

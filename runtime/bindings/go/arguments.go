@@ -88,9 +88,30 @@ func (a *arguments) optional(s string) *C.char {
 // note converts a text for people, such as an error message, which must never be rejected.
 func (a *arguments) note(s string) *C.char { return a.optional(strings.ReplaceAll(s, "\x00", `\0`)) }
 
+// list joins the items of an option, and converts an empty list to NULL.
+func (a *arguments) list(name string, items []string, separator string) *C.char {
+	for _, item := range items {
+		if item == "" || strings.Contains(item, separator) {
+			reject("%s contains %.80q, but an item must not be empty or contain %q", name, item, separator)
+		}
+	}
+	return a.optional(strings.Join(items, separator))
+}
+
+// token converts an optional field, whose zero value means no fencing.
 func (a *arguments) token(t FencingToken) C.struct_myco_fence {
 	if t == (FencingToken{}) {
+		return a.fence(nil)
+	}
+	return a.fence(&t)
+}
+
+func (a *arguments) fence(t *FencingToken) C.struct_myco_fence {
+	if t == nil {
 		return C.struct_myco_fence{}
+	}
+	if t.Name == "" || t.Epoch == 0 {
+		reject("the fencing token %+v lacks a name or an epoch: pass the result of Lease.Token", *t)
 	}
 	return C.struct_myco_fence{name: a.string(t.Name), epoch: C.uint64_t(t.Epoch)}
 }
@@ -128,7 +149,12 @@ const maxWaitMillis = math.MaxInt32
 // pollMillis is the longest wait of one read from a stream.
 const pollMillis = 10_000
 
-func (a *arguments) wait(d time.Duration) C.uint { return C.uint(min(a.millis(d), maxWaitMillis)) }
+func (a *arguments) wait(d time.Duration) C.uint {
+	if a.millis(d) > maxWaitMillis {
+		reject("the duration %v must not exceed %v", d, maxWaitMillis*time.Millisecond)
+	}
+	return C.uint(a.millis(d))
+}
 
 // timeout returns the time until the context's deadline, or 0 for the node's default.
 func (a *arguments) timeout(ctx context.Context) C.uint {
@@ -136,7 +162,7 @@ func (a *arguments) timeout(ctx context.Context) C.uint {
 	if !ok {
 		return 0
 	}
-	return a.wait(max(time.Until(deadline), 1))
+	return a.wait(min(max(time.Until(deadline), 1), maxWaitMillis*time.Millisecond))
 }
 
 func orZero[T any](options *T) *T {

@@ -34,7 +34,7 @@ import (
 type Bucket struct {
 	node  *Node
 	c     *C.struct_myco_septum
-	token FencingToken
+	token *FencingToken // nil unless the view is fenced.
 }
 
 // An Entry is a key and its value.
@@ -67,18 +67,18 @@ func (n *Node) DeleteBucket(ctx context.Context, name string) error {
 }
 
 // Fenced returns a view of a durable bucket whose gets, writes and transactions fail with
-// [ErrFenced] once the token is stale.
-func (b *Bucket) Fenced(token FencingToken) *Bucket { return &Bucket{b.node, b.c, token} }
+// [ErrFenced] once the token is stale, and with [ErrInvalid] if it is the zero value.
+func (b *Bucket) Fenced(token FencingToken) *Bucket { return &Bucket{b.node, b.c, &token} }
 
 // Get reads a key. It fails with [ErrNotFound] if the key does not exist.
 func (b *Bucket) Get(ctx context.Context, key string) (Entry, error) {
-	if b.token == (FencingToken{}) && ctx.Err() == nil {
+	if b.token == nil && ctx.Err() == nil {
 		if entry, err := b.getLocal(key); err == nil || err == ErrNotFound {
 			return entry, err
 		}
 	}
 	r, err := result(b.node.read(ctx, func(a *arguments) C.int {
-		options := C.struct_myco_get_options{timeout_ms: a.timeout(ctx), fence: a.token(b.token)}
+		options := C.struct_myco_get_options{timeout_ms: a.timeout(ctx), fence: a.fence(b.token)}
 		return C.myco_get_with_async(b.c, a.text(key), &options, onResult, a.data)
 	}))
 	if err != nil {
@@ -127,9 +127,9 @@ func (b *Bucket) Increment(ctx context.Context, key string, delta int64, options
 	return r.Count, err
 }
 
-// Touch reads a key, and makes it expire after ttl.
+// Touch reads a key, and makes it expire after ttl, which must be positive or [NoExpiry].
 func (b *Bucket) Touch(ctx context.Context, key string, ttl time.Duration) (Entry, error) {
-	r, err := b.apply(ctx, Op{kind: C.MYCO_CHANGE_TOUCH, key: key, ttl: ttl})
+	r, err := b.apply(ctx, Op{kind: C.MYCO_CHANGE_TOUCH, key: key}.with(TTL(ttl)))
 	return r.Entry, err
 }
 

@@ -6,7 +6,6 @@ import "C"
 import (
 	"cmp"
 	"context"
-	"strings"
 	"time"
 )
 
@@ -39,8 +38,13 @@ type ConsumeOptions struct {
 // Consume joins a consumer group, and creates the group if necessary. Each record is delivered to
 // one member at a time, until a member acknowledges it. Closing the subscription passes its
 // unacknowledged records to other members. If group is "", the group is private and temporary.
+//
+// If retention deletes records that the group has not acknowledged, one member gets [ErrMissed].
 func (s *Stream) Consume(ctx context.Context, group string, o *ConsumeOptions) (*Subscription[*Delivery], error) {
 	o = orZero(o)
+	if o.Ordering < Unordered || o.Ordering > OrderedByPartition {
+		return nil, errorf(ErrInvalid, "Ordering is %d, but must be Unordered, OrderedByKey or OrderedByPartition", o.Ordering)
+	}
 	c := new(consumer)
 	var err error
 	c.handle, err = s.node.openHandle(ctx, allEvents, func(a *arguments) C.int {
@@ -49,7 +53,7 @@ func (s *Stream) Consume(ctx context.Context, group string, o *ConsumeOptions) (
 			size:           C.sizeof_struct_myco_consume_options,
 			from:           o.Start.from,
 			at:             o.Start.at,
-			filter:         a.optional(strings.Join(o.Subjects, " ")),
+			filter:         a.list("Subjects", o.Subjects, " "),
 			order:          uint32(o.Ordering),
 			ack_ms:         a.wait(o.AckTimeout),
 			backoff_ms:     a.wait(o.Backoff),
@@ -95,12 +99,15 @@ func (c *consumer) fetch(ctx context.Context) (deliveries []*Delivery, err error
 	if err := e.status(); err != nil {
 		return nil, err
 	}
-	e.number() // The next offset has no meaning for a group.
+	missed := e.number()
 	for e.more() {
 		record, attempt := e.record()
 		deliveries = append(deliveries, &Delivery{record, attempt, c})
 	}
-	return deliveries, nil
+	if missed > 0 {
+		err = errorf(ErrMissed, "the stream deleted %d records before the group acknowledged them", missed)
+	}
+	return deliveries, err
 }
 
 // A Delivery is a record that a member of a consumer group must acknowledge.

@@ -9,6 +9,7 @@ import (
 )
 
 // A FencingToken proves that a write comes from the current holder of a lock or leadership.
+// In a field named Token, the zero value means that the operation is not fenced.
 type FencingToken struct {
 	Name  string
 	Epoch uint64 // Increases with each new holder.
@@ -99,7 +100,7 @@ func (n *Node) Campaign(ctx context.Context, election string, o *CampaignOptions
 		options := C.struct_myco_campaign_options{
 			size:     C.sizeof_struct_myco_campaign_options,
 			priority: C.int(o.Priority),
-			labels:   a.optional(strings.Join(o.Labels, ",")),
+			labels:   a.list("Labels", o.Labels, ","),
 		}
 		return C.myco_campaign_with(n.c, a.string(election), &options, C.myco_duty_cb(C.mygo_on_campaign), a.data,
 			&candidacy, a.err())

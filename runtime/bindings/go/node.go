@@ -9,7 +9,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"strings"
 	"sync"
 	"time"
 )
@@ -95,9 +94,9 @@ func (o *Options) convert(a *arguments) C.struct_myco_options {
 		data:       a.optional(o.DataDir),
 		listen:     a.optional(o.Listen),
 		advertise:  a.optional(o.Advertise),
-		join:       a.optional(strings.Join(o.Join, ",")),
+		join:       a.list("Join", o.Join, ","),
 		expect:     a.count("Expect", o.Expect),
-		labels:     a.optional(strings.Join(o.Labels, ",")),
+		labels:     a.list("Labels", o.Labels, ","),
 		admin:      a.optional(o.Admin),
 		tls:        a.optional(o.TLSDir),
 		tls_mode:   a.optional(o.TLSMode),

@@ -12,13 +12,14 @@ import (
 
 // An Op is one operation of [Bucket.Batch] or [Bucket.Commit].
 type Op struct {
-	kind                         uint32
-	key                          string
-	value                        []byte
-	delta                        int64
-	ttl                          time.Duration
-	ifVersion                    uint64
-	ifAbsent, ifPresent, keepTTL bool
+	kind                uint32
+	key                 string
+	value               []byte
+	delta               int64
+	ttl                 time.Duration
+	ifVersion           uint64
+	ifAbsent, ifPresent bool
+	hasTTL, keepTTL     bool
 }
 
 // OpGet reads a key.
@@ -51,8 +52,8 @@ type WriteOption func(*Op)
 // NoExpiry is the TTL of a key that never expires, even if its bucket has a default TTL.
 const NoExpiry time.Duration = math.MaxInt64
 
-// TTL makes the key expire after ttl. A ttl of 0 selects the bucket's default.
-func TTL(ttl time.Duration) WriteOption { return func(op *Op) { op.ttl = ttl } }
+// TTL makes the key expire after ttl, which must be positive. It is rounded up to milliseconds.
+func TTL(ttl time.Duration) WriteOption { return func(op *Op) { op.ttl, op.hasTTL = ttl, true } }
 
 // KeepTTL leaves the TTL of an existing key unchanged.
 func KeepTTL() WriteOption { return func(op *Op) { op.keepTTL = true } }
@@ -78,7 +79,22 @@ func (op Op) with(options ...WriteOption) Op {
 	return op
 }
 
+func (op Op) hasCondition() bool { return op.ifAbsent || op.ifPresent || op.ifVersion != 0 }
+
+// condition returns an operation that only tests the conditions of op.
+func (op Op) condition() Op {
+	return Op{kind: C.MYCO_CHANGE_CHECK, key: op.key, ifVersion: op.ifVersion, ifAbsent: op.ifAbsent, ifPresent: op.ifPresent}
+}
+
 func (op Op) convert(a *arguments) C.struct_myco_change {
+	switch {
+	case op.kind == 0:
+		reject("an Op is the zero value: create it with a function such as OpPut")
+	case op.hasTTL && op.ttl <= 0:
+		reject("the TTL of %.80q is %v, but must be positive or NoExpiry", op.key, op.ttl)
+	case op.kind == C.MYCO_CHANGE_CHECK && !op.hasCondition():
+		reject("the check of %.80q has no condition: pass IfVersion, IfAbsent or IfPresent", op.key)
+	}
 	change := C.struct_myco_change{
 		kind:       op.kind,
 		key:        a.text(op.key),
@@ -114,8 +130,18 @@ func (b *Bucket) Batch(ctx context.Context, ops ...Op) ([]Result, error) {
 // data as it was before the transaction. A get or delete of a missing key does not abort it.
 //
 // All keys must be in one shard. Only the part of a key in braces selects the shard, so
-// "{u:7}.cart" and "{u:7}.total" can be used together.
+// "{u:7}.cart" and "{u:7}.total" can be used together. Only one operation may write each key.
 func (b *Bucket) Commit(ctx context.Context, ops ...Op) ([]Result, error) {
+	written := map[string]bool{}
+	for _, op := range ops {
+		if op.kind == C.MYCO_CHANGE_GET || op.kind == C.MYCO_CHANGE_CHECK {
+			continue
+		}
+		if written[op.key] {
+			return nil, errorf(ErrInvalid, "the transaction writes %.80q twice: combine the writes, or use Update", op.key)
+		}
+		written[op.key] = true
+	}
 	return b.applyAll(ctx, ops, true)
 }
 
@@ -123,7 +149,7 @@ func (b *Bucket) changeOptions(ctx context.Context, a *arguments) *C.struct_myco
 	return &C.struct_myco_change_options{
 		size:       C.sizeof_struct_myco_change_options,
 		timeout_ms: a.timeout(ctx),
-		fence:      a.token(b.token),
+		fence:      a.fence(b.token),
 	}
 }
 

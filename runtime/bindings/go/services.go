@@ -5,7 +5,6 @@ import "C"
 
 import (
 	"context"
-	"strings"
 )
 
 // A Service describes one instance of a service.
@@ -26,16 +25,13 @@ type Registration struct {
 // Register advertises a service until the registration or the node is closed. It does not wait until
 // lookups find the service.
 func (n *Node) Register(s Service) (*Registration, error) {
-	if strings.Contains(strings.Join(s.Tags, ""), ",") {
-		return nil, errorf(ErrInvalid, "service %s: the tags %q must not contain commas", s.Name, s.Tags)
-	}
 	var service *C.struct_myco_service
 	h, err := n.openHandle(context.Background(), allEvents, func(a *arguments) C.int {
 		options := C.struct_myco_service_options{
 			size:    C.sizeof_struct_myco_service_options,
 			address: a.string(s.Address),
 			version: a.string(s.Version),
-			tags:    a.string(strings.Join(s.Tags, ",")),
+			tags:    a.list("Tags", s.Tags, ","),
 		}
 		return C.myco_advertise(n.c, a.string(s.Name), &options, &service, a.err())
 	}, func() { C.myco_withdraw(service) })

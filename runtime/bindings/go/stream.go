@@ -99,31 +99,83 @@ func FromOldest() Start { return Start{from: C.MYCO_FROM_START} }
 // FromNext starts at the next record that is appended.
 func FromNext() Start { return Start{from: C.MYCO_FROM_END} }
 
-// FromOffset starts at the first retained record with this offset or a higher one.
+// FromOffset starts at the first retained record with this offset or a higher one. Offset 0
+// means the oldest record.
 func FromOffset(offset uint64) Start { return Start{C.MYCO_FROM_OFFSET, C.uint64_t(offset)} }
 
 // FromTime starts at the first record that was appended at or after t.
 func FromTime(t time.Time) Start { return Start{C.MYCO_FROM_TIME, C.uint64_t(max(t.UnixMilli(), 0))} }
 
-// Follow iterates over the records of one partition, and waits for new ones at the end. It stops
-// after yielding an error, such as that of the context. To have the cluster store your position,
-// use [Stream.Consume].
+// Follow iterates over the records of one partition, and waits for new ones at the end. To have the
+// cluster store your position, use [Stream.Consume].
+//
+// If retention or trimming has deleted the next records, including the one that [FromOffset] names,
+// Follow yields [ErrMissed] and continues. It does not report records that were deleted individually,
+// for example by the option per_subject. It stops after yielding any other error.
 func (s *Stream) Follow(ctx context.Context, partition int, start Start) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		for next := start; ; {
-			e, err := s.node.read(ctx, func(a *arguments) C.int {
-				return C.myco_stream_read_async(s.c, a.count("the partition", partition), next.from, next.at,
-					1024, pollMillis, onRecords, a.data)
-			})
-			if err != nil {
-				yield(Record{}, err)
+			records, end, err := s.readPage(ctx, partition, next)
+			if err != nil && (!yield(Record{}, err) || isFinal(err)) {
 				return
 			}
-			for next = FromOffset(e.number()); e.more(); {
-				if record, _ := e.record(); !yield(record, nil) {
+			for _, record := range records {
+				if !yield(record, nil) {
 					return
 				}
 			}
+			next = next.afterPage(len(records), end)
 		}
 	}
+}
+
+// afterPage returns where reading continues. An empty page does not replace a start in the future.
+func (s Start) afterPage(count int, end uint64) Start {
+	if count == 0 && (s.from == C.MYCO_FROM_TIME || uint64(s.at) > end) {
+		return s
+	}
+	return FromOffset(end)
+}
+
+// readPage returns records and the offset after them. Both are also valid with ErrMissed.
+func (s *Stream) readPage(ctx context.Context, partition int, start Start) (records []Record, end uint64, err error) {
+	e, err := s.node.read(ctx, func(a *arguments) C.int {
+		return C.myco_stream_read_async(s.c, a.count("the partition", partition), start.from, start.at,
+			1024, pollMillis, onRecords, a.data)
+	})
+	if err != nil {
+		return nil, 0, err
+	}
+	for end = e.number(); e.more(); {
+		record, _ := e.record()
+		records = append(records, record)
+	}
+	wanted, found := uint64(start.at), end
+	if len(records) > 0 {
+		found = records[0].Offset
+	}
+	if start.from == C.MYCO_FROM_OFFSET && 0 < wanted && wanted < found {
+		err = s.checkGap(ctx, partition, wanted, found-1)
+	}
+	return records, end, err
+}
+
+// checkGap returns ErrMissed if the partition was trimmed into a range of absent offsets.
+func (s *Stream) checkGap(ctx context.Context, partition int, first, last uint64) error {
+	look, err := result(s.node.read(ctx, func(a *arguments) C.int {
+		return C.myco_stream_look_async(s.c, a.timeout(ctx), onResult, a.data)
+	}))
+	if err != nil {
+		return err
+	}
+	r := packReader{rest: look.Value}
+	for range r.length(packArray) {
+		if fields := r.integerFields(); !r.failed && fields["partition"] == uint64(partition) {
+			if trimmed, ok := fields["trimmed"]; ok && trimmed < first {
+				return nil
+			}
+			return errorf(ErrMissed, "offsets %d to %d of partition %d were deleted before they were read", first, last, partition)
+		}
+	}
+	return errorf(ErrProtocol, "cannot decode the state of partition %d", partition)
 }

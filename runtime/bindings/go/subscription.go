@@ -11,8 +11,8 @@ import (
 // subscription, each item goes to one of them. Close a subscription when you no longer need it.
 type Subscription[T any] struct {
 	handle  *handle
-	turn    chan struct{} // Holds one token, whose owner may use the fields below.
-	fetch   func(context.Context) ([]T, error)
+	turn    chan struct{}                      // Holds one token, whose owner may use the fields below.
+	fetch   func(context.Context) ([]T, error) // Items may accompany ErrMissed, and follow it.
 	pending []T
 }
 

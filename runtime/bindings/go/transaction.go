@@ -2,8 +2,10 @@ package mycorrizal
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"time"
 )
@@ -14,6 +16,8 @@ type Tx struct {
 	bucket *Bucket
 	reads  map[string]Entry // A missing key has version 0.
 	writes map[string]txWrite
+	checks []Op  // The conditions of writes that later writes replaced.
+	err    error // A failed read or condition, which prevents the commit.
 }
 
 type txWrite struct {
@@ -24,17 +28,14 @@ type txWrite struct {
 // Update runs f as an optimistic transaction. It commits the writes of f atomically, unless f returns
 // an error. If a key that f has read changes before the commit, Update runs f again, until the
 // timeout. Therefore f must have no side effects. As for [Bucket.Commit], all keys must be in one
-// shard. Reads are validated only at the commit, so a run that will be repeated can see the keys at
-// different points in time.
+// shard. Reads are validated only after f returns, so a run that will be repeated can see the keys at
+// different points in time. Update returns an error of f only if the reads of that run were valid.
 func (b *Bucket) Update(ctx context.Context, f func(*Tx) error) error {
 	ctx, cancel := b.node.withTimeout(ctx)
 	defer cancel()
 	for backoff := time.Millisecond; ; backoff = min(2*backoff, 100*time.Millisecond) {
-		tx := &Tx{ctx, b, map[string]Entry{}, map[string]txWrite{}}
-		if err := f(tx); err != nil {
-			return err
-		}
-		stale, err := tx.commit()
+		tx := &Tx{ctx: ctx, bucket: b, reads: map[string]Entry{}, writes: map[string]txWrite{}}
+		stale, err := tx.run(f)
 		if !stale {
 			return err
 		}
@@ -46,12 +47,25 @@ func (b *Bucket) Update(ctx context.Context, f func(*Tx) error) error {
 	}
 }
 
-// commit reports whether it failed because a read is out of date.
+// run makes one attempt, and reports whether it failed because a read is out of date.
+func (tx *Tx) run(f func(*Tx) error) (stale bool, err error) {
+	failure := f(tx)
+	if failure = cmp.Or(failure, tx.err); failure == nil {
+		return tx.commit()
+	}
+	tx.writes, tx.checks = nil, nil
+	if stale, err = tx.commit(); err != nil {
+		return stale, fmt.Errorf("%w (while validating the reads that led to: %v)", err, failure)
+	}
+	return false, failure
+}
+
 func (tx *Tx) commit() (stale bool, err error) {
 	var ops []Op
 	for key, entry := range tx.reads {
 		ops = append(ops, OpCheck(key, IfVersion(entry.Version)))
 	}
+	ops = append(ops, tx.checks...)
 	for _, write := range tx.writes {
 		ops = append(ops, write.op)
 	}
@@ -65,6 +79,7 @@ func (tx *Tx) commit() (stale bool, err error) {
 }
 
 // Get returns the value of a key, or [ErrNotFound]. It sees the transaction's own writes.
+// After any other error, the transaction cannot commit.
 func (tx *Tx) Get(key string) ([]byte, error) {
 	if write, ok := tx.writes[key]; write.deleted {
 		return nil, ErrNotFound
@@ -75,6 +90,7 @@ func (tx *Tx) Get(key string) ([]byte, error) {
 	if !ok {
 		var err error
 		if entry, err = tx.bucket.Get(tx.ctx, key); err != nil && !errors.Is(err, ErrNotFound) {
+			tx.err = err
 			return nil, err
 		}
 		tx.reads[key] = entry
@@ -85,10 +101,31 @@ func (tx *Tx) Get(key string) ([]byte, error) {
 	return bytes.Clone(entry.Value), nil
 }
 
-// Put stores a value when the transaction commits.
+// Put stores a value when the transaction commits. Writes to one key act in order: the conditions of
+// all must hold, and [KeepTTL], [IfAbsent] and [IfPresent] see the previous write. [IfVersion] with a
+// version above 0 refers to the key as it was before the transaction.
 func (tx *Tx) Put(key string, value []byte, options ...WriteOption) {
-	tx.writes[key] = txWrite{op: OpPut(key, bytes.Clone(value), options...)}
+	tx.write(OpPut(key, bytes.Clone(value), options...), false)
 }
 
 // Delete deletes a key when the transaction commits.
-func (tx *Tx) Delete(key string) { tx.writes[key] = txWrite{op: OpDelete(key), deleted: true} }
+func (tx *Tx) Delete(key string) { tx.write(OpDelete(key), true) }
+
+// write combines the writes to a key, because a commit can write each key only once.
+func (tx *Tx) write(op Op, deleted bool) {
+	if previous, ok := tx.writes[op.key]; ok {
+		if previous.op.hasCondition() {
+			tx.checks = append(tx.checks, previous.op.condition())
+		}
+		if op.ifAbsent && !previous.deleted || op.ifPresent && previous.deleted {
+			tx.err = errorf(ErrConflict, "the condition on %.80q contradicts the transaction's previous write", op.key)
+		}
+		op.ifAbsent, op.ifPresent = false, false
+		if previous.deleted {
+			op.keepTTL = false
+		} else if op.keepTTL {
+			op.ttl, op.hasTTL, op.keepTTL = previous.op.ttl, previous.op.hasTTL, previous.op.keepTTL
+		}
+	}
+	tx.writes[op.key] = txWrite{op, deleted}
+}

@@ -44,8 +44,12 @@ void core_consumer_ask(struct core_consumer_part *part, uint32_t count, uint32_t
     myco_buf_u32(&asked, count);
     myco_buf_u32(&asked, wait_ms);
     myco_group_options_write(&consumer->options, &asked);
-    if (myco_state_feature(consumer->core->state, MYCO_FEATURE_QUESTIONS))
+    if (myco_state_feature(consumer->core->state, MYCO_FEATURE_QUESTIONS)) {
         myco_buf_u32(&asked, part->question);
+        part->counts_missed = count && !consumer->cb &&
+                              myco_state_feature(consumer->core->state, MYCO_FEATURE_SUBJECT_INDEX);
+        if (part->counts_missed) myco_buf_u8(&asked, 1);
+    }
     part->asking = count;
     consumer->asking += count;
     part->fetch = core_stream_ask(consumer->core, consumer->septum, part->index, &asked,

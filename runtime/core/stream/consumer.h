@@ -12,6 +12,7 @@ struct core_consumer_part {
     struct core_op *fetch, *settle;
     struct myco_buf settled, sent; /* to be told to the primary; on their way */
     struct myco_err obstacle; /* From the last reply, if it had one: see core_tier_obstacle(). */
+    bool counts_missed;       /* The reply to `fetch` starts with the number of missed messages. */
     bool joined, again;
     bool gone;   /* the stream was deleted */
     bool parked; /* `fetch` waits for messages: of one that fetches */
@@ -22,6 +23,7 @@ struct core_pull {
     myco_kept_cb cb; /* NULL: nothing */
     void *data;
     uint32_t wanted, got;
+    uint64_t missed; /* Messages lost to retention, which the next page reports. */
     uint64_t until_ms;
     uint64_t load_until_ms; /* Replaces an earlier `until_ms` while a segment is being loaded. */
     uint32_t first, asked, round; /* partitions asked in this round; what came in it */

@@ -52,6 +52,10 @@ static void finish(struct core_consumer *consumer, int status, const char *messa
     pull->cb = NULL;
     myco_timer_stop(&pull->timer);
     page.count = read_all(consumer, myco_buf_as_slice(&pages), items, status ? 0 : pull->wanted);
+    if (!status) {
+        page.next = pull->missed;
+        pull->missed = 0;
+    }
     consumer->held++;
     cb(&page, pull->data);
     myco_free(items);
@@ -165,6 +169,11 @@ void core_pull_came(struct core_consumer_part *part, struct myco_slice page)
     struct myco_reader in = myco_reader(page.data, page.size);
     struct myco_kept kept;
     uint32_t count = 0;
+    if (part->counts_missed) {
+        pull->missed += myco_read_u64(&in);
+        if (in.bad) return;
+        page = myco_bytes((const char *)page.data + sizeof(uint64_t), myco_read_left(&in));
+    }
     for (; myco_read_left(&in) && core_kept_read(&in, part->index, &kept); count++)
         if (!pull->cb) give_back(consumer, &kept);
     if (!pull->cb || !count) return;

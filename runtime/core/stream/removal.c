@@ -121,8 +121,11 @@ void core_part_removed(struct core_part *part, uint64_t first, uint64_t last)
 {
     MYCO_LIST_EACH (item, &part->groups) {
         struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
-        if (last < part->dropping || last < part->evicting)
-            group->missed += myco_group_unsettled(group->machine, &part->live, first, last);
+        if (last < part->dropping || last < part->evicting) {
+            uint64_t missed = myco_group_unsettled(group->machine, &part->live, first, last);
+            group->missed += missed;
+            group->unreported += missed;
+        }
         myco_group_removed(group->machine, first, last);
     }
     core_deadlines_removed(part, first, last);

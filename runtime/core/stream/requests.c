@@ -86,6 +86,7 @@ static void answer(struct core_asked *asked)
             return;
         }
     } else if (asked->count) {
+        if (asked->counts_missed) myco_buf_u64(&out, asked->group->unreported);
         got = core_group_page(asked->group, asked->member, fair_count(asked), &out, &asked->at);
         asked->loading = asked->at != 0;
     }
@@ -95,6 +96,7 @@ static void answer(struct core_asked *asked)
         end(asked);
     } else if (got || committed || (late && !asked->change)) {
         int status = out.failed ? MYCO_ENOMEM : asked->loading && !got ? MYCO_EUNAVAILABLE : 0;
+        if (!status && asked->group && asked->counts_missed) asked->group->unreported = 0;
         say(asked, status, myco_buf_as_slice(&out));
         end(asked);
     }
@@ -228,6 +230,7 @@ static int serve_fetch(struct core_part *part, struct myco_reader *in,
     uint32_t count = myco_read_u32(in), wait_ms = myco_read_u32(in);
     bool good = myco_group_options_read(in, &options);
     uint32_t question = myco_read_left(in) ? myco_read_u32(in) : 0; /* not of older nodes */
+    asked.counts_missed = myco_read_left(in) && myco_read_u8(in) && count;
     good = good && myco_read_done(in);
     if (!good || !*name || !asked.member || from > MYCO_FROM_TIME) return MYCO_EPROTO;
     bool is_new = core_group_open(part, name, NULL, 0, &asked.group) != 0;

@@ -91,7 +91,8 @@ enum core_verb {
         1, /* u64 publisher, u64 if_next, slice subject, slice id, slice headers, the data */
     CORE_VERB_READ,   /* u8 from, u64 at, u32 count, u32 wait_ms */
     CORE_VERB_FETCH,  /* str group, u64 member, u8 from, u64 at, u32 count, u32 wait_ms, options,
-                         u32 question (feature questions). count 0: only makes the group */
+                         u32 question (feature questions), optional u8 1 (feature subject_index):
+                         the reply starts with u64 missed. count 0: only makes the group */
     CORE_VERB_SETTLE, /* str group, u64 member, then of each: u64 offset, u8 verdict, u32
                          after_ms, str reason */
     CORE_VERB_LEAVE,  /* str group, u64 member, u8 forget; if relayed, u32 unanswered question */
@@ -202,6 +203,7 @@ struct core_group {
     uint64_t asked_ms;             /* last */
     uint64_t failures;             /* that were counted */
     uint64_t missed; /* Unacknowledged messages that retention has dropped since the last tick. */
+    uint64_t unreported; /* The same, since the last reply to a fetch that counted them. */
     char name[MYCO_STATE_NAME_MAX + 1];
 };
 
@@ -225,7 +227,8 @@ struct core_asked {
     uint64_t at;              /* while `loading` */
     uint32_t count;
     uint64_t until_ms;
-    bool loading; /* what comes next is on its way from the object store */
+    bool counts_missed; /* FETCH: the reply starts with the group's `unreported`. */
+    bool loading;       /* what comes next is on its way from the object store */
 };
 
 /* ── core/stream/partition.c ── */

@@ -278,14 +278,25 @@ static size_t take_line(struct nats_client *client, const uint8_t *at, const uin
     return used ? (size_t)(line.next - at) + used - 1 : 0;
 }
 
+/* Makes the client wait unless its next command publishes on the subject that is being stored. */
+static bool waits_for_stream(struct nats_client *client, struct myco_slice input)
+{
+    const char *at = input.data;
+    const char *end =
+        input.size > 4 && memcmp(at, "PUB ", 4) == 0 ? memchr(at + 4, ' ', input.size - 4) : NULL;
+    if (end && (myco_hash(at + 4, (size_t)(end - at) - 4) | 1) == client->storing) return false;
+    client->is_ahead = client->wants_all_done = true;
+    door_hold(&client->door);
+    return true;
+}
+
 size_t nats_received(struct door_client *door, const uint8_t *bytes, size_t size)
 {
     struct nats_client *client = (struct nats_client *)door;
     const uint8_t *at = bytes, *end = bytes + size;
     if (client->is_dismissed) door_hold(door);
     while (at < end && goes_on(client)) {
-        if (client->storing && nats_waits_for_stream(client, myco_bytes(at, (size_t)(end - at))))
-            break;
+        if (client->storing && waits_for_stream(client, myco_bytes(at, (size_t)(end - at)))) break;
         size_t used = take_plain(client, at, end);
         if (!used) used = take_line(client, at, end);
         if (client->door.is_ending || client->door.is_closed)

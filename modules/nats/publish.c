@@ -34,17 +34,6 @@ void nats_begin_unanswered(struct nats_client *client, size_t size, struct myco_
         client->begun + 1 >= UNANSWERED_MAX / (client->server->door->client_count + 1));
 }
 
-bool nats_waits_for_stream(struct nats_client *client, struct myco_slice input)
-{
-    const char *at = input.data;
-    const char *end =
-        input.size > 4 && memcmp(at, "PUB ", 4) == 0 ? memchr(at + 4, ' ', input.size - 4) : NULL;
-    if (end && (myco_hash(at + 4, (size_t)(end - at) - 4) | 1) == client->storing) return false;
-    client->is_ahead = client->wants_all_done = true;
-    door_hold(&client->door);
-    return true;
-}
-
 void nats_done(struct nats_client *client, size_t size)
 {
     client->begun--;

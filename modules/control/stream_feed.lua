@@ -26,6 +26,9 @@ local function places_of(request, parts)
     if not places then
       return nil, "Last-Event-ID is not a valid message ID for this stream: " .. last:sub(1, 64), "EINVAL"
     end
+    for _, part in ipairs(parts) do -- A stream that was restored or replaced may be shorter.
+      places[part.partition + 1] = math.min(places[part.partition + 1], part.last + 1)
+    end
     return places
   end
   local offset <const> = math.tointeger(tonumber(from))

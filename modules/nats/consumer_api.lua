@@ -1,7 +1,6 @@
 -- JetStream's requests about consumers.
 
 local Group <const> = require "nats.durable_consumer"
-local Served <const> = require "nats.consumer_registry"
 local advisories <const> = require "nats.advisories"
 local configs <const> = require "nats.consumer_config"
 local core <const> = require "mycorrizal.core"
@@ -214,7 +213,7 @@ local function add(request, consumer)
   consumer.before, consumer.latest_at = source:before(consumer.config, consumer.filters)
   consumer.offset = consumer.before
   local key <const> = source.key .. consumer.config.name
-  local done, message, code = notes:put(key, consumer, { if_absent = true, ttl = Served.ttl_of(consumer.config) })
+  local done, message, code = notes:put(key, consumer, { if_absent = true })
   if code == "ECONFLICT" then return nil end
   must(done, message, code)
   if consumer.is_group then add_group(request, consumer, notes) end

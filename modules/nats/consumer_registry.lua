@@ -1,6 +1,7 @@
 -- The consumers that this node serves, and what it knows of all others: it follows their notes. How far one has come is
--- written there once a second; the note of one that is not durable expires unless that is done.
+-- written there once a second. These writes also tell consumer_expiry.lua that it is active.
 
+local Expiry <const> = require "nats.consumer_expiry"
 local Group <const> = require "nats.durable_consumer"
 local Serving <const> = require "nats.consumer_delivery"
 local loop <const> = require "mycorrizal.io.loop"
@@ -11,10 +12,9 @@ local wire <const> = require "nats.wire"
 
 local finally <const>, must <const> = refusal.finally, refusal.must
 
-local GRACE_MS <const> = 2000 -- beyond inactive_threshold: notes are not written at once
-
 ---@class nats.served
 ---@field private jetstream nats.jetstream
+---@field private expiry nats.expiry
 ---@field private notes table<string, table> all, as last heard, by key
 ---@field private pushed table<string, table<string, true>> keys of consumers, by their deliver_subject
 ---@field private servings table<string, nats.serving> by key
@@ -25,17 +25,9 @@ local GRACE_MS <const> = 2000 -- beyond inactive_threshold: notes are not writte
 local Served <const> = {}
 Served.__index = Served
 
---- How long the note of a consumer lives.
----@param config table
----@return string|false
-function Served.ttl_of(config)
-  if not config.inactive_threshold then return false end
-  return wire.duration(wire.ms_until(config.pause_until) + wire.ms(config.inactive_threshold) + GRACE_MS)
-end
-
 --- Edits a consumer's note atomically. Returns the new note, or nil if the consumer was deleted.
 ---@param key string
----@param consumer nats.consumer its configuration determines when the note expires
+---@param consumer nats.consumer
 ---@param edit fun(note: nats.consumer)
 ---@return nats.consumer?
 function Served:change(key, consumer, edit)
@@ -43,7 +35,7 @@ function Served:change(key, consumer, edit)
     if not note or note.made ~= consumer.made then return nil end
     edit(note)
     return note
-  end, { ttl = Served.ttl_of(consumer.config) }))
+  end, { ttl = false }))
   return noted and noted.made == consumer.made and noted or nil
 end
 
@@ -126,6 +118,7 @@ function Served:heard(key, note)
   if note and before and note.made and note.made == before.made and note.edition < before.edition then return end
   self.notes[key] = note
   if key:find "/$" then return self.jetstream.catalog:forget(key) end
+  self.expiry:restart(key, note)
   index(self, key, subject_of(before), subject_of(note))
   if note and note.made and not before and not serving then -- A deleted stream may have had the same name.
     self.jetstream.server:unroute(("%s.%s"):format(note.stream, note.config.name))
@@ -155,7 +148,7 @@ local function on_change(self, event)
   local before <const> = self.notes[event.key]
   self.changed[event.key] = self.is_reading
   self:heard(event.key, event.value)
-  if event.kind == "expire" and before and before.is_group then
+  if event.kind == "expire" and before and before.is_group then -- Older nodes give notes a TTL.
     self.jetstream:try(forget_group, self, event.key, before)
   end
 end
@@ -221,6 +214,7 @@ function Served:tick()
   for key, serving in pairs(self.servings) do look_after(self, key, serving) end
   for key in pairs(self.unconnected) do connect_soon(self, key) end
   if not self.watch then follow(self) end
+  self.expiry:tick()
 end
 
 local function orphans_among(self, keys)
@@ -249,6 +243,7 @@ end
 function Served.new(jetstream)
   return setmetatable({
     jetstream = jetstream, notes = {}, pushed = {}, servings = {}, unconnected = {}, changed = {},
+    expiry = Expiry.new(jetstream),
   }, Served)
 end
 

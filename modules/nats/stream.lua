@@ -12,6 +12,7 @@ local wire <const> = require "nats.wire"
 local must <const>, raise <const> = refusal.must, refusal.raise
 
 local DELETED_MAX <const> = 16384 -- The number of deleted sequences that a response lists.
+local OFFSET_MAX <const> = (1 << 48) - 1
 local INDEXED_MAX <const> = 100000 -- The number of messages that are indexed only to report num_subjects.
 local MESSAGE_MAX <const> = 8 * 1024 * 1024
 local KEEP <const> = { limits = "newest", interest = "interest", workqueue = "queue" }
@@ -200,7 +201,7 @@ function Stream:before(config, filters)
   end
   if policy == "all" then return part.first - 1 end
   if policy == "by_start_sequence" then
-    return math.max(math.min(config.opt_start_seq - 1, part.last), part.first - 1)
+    return math.max(math.min(config.opt_start_seq, OFFSET_MAX), part.first) - 1
   end
   local first
   if policy == "last" then first = last_of(self, filters) end

@@ -16,6 +16,7 @@
 #define PENDING_MAX    1024
 
 static const char no_answer[] = "the message was not acknowledged in time";
+static const char limit_lowered[] = "the limit of attempts was lowered";
 static const char member_died[] = "the consumer disconnected";
 
 /* ── slots ── */
@@ -107,6 +108,8 @@ static uint32_t or_default(uint32_t value, uint32_t otherwise)
     return value ? value : otherwise;
 }
 
+static void apply_options(struct myco_group *group, const struct myco_group_options *options);
+
 void myco_group_set(struct myco_group *group, const struct myco_group_options *asked)
 {
     struct myco_group_options options;
@@ -120,6 +123,7 @@ void myco_group_set(struct myco_group *group, const struct myco_group_options *a
     options.idle_ms = asked->idle_ms;
     options.order = asked->order;
     options.latest_at = asked->latest_at;
+    options.start_ms = asked->start_ms;
     options.relayed = asked->relayed;
     options.ack_step_count = asked->ack_step_count;
     memcpy(options.ack_steps_ms, asked->ack_steps_ms, sizeof options.ack_steps_ms);
@@ -127,6 +131,7 @@ void myco_group_set(struct myco_group *group, const struct myco_group_options *a
     memcpy(options.dead_letters, asked->dead_letters, strlen(asked->dead_letters));
     /* NOLINTNEXTLINE(bugprone-suspicious-memory-comparison): other padding costs a record more */
     if (memcmp(&options, &group->options, sizeof options) == 0) return;
+    if (options.relayed) apply_options(group, &options);
     group->options = options;
     group->changes++;
 }
@@ -274,6 +279,12 @@ bool myco_group_needs(const struct myco_group *group, uint64_t offset)
     return !myco__group_is_settled(group, offset) || myco_offsets_has(&group->abandoned, offset);
 }
 
+bool myco_group_has_failed(const struct myco_group *group, uint64_t offset)
+{
+    const struct myco__slot *slot = slot_at(group, offset);
+    return slot && slot->attempts;
+}
+
 void myco_group_removed(struct myco_group *group, uint64_t first, uint64_t last)
 {
     forget_abandoned(group, first, last);
@@ -311,15 +322,18 @@ static void due_at(struct myco_group *group, struct myco__slot *slot, uint64_t d
     if (due_ms < group->next_ms) group->next_ms = due_ms;
 }
 
+static uint32_t ack_ms_of(const struct myco_group_options *options, const struct myco__slot *slot)
+{
+    unsigned steps = options->ack_step_count;
+    if (!steps) return options->ack_ms;
+    return options->ack_steps_ms[slot->attempts < steps ? slot->attempts : steps - 1];
+}
+
 static void await_ack(struct myco_group *group, struct myco__slot *slot, uint64_t now_ms)
 {
     const struct myco_group_options *options = &group->options;
-    unsigned steps = options->ack_step_count;
-    uint32_t ack_ms =
-        steps ? options->ack_steps_ms[slot->attempts < steps ? slot->attempts : steps - 1]
-              : options->ack_ms;
     group->now_ms = now_ms;
-    due_at(group, slot, now_ms + ack_ms);
+    due_at(group, slot, now_ms + ack_ms_of(options, slot));
     group->changes += options->relayed; /* Its deliveries are part of the stored state. */
 }
 
@@ -369,6 +383,10 @@ static bool pass_over(struct myco_group *group, const struct myco_group_world *w
     struct myco_run settled = myco_offsets_run(&group->settled, offset);
     const struct myco__slot *slot = slot_at(group, offset);
     if (!wanted || wanted > world->last) wanted = world->last + 1;
+    if (wanted > offset) { /* A message in flight may have matched an earlier filter. */
+        uint64_t in_flight = myco_offsets_next(&group->slots, offset);
+        if (group->options.relayed && in_flight && in_flight < wanted) wanted = in_flight;
+    }
     if (settled.first == offset)
         group->cursor = settled.last + 1;
     else if (wanted > offset)
@@ -459,6 +477,29 @@ void myco_group_fail(struct myco_group *group, uint64_t member, uint64_t offset,
     slot->state = MYCO__SLOT_WAITING;
     due_at(
         group, slot, now_ms + (after_ms == UINT32_MAX ? backoff(group, slot->attempts) : after_ms));
+}
+
+/* Applies the options that are about to replace the group's to the messages in flight. */
+static void apply_options(struct myco_group *group, const struct myco_group_options *options)
+{
+    MYCO_RUNS_EACH (run, &group->slots, 1) {
+        struct myco__slot *slot = run.value;
+        uint8_t state = slot->state;
+        bool awaits_retry =
+            state == MYCO__SLOT_NEW || state == MYCO__SLOT_READY || state == MYCO__SLOT_WAITING;
+        if (state == MYCO__SLOT_GIVEN) {
+            uint64_t extended_ms = slot->due_ms + ack_ms_of(options, slot);
+            uint32_t old_ms = ack_ms_of(&group->options, slot);
+            due_at(group, slot, extended_ms > old_ms ? extended_ms - old_ms : 0);
+        } else if (awaits_retry && options->attempts_max &&
+                   slot->attempts >= options->attempts_max) {
+            if (state == MYCO__SLOT_READY) queue_remove(group, run.first);
+            group->pending += state == MYCO__SLOT_NEW;
+            slot->state = MYCO__SLOT_DEAD;
+            slot->reason = myco_strdup(limit_lowered);
+            slot->change = ++group->changes;
+        }
+    }
 }
 
 void myco_group_renew(struct myco_group *group, uint64_t member, uint64_t offset, uint64_t now_ms)
@@ -573,6 +614,8 @@ void myco_group_count(const struct myco_group *group, struct myco_group_counts *
             slot->attempts + (state == MYCO__SLOT_GIVEN) > 1 && state != MYCO__SLOT_SETTLED;
         counts->given += state == MYCO__SLOT_GIVEN;
         counts->waiting += state == MYCO__SLOT_WAITING || state == MYCO__SLOT_READY;
+        counts->delayed += (state == MYCO__SLOT_WAITING || state == MYCO__SLOT_NEW) &&
+                           slot->due_ms > group->now_ms;
         counts->held += state == MYCO__SLOT_HELD;
         counts->dead += state == MYCO__SLOT_DEAD;
     }

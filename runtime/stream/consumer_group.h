@@ -48,6 +48,7 @@ struct myco_group_options {
     uint32_t ack_steps_ms[MYCO_GROUP_STEPS_MAX];
     uint8_t ack_step_count;
     bool relayed;
+    uint64_t start_ms; /* Messages before this Unix time are skipped. Set when it is created. */
 };
 
 /* What the group does with a message: SKIPS also what is gone; LATER: it is not known yet, and so
@@ -75,7 +76,7 @@ void myco_group_write(const struct myco_group *group, struct myco_buf *out);
 /* Lets the group read any distance ahead of its floor, which older versions cannot load. */
 void myco_group_unbound(struct myco_group *group);
 
-/* Zeros become their defaults. */
+/* Zeros become their defaults. A relayed group also applies them to its messages in flight. */
 void myco_group_set(struct myco_group *group, const struct myco_group_options *options);
 const struct myco_group_options *myco_group_options(const struct myco_group *group);
 void myco_group_options_write(const struct myco_group_options *options, struct myco_buf *out);
@@ -98,6 +99,8 @@ void myco_group_settle(struct myco_group *group, uint64_t offset);
 bool myco_group_abandon(struct myco_group *group, uint64_t offset);
 /* Whether the message is unsettled or abandoned. */
 bool myco_group_needs(const struct myco_group *group, uint64_t offset);
+/* Whether a delivery of this unsettled message has failed. */
+bool myco_group_has_failed(const struct myco_group *group, uint64_t offset);
 /* The stream has removed these messages. */
 void myco_group_removed(struct myco_group *group, uint64_t first, uint64_t last);
 /* Counts the members of `set` from `first` to `last` that are not settled. */
@@ -134,6 +137,7 @@ struct myco_group_counts {
     uint64_t floor;   /* all up to it is settled */
     uint64_t settled; /* above the floor */
     uint32_t given, waiting, held, dead;
+    uint32_t delayed;  /* Messages whose retry delay has not ended. */
     uint32_t retried;  /* Unsettled messages that were delivered more than once. */
     uint64_t reached;  /* The highest offset that was delivered or skipped. */
     uint64_t failures; /* attempts that failed, since this node serves the group */

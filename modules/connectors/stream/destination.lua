@@ -36,8 +36,11 @@ local OPTIONS <const> = {
 
 -- What came after positions were stored.
 local function look_behind(handle)
+  local parts <const>, look_message <const>, look_code <const> = handle.stream:look()
+  if not parts then return nil, look_message, look_code end
   for partition, from in pairs(handle.ends) do
-    local at = from
+    local part <const> = parts[tonumber(partition) + 1]
+    local at = part and math.min(from, part.last + 1) or from -- The stream may have been replaced.
     repeat
       local page, message, code = handle.stream:read {
         partition = math.tointeger(tonumber(partition)), from = at, count = PAGE, bytes = true,

@@ -157,7 +157,7 @@ end
 -- Checks that a page continues what was read before. An offset is also missing if only its message was dropped, which
 -- is no gap, so the offset up to which the partition was trimmed decides.
 local function check_page(self, part, page)
-  if (page[1] and page[1].offset or page.next) ~= part.at then
+  if not page[1] or page[1].offset ~= part.at then
     local found, message, code = self.stream:look()
     if not found then return nil, message, code end
     found, message, code = check_range(self, part, found[part.number + 1])

@@ -192,7 +192,8 @@ uint64_t core_groups_have(const struct core_part *part)
         const struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
         if (group->floor < lowest) lowest = group->floor;
     }
-    return lowest == UINT64_MAX ? 0 : lowest;
+    if (lowest == UINT64_MAX) return 0;
+    return lowest < part->last ? lowest : part->last; /* A group can start beyond the end. */
 }
 
 /* ── its state in the log ── */
@@ -323,8 +324,10 @@ static enum myco_group_look look(uint64_t offset, uint64_t *key, void *data)
     if (found == CORE_GONE) return MYCO_GROUP_SKIPS;
     struct myco_slice by = entry.key.size ? entry.key : entry.subject;
     *key = myco_hash(by.data, by.size);
-    bool wants = is_for(looking->group, entry.headers) &&
-                 myco_filter_match(myco_str(options->filter), entry.subject);
+    bool matches = myco_filter_match(myco_str(options->filter), entry.subject) ||
+                   (options->relayed && myco_group_has_failed(looking->group->machine, offset));
+    bool wants =
+        matches && entry.time_ms >= options->start_ms && is_for(looking->group, entry.headers);
     return wants ? MYCO_GROUP_WANTS : MYCO_GROUP_SKIPS;
 }
 
@@ -542,6 +545,14 @@ void core_group_pack_members(struct msgpack_packer *pack, const struct core_grou
 
 /* ── now and then ── */
 
+/* The clients of a relayed group can hold messages while it has no members. */
+static bool has_relayed_work(const struct core_group *group)
+{
+    struct myco_group_counts counts;
+    myco_group_count(group->machine, &counts);
+    return myco_group_options(group->machine)->relayed && (counts.given || counts.delayed);
+}
+
 static bool is_idle(const struct core_group *group)
 {
     uint32_t idle_ms = myco_group_options(group->machine)->idle_ms;
@@ -553,6 +564,7 @@ void core_groups_tick(struct core_part *part)
     struct myco_core *core = part->copy->core;
     MYCO_LIST_EACH (item, &part->groups) {
         struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
+        if (is_idle(group) && has_relayed_work(group)) group->asked_ms = myco_now_ms(core->env);
         if (is_idle(group)) {
             core_group_forget(group);
             continue;

@@ -16,7 +16,7 @@ static void pack_group(msgpack_packer *pack, const struct core_group *group)
 {
     struct myco_group_counts counts;
     uint64_t lag = lag_of(group, &counts);
-    msgpack_pack_map(pack, 12);
+    msgpack_pack_map(pack, 13);
     myco_pack_key_str(pack, "name", group->name);
     myco_pack_key_u64(pack, "floor", counts.floor);
     myco_pack_key_u64(pack, "lag", lag);
@@ -26,6 +26,7 @@ static void pack_group(msgpack_packer *pack, const struct core_group *group)
     myco_pack_key_u64(pack, "retried", counts.retried);
     myco_pack_key_u64(pack, "given", counts.given);
     myco_pack_key_u64(pack, "waiting", counts.waiting);
+    myco_pack_key_u64(pack, "delayed", counts.delayed);
     myco_pack_key_u64(pack, "held", counts.held);
     myco_pack_key_u64(pack, "dead", counts.dead);
     myco_pack_key_u64(pack, "failures", counts.failures);

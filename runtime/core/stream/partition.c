@@ -106,6 +106,8 @@ uint64_t core_part_begin(const struct core_part *part, enum myco_from from, uint
         return begin && begin < part->first ? part->first : begin;
     }
     if (from == MYCO_FROM_START || at < part->first) return part->first;
+    /* An offset that no message can have means the end. Older nodes expect that of any later one. */
+    if (at <= MYCO_ENTRY_OFFSET_MAX && core_part_has_index_feature(part)) return at;
     return at > part->last + 1 ? part->last + 1 : at;
 }
 

@@ -68,6 +68,15 @@ static bool report_obstacle(struct core_asked *asked, uint64_t now_ms)
     return true;
 }
 
+static int read_page(struct core_asked *asked, struct myco_buf *out, uint32_t *got)
+{
+    if (asked->start_ms) {
+        asked->query.first = core_part_begin(asked->part, MYCO_FROM_TIME, asked->start_ms);
+        if (!asked->query.first) return MYCO_EUNAVAILABLE;
+    }
+    return core_query_page(asked, out, got);
+}
+
 static void answer(struct core_asked *asked)
 {
     struct myco_buf out = {0};
@@ -79,7 +88,7 @@ static void answer(struct core_asked *asked)
         return;
     }
     if (!asked->group) {
-        int rc = core_query_page(asked, &out, &got);
+        int rc = read_page(asked, &out, &got);
         if (rc) {
             say(asked, rc, myco_bytes(NULL, 0));
             end(asked);
@@ -194,6 +203,7 @@ static int serve_read(struct core_part *part, struct myco_reader *in,
     if (!asked.query.first && lost_at_time(part, at)) return MYCO_ECORRUPT;
     if (!asked.query.first)
         return MYCO_EUNAVAILABLE; /* asked again, until it was read from the store */
+    if (from == MYCO_FROM_TIME && asked.query.first > part->last) asked.start_ms = at;
     return park(part, token, &asked, wait_ms, given);
 }
 
@@ -236,6 +246,10 @@ static int serve_fetch(struct core_part *part, struct myco_reader *in,
     bool is_new = core_group_open(part, name, NULL, 0, &asked.group) != 0;
     uint64_t begin = is_new ? core_part_begin(part, from, at) : 1;
     if (!begin) return lost_at_time(part, at) ? MYCO_ECORRUPT : MYCO_EUNAVAILABLE;
+    if (!is_new)
+        options.start_ms = myco_group_options(asked.group->machine)->start_ms;
+    else if (from == MYCO_FROM_TIME && begin > part->last && core_part_has_index_feature(part))
+        options.start_ms = at;
     int rc = core_group_open(part, name, &options, begin, &asked.group);
     if (rc) return rc;
     core_group_met(

@@ -224,6 +224,7 @@ struct core_asked {
     uint64_t member;          /* FETCH */
     uint64_t change;          /* SETTLE, and a FETCH of nothing: what must be committed; 0 */
     struct core_query query;  /* READ and SELECT. Its filter follows this struct. */
+    uint64_t start_ms;        /* READ from a time that no message had reached, or 0. */
     uint64_t at;              /* while `loading` */
     uint32_t count;
     uint64_t until_ms;

@@ -1,0 +1,108 @@
+-- Deletes the consumers that have been inactive for their inactive_threshold.
+--
+-- A node that serves an active consumer rewrites its note regularly. Every node measures how long each note has been
+-- unchanged. A TTL cannot do this, because it also runs during an outage, when no client can be active.
+
+local Group <const> = require "nats.durable_consumer"
+local advisories <const> = require "nats.advisories"
+local core <const> = require "mycorrizal.core"
+local loop <const> = require "mycorrizal.io.loop"
+local refusal <const> = require "nats.api_errors"
+local wire <const> = require "nats.wire"
+
+local finally <const>, must <const> = refusal.finally, refusal.must
+
+local GRACE_MS <const> = 2000 -- Notes are written, and their changes reported, with a delay.
+local TICK_MS_MAX <const> = 1500 -- For the rest of a longer tick, this node or the cluster was stalled.
+
+---@class nats.countdown
+---@field consumer nats.consumer
+---@field left_ms number
+---@field version integer? of the note, during the grace period
+---@field was_busy boolean? whether the last check found messages in progress
+---@field is_checking boolean?
+
+---@class nats.expiry
+---@field private jetstream nats.jetstream
+---@field private countdowns table<string, nats.countdown> by the key of the note
+---@field private ticked_ms number
+---@field private is_ticking boolean?
+local Expiry <const> = {}
+Expiry.__index = Expiry
+
+--- Restarts the countdown of a consumer, or ends it if the note is gone.
+---@param key string
+---@param consumer nats.consumer?
+function Expiry:restart(key, consumer)
+  local threshold <const> = consumer and consumer.made and consumer.config.inactive_threshold
+  self.countdowns[key] = threshold and { consumer = consumer, left_ms = wire.ms(threshold) } or nil
+end
+
+-- Whether a message is within its ack_wait, or within the delay of a negative acknowledgement.
+local function is_busy(source, consumer)
+  local group <const> = consumer.is_group and Group.find(source, consumer.config.name)
+  return group and group.given + (group.delayed or 0) > 0
+end
+
+local function delete(self, key, source, countdown)
+  local notes <const>, config <const> = self.jetstream.catalog:notes(), countdown.consumer.config
+  local deleted <const>, message <const>, code <const> = notes:del(key, { if_version = countdown.version })
+  if code == "ECONFLICT" or not must(deleted, message, code) then return end
+  advisories.publish(self.jetstream, "CONSUMER.DELETED", { stream = source.name, consumer = config.name })
+  if not countdown.consumer.is_group then return end
+  core.note("nats", ("deleted the consumer %s of stream %s: it was unused for its inactive_threshold of %s")
+    :format(config.name, source.name, wire.duration(wire.ms(config.inactive_threshold))))
+  if not must(notes:get(key)) then Group.forget(source, config.name) end
+end
+
+-- The countdown restarts after any outcome, including a failure, that does not call for another check.
+local function check(self, key, countdown)
+  local catalog <const>, consumer <const> = self.jetstream.catalog, countdown.consumer
+  local _ <close> = finally(function()
+    if countdown.is_checking and self.countdowns[key] == countdown then self:restart(key, consumer) end
+  end)
+  local source <const> = catalog:recall(consumer.stream)
+  if not source or source.key .. consumer.config.name ~= key then return end
+  if is_busy(source, consumer) then
+    countdown.was_busy, countdown.is_checking = true, false
+  elseif countdown.was_busy or self.countdowns[key] ~= countdown then
+    return
+  elseif countdown.version then
+    delete(self, key, source, countdown)
+  else
+    countdown.version = select(2, must(catalog:notes():get(key)))
+    countdown.left_ms, countdown.is_checking = GRACE_MS, false
+  end
+end
+
+local function advance(self, any_key)
+  local _ <close> = finally(function(raised)
+    self.is_ticking, self.ticked_ms = false, loop.now_ms()
+    for key, countdown in pairs(raised and self.countdowns or {}) do self:restart(key, countdown.consumer) end
+  end)
+  must(self.jetstream.catalog:notes():get(any_key)) -- This fails during an outage.
+  local elapsed_ms <const>, due <const> = math.min(loop.now_ms() - self.ticked_ms, TICK_MS_MAX), {}
+  for key, countdown in pairs(self.countdowns) do
+    if not countdown.is_checking and wire.ms_until(countdown.consumer.config.pause_until) <= 0 then
+      countdown.left_ms = countdown.left_ms - elapsed_ms
+      if countdown.left_ms <= 0 then due[key], countdown.is_checking = countdown, true end
+    end
+  end
+  for key, countdown in pairs(due) do self.jetstream:try(check, self, key, countdown) end
+end
+
+--- Call it once a second, while this node follows the notes.
+function Expiry:tick()
+  local any_key <const> = next(self.countdowns)
+  if self.is_ticking or not any_key then return end
+  self.is_ticking = true
+  self.jetstream:try(advance, self, any_key)
+end
+
+---@param jetstream nats.jetstream
+---@return nats.expiry
+function Expiry.new(jetstream)
+  return setmetatable({ jetstream = jetstream, countdowns = {}, ticked_ms = loop.now_ms() }, Expiry)
+end
+
+return Expiry

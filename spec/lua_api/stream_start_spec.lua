@@ -1,0 +1,42 @@
+-- Reading and consuming a stream from a position that it has not reached yet.
+
+local helper <const> = require "spec.support.helper"
+local task <const> = require "mycorrizal.task"
+
+describe("a start beyond the end of a stream", function()
+  local folder, node
+
+  setup(function()
+    folder = helper.new_folder()
+    node = helper.open_node(folder)
+  end)
+
+  teardown(function()
+    node:close()
+    helper.remove(folder)
+  end)
+
+  it("skips the messages before its offset, unless no message can have that offset", function()
+    local stream <const> = assert(node.cytoplasm:stream("offsets", { partitions = 1 }))
+    local third <const> = assert(stream:consume("third", { from = 3 }))
+    local newest <const> = assert(stream:consume("newest", { from = math.maxinteger }))
+    assert.equal(3, assert(stream:read { from = 3 }).next)
+    for i = 1, 3 do assert(stream:publish("a", i)) end
+    assert.equal(3, assert(third:fetch(1, { wait = "30s" }))[1].offset)
+    assert.equal(1, assert(newest:fetch(1, { wait = "30s" }))[1].offset)
+    third:close()
+    newest:close()
+  end)
+
+  it("skips the messages before its time", function()
+    local stream <const> = assert(node.cytoplasm:stream("times", { partitions = 1 }))
+    local at <const>, page = (os.time() + 3600) * 1000, nil
+    assert(stream:consume("later", { at = at })):close()
+    task.start(function() page = assert(stream:read { at = at, wait = "500ms" }) end)
+    assert(stream:publish("a", 1))
+    local later <const> = assert(stream:consume("later", {}))
+    assert.equal(0, #assert(later:fetch(1, { wait = "200ms" })))
+    assert.equal(0, #helper.wait_until("the read ends", 30, function() return page end))
+    later:close()
+  end)
+end)

@@ -1,0 +1,102 @@
+-- Where a JetStream consumer starts, how updates affect its messages in flight, and when it expires.
+
+local Client <const> = require "spec.nats.requests"
+local helper <const> = require "spec.support.helper"
+local plain <const> = require "spec.nats.plain"
+local task <const> = require "mycorrizal.task"
+
+local SECOND <const> = 1000000000
+local HOUR <const> = 3600 * SECOND
+
+describe("a JetStream consumer", function()
+  local folder, node, address, client, stream
+
+  local function set(name, config)
+    config.name, config.durable_name, config.ack_policy = name, name, "explicit"
+    config.ack_wait = config.ack_wait or HOUR
+    assert.is_nil(client:add_consumer(stream, config).error)
+  end
+
+  local function publish() client:request(stream .. ".a", "x") end
+
+  local function exists(name) return not client:api(("CONSUMER.INFO.%s.%s"):format(stream, name)).error end
+
+  local function await_expiry(name)
+    helper.wait_until("the consumer expires", 60, function() return not exists(name) end, 0.1)
+  end
+
+  local function take(name, seq, attempt)
+    local msg <const> = assert(client:fetch(stream, name, 1)[1])
+    assert.same({ seq, attempt }, { msg.seq, msg.attempt })
+    return msg
+  end
+
+  setup(function()
+    folder = helper.new_folder()
+    node, address = plain.start(folder)
+  end)
+
+  teardown(function()
+    assert.equal(0, helper.stop_node(node))
+    helper.remove(folder)
+  end)
+
+  before_each(function()
+    client, stream = Client.connect(address), ("s%x"):format(math.random(0))
+    assert.is_nil(client:api("STREAM.CREATE." .. stream, { name = stream, subjects = { stream .. ".*" } }).error)
+    publish()
+  end)
+
+  after_each(function() client:close() end)
+
+  it("starts at a sequence beyond the stream's end", function()
+    set("c", { deliver_policy = "by_start_sequence", opt_start_seq = 4 })
+    for _ = 2, 4 do publish() end
+    take("c", 4, 1)
+  end)
+
+  it("applies a shorter ack_wait to a message in flight", function()
+    set("c", {})
+    take("c", 1, 1)
+    set("c", { ack_wait = SECOND })
+    take("c", 1, 2)
+  end)
+
+  it("redelivers a message that matched its earlier filter", function()
+    set("c", { filter_subject = stream .. ".a" })
+    local msg <const> = take("c", 1, 1)
+    set("c", { filter_subject = stream .. ".b" })
+    client:request(msg.reply, "-NAK")
+    take("c", 1, 2)
+  end)
+
+  it("applies a lower max_deliver to a message that awaits redelivery", function()
+    set("c", {})
+    client:request(take("c", 1, 1).reply, "-NAK")
+    set("c", { max_deliver = 1 })
+    publish()
+    take("c", 2, 1)
+  end)
+
+  it("does not expire while a message is in progress or delayed", function()
+    set("held", {})
+    set("delayed", {})
+    local held <const> = take("held", 1, 1)
+    client:request(take("delayed", 1, 1).reply, ('-NAK {"delay":%d}'):format(HOUR))
+    set("held", { inactive_threshold = SECOND })
+    set("delayed", { inactive_threshold = SECOND })
+    set("unused", { inactive_threshold = 3 * SECOND })
+    await_expiry "unused"
+    assert.same({ true, true }, { exists "held", exists "delayed" })
+    client:request(held.reply, "+ACK")
+    await_expiry "held"
+  end)
+
+  it("does not count an outage as inactivity", function()
+    set("c", { inactive_threshold = 6 * SECOND })
+    helper.pause(node.process)
+    task.sleep "9s" -- The length of the outage.
+    node.process:kill "sigcont"
+    take("c", 1, 1)
+  end)
+end)

@@ -18,11 +18,16 @@ function Pod:record(what, status, detail)
 end
 
 function Pod:report(phase, is_ready)
+  local container = self.object.spec.containers[1]
   host.api("PATCH", host.path(self.object) .. "/status", {
     metadata = { uid = self.object.metadata.uid },
     status = {
       phase = phase, podIP = self.sandbox.ip,
       conditions = { { type = "Ready", status = is_ready and "True" or "False", lastTransitionTime = now() } },
+      containerStatuses = phase == "Running" and { {
+        name = container.name, image = container.image, ready = is_ready or false, restartCount = self.restarts,
+        state = { running = { startedAt = self.started_at } },
+      } } or nil,
     },
   })
 end
@@ -122,8 +127,10 @@ function Pod:run(image)
     while not self:is_deleted() and self:run_container(container) ~= 0 do task.sleep(1) end
   end
   while not self:is_deleted() do
+    self.started_at = now()
     self:report "Running"
     self:run_container(spec.containers[1])
+    self.restarts = self.restarts + 1
     if not self:is_deleted() then task.sleep(1) end
   end
   self.sandbox:close()
@@ -133,7 +140,7 @@ function Pod:run(image)
 end
 
 return function(object, image)
-  local self = setmetatable({ object = object }, Pod)
+  local self = setmetatable({ object = object, restarts = 0 }, Pod)
   task.spawn(self.run, self, image)
   return self
 end

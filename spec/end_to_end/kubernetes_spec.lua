@@ -30,9 +30,23 @@ describe("the Helm chart", function()
     assert.matches("tls.caSecret is not set", select(2, lab:try(template "replicas=3")))
   end)
 
+  it("rejects unknown settings", function()
+    assert.matches("replicaCount", select(2, lab:try(template "tls.caSecret=ca,replicaCount=5")))
+    assert.matches("storageClass", select(2, lab:try(template "tls.caSecret=ca,storage.storageClass=fast")))
+  end)
+
+  it("has the same pod template for any number of replicas", function()
+    local function render(replicas)
+      local command = template("tls.caSecret=ca,podManagementPolicy=OrderedReady,replicas=" .. replicas)
+      return (lab:run(command .. " -s templates/statefulset.yaml"):gsub("replicas: %d", ""))
+    end
+    assert.equal(render(5), render(1))
+  end)
+
   it("starts in three zones, and replaces a pod under load without losing a write", function()
     lab:install "--set shutdown.drainSeconds=20"
     lab:verify(3)
+    lab:await_command "kubectl get pod mycorrizal-0 | grep '1/1 *Running'"
     local zones = {}
     for _, member in ipairs(lab:pulse "members --json") do zones[member.labels.zone] = member.name end
     assert.same({ a = "mycorrizal-0", b = "mycorrizal-1", c = "mycorrizal-2" }, zones)

@@ -91,6 +91,42 @@ describe("other values", function()
     scale(3)
   end)
 
+  it("scale in to one pod, but not together with an update, and change the storage size", function()
+    lab:install()
+    lab:verify(3)
+    assert.error_matches(function() lab:helm "--set replicas=1,image.tag=next" end, "upgrade with replicas=3 first")
+    assert.error_matches(function() lab:helm "--set storage.size=20Gi" end, "cascade=orphan")
+    lab:run "kubectl delete statefulset mycorrizal --cascade=orphan"
+    lab:helm "--set storage.size=20Gi"
+    scale(1)
+    assert.equal(0, count_events "mycorrizal%-0 node")
+    lab:helm "--set image.tag=next"
+    lab:verify(1)
+  end)
+
+  it("create no second cluster when the only founder loses its volume", function()
+    lab:install "--set replicas=1"
+    lab:verify(1)
+    lab:run "kubectl scale statefulset mycorrizal --replicas=3"
+    lab:verify(3)
+    lab:run "kubectl delete pvc data-mycorrizal-0 --wait=false; kubectl delete pod mycorrizal-0"
+    lab:verify(3)
+  end)
+
+  it("create no second cluster when three of five volumes are new, and the other pods are absent", function()
+    lab:install "--set replicas=5"
+    lab:verify(5)
+    local read_id = [[kubectl exec mycorrizal-0 -- pulse -e 'return node:inspect("discovery").cluster_id']]
+    local id = lab:run(read_id)
+    lab:run "kubectl scale statefulset mycorrizal --replicas=0"
+    lab:await_pods(0)
+    lab:run "kubectl delete pvc data-mycorrizal-{0,1,2}; kubectl scale statefulset mycorrizal --replicas=3"
+    lab:await_command [[kubectl exec mycorrizal-0 -- pulse -e 'assert(#node:inspect "members" == 3)']]
+    lab:run [[kubectl exec mycorrizal-0 -- pulse -e 'assert(not node:ready(5))']]
+    lab:run "kubectl scale statefulset mycorrizal --replicas=5"
+    lab:await("the old cluster", function() return lab:try(read_id) == id end)
+  end)
+
   it("let daemons ship logs over TLS, once each across a restart", function()
     lab:run [[
       openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=lab -addext subjectAltName=DNS:mycorrizal.default.svc \

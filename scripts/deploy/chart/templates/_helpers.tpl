@@ -6,9 +6,9 @@
 {{ include "mycorrizal.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{/* The number of pods that bootstrap the cluster. It is the same for 0, 3 and more replicas, so scaling restarts no pod. */}}
-{{- define "mycorrizal.founders" -}}
-{{ min 3 (int .Values.replicas | default 3) }}
+{{/* Changes whenever an upgrade may restart the nodes. */}}
+{{- define "mycorrizal.valuesChecksum" -}}
+{{ list .Chart.Version .Chart.AppVersion (omit .Values "replicas" "daemons") | toJson | sha256sum }}
 {{- end }}
 
 {{- define "mycorrizal.labels" -}}

@@ -10,3 +10,16 @@
 {{- if and .Values.daemons.enabled (not .Values.listeners.control.enabled) }}
 {{- fail "daemons need the control plane: set listeners.control.enabled=true" }}
 {{- end }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "mycorrizal.name" .) }}
+{{- $installed := .metadata.annotations | default dict }}
+{{- $storage := get $installed "mycorrizal/storage" }}
+{{- if and $storage (ne $storage (toJson $.Values.storage)) }}
+{{- fail (printf "a StatefulSet cannot change its storage, which is %s: resize the claims, run `kubectl delete statefulset %s --cascade=orphan`, and upgrade again" $storage .metadata.name) }}
+{{- end }}
+{{- $pods := max .spec.replicas .status.replicas }}
+{{- $scalesIn := and $.Values.replicas (lt (int64 $.Values.replicas) $pods) }}
+{{- $restarts := ne (get $installed "checksum/values") (include "mycorrizal.valuesChecksum" $) }}
+{{- if and $scalesIn $restarts (eq .spec.podManagementPolicy "Parallel") }}
+{{- fail (printf "this upgrade would remove pods while it restarts the others, which can lose the quorum: upgrade with replicas=%d first, and lower replicas when the rollout has finished" $pods) }}
+{{- end }}
+{{- end }}

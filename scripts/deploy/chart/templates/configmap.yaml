@@ -9,14 +9,12 @@ data:
     local name, ip = env "POD_NAME", env "POD_IP"
     local host, any = ip, "0.0.0.0"
     if ip:find ":" then host, any = "[" .. ip .. "]", "[::]" end
-    local founders = {{ include "mycorrizal.founders" . }}
     local config = {
       name = name,
       cluster = {{ quote .Release.Name }},
       listen = host .. ":7946",
       join = "dns:{{ include "mycorrizal.peers" . }}",
-      -- Further pods only join, so that they can never bootstrap a second cluster.
-      expect = tonumber(name:match "%d+$") < founders and founders or nil,
+      expect = tonumber(secret "/run/mycorrizal/expect"),
       {{- if .Values.tls.enabled }}
       tls = "/run/mycorrizal/tls",
       {{- else }}

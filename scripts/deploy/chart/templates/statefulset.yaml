@@ -6,6 +6,9 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "mycorrizal.nodeLabels" . | nindent 4 }}
+  annotations:
+    checksum/values: {{ include "mycorrizal.valuesChecksum" . }}
+    mycorrizal/storage: {{ toJson .Values.storage | quote }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-peers
@@ -71,6 +74,17 @@ spec:
             - { name: config, mountPath: /etc/mycorrizal, readOnly: true }
             - { name: run, mountPath: /run/mycorrizal }
         {{- end }}
+        - name: bootstrap
+          {{- include "mycorrizal.container" . | nindent 10 }}
+          command: [bash, /etc/mycorrizal/choose_bootstrap.sh, {{ include "mycorrizal.peers" . }}]
+          env:
+            - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/mycorrizal, readOnly: true }
+            - { name: config, mountPath: /etc/mycorrizal, readOnly: true }
+            - { name: run, mountPath: /run/mycorrizal }
       containers:
         - name: node
           {{- include "mycorrizal.container" . | nindent 10 }}
@@ -106,7 +120,6 @@ spec:
                 - bash
                 - /etc/mycorrizal/ordered_ready.sh
                 - {{ include "mycorrizal.peers" . }}
-                - {{ $name }}-{{ sub (include "mycorrizal.founders" .) 1 }}
             {{- else }}
             httpGet: { path: /ready, port: 7948 }
             {{- end }}
@@ -127,7 +140,11 @@ spec:
             {{- end }}
             {{- with .Values.volumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
-        - { name: config, configMap: { name: {{ $name }} } }
+        - name: config
+          projected:
+            sources:
+              - configMap: { name: {{ $name }} }
+              - configMap: { name: {{ $name }}-founders }
         - { name: run, emptyDir: { medium: Memory } }
         - { name: tmp, emptyDir: {} }
         {{- if .Values.tls.enabled }}

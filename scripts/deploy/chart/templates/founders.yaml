@@ -1,0 +1,10 @@
+{{- /* The pod template must not depend on `replicas`, or scaling in would also restart the pods that remain. */ -}}
+{{- $limit := eq .Values.podManagementPolicy "OrderedReady" | ternary 3 64 -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "mycorrizal.name" . }}-founders
+  labels: {{- include "mycorrizal.nodeLabels" . | nindent 4 }}
+data:
+  # The number of pods that bootstrap the cluster.
+  founders: {{ min $limit (int .Values.replicas | default 3) | quote }}

@@ -6,6 +6,7 @@ local M <const> = { node = {}, cluster = {} }
 local WARNING_DAYS <const> = 30
 local LIST_DAYS <const> = 3
 local RECENT_MS <const> = 5000 -- a peer that is rejected retries about once per second
+local FOREIGN_RECENT_MS <const> = 90000 -- Nodes contact their join addresses every 30 s.
 local RENEW <const> = "run `mycorrizal renew` on the node's machine (add --join and --token if ca.key is not there), "
   .. "or install a certificate from your own CA. No restart is needed"
 local NEW_LIST <const> = "create a new revocation list (openssl ca -gencrl), and put it into the node's --tls directory"
@@ -110,6 +111,16 @@ function M.node.gossip_key(report, node, facts)
   end
   report("problem", ("the node rejects gossip from %s, which uses a different gossip key"):format(peer),
     "copy the key file (--key, or gossip.key) from a working member to the node that cannot join, and send it SIGHUP")
+end
+
+function M.node.split_cluster(report, node)
+  for _, other in ipairs((node.said and node.said.discovery or {}).foreign or {}) do
+    if other.age_ms and other.age_ms <= FOREIGN_RECENT_MS then
+      report("problem", ("%s (%s) belongs to another cluster with the same name"):format(other.name, other.addr),
+        "compare the data of both clusters, and choose the one to keep. Stop the nodes of the other, move their data "
+        .. "directories aside, and start them without --expect. If the clusters are unrelated, correct --join")
+    end
+  end
 end
 
 -- A node with a certificate fetches the keys from its peers, so an outdated file does it no harm.

@@ -127,6 +127,7 @@ struct myco_swim {
 
     struct myco__join joins[MYCO__JOINS_MAX];
     unsigned join_count, join_at;
+    bool lookup_pending;
     struct myco_swim_rejection rejection;
     uint64_t fresh_until_ms; /* we were alone and got a list: what is in it is no news to others */
     uint32_t dead_at;        /* cursor over members: whom to ask next */

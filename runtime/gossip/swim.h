@@ -98,6 +98,8 @@ void myco_swim_set_joins(struct myco_swim *swim, const struct myco_addr *addrs, 
 /* Is there an address among them that may yet answer? Each is asked four times, a second apart,
  * before nobody is expected there. */
 bool myco_swim_seeks(const struct myco_swim *swim);
+/* While a lookup of addresses to join is pending, myco_swim_seeks() is true. */
+void myco_swim_set_lookup_pending(struct myco_swim *swim, bool pending);
 /* The member is forgotten at once, and nobody is told (on_member is, here): it is of another
  * cluster. */
 void myco_swim_drop(struct myco_swim *swim, uint64_t id);

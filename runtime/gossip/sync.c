@@ -153,8 +153,14 @@ static bool is_known(const struct myco_swim *swim, const struct myco_addr *addr)
     return myco_addr_equal(&swim->self.pub.addr, addr);
 }
 
+void myco_swim_set_lookup_pending(struct myco_swim *swim, bool pending)
+{
+    swim->lookup_pending = pending;
+}
+
 bool myco_swim_seeks(const struct myco_swim *swim)
 {
+    if (swim->lookup_pending) return true;
     for (unsigned i = 0; i < swim->join_count; i++) {
         const struct myco__join *join = &swim->joins[i];
         if (!join->own && join->asked < MYCO__JOIN_TRIES && !is_known(swim, &join->addr))

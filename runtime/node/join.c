@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "core/internal.h"
 #include "node/call.h"
 #include "node/known_members.h"
 #include "node/node.h"
@@ -32,6 +33,7 @@ struct node_join {
     struct myco_timer timer, watch;
     unsigned times_alone; /* that nobody else was there */
     bool started;
+    bool looked_up;   /* The first lookup of the names or discovery sources has ended. */
     unsigned lookups; /* under way */
     void (*again)(void *data);
 };
@@ -73,6 +75,8 @@ static void tell_core(struct myco *node)
     struct places places = {0};
     if (!node->joining->started || !node->core) return;
     find_places(node, &places);
+    bool needs_lookup = node->joining->seeds || node->join_sources;
+    myco_swim_set_lookup_pending(node->core->swim, needs_lookup && !node->joining->looked_up);
     myco_core_joins(node->core, places.all, places.count);
 }
 
@@ -130,6 +134,7 @@ static void run_join(struct myco *node, struct node_post *post, bool closed)
     if (!closed && node->joining) {
         memcpy(node->joining->found, found->found, sizeof found->found);
         node->joining->found_count = found->count;
+        node->joining->looked_up = true;
         tell_core(node);
     }
     myco_free(found);
@@ -185,6 +190,7 @@ static void resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *fou
             myco_addr_from_sockaddr(&seed->found[seed->found_count], at->ai_addr))
             seed->found_count++;
     uv_freeaddrinfo(found);
+    if (!join->lookups) join->looked_up = true;
     tell_core(node);
     if (!join->lookups && join->again) join->again(node);
 }

@@ -90,6 +90,7 @@ function M.checkup(context)
   reply.listen = context.node.listen
   reply.store = context.node:inspect("store")
   reply.security = context.node:inspect("security")
+  reply.discovery = context.node:inspect("discovery")
   reply.access_unsaid = context.node.access:is_unsaid()
   return reply
 end

@@ -85,8 +85,13 @@ local function gather(sources)
   return out
 end
 
+-- An empty list lets a new node bootstrap a cluster, so it is withheld until every source has been tried.
 local function tell(self)
-  if core.is_open(self.node.handle) then core.join(self.node.handle, table.concat(gather(self.sources), ",")) end
+  local candidates = gather(self.sources)
+  for _, source in ipairs(self.sources) do
+    if #candidates == 0 and source.status ~= "found" and source.status ~= "failed" then return end
+  end
+  if core.is_open(self.node.handle) then core.join(self.node.handle, table.concat(candidates, ",")) end
 end
 
 -- ── Asking ──

@@ -237,7 +237,7 @@ static int by_value(const void *a, const void *b)
 static uint32_t fresh_nodes(struct myco_bootstrap *bootstrap, uint64_t *ids)
 {
     uint32_t count = 1, cursor = 0;
-    if (bootstrap->options.expect > 1 && myco_swim_seeks(bootstrap->options.swim)) return 0;
+    if (myco_swim_seeks(bootstrap->options.swim)) return 0;
     ids[0] = bootstrap->options.self;
     const struct myco_member *member;
     while ((member = myco_swim_next(bootstrap->options.swim, &cursor))) {

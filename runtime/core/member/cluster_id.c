@@ -152,18 +152,21 @@ static void warn(struct myco_core *core, const struct myco_member *word, uint64_
 {
     struct core_home *home = &core->member->home;
     char addr[MYCO_ADDR_TEXT_MAX];
-    for (unsigned i = 0; i < home->cluster_count; i++)
-        if (home->clusters[i].id == cluster) return;
+    for (unsigned i = 0; i < home->cluster_count; i++) {
+        if (home->clusters[i].id != cluster) continue;
+        home->clusters[i].heard_ms = myco_now_ms(core->env);
+        return;
+    }
     if (home->cluster_count == CORE_FOREIGN_MAX) return;
     struct core_foreign *foreign = &home->clusters[home->cluster_count++];
     foreign->id = cluster;
+    foreign->heard_ms = myco_now_ms(core->env);
     foreign->node = word->id;
     foreign->addr = word->addr;
     myco_text_copy(foreign->name, sizeof foreign->name, word->name);
     MYCO_ERROR(core->env->log, "nodosum",
-        "another cluster has the same name, and its members are rejected. Rename one of the "
-        "clusters (--cluster), or merge them by restarting the other cluster's nodes with empty "
-        "data directories",
+        "another cluster has the same name, and its members are rejected. Either cluster may hold "
+        "data that the other lacks, so keep all data directories, and run `pulse doctor` in both",
         "name=%s own_id=%016llx other_id=%016llx node=%s addr=%s", core->cluster,
         (unsigned long long)home->id, (unsigned long long)cluster, word->name,
         myco_addr_text(&word->addr, addr));
@@ -277,7 +280,8 @@ void core_pack_discovery(struct myco_core *core, msgpack_packer *pack)
     msgpack_pack_array(pack, core->member->home.cluster_count);
     for (unsigned i = 0; i < core->member->home.cluster_count; i++) {
         const struct core_foreign *foreign = &core->member->home.clusters[i];
-        msgpack_pack_map(pack, 4);
+        msgpack_pack_map(pack, 5);
+        myco_pack_key_u64(pack, "age_ms", myco_now_ms(core->env) - foreign->heard_ms);
         myco_pack_str(pack, "cluster_id");
         myco_pack_id(pack, foreign->id);
         myco_pack_key_str(pack, "name", foreign->name);

@@ -12,6 +12,7 @@
 #define CORE_FOREIGN_MAX 16
 struct core_foreign {
     uint64_t id, node;
+    uint64_t heard_ms; /* When gossip last mentioned this cluster. */
     struct myco_addr addr;
     char name[MYCO_NAME_SIZE_MAX + 1];
 };

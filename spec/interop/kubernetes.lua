@@ -116,15 +116,16 @@ describe("other values", function()
   it("create no second cluster when three of five volumes are new, and the other pods are absent", function()
     lab:install "--set replicas=5"
     lab:verify(5)
-    local read_id = [[kubectl exec mycorrizal-0 -- pulse -e 'return node:inspect("discovery").cluster_id']]
-    local id = lab:run(read_id)
     lab:run "kubectl scale statefulset mycorrizal --replicas=0"
     lab:await_pods(0)
     lab:run "kubectl delete pvc data-mycorrizal-{0,1,2}; kubectl scale statefulset mycorrizal --replicas=3"
     lab:await_command [[kubectl exec mycorrizal-0 -- pulse -e 'assert(#node:inspect "members" == 3)']]
     lab:run [[kubectl exec mycorrizal-0 -- pulse -e 'assert(not node:ready(5))']]
     lab:run "kubectl scale statefulset mycorrizal --replicas=5"
-    lab:await("the old cluster", function() return lab:try(read_id) == id end)
+    -- The old pods would reject the members of another cluster.
+    lab:await_command [[kubectl exec mycorrizal-3 -- pulse -e 'assert(node:inspect("discovery").alive == 5)']]
+    -- Without a quorum, they cannot drain.
+    lab:run "kubectl delete statefulset mycorrizal; kubectl delete pods --all --force"
   end)
 
   it("let daemons ship logs over TLS, once each across a restart", function()

@@ -3,20 +3,24 @@
  *     ask ──→ waiting ──→ a thread: work ──→ answered ──→ the loop: done
  *
  * A thread is begun when a job comes and all others are busy, and stays until the crew closes.
- * Threads are woken after the lock is released. Otherwise they would block on it immediately. */
+ * A job wakes the thread that became idle last, whose stack is most likely to be in the CPU's cache.
+ * Threads are woken after the lock is released. Otherwise they would block on it immediately.
+ *
+ * The loop is woken through an eventfd. With a uv_async_t, libuv before 1.45 spins and yields until
+ * the sender returns from uv_async_send(), and the woken loop has often preempted that sender. */
 #include "env/thread_pool.h"
 
+#include <errno.h>
 #include <signal.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 
-/* The caller holds the lock, which is released temporarily. */
-static void answer(struct myco_crew *crew, struct myco_crew_job *job)
+static void wake_loop(const struct myco_crew *crew)
 {
-    myco_list_append(&crew->answered, &job->link);
-    pthread_mutex_unlock(&crew->lock);
-    uv_async_send(&crew->answers);
-    pthread_mutex_lock(&crew->lock);
+    int rc = eventfd_write(crew->answers_fd, 1);
+    MYCO_ASSERT(rc == 0);
 }
 
 static struct myco_crew_job *next(struct myco_list *line)
@@ -25,45 +29,54 @@ static struct myco_crew_job *next(struct myco_list *line)
     return item ? MYCO_CONTAINER(item, struct myco_crew_job, link) : NULL;
 }
 
+/* A thread registers as idle before it reports a job, so that it gets the job that follows. */
 static void *run_thread(void *data)
 {
-    struct myco_crew *crew = data;
-    struct myco_crew_job *job;
-    pthread_mutex_lock(&crew->lock);
-    while ((job = next(&crew->waiting)) || !crew->stopping) {
-        if (!job) {
-            crew->idle_count++;
-            pthread_cond_wait(&crew->asked, &crew->lock);
-            crew->idle_count--;
-            continue;
-        }
-        crew->waiting_count--;
-        pthread_mutex_unlock(&crew->lock);
-        job->work(job);
+    struct myco_crew_thread *thread = data;
+    struct myco_crew *crew = thread->crew;
+    struct myco_crew_job *finished = NULL;
+    for (;;) {
         pthread_mutex_lock(&crew->lock);
-        crew->idle_count++; /* The next job may arrive meanwhile, and needs no further thread. */
-        answer(crew, job);
-        crew->idle_count--;
+        if (finished) myco_list_append(&crew->answered, &finished->link);
+        struct myco_crew_job *job = next(&crew->waiting);
+        bool stopping = crew->stopping;
+        if (!job && !stopping) crew->idle[crew->idle_count++] = thread;
+        pthread_mutex_unlock(&crew->lock);
+        if (stopping) return NULL;
+        if (finished) wake_loop(crew);
+        if (job)
+            job->work(job);
+        else
+            uv_sem_wait(&thread->wake);
+        finished = job;
     }
-    pthread_mutex_unlock(&crew->lock);
-    return NULL;
 }
 
 static void begin_thread(struct myco_crew *crew)
 {
+    struct myco_crew_thread *thread = &crew->threads[crew->thread_count];
     sigset_t all, before;
+    thread->crew = crew;
+    if (uv_sem_init(&thread->wake, 0)) return;
     sigfillset(&all); /* signals are for the host's threads */
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    pthread_t *thread = &crew->threads[crew->thread_count];
-    if (pthread_create(thread, NULL, run_thread, crew) == 0) crew->thread_count++;
+    if (pthread_create(&thread->id, NULL, run_thread, thread) == 0)
+        crew->thread_count++;
+    else
+        uv_sem_destroy(&thread->wake);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
 /* ── On the loop ── */
 
-static void on_answers(uv_async_t *answers)
+/* The eventfd is reset first, so that a job that finishes meanwhile wakes the loop again. */
+static void on_answers(uv_poll_t *answers, int status, int events)
 {
     struct myco_crew *crew = answers->data;
+    eventfd_t count;
+    (void)events;
+    MYCO_ASSERT(status == 0);
+    if (eventfd_read(crew->answers_fd, &count)) return;     /* A poll handle can wake spuriously. */
     for (size_t most = crew->under_way; most > 0; most--) { /* new ones have their own turn */
         pthread_mutex_lock(&crew->lock);
         struct myco_crew_job *job = next(&crew->answered);
@@ -74,17 +87,22 @@ static void on_answers(uv_async_t *answers)
     }
 }
 
-void myco_crew_open(struct myco_crew *crew, uv_loop_t *loop)
+int myco_crew_open(struct myco_crew *crew, uv_loop_t *loop, struct myco_err *err)
 {
-    *crew = (struct myco_crew){0};
+    *crew = (struct myco_crew){.answers_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
+    int rc = crew->answers_fd < 0 ? -errno : uv_poll_init(loop, &crew->answers, crew->answers_fd);
+    if (rc) {
+        if (crew->answers_fd >= 0) close(crew->answers_fd);
+        return myco_err_sys(err, -rc, "cannot create an eventfd for the disk threads");
+    }
     myco_list_init(&crew->waiting);
     myco_list_init(&crew->answered);
     pthread_mutex_init(&crew->lock, NULL);
-    pthread_cond_init(&crew->asked, NULL);
-    int rc = uv_async_init(loop, &crew->answers, on_answers);
+    rc = uv_poll_start(&crew->answers, UV_READABLE, on_answers);
     MYCO_ASSERT(rc == 0);
     crew->answers.data = crew;
     uv_unref((uv_handle_t *)&crew->answers); /* only what is under way keeps the loop */
+    return 0;
 }
 
 void myco_crew_ask(struct myco_crew *crew, struct myco_crew_job *job)
@@ -93,12 +111,13 @@ void myco_crew_ask(struct myco_crew *crew, struct myco_crew_job *job)
     if (crew->under_way++ == 0) uv_ref((uv_handle_t *)&crew->answers);
     pthread_mutex_lock(&crew->lock);
     myco_list_append(&crew->waiting, &job->link);
-    crew->waiting_count++;
-    if (crew->waiting_count > crew->idle_count && crew->thread_count < MYCO_CREW_MAX)
+    struct myco_crew_thread *idle = crew->idle_count ? crew->idle[--crew->idle_count] : NULL;
+    pthread_mutex_unlock(&crew->lock);
+    if (idle)
+        uv_sem_post(&idle->wake);
+    else if (crew->thread_count < MYCO_CREW_MAX)
         begin_thread(crew);
     bool alone = crew->thread_count == 0; /* the system gives no thread */
-    pthread_mutex_unlock(&crew->lock);
-    pthread_cond_signal(&crew->asked);
     if (alone && myco_crew_take_back(crew, job)) job->work(job);
 }
 
@@ -109,10 +128,10 @@ bool myco_crew_take_back(struct myco_crew *crew, struct myco_crew_job *job)
     MYCO_LIST_EACH (item, &crew->waiting) waits = waits || item == &job->link;
     if (waits) {
         myco_list_remove(&job->link);
-        crew->waiting_count--;
-        answer(crew, job);
+        myco_list_append(&crew->answered, &job->link);
     }
     pthread_mutex_unlock(&crew->lock);
+    if (waits) wake_loop(crew);
     return waits;
 }
 
@@ -120,7 +139,7 @@ static void on_closed(uv_handle_t *handle)
 {
     struct myco_crew *crew = handle->data;
     pthread_mutex_destroy(&crew->lock);
-    pthread_cond_destroy(&crew->asked);
+    close(crew->answers_fd);
     crew->closed(crew->closed_data);
 }
 
@@ -131,8 +150,11 @@ void myco_crew_close(struct myco_crew *crew, void (*closed)(void *data), void *d
     crew->closed_data = data;
     pthread_mutex_lock(&crew->lock);
     crew->stopping = true;
-    pthread_cond_broadcast(&crew->asked);
     pthread_mutex_unlock(&crew->lock);
-    for (unsigned i = 0; i < crew->thread_count; i++) pthread_join(crew->threads[i], NULL);
+    for (unsigned i = 0; i < crew->thread_count; i++) {
+        uv_sem_post(&crew->threads[i].wake);
+        pthread_join(crew->threads[i].id, NULL);
+        uv_sem_destroy(&crew->threads[i].wake);
+    }
     uv_close((uv_handle_t *)&crew->answers, on_closed);
 }

@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <uv.h>
 
+#include "base/err.h"
 #include "base/list.h"
 
 #define MYCO_CREW_MAX 4
@@ -17,22 +18,31 @@ struct myco_crew_job {
     void (*done)(struct myco_crew_job *job);
 };
 
+struct myco_crew_thread {
+    struct myco_crew *crew;
+    pthread_t id;
+    uv_sem_t wake; /* Posted when the thread is taken off the idle stack, and to stop it. */
+};
+
 /* Loop's thread only, as are all calls. */
 struct myco_crew {
     size_t under_way; /* jobs whose `done` has not begun yet */
     /* private */
-    uv_async_t answers;
+    uv_poll_t answers;
+    int answers_fd;
+    struct myco_crew_thread threads[MYCO_CREW_MAX];
+    unsigned thread_count;
     pthread_mutex_t lock; /* guards what follows */
-    pthread_cond_t asked;
     struct myco_list waiting, answered;
-    unsigned waiting_count, idle_count, thread_count;
-    pthread_t threads[MYCO_CREW_MAX];
+    struct myco_crew_thread *idle[MYCO_CREW_MAX]; /* A stack. */
+    unsigned idle_count;
     bool stopping;
     void (*closed)(void *data);
     void *closed_data;
 };
 
-void myco_crew_open(struct myco_crew *crew, uv_loop_t *loop);
+/* After a failure, there is nothing to close. */
+int myco_crew_open(struct myco_crew *crew, uv_loop_t *loop, struct myco_err *err);
 /* In the order of the calls, as far as there are threads. `done` never runs inside of this call. */
 void myco_crew_ask(struct myco_crew *crew, struct myco_crew_job *job);
 /* true: no thread has begun it, and none will; its `done` runs all the same. */

@@ -29,8 +29,7 @@
 #include "env/stall_meter.h"
 #include "env/thread_pool.h"
 
-#define RESERVE_SIZE (UINT64_C(1) << 20)
-
+#define RESERVE_SIZE    (UINT64_C(1) << 20)
 #define SLOWEST_BYTE_NS 50 /* 20 MB/s */
 
 struct uv_disk {
@@ -648,6 +647,8 @@ int myco_uv_disk_open(
 {
     struct uv_disk *disk = myco_alloc(sizeof *disk);
     int result = myco__folder_open(&disk->folder, root, err);
+    if (!result && (result = myco_crew_open(&disk->crew, loop, err)))
+        myco__folder_close(&disk->folder);
     if (result < 0) {
         myco_free(disk);
         return result;
@@ -658,7 +659,6 @@ int myco_uv_disk_open(
     pthread_mutex_init(&disk->meter_lock, NULL);
     myco_list_init(&disk->writing);
     myco_list_init(&disk->files.all);
-    myco_crew_open(&disk->crew, loop);
     *opened = &disk->disk;
     return 0;
 }

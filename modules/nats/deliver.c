@@ -30,7 +30,7 @@ static uint8_t *put(uint8_t *at, const void *bytes, size_t size)
     return at + size;
 }
 
-static uint8_t *put_number(uint8_t *at, size_t number, uint8_t last)
+static uint8_t *put_number(uint8_t *at, uint64_t number, uint8_t last)
 {
     uint8_t digits[20], *from = digits + sizeof digits;
     do *--from = (uint8_t)('0' + number % 10);
@@ -38,6 +38,12 @@ static uint8_t *put_number(uint8_t *at, size_t number, uint8_t last)
     at = put(at, from, (size_t)(digits + sizeof digits - from));
     *at++ = last;
     return at;
+}
+
+void nats_write_number(struct myco_buf *out, uint64_t number, uint8_t last)
+{
+    uint8_t text[sizeof "18446744073709551615"];
+    myco_buf_bytes(out, text, (size_t)(put_number(text, number, last) - text));
 }
 
 static bool is_own(const struct nats_client *client, const struct myco_msg *msg)

@@ -44,6 +44,11 @@ struct keeping {
 
 /* ── Answers ── */
 
+static void put_literal(struct myco_buf *out, const char *json)
+{
+    myco_buf_bytes(out, json, strlen(json));
+}
+
 static void put_text(struct myco_buf *out, const char *text)
 {
     for (const char *at = text; *at; at++) {
@@ -64,8 +69,9 @@ static void put_result(struct myco_buf *out, const struct myco_result *result)
     char wrong[64];
     switch (result->status) {
     case 0:
-        myco_buf_printf(out, "\"seq\":%llu%s}", (unsigned long long)result->version,
-            result->value.size ? ",\"duplicate\":true" : "");
+        put_literal(out, "\"seq\":");
+        nats_write_number(out, result->version, result->value.size ? ',' : '}');
+        if (result->value.size) put_literal(out, "\"duplicate\":true}");
         break;
     case MYCO_ECONFLICT:
         snprintf(
@@ -89,9 +95,9 @@ static void acknowledge(struct nats_client *client, struct myco_slice reply, con
     struct nats_subscription *inbox = reply.size ? nats_listener(client, reply) : NULL;
     struct myco_buf json = {0};
     if (!inbox) return;
-    myco_buf_printf(&json, "{\"stream\":\"");
+    put_literal(&json, "{\"stream\":\"");
     put_text(&json, stream);
-    myco_buf_printf(&json, "\",");
+    put_literal(&json, "\",");
     if (number)
         put_error(&json, 400, number, result->message);
     else

@@ -200,6 +200,8 @@ void nats_dismiss_pulls(const struct nats_client *client);
 
 /* ── deliver.c ── subscriptions, and what they get */
 
+/* Appends a decimal number and the character `last`, without the cost of printf(). */
+void nats_write_number(struct myco_buf *out, uint64_t number, uint8_t last);
 /* To this one alone, whatever its subject is. headers: as NATS writes them. It may be gone afterwards. */
 void nats_deliver(
     struct nats_subscription *subscription, const struct myco_msg *msg, struct myco_slice headers);

@@ -39,7 +39,8 @@ static bool is_plain(const unsigned char *at, size_t size)
     for (size_t i = 0; i < size; last = at[i++]) {
         unsigned char c = at[i];
         if (c > '>' && c != 0x7f) continue;
-        if (c <= '*' || c == '>' || c == 0x7f || (c == '.' && last == '.')) return false;
+        if (c <= ' ' || c == '*' || c == '>' || c == 0x7f || (c == '.' && last == '.'))
+            return false;
     }
     return last != '.';
 }

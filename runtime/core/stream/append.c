@@ -238,13 +238,12 @@ struct adding {
     uint8_t keys[MYCO_GROUP_MAX][MYCO_ENTRY_KEY_SIZE];
 };
 
-static struct myco_entry entry_of(
-    const struct core_part *part, const struct append *ask, uint32_t index)
+static struct myco_entry entry_of(const struct append *ask, uint32_t index, uint64_t time_ms)
 {
     const struct message *message = &ask->messages[index];
     struct myco_slice none = {NULL, 0};
-    return (struct myco_entry){core_expiry_now(part->copy), ask->publisher, message->subject,
-        message->key, index ? none : ask->id, message->headers, message->data};
+    return (struct myco_entry){time_ms, ask->publisher, message->subject, message->key,
+        index ? none : ask->id, message->headers, message->data};
 }
 
 /* The mark of a producer, behind its messages. */
@@ -264,12 +263,13 @@ static int append(struct core_part *part, struct core_token *token, const struct
     struct myco_write few[1 + EXTRA_WRITES], *writes = few;
     uint8_t key[1][MYCO_ENTRY_KEY_SIZE], (*keys)[MYCO_ENTRY_KEY_SIZE] = key;
     uint32_t count = ask->count;
+    uint64_t now_ms = core_expiry_now(part->copy);
     struct adding *adding = count > 1 ? myco_alloc(sizeof *adding) : NULL;
     struct myco_buf bytes = {0}, mark = {0}, head = {0};
     struct core_deadline_bytes deadline;
     if (adding) writes = adding->writes, keys = adding->keys;
     for (uint32_t i = 0; i < ask->count; i++) {
-        struct myco_entry entry = entry_of(part, ask, i);
+        struct myco_entry entry = entry_of(ask, i, now_ms);
         size_t before = bytes.size;
         myco_entry_write(&entry, &bytes);
         myco_entry_key(part->next + i, keys[i]);
@@ -303,7 +303,7 @@ static int append(struct core_part *part, struct core_token *token, const struct
     if (rc) return rc;
     if (ask->head) part->evicting = ask->head;
     for (uint32_t i = 0; i < ask->count; i++) {
-        struct myco_entry entry = entry_of(part, ask, i);
+        struct myco_entry entry = entry_of(ask, i, now_ms);
         core_part_know(part, part->next++, &entry);
     }
     MYCO_METRIC_ADD(part->copy->core->env->metrics, STREAM_APPENDS, ask->count);

@@ -167,8 +167,6 @@ void nats_done(struct nats_client *client, size_t size);
 /* As nats_begin(), for a message without a reply subject that a stream stores. Until it is done,
  * only further messages on the same subject may follow it. */
 void nats_begin_unanswered(struct nats_client *client, size_t size, struct myco_slice subject);
-/* Makes the client wait if the command at the start of `input` may not follow those messages. */
-bool nats_waits_for_stream(struct nats_client *client, struct myco_slice input);
 
 /* ── jetstream_publish.c ── */
 

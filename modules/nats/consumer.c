@@ -95,9 +95,9 @@ static uint64_t suspend(struct nats_consumer *consumer, uint64_t until_ms)
 
 static bool has_demand(const struct nats_consumer *consumer)
 {
+    if (consumer->config.is_push) return nats_push_is_sender(consumer) && !consumer->window.is_full;
     MYCO_LIST_EACH (link, &consumer->receivers)
-        if (nats_priority_allows(consumer, &nats_receiver_of(link)->pull))
-            return !consumer->window.is_full;
+        if (nats_priority_allows(consumer, &nats_receiver_of(link)->pull)) return true;
     return false;
 }
 
@@ -180,6 +180,7 @@ void nats_consumer_close(struct nats_consumer *consumer, const char *status)
     nats_consumer_unroute(consumer->server, consumer->address);
     MYCO_LIST_EACH (link, &consumer->receivers)
         nats_receiver_end(consumer, nats_receiver_of(link), status);
+    consumer->server->options.calls->unsubscribe(consumer->push.flow, NULL, NULL);
     nats_feed_close(consumer->feed);
     nats_acks_flush(consumer);
     uv_close((uv_handle_t *)&consumer->timer, on_closed);

@@ -65,11 +65,13 @@ struct nats_pull {
 /* A waiting pull request, or a subscription to the subject of a push consumer. */
 struct nats_receiver {
     struct myco_list link;
+    struct nats_consumer *consumer;
     uint64_t client;
     struct nats_pull pull;
     uint64_t expiry_ms, heartbeat_due_ms; /* Or NATS_NEVER. */
     bool has_received;
-    bool is_queued; /* The subscription belongs to a queue group. */
+    bool is_direct; /* It is in the deliver_group, or is plain if there is no such group. */
+    struct myco_sub *copies; /* Or NULL. */
     char sid[NATS_SID_MAX];
     char subject[];
 };
@@ -86,6 +88,13 @@ struct nats_consumer {
     unsigned receiver_count;
     uint64_t sequence, offset; /* The number of deliveries, and the highest offset among them. */
     uint64_t used_ms;
+    struct {
+        uint64_t id; /* The same on all nodes. It changes with the subject and the group. */
+        bool has_group;
+        bool is_first;  /* This node sends, even if there is no group: see consumer_leases.lua. */
+        bool is_shared; /* Other nodes may have subscribers. */
+        struct myco_sub *flow;
+    } push;
     struct {
         size_t count, size;
         bool is_full;
@@ -147,8 +156,9 @@ bool nats_consumer_may(struct nats_consumer *consumer, const struct nats_client 
 /* Sends a message without a payload. Its headers are the formatted status and any further lines. */
 void nats_send_status(struct nats_subscription *subscription, struct myco_slice subject,
     const char *reply, const char *format, ...) __attribute__((format(printf, 4, 5)));
-void nats_receiver_add(struct nats_consumer *consumer, const struct nats_subscription *subscription,
-    struct myco_slice subject, const struct nats_pull *pull);
+struct nats_receiver *nats_receiver_add(struct nats_consumer *consumer,
+    const struct nats_subscription *subscription, struct myco_slice subject,
+    const struct nats_pull *pull);
 /* A pull request gets `status`, unless it is NULL. */
 void nats_receiver_end(
     struct nats_consumer *consumer, struct nats_receiver *receiver, const char *status);
@@ -193,12 +203,27 @@ uint64_t nats_priority_tick(struct nats_consumer *consumer);
 
 #define NATS_FLOW_SUBJECT "$JS.FC.%s.%llu" /* The consumer's address and sequence. */
 
-/* Makes this node's subscriptions to `subject` the consumer's receivers. */
-void nats_push_connect(struct nats_consumer *consumer, const char *subject);
+/* Makes this node's subscriptions to `subject` the consumer's receivers. `group` may be empty. */
+void nats_push_connect(
+    struct nats_consumer *consumer, const char *subject, const char *group, uint64_t id);
+/* Whether this node has a subscriber for which the consumer delivers messages. */
+bool nats_push_is_bound(const struct nats_consumer *consumer);
+bool nats_push_is_sender(const struct nats_consumer *consumer);
+/* Sends a heartbeat or a flow control request to the subscribers that this node sends for. */
+void nats_push_status(struct nats_consumer *consumer, const char *reply, const char *status);
 bool nats_push_has_subscriber(struct nats_server *server, const char *subject);
 /* Returns false if the subscribers cannot take the message now. */
 bool nats_push_deliver(struct nats_consumer *consumer, const struct myco_msg *msg);
 void nats_push_open_window(struct nats_consumer *consumer);
+
+/* ── consumer_copies.c ── */
+
+void nats_copies_subscribe(struct nats_receiver *receiver, const char *queue);
+/* After a failure, nobody has received the copy. MYCO_EBUSY means that the bus is congested. */
+int nats_copies_publish(const struct nats_consumer *consumer, const struct myco_msg *msg);
+/* Opens the window whenever another node calls nats_copies_forward_flow(). */
+void nats_copies_follow_flow(struct nats_consumer *consumer);
+void nats_copies_forward_flow(const struct nats_consumer *consumer);
 
 /* ── consumer_feed.c ── */
 

@@ -6,6 +6,7 @@ local configs <const> = require "nats.consumer_config"
 local core <const> = require "mycorrizal.core"
 local fields <const> = require "nats.request_fields"
 local json <const> = require "mycorrizal.json"
+local leases <const> = require "nats.consumer_leases"
 local loop <const> = require "mycorrizal.io.loop"
 local priority <const> = require "nats.consumer_priority"
 local refusal <const> = require "nats.api_errors"
@@ -33,6 +34,7 @@ local FIXED <const> = {
 ---@field edition integer how often it was updated
 ---@field resets integer? how often it was reset
 ---@field pin nats.pin?
+---@field leases nats.lease[]? in the order in which they were taken
 ---@field created_ms integer
 ---@field is_group boolean
 ---@field before integer the offset behind which it began
@@ -103,11 +105,13 @@ local function info_of(request, consumer)
   if serving and serving.consumer.made ~= consumer.made then serving = nil end
   if serving then serving:follow(consumer) end
   local receivers <const> = serving and serving.receivers or 0
+  local is_bound <const> = serving and serving.is_bound
+    or leases.is_bound_elsewhere(consumer, request.jetstream.node.id)
   local info <const> = {
     stream_name = source.name, name = config.name, created = wire.time(consumer.created_ms),
     config = configs.shown(config), cluster = request.jetstream.catalog:cluster_of(source),
     num_waiting = config.deliver_subject and 0 or receivers, priority_groups = priority_groups_of(consumer),
-    push_bound = config.deliver_subject and receivers > 0 or nil, ts = wire.time(math.floor(loop.wall_ms())),
+    push_bound = is_bound or nil, ts = wire.time(math.floor(loop.wall_ms())),
   }
   add_progress(info, source, serving and serving.consumer or consumer, serving)
   return add_pause(info, config)

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/hash.h"
 #include "nats/binding.h"
 #include "nats/consumer.h"
 
@@ -137,7 +138,7 @@ static int set_position(lua_State *L)
     return 0;
 }
 
-/* state(): sequence, offset, receivers, idle milliseconds, and milliseconds until the pin expires */
+/* state(): sequence, offset, receivers, idle ms, ms until the pin expires, and is_bound */
 static int state(lua_State *L)
 {
     struct nats_consumer *consumer = check_consumer(L);
@@ -150,7 +151,8 @@ static int state(lua_State *L)
     lua_pushinteger(L, consumer->receiver_count);
     lua_pushinteger(L, (lua_Integer)(now - consumer->used_ms));
     lua_pushinteger(L, pinned_ms > now ? (lua_Integer)(pinned_ms - now) : 0);
-    return 5;
+    lua_pushboolean(L, nats_push_is_bound(consumer));
+    return 6;
 }
 
 /* reached(): the offset from nats_feed_reached(), or nil */
@@ -173,10 +175,23 @@ static int request(lua_State *L)
     return 0;
 }
 
-/* connect(subject) */
+/* connect(subject, group, a string that identifies the consumer and both of these) */
 static int connect_subscribers(lua_State *L)
 {
-    nats_push_connect(check_consumer(L), luaL_checkstring(L, 2));
+    struct myco_slice id = slice_at(L, 4);
+    nats_push_connect(check_consumer(L), luaL_checkstring(L, 2), luaL_checkstring(L, 3),
+        myco_hash(id.data, id.size));
+    return 0;
+}
+
+/* set_role(is_first, is_shared) */
+static int set_role(lua_State *L)
+{
+    struct nats_consumer *consumer = check_consumer(L);
+    bool is_first = lua_toboolean(L, 2);
+    if (is_first != consumer->push.is_first) nats_push_open_window(consumer);
+    consumer->push.is_first = is_first;
+    consumer->push.is_shared = lua_toboolean(L, 3);
     return 0;
 }
 
@@ -300,9 +315,9 @@ void nats_bind_consumers(lua_State *L)
         {"unroute", unroute}, {"has_subscriber", has_subscriber}, {NULL, NULL}};
     static const luaL_Reg methods[] = {{"configure", configure}, {"set_position", set_position},
         {"state", state}, {"reached", reached}, {"request", request},
-        {"connect", connect_subscribers}, {"attach", attach}, {"detach", detach}, {"add", add},
-        {"ready", ready}, {"fail", fail}, {"pin", pin}, {"set_backlog", set_backlog},
-        {"close", close_consumer}, {"__gc", collect}, {NULL, NULL}};
+        {"connect", connect_subscribers}, {"set_role", set_role}, {"attach", attach},
+        {"detach", detach}, {"add", add}, {"ready", ready}, {"fail", fail}, {"pin", pin},
+        {"set_backlog", set_backlog}, {"close", close_consumer}, {"__gc", collect}, {NULL, NULL}};
     luaL_setfuncs(L, server_methods, 0);
     luaL_newmetatable(L, CONSUMER);
     luaL_setfuncs(L, methods, 0);

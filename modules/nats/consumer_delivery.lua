@@ -4,6 +4,7 @@
 local Changes <const> = require "nats.kv_watch"
 local Group <const> = require "nats.durable_consumer"
 local core <const> = require "mycorrizal.core"
+local leases <const> = require "nats.consumer_leases"
 local loop <const> = require "mycorrizal.io.loop"
 local priority <const> = require "nats.consumer_priority"
 local refusal <const> = require "nats.api_errors"
@@ -19,12 +20,13 @@ local IDLE_MS <const> = 5000 -- A consumer that has no clients here for this lon
 ---@field consumer nats.consumer with this node's `offset` and `sequence`, as of the last refresh()
 ---@field handle any from consumer_binding.c, or nil once it is closed
 ---@field receivers integer the number of waiting pull requests or push subscriptions
+---@field is_bound boolean see nats_push_is_bound()
 ---@field used_ms number
 ---@field pinned_ms integer the time left until the pin expires
 ---@field saved_ms number
 ---@field saved_sequence integer
 ---@field is_saving boolean?
----@field is_coordinating boolean? whether a task of consumer_priority.lua is running
+---@field is_coordinating boolean? whether a task of consumer_priority.lua or consumer_leases.lua is running
 ---@field private feed { member: myco.consumer?, changes: nats.changes? }
 ---@field private trouble string? the last failure that was logged
 local Serving <const> = {}
@@ -111,7 +113,7 @@ Serving.on_unpinned, Serving.on_measure = priority.compete, priority.measure
 function Serving:refresh()
   local own <const>, before <const> = self.consumer, self.consumer.sequence
   local idle_ms
-  own.sequence, own.offset, self.receivers, idle_ms, self.pinned_ms = self.handle:state()
+  own.sequence, own.offset, self.receivers, idle_ms, self.pinned_ms, self.is_bound = self.handle:state()
   self.used_ms = loop.now_ms() - idle_ms
   if own.sequence ~= before then self.trouble = nil end
 end
@@ -143,6 +145,16 @@ function Serving:follow(noted)
   if is_updated then configure(self) end
   if is_updated or is_passed and not own.is_group then renew_feed(self) end
   priority.follow(self, noted.pin)
+  leases.follow(self, noted.leases)
+end
+
+--- Connects this node's subscribers to a push consumer.
+function Serving:connect()
+  local subject <const>, group <const> = self.consumer.config.deliver_subject, self.consumer.config.deliver_group or ""
+  if not subject then return end
+  self.handle:connect(subject, group, ("%s %s %s"):format(self.consumer.made, subject, group))
+  self:refresh()
+  leases.maintain(self)
 end
 
 --- The offset after which another node would continue.

@@ -1,5 +1,6 @@
-/* A push consumer sends each message to all plain subscribers of its subject, and to one of the
- * queue subscribers. With flow control, it stops after each window until a client responds. */
+/* A push consumer sends each message to one member of its deliver_group on this node or, without a
+ * group, to all plain subscribers on this node. All other subscribers get it through
+ * consumer_copies.c. With flow control, it stops after each window until a client responds. */
 #include <stdio.h>
 #include <string.h>
 
@@ -20,17 +21,81 @@ bool nats_push_has_subscriber(struct nats_server *server, const char *subject)
     return false;
 }
 
-void nats_push_connect(struct nats_consumer *consumer, const char *subject)
+static void connect_subscription(
+    struct nats_consumer *consumer, const struct nats_subscription *subscription, const char *group)
 {
     struct nats_pull endless = {.heartbeat_ms = consumer->config.heartbeat_ms};
+    struct nats_receiver *receiver =
+        nats_receiver_add(consumer, subscription, myco_str(subscription->subject), &endless);
+    receiver->is_direct = strcmp(subscription->queue, group) == 0;
+    if (!*group || !receiver->is_direct) nats_copies_subscribe(receiver, subscription->queue);
+}
+
+void nats_push_connect(
+    struct nats_consumer *consumer, const char *subject, const char *group, uint64_t id)
+{
+    struct myco_map connected = {0}; /* These stay, because copies may be on their way to them. */
+    bool is_changed = id != consumer->push.id;
+    consumer->push.id = id;
+    consumer->push.has_group = *group != 0;
+    if (is_changed && consumer->config.flow_control) nats_copies_follow_flow(consumer);
     nats_receivers_prune(consumer); /* This reports lost permissions. */
-    MYCO_LIST_EACH (link, &consumer->receivers)
-        nats_receiver_end(consumer, nats_receiver_of(link), NULL);
+    MYCO_LIST_EACH (link, &consumer->receivers) {
+        struct nats_receiver *receiver = nats_receiver_of(link);
+        const struct nats_subscription *own = nats_receiver_subscription(consumer, receiver);
+        if (is_changed || !own || receiver->is_direct != (strcmp(own->queue, group) == 0))
+            nats_receiver_end(consumer, receiver, NULL);
+        else
+            myco_map_put(&connected, (uintptr_t)own, receiver);
+    }
     MYCO_LIST_EACH (link, &consumer->server->door->clients)
         MYCO_MAP_EACH (const struct nats_subscription, found, &client_of(link)->subscriptions)
-            if (strcmp(found->subject, subject) == 0 && nats_consumer_may(consumer, found->client))
-                nats_receiver_add(consumer, found, myco_str(subject), &endless);
+            if (strcmp(found->subject, subject) == 0 &&
+                !myco_map_get(&connected, (uintptr_t)found) &&
+                nats_consumer_may(consumer, found->client))
+                connect_subscription(consumer, found, group);
+    myco_map_free(&connected);
     nats_push_open_window(consumer);
+}
+
+bool nats_push_is_bound(const struct nats_consumer *consumer)
+{
+    MYCO_LIST_EACH (link, &consumer->receivers)
+        if (!consumer->push.has_group || nats_receiver_of(link)->is_direct)
+            return consumer->config.is_push;
+    return false;
+}
+
+bool nats_push_is_sender(const struct nats_consumer *consumer)
+{
+    return (consumer->push.has_group || consumer->push.is_first) && nats_push_is_bound(consumer);
+}
+
+static bool needs_copies(const struct nats_consumer *consumer)
+{
+    MYCO_LIST_EACH (link, &consumer->receivers)
+        if (!nats_receiver_of(link)->is_direct) return true;
+    return consumer->push.is_shared;
+}
+
+static void send_directly(struct nats_consumer *consumer, const struct myco_msg *msg)
+{
+    MYCO_LIST_EACH (link, &consumer->receivers)
+        if (nats_receiver_of(link)->is_direct)
+            nats_receiver_send(consumer, nats_receiver_of(link), msg);
+}
+
+void nats_push_status(struct nats_consumer *consumer, const char *reply, const char *status)
+{
+    char headers[512];
+    if (!nats_push_is_sender(consumer)) return;
+    snprintf(headers, sizeof headers, "NATS/1.0 %s\r\n\r\n", status);
+    struct myco_msg msg = {.subject = myco_str(nats_receiver_of(consumer->receivers.next)->subject),
+        .reply = myco_str(reply),
+        .headers = myco_str(headers)};
+    send_directly(consumer, &msg);
+    if (!consumer->push.has_group && needs_copies(consumer) && nats_copies_publish(consumer, &msg))
+        consumer->server->counts.dropped++;
 }
 
 void nats_push_open_window(struct nats_consumer *consumer)
@@ -47,32 +112,40 @@ static void control_flow(struct nats_consumer *consumer, size_t size)
     consumer->window.is_full = true;
     snprintf(reply, sizeof reply, NATS_FLOW_SUBJECT, consumer->address,
         (unsigned long long)consumer->sequence + 1);
+    nats_push_status(consumer, reply, "100 FlowControl Request");
+}
+
+/* The group never waits for those who get copies. */
+static bool deliver_to_group(struct nats_consumer *consumer, const struct myco_msg *msg)
+{
     MYCO_LIST_EACH (link, &consumer->receivers) {
-        const struct nats_receiver *receiver = nats_receiver_of(link);
-        nats_send_status(nats_receiver_subscription(consumer, receiver),
-            myco_str(receiver->subject), reply, "100 FlowControl Request");
+        struct nats_receiver *receiver = nats_receiver_of(link);
+        if (!receiver->is_direct || !nats_receiver_has_room(consumer, receiver)) continue;
+        nats_receiver_send(consumer, receiver, msg);
+        nats_receiver_yield(consumer, receiver);
+        if (nats_copies_publish(consumer, msg)) consumer->server->counts.dropped++;
+        return true;
     }
+    return false;
+}
+
+static bool deliver_to_all(struct nats_consumer *consumer, const struct myco_msg *msg)
+{
+    MYCO_LIST_EACH (link, &consumer->receivers)
+        if (!nats_receiver_has_room(consumer, nats_receiver_of(link))) return false;
+    int rc = needs_copies(consumer) ? nats_copies_publish(consumer, msg) : 0;
+    if (rc == MYCO_EBUSY) return false;
+    send_directly(consumer, msg);
+    if (rc)
+        consumer->events.failed(
+            consumer->server->options.calls->strerror(rc), consumer->events.data);
+    return true;
 }
 
 bool nats_push_deliver(struct nats_consumer *consumer, const struct myco_msg *msg)
 {
-    struct nats_receiver *chosen = NULL;
-    bool has_queue = false;
-    MYCO_LIST_EACH (link, &consumer->receivers) {
-        struct nats_receiver *receiver = nats_receiver_of(link);
-        if (receiver->is_queued) {
-            has_queue = true;
-            if (!chosen && nats_receiver_has_room(consumer, receiver)) chosen = receiver;
-        } else if (!nats_receiver_has_room(consumer, receiver)) {
-            return false;
-        }
-    }
-    if (has_queue && !chosen) return false;
-    MYCO_LIST_EACH (link, &consumer->receivers) {
-        struct nats_receiver *receiver = nats_receiver_of(link);
-        if (!receiver->is_queued || receiver == chosen) nats_receiver_send(consumer, receiver, msg);
-    }
-    if (chosen) nats_receiver_yield(consumer, chosen);
+    if (!(consumer->push.has_group ? deliver_to_group : deliver_to_all)(consumer, msg))
+        return false;
     if (consumer->config.flow_control) control_flow(consumer, nats_delivery_size(msg));
     return true;
 }

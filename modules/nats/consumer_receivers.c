@@ -29,21 +29,23 @@ static uint64_t due_after(const struct nats_consumer *consumer, uint64_t interva
     return interval_ms ? nats_consumer_now(consumer) + interval_ms : NATS_NEVER;
 }
 
-void nats_receiver_add(struct nats_consumer *consumer, const struct nats_subscription *subscription,
-    struct myco_slice subject, const struct nats_pull *pull)
+struct nats_receiver *nats_receiver_add(struct nats_consumer *consumer,
+    const struct nats_subscription *subscription, struct myco_slice subject,
+    const struct nats_pull *pull)
 {
     struct nats_receiver *receiver = myco_alloc(sizeof *receiver + subject.size + 1);
     receiver->client = subscription->client->door.id;
     receiver->pull = *pull;
     receiver->expiry_ms = due_after(consumer, pull->expires_ms);
     receiver->heartbeat_due_ms = due_after(consumer, pull->heartbeat_ms);
-    receiver->is_queued = subscription->is_queued;
+    receiver->consumer = consumer;
     memcpy(receiver->sid, subscription->sid, sizeof receiver->sid);
     memcpy(receiver->subject, subject.data, subject.size);
     myco_list_init(&receiver->link);
     nats_receiver_yield(consumer, receiver);
     consumer->receiver_count++;
     nats_consumer_wake(consumer);
+    return receiver;
 }
 
 struct nats_subscription *nats_receiver_subscription(
@@ -73,6 +75,7 @@ void nats_receiver_end(
     if (status && !consumer->config.is_push) send_final_status(consumer, receiver, status);
     myco_list_remove(&receiver->link);
     consumer->receiver_count--;
+    consumer->server->options.calls->unsubscribe(receiver->copies, NULL, NULL);
     myco_free(receiver);
 }
 
@@ -115,16 +118,20 @@ void nats_receivers_prune(struct nats_consumer *consumer)
     }
 }
 
-static void send_heartbeat(const struct nats_consumer *consumer, struct nats_receiver *receiver)
+static void send_heartbeat(struct nats_consumer *consumer, struct nats_receiver *receiver)
 {
-    char stalled[sizeof consumer->address + 64] = "";
+    char stalled[sizeof consumer->address + 64] = "", status[sizeof stalled + 128];
     if (consumer->window.is_full)
         snprintf(stalled, sizeof stalled, "\r\nNats-Consumer-Stalled: " NATS_FLOW_SUBJECT,
             consumer->address, (unsigned long long)consumer->sequence);
-    nats_send_status(nats_receiver_subscription(consumer, receiver), myco_str(receiver->subject),
-        NULL,
+    snprintf(status, sizeof status,
         "100 Idle Heartbeat\r\nNats-Last-Consumer: %" PRIu64 "\r\nNats-Last-Stream: %" PRIu64 "%s",
         consumer->sequence, consumer->offset, stalled);
+    if (consumer->config.is_push && !consumer->push.has_group)
+        nats_push_status(consumer, NULL, status);
+    else if (!consumer->config.is_push || receiver->is_direct)
+        nats_send_status(nats_receiver_subscription(consumer, receiver),
+            myco_str(receiver->subject), NULL, "%s", status);
     receiver->heartbeat_due_ms = due_after(consumer, receiver->pull.heartbeat_ms);
 }
 

@@ -4,6 +4,7 @@
 local Expiry <const> = require "nats.consumer_expiry"
 local Group <const> = require "nats.durable_consumer"
 local Serving <const> = require "nats.consumer_delivery"
+local leases <const> = require "nats.consumer_leases"
 local loop <const> = require "mycorrizal.io.loop"
 local priority <const> = require "nats.consumer_priority"
 local refusal <const> = require "nats.api_errors"
@@ -78,9 +79,7 @@ local function connect(self, key)
   if not target or not self.servings[key] and not self.jetstream.server:has_subscriber(target) then return end
   local source <const> = self.jetstream.catalog:recall(noted.stream)
   if not source or source.key .. noted.config.name ~= key then return end
-  local serving <const> = self:get(source, noted.config.name)
-  local subject <const> = serving.consumer.config.deliver_subject
-  if subject then serving.handle:connect(subject) end
+  self:get(source, noted.config.name):connect()
 end
 
 -- What can't be had now is tried again: the client only waits.
@@ -193,6 +192,7 @@ end
 local function look_after(self, key, serving)
   local threshold <const> = serving.consumer.config.inactive_threshold
   serving:refresh()
+  leases.maintain(serving)
   local is_due <const> = threshold and serving.used_ms > serving.saved_ms
     and loop.now_ms() >= serving.saved_ms + wire.ms(threshold) / 3
   if serving.is_saving then return end

@@ -150,7 +150,9 @@ static void handle(struct request *request)
 {
     struct myco_err err;
     request->consumer->used_ms = nats_consumer_now(request->consumer);
-    if (request->kind == FLOW)
+    if (request->kind == FLOW && !nats_push_is_sender(request->consumer))
+        nats_copies_forward_flow(request->consumer);
+    else if (request->kind == FLOW)
         nats_push_open_window(request->consumer);
     else if (request->kind == ACK ? acknowledge(request, &err) : pull(request, &err))
         nats_send_status(

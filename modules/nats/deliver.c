@@ -106,6 +106,8 @@ static void on_message(const struct myco_msg *msg, void *data)
 {
     struct nats_subscription *subscription = data;
     struct myco_buf *headers = &subscription->client->server->block;
+    size_t prefix = strlen(NATS_INTERNAL);
+    if (msg->subject.size > prefix && memcmp(msg->subject.data, NATS_INTERNAL, prefix) == 0) return;
     if (!msg->headers.size) {
         nats_deliver(subscription, msg, msg->headers);
     } else if (!is_own(subscription->client, msg)) {
@@ -177,13 +179,13 @@ bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struc
         nats_deny_subscription(client, subject);
         return false;
     }
-    struct nats_subscription *made = myco_alloc(sizeof *made + subject.size + 1);
+    struct nats_subscription *made = myco_alloc(sizeof *made + subject.size + queue.size + 2);
     made->client = client;
-    made->is_queued = queue.size > 0;
     memcpy(made->sid, sid.data, sid.size);
     memcpy(made->subject, subject.data, subject.size);
     snprintf(
         group, sizeof group, "%.*s", (int)queue.size, queue.size ? (const char *)queue.data : "");
+    made->queue = memcpy(made->subject + subject.size + 1, group, strlen(group) + 1);
     if (*group) own.queue = group;
     if (options->calls->subscribe(
             options->node, made->subject, &own, on_message, made, &made->sub, &err)) {

@@ -25,6 +25,9 @@ enum {
     NATS_BEGUN_SIZE_MAX = 4 * 1024 * 1024
 };
 
+/* The prefix of this module's messages between nodes. No stream stores subjects below _admin. */
+#define NATS_INTERNAL "_admin.nats."
+
 struct nats_client;
 
 struct nats_events {
@@ -106,7 +109,7 @@ struct nats_subscription {
     struct nats_client *client;
     struct myco_sub *sub;
     uint64_t most, count; /* messages; most 0: no end */
-    bool is_queued;
+    const char *queue;    /* Empty for a plain subscription. Stored after `subject`. */
     char sid[NATS_SID_MAX];
     char subject[]; /* as it was asked for */
 };

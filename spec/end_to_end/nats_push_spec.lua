@@ -1,0 +1,102 @@
+-- The subscribers of a push consumer on several nodes must not take messages away from each other.
+
+local Client <const> = require "spec.nats.requests"
+local cluster_module <const> = require "spec.support.cluster"
+local helper <const> = require "spec.support.helper"
+
+local HOUR <const> = 3600 * 1000000000
+
+describe("a push consumer in a cluster", function()
+  local cluster, ports, client, stream
+
+  local function connect(node) return Client.connect("127.0.0.1:" .. ports[node]) end
+
+  local function subscribe(node, queue)
+    local subscriber <const> = connect(node)
+    subscriber.talk:send(("SUB out.%s %s 9\r\n"):format(stream, queue or ""))
+    return subscriber
+  end
+
+  local function add(config)
+    config.name, config.deliver_subject, config.inactive_threshold = "c", "out." .. stream, HOUR
+    config.ack_policy = "none"
+    assert.is_nil(client:add_consumer(stream, config).error)
+  end
+
+  local function await_bound(expected)
+    helper.wait_until("push_bound changes", 20, function()
+      local info <const> = client:api(("CONSUMER.INFO.%s.c"):format(stream))
+      return not info.error and info.push_bound == expected
+    end)
+  end
+
+  local function expect_all_to_receive(subscribers)
+    for _, subscriber in ipairs(subscribers) do
+      helper.wait_until("the subscriber is connected", 20, function()
+        client:publish(stream, "probe")
+        return subscriber.talk:ask(""):find "probe"
+      end)
+    end
+    for i = 1, 20 do client:publish(stream, tostring(i)) end
+    for _, subscriber in ipairs(subscribers) do
+      local seen <const> = {}
+      for i = 1, 20 do
+        while not seen[tostring(i)] do seen[subscriber:receive().data] = true end
+      end
+    end
+  end
+
+  setup(function()
+    cluster, ports = cluster_module.new({ "a", "b", "c" }, { expect = 3 }), cluster_module.free_ports(3)
+    for i, name in ipairs(cluster.names) do
+      local config <const> = ('return { modules = { { "nats", listen = "127.0.0.1:%d" } } }'):format(ports[i])
+      cluster:spawn(name, { args = { "--config", helper.write(("%s/%s.lua"):format(cluster.folder, name), config) } })
+    end
+    for _, name in ipairs(cluster.names) do
+      cluster:wait_ready(name)
+      helper.wait_until("nats listens", 60, function() return cluster:log(name):find "nats: listening" end)
+    end
+  end)
+
+  teardown(function() cluster:close() end)
+
+  before_each(function()
+    client, stream = connect(1), ("s%x"):format(math.random(0))
+    helper.wait_until("the stream exists", 60, function() return not client:api("STREAM.CREATE." .. stream).error end)
+  end)
+
+  after_each(function() client:close() end)
+
+  it("waits for its deliver_group, and gives others copies", function()
+    local observer <close> = subscribe(1)
+    local outsider <close> = subscribe(2, "other")
+    add { durable_name = "c", deliver_group = "workers" }
+    for _ = 1, 9 do client:publish(stream, "early") end
+    assert.equal("PONG\r\n", observer.talk:ask "")
+    await_bound(nil)
+    local worker <close> = subscribe(2, "workers")
+    for seq = 1, 9 do assert.equal(seq, worker:receive().seq) end
+    expect_all_to_receive { worker, observer, outsider }
+  end)
+
+  it("reports a subscriber on another node in push_bound", function()
+    add { durable_name = "c" }
+    local worker <const> = subscribe(2)
+    await_bound(true)
+    worker:close()
+    await_bound(nil)
+  end)
+
+  for kind, config in pairs { durable = { durable_name = "c" }, ephemeral = {} } do
+    it("reaches all plain subscribers, also after the first has left: " .. kind, function()
+      add(config)
+      local first <const> = subscribe(1)
+      expect_all_to_receive { first }
+      local second <close> = subscribe(2)
+      local third <close> = subscribe(3)
+      expect_all_to_receive { first, second, third }
+      first:close()
+      expect_all_to_receive { second, third }
+    end)
+  end
+end)

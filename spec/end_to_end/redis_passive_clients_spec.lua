@@ -67,7 +67,12 @@ describe("passive Redis clients on three nodes", function()
   end
 
   it("get one broadcast for each write in any database", function()
-    local cache <const> = connect(other, "hello 3", "client tracking on bcast prefix b:")
+    local cache <const> = connect(other, "hello 3", "select 1", "get k", "select 0", "get k")
+    is_invalidated_by(cache, { "client tracking on bcast prefix b:" })
+    for database = 0, 1 do -- Skip the invalidations that concern earlier writes.
+      connect(third, "select " .. database, "set b:start v")
+      repeat until cache:read() == '>["invalidate" *["b:start"]]'
+    end
     for _ = 1, 20 do
       assert.equal("+OK", ask(cache, "mset b:1 v unrelated v b:2 v"))
       assert.equal('>["invalidate" *["b:1" "b:2"]]', cache:read())

@@ -273,8 +273,7 @@ end
 --- - `lag`: the number of messages that the group has not finished processing.
 --- - `reached`, `open`, `retried`: the highest offset handled, the unfinished messages up to it, and those that failed.
 --- - `given`: the number of messages that have been delivered but not yet acknowledged.
---- - `waiting`: the number of messages that are waiting to be redelivered.
---- - `delayed`: the number of messages whose retry delay has not elapsed.
+--- - `waiting`: the number of messages that are waiting to be redelivered. `delayed` counts those that are not yet due.
 --- - `held`: the number of messages that must wait for an earlier message, because the group delivers in order.
 --- - `dead`: the number of dead letters, which are messages that failed on every attempt.
 --- - `failures`: the number of failed delivery attempts. The count restarts when another node takes over the group.

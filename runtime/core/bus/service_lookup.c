@@ -43,21 +43,14 @@ struct lookup {
 
 /* ── who is found ── */
 
-static bool has_tag(struct myco_slice offer, const char *tag)
+static bool has_tag(const msgpack_object *offer, const char *tag)
 {
     if (!*tag) return true;
-    msgpack_unpacked unpacked;
-    msgpack_unpacked_init(&unpacked);
-    size_t at = 0;
-    bool found = false;
-    if (msgpack_unpack_next(&unpacked, offer.data, offer.size, &at) == MSGPACK_UNPACK_SUCCESS) {
-        const msgpack_object *tags = myco_doc_get(&unpacked.data, "tags");
-        bool list = tags && tags->type == MSGPACK_OBJECT_ARRAY;
-        for (uint32_t i = 0; list && i < tags->via.array.size; i++)
-            found |= myco_doc_is(&tags->via.array.ptr[i], tag);
-    }
-    msgpack_unpacked_destroy(&unpacked);
-    return found;
+    const msgpack_object *tags = myco_doc_get(offer, "tags");
+    bool list = tags && tags->type == MSGPACK_OBJECT_ARRAY;
+    for (uint32_t i = 0; list && i < tags->via.array.size; i++)
+        if (myco_doc_is(&tags->via.array.ptr[i], tag)) return true;
+    return false;
 }
 
 /* The node in an offer's key; 0: it is none. */
@@ -71,11 +64,28 @@ static uint64_t node_of(struct myco_slice key)
     return sscanf(digits, "%16" SCNx64, &id) == 1 ? id : 0;
 }
 
-static bool is_there(struct myco_core *core, uint64_t node)
+/* Whether the process that made the offer is still running. An offer outlives its process until
+ * its TTL expires, and the node may restart in that time. Older releases send no generation. */
+static bool is_running(struct myco_core *core, uint64_t node, const msgpack_object *offer)
 {
-    if (node == core->identity.id) return true;
+    uint64_t generation;
+    if (!myco_doc_id(myco_doc_get(offer, "generation"), &generation)) generation = UINT64_MAX;
+    if (node == core->identity.id) return generation >= core->identity.generation;
     const struct myco_member *member = node ? myco_swim_get(core->swim, node) : NULL;
-    return member && (member->state == MYCO_MEMBER_ALIVE || member->state == MYCO_MEMBER_SUSPECT);
+    return member && generation >= member->generation &&
+           (member->state == MYCO_MEMBER_ALIVE || member->state == MYCO_MEMBER_SUSPECT);
+}
+
+static bool matches(const struct lookup *lookup, const struct myco_scan_item *item)
+{
+    msgpack_unpacked offer;
+    msgpack_unpacked_init(&offer);
+    size_t at = 0;
+    int rc = msgpack_unpack_next(&offer, item->value.data, item->value.size, &at);
+    bool match = rc == MSGPACK_UNPACK_SUCCESS && has_tag(&offer.data, lookup->tag) &&
+                 is_running(lookup->core, node_of(item->key), &offer.data);
+    msgpack_unpacked_destroy(&offer);
+    return match;
 }
 
 /* ── in turn ── */
@@ -143,7 +153,7 @@ static void found(const struct myco_page *page, void *data)
     size_t count = 0;
     for (size_t i = 0; !page->status && i < page->count; i++) {
         const struct myco_scan_item *item = &page->items[i];
-        if (is_there(lookup->core, node_of(item->key)) && has_tag(item->value, lookup->tag))
+        if (matches(lookup, item))
             offers[count++] = (struct offer){.key = item->key, .value = item->value};
     }
     if (lookup->in_turn && count)

@@ -2,7 +2,8 @@
  * for ten seconds, and its node says it again every three: so the registry heals by itself whatever
  * became of its primary, and needs nothing that lasts. How they are found: bus/service_lookup.c.
  *
- *     "NAME/ID/N", ID in 16 hex digits = MessagePack {name, node, id, address, version, tags} */
+ *     "NAME/ID/N", ID in 16 hex digits = MessagePack {name, node, id, address, version, tags,
+ *                                                     generation} */
 #include "core/bus/services.h"
 
 #include <inttypes.h>
@@ -68,7 +69,7 @@ static void pack_offer(
     size_t count = 0;
     for (const char *at = tags; next_tag(&at, &tag);) count++;
     myco_pack_init(&pack, &service->offer);
-    msgpack_pack_map(&pack, 6);
+    msgpack_pack_map(&pack, 7);
     myco_pack_key_str(&pack, "name", name);
     myco_pack_key_str(&pack, "node", service->core->name);
     myco_pack_str(&pack, "id");
@@ -78,6 +79,8 @@ static void pack_offer(
     myco_pack_str(&pack, "tags");
     msgpack_pack_array(&pack, count);
     for (const char *at = tags; next_tag(&at, &tag);) myco_pack_slice(&pack, tag);
+    myco_pack_str(&pack, "generation");
+    myco_pack_id(&pack, service->core->identity.generation); /* Bindings expect a string. */
 }
 
 /* What failed is said again soon. */

@@ -61,6 +61,37 @@ static uint64_t first(struct myco_core *core)
     return number;
 }
 
+static void on_counted(const struct myco_result *result, void *data)
+{
+    if (result->status) bail_out("the lookup failed: %s", result->message);
+    *(uint64_t *)data = result->count;
+}
+
+static uint64_t count_instances(unsigned host)
+{
+    uint64_t count = UINT64_MAX;
+    core_services_lookup(trio.nodes[host].core, "api", "", 0, on_counted, &count);
+    if (!myco_sim_run_until(trio.sim, is_found, &count, 10000)) bail_out("no reply");
+    return count;
+}
+
+static void test_restart(void)
+{
+    const struct myco_service_options options = {0};
+    unsigned primary = (unsigned)core_trio_primary(&trio, septum), host = (primary + 1) % CORE_TRIO;
+    core_service_new(trio.nodes[host].core, "api", &options);
+    myco_sim_run(trio.sim, 1000);
+    is_int(count_instances(primary), 1, "an instance is registered");
+    myco_sim_crash(trio.sim, host, MYCO_SIM_KILL);
+    myco_sim_start(trio.sim, host);
+    myco_sim_run(trio.sim, 4000);
+    is_int(count_instances(primary), 0, "a restart of its node does not revive it");
+    is_int(count_instances(host), 0, "on that node either");
+    core_service_new(trio.nodes[host].core, "api", &options);
+    myco_sim_run(trio.sim, 1000);
+    is_int(count_instances(primary), 1, "the new process can register it again");
+}
+
 int main(void)
 {
     core_trio_start(&trio, 3);
@@ -81,6 +112,7 @@ int main(void)
     if (!myco_sim_run_until(trio.sim, all_kept, NULL, 10000)) bail_out("%u were kept", kept);
     uint64_t one = first(core), two = first(core);
     ok(one != two, "another one is the first each time");
+    test_restart();
     myco_sim_free(trio.sim);
     return plan_done();
 }

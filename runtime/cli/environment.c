@@ -6,9 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/encryption.h"
+#include "base/parse_units.h"
 
+#define PREFIX        "MYCORRIZAL_"
 #define FILE_SIZE_MAX (64 << 10)
 
 struct variable {
@@ -19,7 +22,7 @@ struct variable {
 static struct variable look_up(const struct myco_option *option, const char *suffix)
 {
     struct variable variable = {0};
-    snprintf(variable.name, sizeof variable.name, "MYCORRIZAL_%s%s", option->name, suffix);
+    snprintf(variable.name, sizeof variable.name, PREFIX "%s%s", option->name, suffix);
     for (char *at = variable.name; *at; at++) *at = (char)toupper((unsigned char)*at);
     const char *value = getenv(variable.name);
     if (value && *value) variable.value = value;
@@ -43,16 +46,47 @@ static int read_text(const char *path, char text[FILE_SIZE_MAX + 1], struct myco
     return size ? 0 : myco_err(err, MYCO_EINVAL, "%s is empty: write the value to it", path);
 }
 
+/* Turns lines into a comma-separated list, and skips empty lines. */
+static void join_lines(char *text)
+{
+    char *end = text;
+    for (const char *at = text; *at; at++) {
+        if (*at != '\n' && *at != '\r')
+            *end++ = *at;
+        else if (end > text && end[-1] != ',')
+            *end++ = ',';
+    }
+    *end = '\0';
+}
+
+static bool takes(const struct myco_option *option, const char *hint)
+{
+    return option->hint && strncmp(option->hint, hint, strlen(hint)) == 0;
+}
+
+static int set_value(
+    const struct myco_option *option, void *object, const char *value, struct myco_err *err)
+{
+    bool flag;
+    struct myco_err not_boolean = {0};
+    if ((takes(option, "DIR") || takes(option, "FILE")) &&
+        myco_text_bool(value, &flag, &not_boolean) == 0)
+        return myco_err(err, MYCO_EINVAL,
+            "expected a path, not the boolean \"%s\": specify a %s, or unset the variable", value,
+            takes(option, "DIR") ? "directory" : "file");
+    return myco_options_set(option, object, option->name, value, err);
+}
+
 /* An option that takes a file gets the path itself. Otherwise, MYCORRIZAL_KEY_FILE would turn a key
  * into a file name, and the resulting error would print the key. */
 static int set_from_file(
     const struct myco_option *option, void *object, const char *path, struct myco_err *err)
 {
-    if (option->hint && strncmp(option->hint, "FILE", 4) == 0)
-        return myco_options_set(option, object, option->name, path, err);
+    if (takes(option, "FILE")) return set_value(option, object, path, err);
     char text[FILE_SIZE_MAX + 1];
     int rc = read_text(path, text, err);
-    if (rc == 0) rc = myco_options_set(option, object, option->name, text, err);
+    if (rc == 0 && option->type == MYCO_OPTION_LIST) join_lines(text);
+    if (rc == 0) rc = set_value(option, object, text, err);
     myco_seal_wipe(text, sizeof text);
     return rc;
 }
@@ -68,9 +102,51 @@ int myco_environment_read(const struct myco_option *options, void *object,
             return myco_err(err, MYCO_EINVAL, "both %s and %s are set: unset one of them",
                 direct.name, file.name);
         int rc = file.value ? set_from_file(option, object, file.value, err)
-                            : myco_options_set(option, object, option->name, direct.value, err);
+                            : set_value(option, object, direct.value, err);
         if (rc) return myco_err_wrap(err, "%s", file.value ? file.name : direct.name);
         myco_option_add(given, i);
     }
     return 0;
+}
+
+/* The library reads these variables, or Kubernetes sets them for a Service. */
+static bool has_other_use(const char *name)
+{
+    return strcmp(name, PREFIX "LUA") == 0 || strcmp(name, PREFIX "MODULES") == 0 ||
+           strcmp(name, PREFIX "MODULE_PATH") == 0 || strstr(name, "_PORT") ||
+           strstr(name, "_SERVICE_HOST");
+}
+
+/* A name is close if about a quarter of it is wrong at most, or if it has an extra suffix. */
+static void warn_if_close(const struct myco_option *options, const char *name, struct myco_log *log)
+{
+    struct variable nearest = {0};
+    size_t best = SIZE_MAX, limit = (strlen(name) - strlen(PREFIX) + 1) / 4;
+    for (const struct myco_option *option = options; option->name; option++) {
+        for (int file = 0; file < 2; file++) {
+            struct variable known = look_up(option, file ? "_FILE" : "");
+            size_t distance = myco_name_distance(known.name, name), size = strlen(known.name);
+            if (distance == 0) return;
+            bool has_suffix = strncmp(known.name, name, size) == 0 && name[size] == '_';
+            if (distance >= best || (distance > limit && !has_suffix)) continue;
+            best = distance;
+            nearest = known;
+        }
+    }
+    if (best == SIZE_MAX) return;
+    char message[256];
+    snprintf(message, sizeof message, "ignoring the unknown variable %s: did you mean %s?", name,
+        nearest.name);
+    MYCO_WARN(log, "node", message, NULL);
+}
+
+void myco_environment_warn(const struct myco_option *options, struct myco_log *log)
+{
+    for (char **entry = environ; *entry; entry++) {
+        if (strncmp(*entry, PREFIX, strlen(PREFIX)) != 0) continue;
+        char name[96];
+        myco_text_copy(name, sizeof name, *entry);
+        name[strcspn(name, "=")] = '\0';
+        if (!has_other_use(name)) warn_if_close(options, name, log);
+    }
 }

@@ -6,11 +6,15 @@
 #ifndef MYCO_CLI_ENVIRONMENT_H
 #define MYCO_CLI_ENVIRONMENT_H
 
+#include "base/log.h"
 #include "base/option.h"
 
 /* Sets the options that are not in `overridden`, and adds them to `given`. The error message names
  * the variable. */
 int myco_environment_read(const struct myco_option *options, void *object,
     const struct myco_option_set *overridden, struct myco_option_set *given, struct myco_err *err);
+
+/* Logs a warning for each unknown variable whose name is close to that of an option. */
+void myco_environment_warn(const struct myco_option *options, struct myco_log *log);
 
 #endif

@@ -289,6 +289,9 @@ static int run(struct program *program, struct myco_log *log)
     options->node.log =
         options->log_format == MYCO_LOG_FORMAT_JSON ? myco_log_sink_json : myco_log_sink_text;
     options->node.log_data = log;
+    log->sink = options->node.log;
+    log->data = log;
+    myco_environment_warn(myco_run_options, log);
 
     struct myco_err err = {0};
     struct myco *node;

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "core/member/gossip_key_file.h"
 
 #define TEXT_SIZE_MAX 16384
 
@@ -17,7 +18,10 @@ static int read_file(
 {
     struct stat stat;
     int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) return myco_err_sys(err, errno, "store key %s", path);
+    if (fd < 0) {
+        int cause = errno, rc = myco_keys_reject_literal("store key", path, err);
+        return rc ? rc : myco_err_sys(err, cause, "store key %s", path);
+    }
     ssize_t size = read(fd, text, TEXT_SIZE_MAX + 1);
     int status = size < 0 ? errno : 0;
     if (fstat(fd, &stat) == 0 && (stat.st_mode & (S_IRWXG | S_IRWXO)))
@@ -35,6 +39,7 @@ static int read_file(
 static int read_variable(const char *name, char text[TEXT_SIZE_MAX + 1], struct myco_err *err)
 {
     const char *value = getenv(name);
+    if (!value && myco_keys_reject_literal("store key", name, err)) return MYCO_EINVAL;
     if (!value)
         return myco_err(
             err, MYCO_ENOTFOUND, "store key: the environment variable %s is not set", name);

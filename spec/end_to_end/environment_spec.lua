@@ -56,8 +56,38 @@ describe("environment variables", function()
     assert.is_true(count > 30)
   end)
 
+  for _, setting in ipairs { "KEY=%s", "STORE_KEY=%s", "STORE_KEY_FILE=plain,%s", "STORE_KEY=env:%s" } do
+    it("do not print the key in MYCORRIZAL_" .. setting:format "KEY", function()
+      local key = helper.run { "keygen" }.out:match "%S+"
+      start(('env MYCORRIZAL_%s "$0" run --name n1 --store file:store'):format(setting:format(key)))
+      assert.not_equal(0, status())
+      assert.is_nil(process.err:find(key, 1, true))
+      assert.matches("a file is required", process.err)
+    end)
+  end
+
+  it("cause a warning if their name is close to an option's", function()
+    start [[env MYCORRIZAL_STOREKEY=k MYCORRIZAL_TOKN_FILE=t MYCORRIZAL_LOG_LEVEL=debug MYCORRIZAL_PORT=1 \
+      MYCORRIZAL_CONTROL_PORT=1 MYCORRIZAL_DATA_SERVICE_HOST=h MYCORRIZAL_MODULES=m MYCORRIZAL_MODULE_PATH=m \
+      MYCORRIZAL_NAME=n1 "$0" run]]
+    await_output "ready"
+    process:kill "sigterm"
+    assert.equal(0, status())
+    local seen = {}
+    for name, meant in process.err:gmatch "MYCORRIZAL_(%S+): did you mean MYCORRIZAL_(%S+)%?" do seen[name] = meant end
+    assert.same({ STOREKEY = "STORE_KEY", TOKN_FILE = "TOKEN_FILE", LOG_LEVEL = "LOG" }, seen)
+  end)
+
+  it("read a list from a file with one element on each line", function()
+    helper.write(folder .. "/labels", "zone=a\r\n\nrack=b,\nrow=c\n")
+    start 'env MYCORRIZAL_LABELS_FILE=labels "$0" run --name n1'
+    await_output "ready"
+    assert.matches("zone=a,rack=b,row=c", helper.pulse({ socket = folder .. "/n1.myco/pulse.sock" }, { "config" }).out)
+  end)
+
   for setting, message in pairs {
     ["MYCORRIZAL_EXPECT=three"] = "MYCORRIZAL_EXPECT: .*three",
+    ["MYCORRIZAL_TLS=false"] = "MYCORRIZAL_TLS: .*expected a path",
     ["MYCORRIZAL_TOKEN_FILE=absent"] = "MYCORRIZAL_TOKEN_FILE: cannot read absent",
     ["MYCORRIZAL_TOKEN_FILE=."] = "cannot read %.",
     ["MYCORRIZAL_TOKEN_FILE=/dev/null"] = "is empty",

@@ -82,13 +82,31 @@ void myco_keys_write(const struct myco_keys *keys, struct myco_buf *out)
     }
 }
 
+int myco_keys_reject_literal(const char *option, const char *name, struct myco_err *err)
+{
+    const size_t key_size = MYCO_SEAL_TEXT_MAX - 1, size = strlen(name);
+    struct myco_seal_key key;
+    bool found = false;
+    for (size_t at = 0; !found && at + key_size <= size; at++)
+        found = myco_seal_key_parse(&key, myco_bytes(name + at, key_size));
+    myco_seal_wipe(&key, sizeof key);
+    if (!found) return 0;
+    return myco_err(err, MYCO_EINVAL,
+        "%s: the value is a key (not shown), but a file is required: save the key in a file, and "
+        "specify its path",
+        option);
+}
+
 int myco_keys_read(
     const char *path, struct myco_log *log, struct myco_keys *keys, struct myco_err *err)
 {
     char text[FILE_SIZE_MAX + 1];
     struct stat stat;
     int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) return myco_err_sys(err, errno, "key %s", path);
+    if (fd < 0) {
+        int cause = errno, rc = myco_keys_reject_literal("key", path, err);
+        return rc ? rc : myco_err_sys(err, cause, "key %s", path);
+    }
     ssize_t size = read(fd, text, sizeof text);
     int status = size < 0 ? errno : 0;
     if (fstat(fd, &stat) == 0 && (stat.st_mode & (S_IRWXG | S_IRWXO)))

@@ -15,6 +15,9 @@ struct myco_keys {
  * ETOOBIG (too many keys), ENOTFOUND (no key in it). */
 int myco_keys_read(
     const char *path, struct myco_log *log, struct myco_keys *keys, struct myco_err *err);
+/* Fails if `name`, which should name the source of keys, contains a key. Call it before you put
+ * `name` in an error message. */
+int myco_keys_reject_literal(const char *option, const char *name, struct myco_err *err);
 /* EEXISTS: a key is there twice. */
 int myco_keys_parse(struct myco_slice text, struct myco_keys *keys, struct myco_err *err);
 void myco_keys_write(const struct myco_keys *keys, struct myco_buf *out);

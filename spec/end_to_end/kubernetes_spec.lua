@@ -35,6 +35,14 @@ describe("the Helm chart", function()
     assert.matches("storageClass", select(2, lab:try(template "tls.caSecret=ca,storage.storageClass=fast")))
   end)
 
+  it("rejects a list or a map as the option of a listener", function()
+    local option = "tls.caSecret=ca,listeners.redis.options.databases"
+    for _, value in ipairs { "='{a,b}'", ".a=b" } do
+      assert.matches("schema.*databases", select(2, lab:try(template(option .. value))))
+    end
+    assert.matches('= "a,b",', lab:run(template(option .. "='a\\,b'")))
+  end)
+
   it("has the same pod template for any number of replicas", function()
     local function render(replicas)
       local command = template("tls.caSecret=ca,podManagementPolicy=OrderedReady,replicas=" .. replicas)

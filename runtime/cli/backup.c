@@ -185,17 +185,33 @@ static uint64_t data_size(const struct myco_manifest *manifest)
     return size;
 }
 
+static uint32_t uploaded_shards(const struct myco_manifest *manifest)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < manifest->hypha_count; i++)
+        count += manifest->hyphae[i].section_count > 0;
+    return count;
+}
+
+static bool is_complete(const struct myco_manifest *manifest)
+{
+    return uploaded_shards(manifest) == manifest->hypha_count;
+}
+
 static void print_one(const struct backup *backup, const struct myco_manifest *manifest)
 {
     char text[32];
     time_text(manifest->written_ms, text);
     printf(backup->json
                ? "{\"time\":\"%s\",\"incarnation\":%llu,\"epoch\":\"%llx\",\"sequence\":%llu,"
-                 "\"hyphae\":%u,\"objects\":%u,\"bytes\":%llu}\n"
-               : "%s  %11llu  %16llx  %8llu  %6u  %7u  %12llu\n",
+                 "\"hyphae\":%u,\"objects\":%u,\"bytes\":%llu"
+               : "%s  %11llu  %16llx  %8llu  %6u  %7u  %12llu",
         text, (unsigned long long)manifest->incarnation, (unsigned long long)manifest->epoch,
-        (unsigned long long)manifest->sequence, manifest->hypha_count, manifest->object_count,
+        (unsigned long long)manifest->sequence, uploaded_shards(manifest), manifest->object_count,
         (unsigned long long)data_size(manifest));
+    if (!is_complete(manifest))
+        fputs(backup->json ? ",\"incomplete\":true" : "  incomplete", stdout);
+    puts(backup->json ? "}" : "");
 }
 
 static int list(struct backup *backup, struct myco_err *err)
@@ -329,8 +345,7 @@ static void check_complete(struct backup *backup, const struct myco_manifest *ma
         const struct myco_septum_record *septum = myco_state_septum(state, shard->septum);
         backup->damaged++;
         fprintf(stderr,
-            "missing from the backup: shard %u of septum %s was not uploaded again after `pulse "
-            "backup claim` took over the store",
+            "the restore point is incomplete: shard %u of septum %s had not been uploaded yet\n",
             shard->hypha, septum ? septum->name : "(deleted)");
     }
     myco_state_free(state);
@@ -381,7 +396,12 @@ static int verify(struct backup *backup, struct myco_err *err)
         check_objects(backup, &manifest);
         backup_segments(&backup->store, &manifest, check_segment, backup);
         print_verdict(backup, &manifest);
-        if (backup->damaged) rc = myco_err(err, MYCO_ECORRUPT, "the backup is damaged");
+        if (!is_complete(&manifest))
+            rc = myco_err(err, MYCO_ECORRUPT,
+                "the backup is incomplete: choose another restore point from `mycorrizal backup "
+                "list`");
+        else if (backup->damaged)
+            rc = myco_err(err, MYCO_ECORRUPT, "the backup is damaged");
     }
     myco_manifest_free(&manifest);
     return rc;

@@ -84,8 +84,8 @@ int backup_check_missing(
             i -= remove_septum(manifest, i);
         } else if (!is_uploaded) {
             rc = myco_err(err, MYCO_ENOTFOUND,
-                "nothing was restored: the restore point is incomplete, because septum %.64s was "
-                "not uploaded again after `pulse backup claim`. Choose another time, or pass "
+                "nothing was restored: the restore point is incomplete, because septum %.64s had "
+                "not been uploaded yet. Choose another time, or pass "
                 "--skip-missing to restore that septum empty",
                 name);
         } else {

@@ -42,6 +42,9 @@ void myco_chain_check_empty(struct myco_chain *chain, myco_object_cb cb, void *d
  * writer claimed this one. EBUSY. After another error (ETIMEDOUT, …) it may be called again with
  * the same epoch. */
 void myco_chain_take_over(struct myco_chain *chain, uint64_t epoch, myco_chain_cb cb, void *data);
+/* After a takeover of a store that has never held a manifest: the oldest epoch that was claimed in
+ * it. Otherwise 0. */
+uint64_t myco_chain_empty_since(const struct myco_chain *chain);
 /* Writes the next manifest of one's own chain; fills cluster-independent fields (epoch, sequence,
  * nonce, previous, written_ms). One at a time: EBUSY. Before a take-over: ENOTLEADER; EINVAL: it
  * names what was dropped, or could not be read again. The manifest is borrowed for the call. After a time-out or EEXISTS it reads what is

@@ -17,6 +17,7 @@ struct myco_chain {
     uint64_t grace_ms;
     uint64_t nonce_first, nonce_count; /* ours are [first, first + count) */
     uint64_t epoch;                    /* taken over with; 0: not yet */
+    uint64_t empty_since;              /* See myco_chain_empty_since(). */
     bool fenced;
     uint64_t next_sequence;
     char last_key[64]; /* of the newest committed manifest; "": none */

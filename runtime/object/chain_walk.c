@@ -124,6 +124,7 @@ static void adopt(struct chain_task *task)
     struct myco_chain *chain = task->chain;
     const struct myco_manifest *newest = &task->newest;
     chain->epoch = task->epoch;
+    chain->empty_since = newest->epoch ? 0 : task->walk_epoch;
     chain->first_attempt = chain->next_sequence =
         newest->epoch == task->epoch ? newest->sequence + 1 : 1;
     chain->last_key[0] = '\0';
@@ -393,4 +394,9 @@ void myco_chain_take_over(struct myco_chain *chain, uint64_t epoch, myco_chain_c
     chain->taking_over = true;
     if (epoch > chain->epoch) chain->fenced = false;
     myco__chain_probe(task, put_claim);
+}
+
+uint64_t myco_chain_empty_since(const struct myco_chain *chain)
+{
+    return chain->empty_since;
 }

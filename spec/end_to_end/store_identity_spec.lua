@@ -105,11 +105,11 @@ describe("a cluster's object store", function()
     end)
     helper.wait_until("an incomplete restore point", 30, function()
       local ran = helper.run { "backup", "verify", "--store", store() }
-      return ran.status ~= 0 and ran.err:find("of septum orders was not uploaded again after")
+      return ran.status ~= 0 and ran.err:find("of septum orders had not been uploaded yet")
     end)
     lose_c()
     helper.wait_until("a refusal", 30, function()
-      return cluster:pulse("a", "hypha", "accept-loss", "orders", "--all-lost").err:find("not uploaded again after")
+      return cluster:pulse("a", "hypha", "accept-loss", "orders", "--all-lost").err:find("not been uploaded yet")
     end)
     for _, name in ipairs { "a", "b" } do cluster:stop(name) end
     local copy = helper.run { "restore", "--store", store(), "--at", "0s", "--to", store("copy") }
@@ -119,6 +119,42 @@ describe("a cluster's object store", function()
     helper.wait_until("a failing load", 60, function()
       return cluster:log("a"):find("the restore point is incomplete")
     end)
+  end)
+
+  it("has incomplete restore points when it is added to a cluster with data", function()
+    local names = { "a", "b", "c" }
+    cluster = cluster_module.new(names, { expect = #names })
+    cluster:start(names)
+    pulse(cluster, "a", "septum", "create", "orders", "--kind", "durable", "--replicas", "0", "--hyphae", "8")
+    pulse(cluster, "a", "septum", "create", "empty", "--kind", "durable", "--hyphae", "2")
+    matrix.fill(cluster, "a", "orders", 100)
+    for _, name in ipairs { "c", "b", "a" } do cluster:stop(name, "sigkill") end
+    cluster.options.args = { "--store", store() }
+    cluster:start { "a", "b" } -- The shards of c cannot be uploaded.
+    local point = helper.wait_until("a restore point", 60, function()
+      return helper.run { "backup", "list", "--store", store() }.out:match("\n(%d[^\n]+)")
+    end)
+    for _, ran in ipairs {
+      helper.run { "backup", "verify", "--store", store(), "--at", "0s" },
+      helper.run { "restore", "--store", store(), "--at", "0s", "--to", store("copy") },
+      (cluster:pulse("a", "restore", "--septum", "orders", "--at", "0s", "--as", "partial")),
+    } do
+      assert.not_equal(0, ran.status)
+      assert.matches("the restore point is incomplete", ran.err)
+    end
+    assert.matches("incomplete$", point)
+
+    cluster:start { "c" }
+    helper.wait_until("a complete restore point", 90, function()
+      return helper.run { "backup", "verify", "--store", store() }.status == 0
+    end)
+  end)
+
+  it("has no incomplete restore point when the cluster is created with it", function()
+    start { "a" }
+    local list = helper.run { "backup", "list", "--all", "--store", store() }
+    assert.equal(0, list.status)
+    assert.not_matches("incomplete", list.out)
   end)
 
   it("names the stream segments that a move left behind", function()

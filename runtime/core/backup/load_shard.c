@@ -267,8 +267,8 @@ static void take_parts(struct persist_load *load, const struct myco_manifest *ma
     }
     if (manifest && persist_manifest_awaits(manifest, load->source.septum, load->hypha)) {
         fail(load, "manifest",
-            "the restore point is incomplete: the shard was not uploaded again after `pulse backup "
-            "claim`. Restore an earlier point with `mycorrizal restore --at TIME`");
+            "the restore point is incomplete: the shard had not been uploaded yet. "
+            "Restore another point with `mycorrizal restore --at TIME`");
         return;
     }
     load->has_parts = true;

@@ -14,7 +14,7 @@ bool persist_manifest_is_ours(const struct myco_core *core, const struct myco_ma
 /* Returns NULL if the manifest has no data of this shard. */
 const struct myco_manifest_hypha *persist_manifest_shard(
     const struct myco_manifest *manifest, uint64_t septum, uint32_t hypha);
-/* Whether the shard has not been uploaded since a claim, so that the manifest lacks its data. */
+/* Whether the shard predates the backup and is not uploaded yet, so that its data is missing. */
 bool persist_manifest_awaits(const struct myco_manifest *manifest, uint64_t septum, uint32_t hypha);
 
 #endif

@@ -251,20 +251,35 @@ void persist_leader_stop(struct core_persist *persist)
     if (chain) myco_chain_free(chain);
 }
 
-/* The backup starts again after a claim. Each shard is listed without sections until it is uploaded,
+/* Each shard that the manifest lacks is listed without sections until it is uploaded,
  * so that readers can tell an incomplete restore point from one with empty shards. Even an empty
  * shard is uploaded, because every epoch starts with a record. */
 static void await_all_shards(struct myco_manifest *manifest, const struct myco_state *state)
 {
+    struct myco_map listed = {0};
+    for (uint32_t i = 0; i < manifest->hypha_count; i++) {
+        const struct myco_manifest_hypha *shard = &manifest->hyphae[i];
+        myco_map_put(&listed, persist_hypha_key(shard->septum, shard->hypha), manifest);
+    }
     for (uint32_t s = 0; s < state->septum_count; s++) {
         const struct myco_septum_record *septum = state->septa[s];
         if (septum->options.kind != MYCO_SEPTUM_DURABLE) continue;
         manifest->hyphae = myco_realloc(manifest->hyphae,
             (manifest->hypha_count + septum->options.hyphae) * sizeof *manifest->hyphae);
         for (uint32_t h = 0; h < septum->options.hyphae; h++)
-            manifest->hyphae[manifest->hypha_count++] =
-                (struct myco_manifest_hypha){.septum = septum->id, .hypha = h};
+            if (!myco_map_get(&listed, persist_hypha_key(septum->id, h)))
+                manifest->hyphae[manifest->hypha_count++] =
+                    (struct myco_manifest_hypha){.septum = septum->id, .hypha = h};
     }
+    myco_map_free(&listed);
+}
+
+/* Whether this is the first backup of a cluster that was created with its store. Such a cluster has
+ * claimed epoch 0 of an incarnation there (cluster_creation.c), which no elected writer has. */
+static bool is_new_cluster(const struct core_persist *persist)
+{
+    uint64_t epoch = myco_chain_empty_since(persist->chain);
+    return epoch && epoch % MYCO_EPOCH(1, 0) == 0 && !persist->core->state->store.claimed;
 }
 
 static void taken_over(int status, const char *message, struct myco_manifest *manifest, void *data)
@@ -294,7 +309,9 @@ static void taken_over(int status, const char *message, struct myco_manifest *ma
     } else if (manifest) {
         persist->manifest = *manifest;
         memset(manifest, 0, sizeof *manifest);
-    } else if (core->state->store.claimed) {
+        bool is_salvaged = persist->upkeep->unreadable_takeovers >= UNREADABLE_MAX;
+        if (is_salvaged) await_all_shards(&persist->manifest, core->state);
+    } else if (!is_new_cluster(persist)) {
         await_all_shards(&persist->manifest, core->state);
     }
     for (uint32_t i = 0; i < persist->manifest.dropped_count; i++)

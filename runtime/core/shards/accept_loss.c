@@ -244,8 +244,7 @@ static void take_backup(struct core_loss *loss, const struct myco_manifest *mani
             persist_manifest_shard(manifest, loss->septum, lost->loss.index);
         if (persist_manifest_awaits(manifest, loss->septum, lost->loss.index))
             snprintf(loss->store_error, sizeof loss->store_error,
-                "shard %u was not uploaded again after `pulse backup claim`; try an earlier "
-                "restore point",
+                "shard %u has not been uploaded yet; try an earlier restore point",
                 lost->loss.index);
         if (!shard) continue;
         lost->persisted = shard->sections[shard->section_count - 1].to;

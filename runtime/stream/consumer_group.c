@@ -279,6 +279,22 @@ bool myco_group_needs(const struct myco_group *group, uint64_t offset)
     return !myco__group_is_settled(group, offset) || myco_offsets_has(&group->abandoned, offset);
 }
 
+bool myco_group_awaits_ack(const struct myco_group *group, uint64_t offset)
+{
+    const struct myco__slot *slot = slot_at(group, offset);
+    if (!slot || slot->state == MYCO__SLOT_SETTLED)
+        return myco_offsets_has(&group->abandoned, offset);
+    return slot->state == MYCO__SLOT_GIVEN || slot->attempts;
+}
+
+void myco_group_settle_delivered(struct myco_group *group, uint64_t last)
+{
+    if (!myco__group_is_settled(group, last) && !myco_group_awaits_ack(group, last)) return;
+    forget_abandoned(group, 1, last);
+    MYCO_OFFSETS_EACH (at, &group->slots, 1, last)
+        if (myco_group_awaits_ack(group, at)) myco_group_settle(group, at);
+}
+
 bool myco_group_has_failed(const struct myco_group *group, uint64_t offset)
 {
     const struct myco__slot *slot = slot_at(group, offset);

@@ -99,6 +99,10 @@ void myco_group_settle(struct myco_group *group, uint64_t offset);
 bool myco_group_abandon(struct myco_group *group, uint64_t offset);
 /* Whether the message is unsettled or abandoned. */
 bool myco_group_needs(const struct myco_group *group, uint64_t offset);
+/* Whether the group needs the message, and has a record of delivering it. */
+bool myco_group_awaits_ack(const struct myco_group *group, uint64_t offset);
+/* Settles the delivered messages up to `last`. Does nothing if `last` has yet to be delivered. */
+void myco_group_settle_delivered(struct myco_group *group, uint64_t last);
 /* Whether a delivery of this unsettled message has failed. */
 bool myco_group_has_failed(const struct myco_group *group, uint64_t offset);
 /* The stream has removed these messages. */

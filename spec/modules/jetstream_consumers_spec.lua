@@ -65,6 +65,47 @@ describe("a JetStream consumer", function()
     assert.same({ stream_seq = 600, consumer_seq = 600 }, api("INFO").ack_floor)
   end)
 
+  local function recreate_stream(config)
+    assert.is_true(client:api("STREAM.DELETE." .. stream).success)
+    assert.is_nil(client:api("STREAM.CREATE." .. stream, config).error)
+  end
+
+  for _, case in ipairs {
+    { "explicit", "reset" }, { "explicit", "new consumer" }, { "explicit", "new stream", "workqueue" },
+    { "all", "reset" }, { "all", "new consumer" }, { "all", "new stream", "interest" },
+  } do
+    local policy <const>, event <const>, retention <const> = table.unpack(case)
+    it(("with ack_policy %s ignores a late acknowledgement after a %s"):format(policy, event), function()
+      add { ack_policy = policy }
+      publish(4)
+      local old <const> = client:fetch(stream, "c", 4)
+      if event == "reset" then
+        assert.is_nil(api("RESET", { seq = 1 }).error)
+      else
+        if retention then recreate_stream { retention = retention } else assert.is_true(api("DELETE").success) end
+        add { ack_policy = policy }
+        if retention then publish(4) end
+      end
+      client:request(old[2].reply, "+ACK")
+      client:request(old[3].reply, "+TERM")
+      for seq = 1, 4 do assert.equal(seq, client:request(NEXT).seq) end
+    end)
+  end
+
+  it("ignores a late acknowledgement of a job that its filter has skipped", function()
+    add {}
+    publish(1)
+    local old <const>, own <const> = client:request(NEXT), stream .. ".own"
+    recreate_stream { retention = "workqueue", subjects = { stream, own } }
+    add { filter_subject = own }
+    publish(1)
+    client:publish(own, "2")
+    local new <const> = client:request(NEXT)
+    client:request(old.reply, "+ACK")
+    client:request(new.reply, "+ACK")
+    assert.is_nil(client:api("STREAM.MSG.GET." .. stream, { seq = 1 }).error)
+  end)
+
   it("leaves the messages that did not fit a pull request pending, and in order", function()
     add {}
     publish(12, ("x"):rep(1000))

@@ -384,6 +384,21 @@ uint32_t core_group_page(
     return got;
 }
 
+/* The clients of a relayed group can outlive a seek, the group or the stream, so their offsets may
+ * refer to other messages. Other groups do not store their deliveries, and cannot check. */
+static bool accepts_ack(const struct core_group *group, uint64_t offset)
+{
+    const struct myco_group *machine = group->machine;
+    if (!myco_group_options(machine)->relayed || myco_group_awaits_ack(machine, offset))
+        return true;
+    if (myco_group_needs(machine, offset)) return false;
+    /* A queue still holds settled messages: those out of attempts, and those of other groups. */
+    struct looking looking = {.group = group};
+    uint64_t key;
+    return myco_offsets_has(&group->part->live, offset) &&
+           look(offset, &key, &looking) == MYCO_GROUP_WANTS;
+}
+
 void core_group_settle(struct core_group *group, uint64_t member, struct myco_reader *in)
 {
     struct myco_core *core = group->part->copy->core;
@@ -396,6 +411,7 @@ void core_group_settle(struct core_group *group, uint64_t member, struct myco_re
         myco_read_str(in, reason, sizeof reason);
         if (in->bad || offset > group->part->last) continue;
         if (verdict == CORE_SETTLE_ACK) {
+            if (!accepts_ack(group, offset)) continue;
             myco_group_settle(group->machine, offset);
             core_release_acknowledged(group->part, offset);
             MYCO_METRIC_ADD(core->env->metrics, STREAM_ACKS, 1);

@@ -302,12 +302,15 @@ static int serve_reach(struct core_part *part, struct myco_reader *in,
     myco_read_str(in, name, sizeof name);
     uint64_t offset = myco_read_u64(in);
     if (!myco_read_done(in) || !*name) return MYCO_EPROTO;
-    if (offset > part->last) offset = part->last;
+    uint64_t last = offset < part->last ? offset : part->last;
     int rc = core_group_open(part, name, NULL, 0, &asked.group);
     if (rc == MYCO_ENOTFOUND) rc = core_group_open(part, name, &options, part->first, &asked.group);
     if (rc) return rc;
-    myco_group_trim(asked.group->machine, offset);
-    core_release_interest(part, asked.group->floor + 1, offset);
+    if (myco_group_options(asked.group->machine)->relayed)
+        myco_group_settle_delivered(asked.group->machine, offset);
+    else
+        myco_group_trim(asked.group->machine, last);
+    core_release_interest(part, asked.group->floor + 1, last);
     asked.change = myco_group_changes(asked.group->machine);
     return park(part, token, &asked, 0, given);
 }

@@ -200,7 +200,13 @@ local function prepare(request, is_anew)
   local route <const>, catalog <const> = request.route, request.jetstream.catalog
   if not route.right then return end
   request.own, request.system = Catalog.own(request.name)
-  request:need(route.right)
+  local chunks <const> = route.run == streams.purge and streams.purged_chunks(request)
+  if chunks and not request:may(route.right, request.name) then
+    request:need "write"
+    request:need("write", chunks)
+  else
+    request:need(route.right)
+  end
   request.source = (route.is_frequent and not is_anew and catalog.recall or catalog.find)(catalog, request.name)
   if not request.source and not route.may_be_absent then refusal.raise "no_stream" end
 end

@@ -250,6 +250,15 @@ end
 
 -- ── Messages ──
 
+--- Returns the subject of a purge that covers only one object's chunks. Clients replace and delete objects this way.
+---@param request nats.request
+---@return string?
+function M.purged_chunks(request)
+  local store <const> = request.name:match "^OBJ_(.+)"
+  local filter <const> = store and fields.read(fields.PURGE, request.data).filter
+  return filter and filter:match "^%$O%.([^.*>]+)%.C%.[^.*>]+$" == store and filter or nil
+end
+
 function M.purge(request)
   local asked <const> = fields.read(fields.PURGE, request.data)
   if request.source.config.sealed then raise "sealed" end

@@ -260,6 +260,15 @@ describe("users of JetStream", function()
     assert.equal("3", (ask(ada, "$JS.API.DIRECT.GET.KV_carts.$KV.carts.u")))
     assert.matches('Permissions Violation for Publish to "open"', ada:ask "PUB open _INBOX.mine 0\r\n\r\n")
 
+    local writer <close> = login("bob", "reader,writer")
+    api(root, "STREAM.CREATE.OBJ_o", { subjects = { "$O.o.>" } })
+    for _, subject in ipairs { "$O.o.C.a", "$O.o.C.a", "$O.o.C.b" } do ask(writer, subject, "chunk") end
+    lacks("cytoplasm:write:", api(ada, "STREAM.PURGE.OBJ_o", { filter = "$O.o.C.a" }))
+    assert.equal(2, api(writer, "STREAM.PURGE.OBJ_o", { filter = "$O.o.C.a" }).purged)
+    for _, filter in ipairs { "", "$O.o.C.*", "$O.o.C.>", "$O.*.C.b", "$O.o.M.b", "$O.other.C.b" } do
+      lacks("cytoplasm:manage:OBJ_o", api(writer, "STREAM.PURGE.OBJ_o", { filter = filter }))
+    end
+
     add_consumer(root, "open", { durable_name = "work", ack_policy = "explicit" })
     assert.matches("cytoplasm:write:open", (select(2, ask(ada, "$JS.API.CONSUMER.MSG.NEXT.open.work"))))
     publish(ada, "$JS.ACK.open.work.1.1.1.0.0", "+ACK")

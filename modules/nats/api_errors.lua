@@ -19,6 +19,7 @@ local KINDS <const> = {
   consumer_name = { 400, 10017, "consumer name in subject does not match durable name in request" },
   bad_json = { 400, 10025, "invalid JSON" },
   consumers = { 400, 10026, "maximum consumers limit reached" },
+  streams = { 400, 10027, "maximum number of streams reached" },
   no_message = { 404, 10037, "no message found" },
   no_sequence = { 400, 10043, "no message has this sequence" },
   stream_config = { 400, 10052, "invalid stream config" },

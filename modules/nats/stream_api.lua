@@ -175,6 +175,7 @@ local function make(request, config, options)
     made, message, code = node.cytoplasm:stream(config.name, options)
   end
   if code == "EEXISTS" then raise("name_in_use", "%s", message) end
+  if code == "ETOOBIG" then raise("streams", "%s; delete a stream or bucket first", message) end
   must(made, message, code)
   local is_complete <const> = request.source and request.source.note
   if not is_septum(request, config) and not is_complete then settings.bind(node, config) end

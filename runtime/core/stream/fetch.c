@@ -147,6 +147,10 @@ static void ask_to_wait(struct core_consumer *consumer)
 void core_pull_run(struct core_consumer *consumer)
 {
     struct core_pull *pull = &consumer->pull;
+    if (pull->cb && myco_state_septum_gone(consumer->core->state, consumer->septum)) {
+        finish(consumer, MYCO_ECLOSED, "the stream was deleted: open it again");
+        return;
+    }
     if (!pull->cb || consumer->joined < consumer->count) return;
     while (!pull->waits && pull->got < pull->wanted) {
         if (ask_round(consumer)) return;

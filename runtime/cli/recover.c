@@ -239,7 +239,7 @@ static void print_outcome(const struct recover *recover)
         printf("the cluster runs an older version that cannot ban the lost nodes: delete their "
                "data directories\n");
     printf("then run pulse doctor: if a shard is older than its backup, it stays unavailable until "
-           "you run `pulse hypha accept-loss`");
+           "you run `pulse hypha accept-loss`\n");
     print_lost_hyphae(recover, true);
 }
 

@@ -82,6 +82,7 @@ describe("recover", function()
     assert.same({ { name = "orders", hyphae = 4, lost = 0 } }, told.septa)
     local done = recover("c", "--lost", "a,b")
     assert.equal(0, done.status, done.err)
+    assert.matches("accept-loss`\n", done.out, 1, true)
 
     cluster:start({ "c" }, { expect = false })
     cluster:start({ "a", "b" }, { expect = false })

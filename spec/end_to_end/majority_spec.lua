@@ -40,3 +40,52 @@ describe("a node that waits for a majority", function()
     cluster:wait_ready("a")
   end)
 end)
+
+describe("the diagnosis of a cluster without a leader", function()
+  local cluster
+
+  before_each(function() cluster = cluster_module.new(NAMES, { expect = 3 }) end)
+  after_each(function() cluster:close() end)
+
+  local function lists_current_voters(name)
+    local servers, count = (cluster:ask(name, "voters") or {}).servers or {}, 0
+    for _, server in ipairs(servers) do
+      for _, node in pairs(cluster.nodes) do
+        if server.role == "voter" and server.id == node.id then count = count + 1 end
+      end
+    end
+    return #servers == #NAMES and count == #NAMES
+  end
+
+  it("names the current voters after a founder was replaced", function()
+    cluster:start(NAMES)
+    cluster:stop("a", "sigkill")
+    helper.remove(cluster.nodes.a.data)
+    cluster:start({ "a" })
+    helper.wait_until("the new node to replace the founder", 60, function() return lists_current_voters("a") end)
+    -- A commit without b proves that a has stored the new configuration.
+    cluster:stop("b", "sigkill")
+    local attempt = 0
+    helper.wait_until("a commit without b", 60, function()
+      attempt = attempt + 1
+      return cluster:pulse("a", "septum", "create", "orders" .. attempt).status == 0
+    end)
+    for _, name in ipairs { "a", "c" } do cluster:stop(name, "sigkill") end
+    cluster:spawn("a")
+    helper.wait_until("the node to count itself as a voter", 30, function()
+      return cluster:log("a"):find("1 of 3 voters is reachable", 1, true) and lists_current_voters("a")
+    end)
+    assert.matches("2 of 3 voters are unreachable", cluster:pulse("a", "doctor").out, 1, true)
+  end)
+
+  it("does not report different versions for nodes that have not joined", function()
+    cluster:spawn("a")
+    cluster:spawn("b")
+    local report
+    helper.wait_until("doctor to reach both nodes", 60, function()
+      report = cluster:pulse("a", "doctor").out
+      return report:find("a: the node is not ready", 1, true) and report:find("b: the node is not ready", 1, true)
+    end)
+    assert.not_matches("different versions", report)
+  end)
+end)

@@ -119,6 +119,10 @@ void myco_rlog_tail(const struct myco_rlog *log, struct myco_rlog_tail *tail);
 
 /* Committed configuration. */
 size_t myco_rlog_servers(const struct myco_rlog *log, struct myco_log_server *servers, size_t max);
+/* The latest configuration, committed or not, which is the one that elects a leader. After a
+ * restart, the committed one can be much older until there is a leader. For diagnostics only. */
+size_t myco_rlog_latest_servers(
+    const struct myco_rlog *log, struct myco_log_server *servers, size_t max);
 enum myco_role myco_rlog_role(const struct myco_rlog *log, uint64_t id);
 /* Who is in the group as this node knows it, at once after a start and before a change is
  * committed: those that elect a leader. Returns how many of `max`. */

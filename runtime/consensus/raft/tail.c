@@ -84,6 +84,17 @@ size_t myco_rlog_group(const struct myco_rlog *log, uint64_t *ids, size_t max)
     return count;
 }
 
+size_t myco_rlog_latest_servers(
+    const struct myco_rlog *log, struct myco_log_server *servers, size_t max)
+{
+    struct myco__rlog_config config = log->tail.config;
+    if (config.index <= raft_config_index(log))
+        myco__rlog_config_from_raft(&config, &log->raft.configuration, raft_config_index(log));
+    size_t count = config.count < max ? config.count : max;
+    memcpy(servers, config.servers, count * sizeof *servers);
+    return count;
+}
+
 bool myco__tail_heard(const struct myco_rlog *log)
 {
     struct raft *raft = (struct raft *)&log->raft; /* it is only asked */

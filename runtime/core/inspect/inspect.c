@@ -112,11 +112,12 @@ static void members(struct myco_core *core, msgpack_packer *pack)
         const struct myco_member_record *record = myco_state_member(core->state, member->id);
         struct myco_node_meta meta;
         bool said = myco_node_meta_read(member, &meta);
+        uint64_t gossiped_features = said ? meta.features : 0;
         struct seen seen = {member->id, member->generation, member->name,
             record ? myco_member_labels(record) : "", state_of(core->state, member, record),
             member->addr, member->changed_ms, said ? meta.admin : myco_bytes("", 0),
             said && meta.version.size ? meta.version : myco_str(record ? record->version : ""),
-            record ? core_member_features(core, record) : 0};
+            record ? core_member_features(core, record) : gossiped_features};
         pack_member(pack, core, &seen);
     }
     MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members) {

@@ -34,8 +34,9 @@ static void pack_server(msgpack_packer *pack, const struct myco_core *core,
 void inspect_voters(struct myco_core *core, msgpack_packer *pack)
 {
     struct myco_log_server servers[WITNESS_SERVERS_MAX];
-    size_t count = myco_rlog_servers(core->log, servers, WITNESS_SERVERS_MAX);
     uint64_t leader = myco_rlog_leader(core->log), last = myco_rlog_last_index(core->log);
+    size_t count = leader ? myco_rlog_servers(core->log, servers, WITNESS_SERVERS_MAX)
+                          : myco_rlog_latest_servers(core->log, servers, WITNESS_SERVERS_MAX);
     msgpack_pack_map(pack, 6);
     myco_pack_str(pack, "leader");
     if (leader)

@@ -59,7 +59,7 @@ bool core_voters_missing(struct myco_core *core, char *text, size_t size)
     struct myco_buf names = {0};
     unsigned voters = 0, here = 0;
     if (!core->swim || myco_rlog_leader(core->log)) return false;
-    size_t count = myco_rlog_servers(core->log, servers, MYCO_RLOG_SERVERS_MAX);
+    size_t count = myco_rlog_latest_servers(core->log, servers, MYCO_RLOG_SERVERS_MAX);
     for (size_t i = 0; i < count; i++) {
         if (servers[i].role != MYCO_ROLE_VOTER) continue;
         voters++;

@@ -12,6 +12,7 @@ return redis.call("incr", "n") - before]]
 
 describe("long Redis commands", function()
   local cluster, addresses, primary, other
+  randomize(false) -- On a slow machine, the large commits of later tests can change the epoch that the first checks.
 
   local function placement()
     for _, hypha in ipairs(cluster:ask("a", "hyphae") or {}) do

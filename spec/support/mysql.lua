@@ -22,7 +22,7 @@ Mysql.__index = Mysql
 --- The reason why there can't be one here; nil: there can.
 ---@return string?
 function M.why_not()
-  local found = os.execute "[ -d build/mariadb/usr ] || command -v mariadbd >/dev/null 2>&1"
+  local found = os.execute "[ -d build/mariadb/usr ] || PATH=$PATH:/usr/sbin command -v mariadbd >/dev/null 2>&1"
   return not found and "MariaDB is not installed: run scripts/setup" or nil
 end
 

@@ -83,7 +83,7 @@ static int set_from_file(
     const struct myco_option *option, void *object, const char *path, struct myco_err *err)
 {
     if (takes(option, "FILE")) return set_value(option, object, path, err);
-    char text[FILE_SIZE_MAX + 1];
+    char text[FILE_SIZE_MAX + 1] = "";
     int rc = read_text(path, text, err);
     if (rc == 0 && option->type == MYCO_OPTION_LIST) join_lines(text);
     if (rc == 0) rc = set_value(option, object, text, err);

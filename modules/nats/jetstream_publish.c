@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "nats/nats.h"
+#include "nats/batch.h"
 #include "nats/republish.h"
 #include "nats/subject_mapping.h"
 #include "stream/subjects.h"
@@ -87,8 +87,7 @@ static void put_result(struct myco_buf *out, const struct myco_result *result)
     }
 }
 
-/* `number` is JetStream's number of the error, or 0 to derive it from the result. */
-static void acknowledge(struct nats_client *client, struct myco_slice reply, const char *stream,
+void nats_acknowledge_as(struct nats_client *client, struct myco_slice reply, const char *stream,
     const struct myco_result *result, int number)
 {
     struct myco_msg msg = {.subject = reply};
@@ -110,7 +109,7 @@ static void acknowledge(struct nats_client *client, struct myco_slice reply, con
 void nats_acknowledge(struct nats_client *client, struct myco_slice reply, const char *stream,
     const struct myco_result *result)
 {
-    acknowledge(client, reply, stream, result, 0);
+    nats_acknowledge_as(client, reply, stream, result, 0);
 }
 
 static struct nats_client *client_of(const struct keeping *keeping)
@@ -131,7 +130,8 @@ static void report(const struct keeping *keeping, const struct myco_result *resu
 {
     struct nats_client *client = client_of(keeping);
     if (result->status && !*keeping->reply) keeping->server->counts.dropped++;
-    if (client) acknowledge(client, myco_str(keeping->reply), keeping->stream, result, number);
+    if (client)
+        nats_acknowledge_as(client, myco_str(keeping->reply), keeping->stream, result, number);
 }
 
 static void on_republished(const struct myco_result *result, void *data)
@@ -167,7 +167,7 @@ struct conditions {
 
 static int refuse_unknown(struct myco_slice headers, struct myco_err *err)
 {
-    static const char *const names[] = {"Nats-Batch-Id", "Nats-Scheduler", "Nats-Incr"};
+    static const char *const names[] = {"Nats-Batch-Id", "Nats-Scheduler"};
     struct myco_slice value;
     for (size_t i = 0; i < sizeof names / sizeof *names; i++)
         if (nats_header(headers, names[i], &value))
@@ -325,9 +325,18 @@ void nats_keep(struct nats_server *server, struct nats_client *client, const cha
     struct myco_slice settings = myco_str(host->calls->settings(host->node, msg.subject));
     struct myco_slice subject = transform(settings, msg.subject, &mapped);
     int number = check_settings(settings, headers, &conditions.options.ttl_ms, &err);
+    if (!number) number = nats_counter_check(settings, headers, msg.data, &err);
     int rc = mapped.failed ? myco_err(&err, MYCO_ENOMEM, "out of memory") : err.code;
     if (!rc && headers.size) rc = read_conditions(headers, stream, &conditions, &err);
     if (!rc && headers.size) rc = read_subject_conditions(headers, subject, &conditions, &err);
+    msg.id = conditions.id;
+    if (!rc && has(settings, "Counter")) {
+        struct nats_publication publication = {
+            server, client, stream, &msg, &conditions.options, settings, subject, headers};
+        nats_counter_increment(&publication);
+        myco_buf_free(&mapped);
+        return;
+    }
     if (!rc && client && has(headers, "Nats-Schedule")) {
         myco_buf_free(&mapped);
         schedule(client, msg, headers);
@@ -338,7 +347,6 @@ void nats_keep(struct nats_server *server, struct nats_client *client, const cha
     if (settings.size) keeping->copy = nats_copy_new(settings, subject, headers, msg.data);
     keeping->expects_id = conditions.options.if_last_id.size && !conditions.options.if_subject;
     keeping->if_next = conditions.options.if_next;
-    msg.id = conditions.id;
     if (!rc)
         rc = host->calls->keep(host->node, &msg, (const char *)mapped.data, &conditions.options,
             on_kept, keeping, &err);

@@ -11,7 +11,10 @@ local must <const>, raise <const> = refusal.must, refusal.raise
 local M <const> = {}
 
 local SIZE_MAX <const> = 2047
-local FLAGS <const> = { allow_msg_ttl = "TTL", allow_msg_schedules = "Schedules", no_ack = "No-Ack", sealed = "Sealed" }
+local FLAGS <const> = {
+  allow_msg_ttl = "TTL", allow_msg_schedules = "Schedules", no_ack = "No-Ack", sealed = "Sealed",
+  allow_msg_counter = "Counter",
+}
 
 local function is_function(token) return token:find "^%$%d+$" or token:find "^{{.*}}$" end
 

@@ -10,10 +10,12 @@ local raise <const> = refusal.raise
 
 local M <const> = {}
 
-local FIXED <const> = { "retention", "storage", "first_seq" }
+local FIXED <const> = { "retention", "storage", "first_seq", "allow_msg_counter" }
 local IRREVERSIBLE <const> = { "sealed", "deny_delete", "deny_purge", "allow_msg_ttl", "allow_msg_schedules" }
 local NOT_FOR_BUCKETS <const> = { "subject_transform", "allow_msg_schedules" }
-local NOT_FOR_SEPTA <const> = { "republish", "subject_delete_marker_ttl", "sealed", "no_ack", "first_seq" }
+local NOT_FOR_SEPTA <const> = {
+  "republish", "subject_delete_marker_ttl", "sealed", "no_ack", "first_seq", "allow_msg_counter",
+}
 local ALWAYS_SHOWN <const> = {
   "sealed", "deny_delete", "deny_purge", "allow_rollup_hdrs", "allow_direct", "mirror_direct", "allow_msg_ttl",
 }
@@ -38,6 +40,13 @@ local function check_republish(request, config)
   request:need("write", destinations, "cytoplasm")
 end
 
+local function check_counter(config)
+  forbid(config, { "allow_msg_ttl", "allow_msg_schedules" }, "with allow_msg_counter")
+  if config.discard == "new" or config.retention ~= "limits" then
+    raise("stream_config", "allow_msg_counter requires discard 'old' and retention 'limits'")
+  end
+end
+
 --- Checks a new configuration, and sets the fields that others imply.
 ---@param request nats.request
 ---@param config table
@@ -52,6 +61,7 @@ function M.complete(request, config, is_septum)
   if config.subject_delete_marker_ttl or config.allow_msg_schedules then
     config.allow_rollup_hdrs, config.deny_purge = true, nil
   end
+  if config.allow_msg_counter then check_counter(config) end
   if config.sealed then
     if not request.source then raise("stream_config", "a new stream cannot be sealed") end
     config.max_age, config.discard, config.allow_rollup_hdrs = 0, "new", nil

@@ -41,6 +41,9 @@ struct myco_nats_calls {
     int (*reached)(struct myco_stream *stream, const char *reader,
         const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data);
     uint64_t (*access_version)(struct myco *node);
+    int (*keep_batch)(struct myco *node, const char *name,
+        const struct myco_relay_message *messages, size_t count, myco_result_cb cb, void *data,
+        struct myco_err *err);
 };
 
 #endif

@@ -39,6 +39,37 @@ MYCO_API int myco_publish_kept_with(struct myco *node, const struct myco_msg *ms
     const char *stored_subject, const struct myco_stream_publish_options *options,
     myco_result_cb cb, void *data, struct myco_err *err);
 
+/* One message for myco_stream_relay_batch(). */
+struct myco_relay_message {
+    /* The message, as for myco_publish_kept(). */
+    struct myco_msg msg;
+    /* The subject under which the stream stores the message, or NULL for its own. */
+    const char *stored_subject;
+    /* NULL, or the options `if_subject`, `if_subject_last`, `rollup` and `ttl_ms`. The first message
+     * can also have `if_next`. Conditions and roll-ups refer to the stream before the batch. */
+    const struct myco_stream_publish_options *options;
+    /* NULL, or a string with a decimal integer of up to 256 digits, such as `-3` or `{"n":5}`. The
+     * stream adds the integer in the subject's last message to it, and stores the resulting string
+     * in place of the payload. The text around the two integers must be the same. */
+    const char *increment;
+};
+
+/* Atomically appends 1 to 1,024 messages, of up to 8 MiB in total, to the stream `name`, which must
+ * store all their subjects. The first subject selects the partition. Subscribers then receive the
+ * original messages, even if the stream rejects them. `messages` and everything that it refers to
+ * must stay valid until `cb` runs.
+ *
+ * `cb` runs once, possibly before this function returns, unless the call returns an error.
+ * `result->version` is the first message's offset. `result->value` has the stored string of each
+ * increment, with its terminating zero. The status is MYCO_EEXISTS if a message ID is a duplicate,
+ * MYCO_ECONFLICT if a condition fails, and MYCO_EINVAL if an increment does not match the subject's
+ * last message. `result->version` is then the offset of the stored message that caused the failure.
+ * After MYCO_EUNKNOWN, either all messages are stored or none. Call this function only on the
+ * event-loop thread. */
+MYCO_API int myco_stream_relay_batch(struct myco *node, const char *name,
+    const struct myco_relay_message *messages, size_t count, myco_result_cb cb, void *data,
+    struct myco_err *err);
+
 /* Atomically replaces the subjects and the relay settings of the stream `name`. The settings are a
  * string of up to 2,047 bytes, which the cluster replicates to every node but does not interpret.
  * `cb` runs once, possibly before this function returns, unless the call returns an error. Call

@@ -4,6 +4,8 @@
  * in the partition's table, and goes into the log in the same record as the messages, so every
  * later primary knows it, and so does a cluster that comes back from its object store. What is sent
  * again, after a lost answer or after weeks, is not above the mark, and left out. */
+#include "core/stream/append.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -21,30 +23,10 @@
 
 static const struct myco_fence no_fence = {NULL, 0};
 
-struct message {
-    struct myco_slice subject, key, headers, data;
-    uint64_t number; /* of a producer */
-};
-
-/* One message, or several that are together: their id is that of the first. */
-struct append {
-    uint64_t publisher, if_next;
-    struct myco_slice id;
-    struct myco_slice producer; /* of messages that it numbered; empty: nobody did */
-    uint64_t after, upto;       /* what came before them, and what its mark is to be */
-    uint32_t count;
-    struct message one, *messages;
-    struct myco_slice if_subject, if_last_id;
-    uint64_t if_subject_last, ttl_ms;
-    uint64_t head; /* Where the stream begins after the append, or 0 if it evicts nothing. */
-    uint8_t rollup;
-    struct myco_offsets replaced; /* The messages that the same record removes. */
-};
-
-static bool fits(const struct append *ask, const struct message *message)
+bool core_append_fits(const struct append *ask, const struct message *message)
 {
     return message->subject.size <= MYCO_ENTRY_TEXT_MAX && ask->id.size <= MYCO_ENTRY_TEXT_MAX &&
-           message->key.size <= MYCO_ENTRY_TEXT_MAX &&
+           message->id.size <= MYCO_ENTRY_TEXT_MAX && message->key.size <= MYCO_ENTRY_TEXT_MAX &&
            message->headers.size <= MYCO_ENTRY_HEADERS_MAX;
 }
 
@@ -59,7 +41,7 @@ static bool read_one(struct myco_reader *in, struct myco_slice key, struct appen
     ask->id = myco_read_slice(in);
     ask->one.headers = myco_read_slice(in);
     ask->one.data = myco_read_bytes(in, myco_read_left(in));
-    return !in->bad && fits(ask, &ask->one);
+    return !in->bad && core_append_fits(ask, &ask->one);
 }
 
 /* ask->messages is given. */
@@ -78,7 +60,7 @@ static bool read_many(struct myco_reader *in, struct myco_slice key, struct appe
         message->key = key;
         message->headers = myco_read_slice(in);
         message->data = myco_read_slice(in);
-        good = good && !in->bad && fits(ask, message);
+        good = good && !in->bad && core_append_fits(ask, message);
     }
     return good && myco_read_done(in);
 }
@@ -102,7 +84,7 @@ static bool read_numbered(struct myco_reader *in, struct append *ask)
         message->key = myco_read_slice(in);
         message->headers = myco_read_slice(in);
         message->data = myco_read_slice(in);
-        if (in->bad || !fits(ask, message) || message->number <= last) return false;
+        if (in->bad || !core_append_fits(ask, message) || message->number <= last) return false;
         if (message->number > ask->upto) return false;
     }
     return myco_read_done(in);
@@ -195,6 +177,21 @@ static bool is_id_undecided(const struct core_part *part, struct myco_slice id)
     return offset > part->last && myco_offsets_has(&part->removing, offset);
 }
 
+int core_append_find_id(const struct core_part *part, struct myco_slice id, uint64_t *offset)
+{
+    *offset = find_same(part, id);
+    return is_id_undecided(part, id) ? MYCO_EFULL : 0;
+}
+
+int core_append_find_last(struct core_part *part, struct myco_slice filter, uint64_t *offset)
+{
+    const struct myco_offsets *selected;
+    int rc = core_index_select(part, filter, 0, &selected);
+    if (rc) return rc;
+    *offset = myco_offsets_previous(selected, UINT64_MAX);
+    return myco_offsets_has(&part->removing, *offset) ? MYCO_EFULL : 0;
+}
+
 static bool is_last_id(const struct core_part *part, struct myco_slice id)
 {
     struct myco_entry entry;
@@ -234,16 +231,15 @@ static int answer_after_message(struct core_part *part, struct core_token *token
 
 /* What goes into the log for the messages of an append. */
 struct adding {
-    struct myco_write writes[MYCO_GROUP_MAX + EXTRA_WRITES];
     uint8_t keys[MYCO_GROUP_MAX][MYCO_ENTRY_KEY_SIZE];
+    struct myco_write writes[];
 };
 
 static struct myco_entry entry_of(const struct append *ask, uint32_t index, uint64_t time_ms)
 {
     const struct message *message = &ask->messages[index];
-    struct myco_slice none = {NULL, 0};
     return (struct myco_entry){time_ms, ask->publisher, message->subject, message->key,
-        index ? none : ask->id, message->headers, message->data};
+        index || ask->is_batch ? message->id : ask->id, message->headers, message->data};
 }
 
 /* The mark of a producer, behind its messages. */
@@ -264,7 +260,8 @@ static int append(struct core_part *part, struct core_token *token, const struct
     uint8_t key[1][MYCO_ENTRY_KEY_SIZE], (*keys)[MYCO_ENTRY_KEY_SIZE] = key;
     uint32_t count = ask->count;
     uint64_t now_ms = core_expiry_now(part->copy);
-    struct adding *adding = count > 1 ? myco_alloc(sizeof *adding) : NULL;
+    size_t writes_size = (count + ask->deadline_count + EXTRA_WRITES) * sizeof *writes;
+    struct adding *adding = count > 1 ? myco_alloc(sizeof *adding + writes_size) : NULL;
     struct myco_buf bytes = {0}, mark = {0}, head = {0};
     struct core_deadline_bytes deadline;
     if (adding) writes = adding->writes, keys = adding->keys;
@@ -283,8 +280,9 @@ static int append(struct core_part *part, struct core_token *token, const struct
     struct mark_key marked = mark_key(ask->producer);
     if (ask->producer.size) writes[count++] = write_of_mark(ask, &marked, &mark);
     if (ask->ttl_ms)
-        writes[count++] =
-            core_deadline_write(part, ask->ttl_ms, ask->rollup && !ask->one.data.size, &deadline);
+        writes[count++] = core_deadline_write(
+            part, part->next, ask->ttl_ms, ask->rollup && !ask->one.data.size, &deadline);
+    for (uint32_t i = 0; i < ask->deadline_count; i++) writes[count++] = ask->deadlines[i];
     if (ask->head) {
         myco_buf_u64(&head, ask->head);
         writes[count++] = core_part_head(&head);
@@ -293,6 +291,7 @@ static int append(struct core_part *part, struct core_token *token, const struct
     writes[0].fence_epoch = fence->epoch;
     writes[0].fence_limit = core_fence_limit(part->copy->core, writes[0].fence);
     core_part_place(part, token, ask->producer.size ? ask->upto : part->next);
+    if (ask->reply) myco_buf_move(&token->reply->value, ask->reply);
     int rc = bytes.failed || mark.failed || head.failed
                  ? MYCO_ENOMEM
                  : core_part_remove(part, &ask->replaced, token, writes, count);
@@ -352,13 +351,18 @@ static bool is_too_large(const struct core_part *part, const struct append *ask)
 
 static int collect_rollup(struct core_part *part, struct append *ask)
 {
-    struct myco_slice filter =
-        ask->rollup == MYCO_ROLLUP_SUBJECT ? ask->messages[0].subject : myco_str("");
-    if (myco_filter_check(filter, NULL)) return MYCO_EPROTO;
-    const struct myco_offsets *earlier =
-        myco_subject_index_select(core_index_of(part), filter, 0, part->index.used_ms);
-    if (!earlier || earlier->count > ROLLUP_MAX) return MYCO_ETOOBIG;
-    MYCO_OFFSETS_EACH (at, earlier, 1, UINT64_MAX) core_removal_add(part, &ask->replaced, at);
+    bool is_all = ask->rollup == MYCO_ROLLUP_ALL, is_per_message = ask->is_batch && !is_all;
+    uint64_t total = 0;
+    for (uint32_t i = 0; i < (is_per_message ? ask->count : 1); i++) {
+        if (is_per_message && !ask->messages[i].rolls_up) continue;
+        struct myco_slice filter = is_all ? myco_str("") : ask->messages[i].subject;
+        if (myco_filter_check(filter, NULL)) return MYCO_EPROTO;
+        const struct myco_offsets *earlier =
+            myco_subject_index_select(core_index_of(part), filter, 0, part->index.used_ms);
+        if (!earlier || earlier->count > ROLLUP_MAX - total) return MYCO_ETOOBIG;
+        total += earlier->count;
+        MYCO_OFFSETS_EACH (at, earlier, 1, UINT64_MAX) core_removal_add(part, &ask->replaced, at);
+    }
     return 0;
 }
 
@@ -401,6 +405,7 @@ static bool is_at_limit(const struct core_part *part, const struct append *ask,
 {
     uint64_t count = part->live.count + (part->next - 1 - part->last) - part->removing.count -
                      ask->replaced.count;
+    if (ask->is_batch) count += ask->count - 1;
     if (options->entries_max && count >= core_part_share(options->entries_max, options))
         return true;
     return core_part_over(part, options, part->live.count, 0) && !frees_space(part, ask);
@@ -429,6 +434,7 @@ static int admit(struct core_part *part, struct append *ask, const struct myco_f
             "the stream does not allow roll-ups: set its option rollup=yes");
     int rc = options->per_subject || ask->rollup ? core_index_require(part) : 0;
     if (!rc && ask->rollup) rc = collect_rollup(part, ask);
+    if (rc) myco_offsets_free(&ask->replaced);
     if (rc == MYCO_ETOOBIG)
         return reject(part, token, rc,
             "a roll-up can replace at most 60,000 messages: purge the older ones first");
@@ -450,14 +456,23 @@ static int admit(struct core_part *part, struct append *ask, const struct myco_f
     return rc;
 }
 
+int core_append_admit(struct core_part *part, struct append *ask, struct core_token *token)
+{
+    return is_too_large(part, ask) ? MYCO_ETOOBIG : admit(part, ask, &no_fence, token);
+}
+
+int core_append_reject(struct core_part *part, struct core_token *token, uint64_t offset,
+    int status, const char *reason)
+{
+    return answer_after_message(part, token, &no_fence, offset, status, reason);
+}
+
 static int admit_if_last(struct core_part *part, struct append *ask, const struct myco_fence *fence,
     struct core_token *token)
 {
-    const struct myco_offsets *selected;
-    int rc = core_index_select(part, ask->if_subject, 0, &selected);
+    uint64_t last;
+    int rc = core_append_find_last(part, ask->if_subject, &last);
     if (rc) return rc;
-    uint64_t last = myco_offsets_previous(selected, UINT64_MAX);
-    if (myco_offsets_has(&part->removing, last)) return MYCO_EFULL; /* Retried after that commit. */
     if (last == ask->if_subject_last) return admit(part, ask, fence, token);
     return answer_after_message(part, token, fence, last, MYCO_ECONFLICT,
         "cannot append: the subject's last offset is not the expected one");
@@ -504,6 +519,7 @@ static int judge_numbered(struct core_part *part, struct append *ask, struct cor
 int core_part_append(struct core_part *part, struct myco_slice key, enum core_verb verb,
     struct myco_reader *in, const struct myco_fence *fence, struct core_token *token)
 {
+    if (verb == CORE_VERB_APPEND_BATCH) return core_part_append_batch(part, key, in, token);
     struct append ask = {.count = 0};
     if (verb == CORE_VERB_APPEND_WITH && !read_conditions(in, &ask, &verb)) return MYCO_EPROTO;
     bool good = verb == CORE_VERB_APPEND        ? read_one(in, key, &ask)

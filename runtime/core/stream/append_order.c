@@ -54,7 +54,8 @@ int core_order_serve(struct core_part *part, struct myco_slice key, struct myco_
     uint64_t previous = myco_read_u64(in), number = myco_read_u64(in);
     enum core_verb verb = (enum core_verb)myco_read_u8(in);
     if (in->bad || previous >= number || number == UINT64_MAX ||
-        (verb != CORE_VERB_APPEND && verb != CORE_VERB_APPEND_WITH))
+        (verb != CORE_VERB_APPEND && verb != CORE_VERB_APPEND_WITH &&
+            verb != CORE_VERB_APPEND_BATCH))
         return MYCO_EPROTO;
     if (previous && previous >= (uintptr_t)myco_map_get(&part->undecided, node)) return MYCO_EFULL;
     int rc = core_part_append(part, key, verb, in, fence, token);

@@ -40,14 +40,14 @@ static uint64_t deadline_after(uint64_t time_ms, uint64_t ttl_ms)
     return ttl_ms < NEVER - time_ms ? time_ms + ttl_ms : NEVER;
 }
 
-struct myco_write core_deadline_write(const struct core_part *part, uint64_t ttl_ms,
-    bool is_tombstone, struct core_deadline_bytes *bytes)
+struct myco_write core_deadline_write(const struct core_part *part, uint64_t offset,
+    uint64_t ttl_ms, bool is_tombstone, struct core_deadline_bytes *bytes)
 {
     uint64_t due_ms = deadline_after(core_expiry_now(part->copy), ttl_ms);
     for (int i = 0; i < 8; i++) bytes->value[i] = (uint8_t)(due_ms >> 8 * i);
     bytes->value[8] = is_tombstone;
     return (struct myco_write){.op = MYCO_OP_PUT,
-        .key = key_of(part->next, bytes->key),
+        .key = key_of(offset, bytes->key),
         .value = myco_bytes(bytes->value, sizeof bytes->value)};
 }
 

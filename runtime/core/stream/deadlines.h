@@ -20,10 +20,10 @@ struct core_deadline_bytes {
 
 void core_deadlines_init(struct core_part *part);
 void core_deadlines_free(struct core_part *part);
-/* Returns the write for the deadline of the next message. It borrows `bytes`. A tombstone expires
+/* Returns the write for the deadline of a new message. It borrows `bytes`. A tombstone expires
  * without a marker. */
-struct myco_write core_deadline_write(const struct core_part *part, uint64_t ttl_ms,
-    bool is_tombstone, struct core_deadline_bytes *bytes);
+struct myco_write core_deadline_write(const struct core_part *part, uint64_t offset,
+    uint64_t ttl_ms, bool is_tombstone, struct core_deadline_bytes *bytes);
 /* Indexes an entry of the table, if it is a deadline. `value` is empty if it was deleted. */
 void core_deadline_stored(struct core_part *part, struct myco_slice key, struct myco_slice value);
 /* The removal of these messages is committed. */

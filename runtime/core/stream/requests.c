@@ -393,6 +393,7 @@ int core_serve_stream(struct core_hypha *copy, struct myco_slice key, struct myc
     case CORE_VERB_APPEND:
     case CORE_VERB_APPEND_WITH:
     case CORE_VERB_APPEND_MANY:
+    case CORE_VERB_APPEND_BATCH:
     case CORE_VERB_APPEND_NUMBERED: return core_part_append(part, key, verb, &in, fence, &kept);
     case CORE_VERB_IN_ORDER: return core_order_serve(part, key, &in, fence, &kept);
     case CORE_VERB_READ: return serve_read(part, &in, token, given);

@@ -164,6 +164,15 @@ void core_stream_append_many(struct myco_core *core, uint64_t septum,
     core_op_start(op);
 }
 
+void core_stream_append_batch(struct myco_core *core, uint64_t septum,
+    const struct core_append *append, myco_result_cb cb, void *data)
+{
+    struct core_op *op = new_append(core, septum, append, CORE_VERB_APPEND_BATCH, cb, data);
+    op->needs = MYCO_FEATURE_SUBJECT_INDEX;
+    myco_buf_bytes(&op->value, append->data.data, append->data.size);
+    core_op_start(op);
+}
+
 /* ── read ── */
 
 bool core_kept_read(struct myco_reader *in, uint32_t partition, struct myco_kept *kept)

@@ -117,7 +117,8 @@ enum core_verb {
     CORE_VERB_SUBJECTS,
     CORE_VERB_PURGE,
     CORE_VERB_IN_ORDER, /* u64 previous, u64 number, then an append: core/stream/append_order.h */
-    CORE_VERB_SEEK      /* str group, u64 offset */
+    CORE_VERB_SEEK,     /* str group, u64 offset */
+    CORE_VERB_APPEND_BATCH /* u64 publisher, u64 if_next, u32 count, items: see append_batch.c */
 };
 
 enum core_verdict { CORE_SETTLE_ACK, CORE_SETTLE_NACK, CORE_SETTLE_WORKING, CORE_SETTLE_RETURN };
@@ -411,6 +412,11 @@ int core_append_conditions(struct core_append *append,
  * subject is that of the first. */
 void core_stream_append_many(struct myco_core *core, uint64_t septum,
     const struct core_append *append, myco_result_cb cb, void *data);
+/* As core_stream_append_many(), but `append->data` has a u32 count and that many items. The result
+ * is that of myco_stream_relay_batch(). */
+void core_stream_append_batch(struct myco_core *core, uint64_t septum,
+    const struct core_append *append, myco_result_cb cb, void *data);
+void core_batch_item_write(const struct core_append *item, bool is_increment, struct myco_buf *out);
 /* One request to a partition, beginning with its verb; `asked` is emptied. Tried again until it is
  * answered or too late. */
 struct core_op *core_stream_ask(struct myco_core *core, uint64_t septum, uint32_t partition,

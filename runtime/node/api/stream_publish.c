@@ -80,29 +80,39 @@ static void on_kept(const struct myco_result *result, void *data)
     myco_free(keeping);
 }
 
-static int publish(struct myco *node, const struct myco_msg *msg, const char *stored_subject,
-    const struct myco_stream_publish_options *options, bool always_deliver, myco_result_cb cb,
-    void *data, struct myco_err *err)
+static int prepare(struct core_append *append, const struct myco_msg *msg,
+    const char *stored_subject, const struct myco_stream_publish_options *options,
+    struct myco_err *err)
 {
-    uint64_t stream = keeper_of(node, msg->subject);
     struct myco_slice id = myco_str(msg->id);
-    if (!stream)
-        return myco_err(err, MYCO_ENOTFOUND,
-            "no stream stores this subject: create a stream whose subjects include it");
     if (id.size > MYCO_ENTRY_TEXT_MAX)
         return myco_err(err, MYCO_ETOOBIG, "a message ID must not be longer than %d bytes",
             MYCO_ENTRY_TEXT_MAX);
     if (!myco_headers_ok(msg->headers))
         return myco_err(err, MYCO_EINVAL, "the message headers are malformed");
-    struct core_append append = {.subject = msg->subject,
+    *append = (struct core_append){.subject = msg->subject,
         .id = id,
         .headers = msg->headers,
         .data = msg->data,
         .in_order = true};
-    if (stored_subject) append.subject = myco_str(stored_subject);
-    if (stored_subject && myco_subject_check_lenient(append.subject, false, err))
+    if (stored_subject) append->subject = myco_str(stored_subject);
+    if (stored_subject && myco_subject_check_lenient(append->subject, false, err))
         return MYCO_EINVAL;
-    if (core_append_conditions(&append, options, err)) return MYCO_EINVAL;
+    if (core_append_conditions(append, options, err)) return MYCO_EINVAL;
+    return 0;
+}
+
+static int publish(struct myco *node, const struct myco_msg *msg, const char *stored_subject,
+    const struct myco_stream_publish_options *options, bool always_deliver, myco_result_cb cb,
+    void *data, struct myco_err *err)
+{
+    uint64_t stream = keeper_of(node, msg->subject);
+    struct core_append append;
+    if (!stream)
+        return myco_err(err, MYCO_ENOTFOUND,
+            "no stream stores this subject: create a stream whose subjects include it");
+    int rc = prepare(&append, msg, stored_subject, options, err);
+    if (rc) return rc;
     struct keeping *keeping = myco_try_alloc(
         sizeof *keeping + msg->subject.size + msg->reply.size + msg->headers.size + msg->data.size);
     if (!keeping) return myco_err(err, MYCO_ENOMEM, "out of memory for the message");
@@ -132,4 +142,85 @@ int myco_publish_kept_with(struct myco *node, const struct myco_msg *msg,
     struct myco_stream_publish_options options;
     int rc = NODE_GIVEN(options, myco_stream_publish_options, given, err);
     return rc ? rc : publish(node, msg, stored_subject, &options, true, cb, data, err);
+}
+
+/* ── Batches ── */
+
+struct relayed_batch {
+    struct myco_core *core;
+    const struct myco_relay_message *messages;
+    size_t count;
+    myco_result_cb cb;
+    void *data;
+};
+
+static void on_batch_stored(const struct myco_result *result, void *data)
+{
+    struct relayed_batch *batch = data;
+    for (size_t i = 0; i < batch->count && result->status != MYCO_ECLOSED; i++) {
+        const struct myco_msg *given = &batch->messages[i].msg;
+        struct myco_msg msg = {.subject = given->subject,
+            .reply = given->reply,
+            .headers = given->headers,
+            .data = given->data};
+        myco_core_publish(batch->core, &msg, NULL, NULL);
+    }
+    batch->cb(result, batch->data);
+    myco_free(batch);
+}
+
+/* The first message also sets the subject and the condition of `whole`. */
+static int write_item(const struct myco_relay_message *message, struct core_append *whole,
+    struct myco_buf *out, struct myco_err *err)
+{
+    struct myco_stream_publish_options options;
+    struct core_append item = {0};
+    bool is_first = !whole->subject.size;
+    int rc = NODE_GIVEN(options, myco_stream_publish_options, message->options, err);
+    if (!rc) rc = prepare(&item, &message->msg, message->stored_subject, &options, err);
+    if (rc) return rc;
+    if (item.if_last_id.size || (item.if_next && !is_first))
+        return myco_err(err, MYCO_EINVAL,
+            "a batch cannot use if_last_id, and only its first message can use if_next");
+    if (is_first) {
+        whole->subject = item.subject;
+        whole->if_next = item.if_next;
+    }
+    if (message->increment) item.data = myco_str(message->increment);
+    core_batch_item_write(&item, message->increment != NULL, out);
+    if (out->size > MYCO_VALUE_SIZE_MAX)
+        return myco_err(err, MYCO_ETOOBIG, "the messages exceed 8 MiB in total");
+    return out->failed ? myco_err(err, MYCO_ENOMEM, "out of memory for the batch") : 0;
+}
+
+int myco_stream_relay_batch(struct myco *node, const char *name,
+    const struct myco_relay_message *messages, size_t count, myco_result_cb cb, void *data,
+    struct myco_err *err)
+{
+    struct core_append whole = {.in_order = true};
+    struct myco_buf items = {0};
+    uint64_t stream = 0;
+    int rc = 0;
+    NODE_REQUIRE(name, err);
+    NODE_REQUIRE(messages, err);
+    NODE_REQUIRE(cb, err);
+    if (!count || count > MYCO_STREAM_PUBLISH_MAX)
+        return myco_err(err, MYCO_EINVAL, "a batch must have 1 to 1,024 messages");
+    myco_buf_u32(&items, (uint32_t)count);
+    for (size_t i = 0; i < count && !rc; i++) {
+        stream = keeper_of(node, messages[i].msg.subject);
+        if (stream && strcmp(myco_state_septum(node->core->state, stream)->name, name) == 0)
+            rc = write_item(&messages[i], &whole, &items, err);
+        else
+            rc = myco_err(err, MYCO_ENOTFOUND,
+                "the stream %s does not store the subject of message %zu", name, i + 1);
+    }
+    if (!rc) {
+        struct relayed_batch batch = {node->core, messages, count, cb, data};
+        whole.data = myco_buf_as_slice(&items);
+        core_stream_append_batch(
+            node->core, stream, &whole, on_batch_stored, myco_memdup(&batch, sizeof batch));
+    }
+    myco_buf_free(&items);
+    return rc;
 }

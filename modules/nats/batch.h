@@ -1,0 +1,60 @@
+/* Messages that a stream stores together or not at all. A single increment of a counter is a batch
+ * of one message, without an ID. */
+#ifndef MYCO_MODULES_NATS_BATCH_H
+#define MYCO_MODULES_NATS_BATCH_H
+
+#include "nats/nats.h"
+
+enum { NATS_BATCH_ID_MAX = 64 };
+
+/* A published message, as jetstream_publish.c has parsed it. Everything is borrowed. */
+struct nats_publication {
+    struct nats_server *server;
+    struct nats_client *client; /* NULL if it has disconnected. */
+    const char *stream;
+    const struct myco_msg *msg;
+    const struct myco_stream_publish_options *options;
+    struct myco_slice settings, stored_subject;
+    struct myco_slice headers; /* As NATS writes them. */
+};
+
+struct nats_batch {
+    struct nats_server *server;
+    uint64_t client;
+    struct myco_relay_message *messages;
+    size_t count, capacity;
+    size_t size;         /* Of its memory. */
+    unsigned references; /* The commit, and each copy that is being republished. */
+    struct myco_slice settings, reply;
+    struct myco_list blocks; /* The memory that the slices and messages refer to. */
+    char stream[NATS_NAME_MAX], id[NATS_BATCH_ID_MAX + 1];
+};
+
+/* ── jetstream_publish.c ── */
+
+/* As nats_acknowledge(). `number` is JetStream's number of the error, or 0 to derive it. */
+void nats_acknowledge_as(struct nats_client *client, struct myco_slice reply, const char *stream,
+    const struct myco_result *result, int number);
+
+/* ── batch.c ── */
+
+/* Returns an empty batch for the publication's stream. */
+struct nats_batch *nats_batch_new(const struct nats_publication *publication);
+void nats_batch_free(struct nats_batch *batch);
+/* Returns a zero-terminated copy that lives as long as the batch. */
+struct myco_slice nats_batch_copy(struct nats_batch *batch, struct myco_slice bytes);
+void nats_batch_add(struct nats_batch *batch, const struct nats_publication *publication);
+/* Stores the batch, responds to `last`, and frees the batch. */
+void nats_batch_commit(struct nats_batch *batch, const struct nats_publication *last);
+/* The subject for the response, which is empty if none is wanted. */
+struct myco_slice nats_reply_subject(const struct nats_publication *publication);
+
+/* ── counter.c ── */
+
+/* Checks the presence and the value of Nats-Incr. Returns JetStream's number of the error, or 0. */
+int nats_counter_check(struct myco_slice settings, struct myco_slice headers,
+    struct myco_slice data, struct myco_err *err);
+/* Stores an increment that has passed the check. */
+void nats_counter_increment(const struct nats_publication *publication);
+
+#endif

@@ -1,0 +1,51 @@
+/* What append.c shares with append_batch.c. */
+#ifndef MYCO_CORE_STREAM_APPEND_H
+#define MYCO_CORE_STREAM_APPEND_H
+
+#include "core/stream/stream.h"
+
+struct message {
+    struct myco_slice subject, key, headers, data;
+    uint64_t number;      /* of a producer */
+    struct myco_slice id; /* Only in a batch. */
+    bool rolls_up;        /* Only in a batch. */
+};
+
+/* One message, or several that are together: their id is that of the first. */
+struct append {
+    uint64_t publisher, if_next;
+    struct myco_slice id;
+    struct myco_slice producer; /* of messages that it numbered; empty: nobody did */
+    uint64_t after, upto;       /* what came before them, and what its mark is to be */
+    uint32_t count;
+    struct message one, *messages;
+    struct myco_slice if_subject, if_last_id;
+    uint64_t if_subject_last, ttl_ms;
+    uint64_t head; /* Where the stream begins after the append, or 0 if it evicts nothing. */
+    uint8_t rollup;
+    struct myco_offsets replaced; /* The messages that the same record removes. */
+    bool is_batch; /* CORE_VERB_APPEND_BATCH, which also sets the following fields. */
+    struct myco_write *deadlines;
+    uint32_t deadline_count;
+    struct myco_buf *reply; /* Moved into the reply if the append is admitted. */
+};
+
+/* ── append.c ── EFULL and EUNAVAILABLE make the sender retry. */
+
+bool core_append_fits(const struct append *ask, const struct message *message);
+/* Find the message with an ID, or the newest that matches a filter, committed or not. `*offset` is
+ * 0 if there is none. */
+int core_append_find_id(const struct core_part *part, struct myco_slice id, uint64_t *offset);
+int core_append_find_last(struct core_part *part, struct myco_slice filter, uint64_t *offset);
+/* Applies the stream's limits, and writes the record. */
+int core_append_admit(struct core_part *part, struct append *ask, struct core_token *token);
+/* Replies with an error once the message at `offset` is committed. */
+int core_append_reject(struct core_part *part, struct core_token *token, uint64_t offset,
+    int status, const char *reason);
+
+/* ── append_batch.c ── */
+
+int core_part_append_batch(struct core_part *part, struct myco_slice key, struct myco_reader *in,
+    struct core_token *token);
+
+#endif

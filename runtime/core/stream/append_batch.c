@@ -1,0 +1,214 @@
+/* Serves CORE_VERB_APPEND_BATCH: messages that each have their own ID, condition, roll-up and TTL,
+ * or that increment a counter. This file checks them and computes the counters. append.c then
+ * writes all of them in one record, so no crash or failover leaves a part of a batch.
+ *
+ * The primary adds an increment to the newest message of its subject, committed or not. The log
+ * loses records only from its end, so a total never outlives the totals that it is based on. */
+#include "core/stream/append.h"
+#include "core/stream/deadlines.h"
+#include "core/stream/indexing.h"
+#include "stream/counter.h"
+
+struct item {
+    struct myco_slice if_subject;
+    uint64_t if_subject_last, ttl_ms;
+    uint8_t rollup;
+    bool is_increment;
+    struct myco_buf total;
+    struct core_deadline_bytes deadline;
+};
+
+struct batch {
+    struct core_part *part;
+    struct append append;
+    struct item *items;     /* One for each message. */
+    struct myco_buf totals; /* The value of the reply. */
+    const char *reason;     /* Why the batch is rejected, or NULL. */
+    uint64_t cause;         /* The message on which the rejection is based. */
+};
+
+void core_batch_item_write(const struct core_append *item, bool is_increment, struct myco_buf *out)
+{
+    myco_buf_slice(out, item->subject);
+    myco_buf_slice(out, item->id);
+    myco_buf_slice(out, item->headers);
+    myco_buf_slice(out, item->data);
+    myco_buf_slice(out, item->if_subject);
+    myco_buf_u64(out, item->if_subject_last);
+    myco_buf_u64(out, item->ttl_ms);
+    myco_buf_u8(out, (uint8_t)item->rollup);
+    myco_buf_u8(out, is_increment);
+}
+
+static bool read_item(struct myco_reader *in, struct message *message, struct item *item)
+{
+    message->subject = myco_read_slice(in);
+    message->id = myco_read_slice(in);
+    message->headers = myco_read_slice(in);
+    message->data = myco_read_slice(in);
+    item->if_subject = myco_read_slice(in);
+    item->if_subject_last = myco_read_u64(in);
+    item->ttl_ms = myco_read_u64(in);
+    item->rollup = myco_read_u8(in);
+    item->is_increment = myco_read_u8(in);
+    return !in->bad && item->rollup <= MYCO_ROLLUP_ALL &&
+           !myco_subject_check_lenient(message->subject, false, NULL) &&
+           !myco_filter_check(item->if_subject, NULL);
+}
+
+static bool read_batch(struct myco_reader *in, struct myco_slice key, struct batch *batch)
+{
+    struct append *append = &batch->append;
+    append->publisher = myco_read_u64(in);
+    append->if_next = myco_read_u64(in);
+    uint32_t count = myco_read_u32(in);
+    if (!count || count > MYCO_GROUP_MAX) return false;
+    append->count = count;
+    append->messages = myco_alloc(count * sizeof *append->messages);
+    batch->items = myco_alloc(count * sizeof *batch->items);
+    for (uint32_t i = 0; i < count; i++) {
+        struct message *message = &append->messages[i];
+        message->key = key;
+        if (!read_item(in, message, &batch->items[i]) || !core_append_fits(append, message))
+            return false;
+    }
+    return myco_read_done(in);
+}
+
+static int reject(struct batch *batch, int status, uint64_t cause, const char *reason)
+{
+    batch->cause = cause;
+    batch->reason = reason;
+    return status;
+}
+
+/* ── Conditions ── */
+
+static int check_ids(struct batch *batch)
+{
+    struct core_ids seen = {0};
+    int rc = 0;
+    for (uint32_t i = 0; i < batch->append.count && !rc; i++) {
+        struct myco_slice id = batch->append.messages[i].id;
+        uint64_t same;
+        if (!id.size) continue;
+        rc = core_append_find_id(batch->part, id, &same);
+        if (!rc && (same || core_ids_find(&seen, id)))
+            rc = reject(batch, MYCO_EEXISTS, same, "the batch has a duplicate message ID");
+        core_ids_add(&seen, id, i + 1, 0, 0);
+    }
+    core_ids_free(&seen);
+    return rc;
+}
+
+static int check_conditions(struct batch *batch)
+{
+    if (batch->append.if_next && batch->append.if_next != batch->part->next)
+        return reject(batch, MYCO_ECONFLICT, batch->part->next - 1,
+            "cannot append: the stream's last offset is not the expected one");
+    for (uint32_t i = 0; i < batch->append.count; i++) {
+        const struct item *item = &batch->items[i];
+        uint64_t last;
+        if (!item->if_subject.size) continue;
+        int rc = core_append_find_last(batch->part, item->if_subject, &last);
+        if (rc) return rc;
+        if (last != item->if_subject_last)
+            return reject(batch, MYCO_ECONFLICT, last,
+                "cannot append: the subject's last offset is not the expected one");
+    }
+    return 0;
+}
+
+/* ── Counters ── */
+
+static int find_payload(const struct batch *batch, uint64_t offset, struct myco_slice *payload)
+{
+    const struct core_part *part = batch->part;
+    struct myco_entry entry;
+    struct myco_err err;
+    if (offset < part->dropping) return MYCO_EFULL; /* Retried once the message is gone. */
+    if (offset >= part->next)
+        entry.data = batch->append.messages[offset - part->next].data;
+    else if (!core_part_latest(part, offset, &entry) &&
+             core_part_find(part, offset, NULL, &entry) != CORE_FOUND)
+        return core_tier_lost(part, offset, &err) ? MYCO_ECORRUPT : MYCO_EUNAVAILABLE;
+    *payload = entry.data;
+    return 0;
+}
+
+static int increment(struct batch *batch, struct message *message, struct myco_buf *total)
+{
+    struct myco_slice previous;
+    uint64_t last;
+    int rc = core_append_find_last(batch->part, message->subject, &last);
+    if (!rc && last) rc = find_payload(batch, last, &previous);
+    if (rc) return rc;
+    rc = myco_counter_add(last ? &previous : NULL, message->data, total);
+    if (rc == MYCO_EINVAL)
+        return reject(batch, rc, last,
+            "the subject's last message is not a counter of this format: delete that message");
+    if (rc == MYCO_ETOOBIG) return reject(batch, rc, last, "a counter can have at most 256 digits");
+    message->data = myco_buf_as_slice(total);
+    myco_buf_bytes(&batch->totals, total->data, total->size);
+    myco_buf_u8(&batch->totals, 0);
+    return batch->totals.failed ? MYCO_ENOMEM : rc;
+}
+
+/* Earlier messages of the batch are indexed temporarily, so that an increment can build on them. */
+static int compute_counters(struct batch *batch)
+{
+    struct core_part *part = batch->part;
+    struct message *messages = batch->append.messages;
+    uint32_t indexed = 0;
+    int rc = 0;
+    for (uint32_t i = 0; i < batch->append.count && !rc; i++) {
+        if (!batch->items[i].is_increment) continue;
+        rc = core_index_require(part);
+        for (; !rc && indexed < i; indexed++)
+            myco_subject_index_add(
+                core_index_of(part), part->next + indexed, messages[indexed].subject);
+        if (!rc) rc = increment(batch, &messages[i], &batch->items[i].total);
+    }
+    if (indexed) myco_subject_index_remove(core_index_of(part), part->next, UINT64_MAX);
+    batch->append.reply = &batch->totals;
+    return rc;
+}
+
+/* ── Writing ── */
+
+static void plan_removals(struct batch *batch)
+{
+    struct append *append = &batch->append;
+    for (uint32_t i = 0; i < append->count; i++) {
+        struct item *item = &batch->items[i];
+        if (item->rollup > append->rollup) append->rollup = item->rollup;
+        append->messages[i].rolls_up = item->rollup != 0;
+        if (!item->ttl_ms) continue;
+        if (!append->deadlines)
+            append->deadlines = myco_alloc(append->count * sizeof *append->deadlines);
+        append->deadlines[append->deadline_count++] =
+            core_deadline_write(batch->part, batch->part->next + i, item->ttl_ms,
+                item->rollup && !append->messages[i].data.size, &item->deadline);
+    }
+}
+
+int core_part_append_batch(
+    struct core_part *part, struct myco_slice key, struct myco_reader *in, struct core_token *token)
+{
+    struct batch batch = {.part = part, .append.is_batch = true};
+    int rc = read_batch(in, key, &batch) ? check_ids(&batch) : MYCO_EPROTO;
+    if (!rc) rc = check_conditions(&batch);
+    if (!rc) rc = compute_counters(&batch);
+    if (!rc) {
+        plan_removals(&batch);
+        rc = core_append_admit(part, &batch.append, token);
+    } else if (batch.reason) {
+        rc = core_append_reject(part, token, batch.cause, rc, batch.reason);
+    }
+    for (uint32_t i = 0; i < batch.append.count; i++) myco_buf_free(&batch.items[i].total);
+    myco_buf_free(&batch.totals);
+    myco_free(batch.append.deadlines);
+    myco_free(batch.append.messages);
+    myco_free(batch.items);
+    return rc;
+}

@@ -1,0 +1,80 @@
+/* Decimal addition of counters: see counter.h. */
+#include "stream/counter.h"
+
+#include <ctype.h>
+#include <string.h>
+
+struct counter {
+    struct myco_slice prefix, suffix;
+    const uint8_t *digits; /* Without leading zeros, so the number 0 has none. */
+    size_t length;
+    bool is_negative;
+};
+
+static bool parse(struct myco_slice payload, struct counter *counter)
+{
+    const uint8_t *text = payload.data;
+    size_t at = 0;
+    while (at < payload.size && !isdigit(text[at])) at++;
+    if (at == payload.size) return false;
+    counter->is_negative = at && text[at - 1] == '-';
+    bool has_sign = counter->is_negative || (at && text[at - 1] == '+');
+    counter->prefix = myco_bytes(text, at - has_sign);
+    while (at < payload.size && text[at] == '0') at++;
+    counter->digits = text + at;
+    for (counter->length = 0; at < payload.size && isdigit(text[at]); at++) counter->length++;
+    counter->suffix = myco_bytes(text + at, payload.size - at);
+    return true;
+}
+
+static bool is_equal(struct myco_slice a, struct myco_slice b)
+{
+    return a.size == b.size && memcmp(a.data, b.data, a.size) == 0;
+}
+
+static bool is_nearer_zero(const struct counter *a, const struct counter *b)
+{
+    if (a->length != b->length) return a->length < b->length;
+    return a->length && memcmp(a->digits, b->digits, a->length) < 0;
+}
+
+static int digit_at(const struct counter *counter, size_t power)
+{
+    return power < counter->length ? counter->digits[counter->length - 1 - power] - '0' : 0;
+}
+
+static int write_sum(const struct counter *large, const struct counter *small, struct myco_buf *out)
+{
+    uint8_t digits[MYCO_COUNTER_DIGITS_MAX + 1]; /* The least significant is first. */
+    int sign = large->is_negative == small->is_negative ? 1 : -1, carry = 0;
+    size_t length = 0;
+    if (large->length > MYCO_COUNTER_DIGITS_MAX) return MYCO_ETOOBIG;
+    for (size_t power = 0; power <= large->length; power++) {
+        int sum = digit_at(large, power) + sign * digit_at(small, power) + carry;
+        carry = sum < 0 ? -1 : sum / 10;
+        digits[power] = (uint8_t)('0' + sum - 10 * carry);
+        if (digits[power] != '0') length = power + 1;
+    }
+    if (length > MYCO_COUNTER_DIGITS_MAX) return MYCO_ETOOBIG;
+    if (!length)
+        myco_buf_u8(out, '0');
+    else if (large->is_negative)
+        myco_buf_u8(out, '-');
+    while (length) myco_buf_u8(out, digits[--length]);
+    return 0;
+}
+
+int myco_counter_add(
+    const struct myco_slice *previous, struct myco_slice increment, struct myco_buf *out)
+{
+    struct counter old = {0}, step;
+    if (!parse(increment, &step)) return MYCO_EINVAL;
+    if (previous && !(parse(*previous, &old) && is_equal(old.prefix, step.prefix) &&
+                        is_equal(old.suffix, step.suffix)))
+        return MYCO_EINVAL;
+    myco_buf_bytes(out, step.prefix.data, step.prefix.size);
+    int rc =
+        is_nearer_zero(&old, &step) ? write_sum(&step, &old, out) : write_sum(&old, &step, out);
+    myco_buf_bytes(out, step.suffix.data, step.suffix.size);
+    return out->failed ? MYCO_ENOMEM : rc;
+}

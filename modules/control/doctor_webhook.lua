@@ -170,14 +170,22 @@ local function tell_all(self)
   end
 end
 
+-- Raises an error if the septum is unavailable or the health check fails.
+local function check_and_notify(self)
+  self.septum = self.node.mycel:septum(SEPTUM) or assert(self.node.mycel:septum(SEPTUM, OPTIONS))
+  local found, message = look(self)
+  if found then found, message = note(self, found) end
+  tell_all(self)
+  assert(found, message)
+end
+
 local function watch(self)
   while true do
-    local found, message = look(self)
-    if found then found, message = note(self, found) end
-    if not found then
-      core.warned("control", "cannot check the cluster's health for the webhook: " .. tostring(message))
+    local ok <const>, raised <const> = pcall(check_and_notify, self)
+    if not ok then
+      task.yield() -- A cancelled task stops here.
+      core.warned("control", ("cannot check the cluster's health for the webhook (will retry): %s"):format(raised))
     end
-    tell_all(self)
     task.sleep(self.options.webhook_every)
   end
 end
@@ -206,12 +214,10 @@ end
 ---@return string? message
 function M.start(node, options)
   if options.webhook == "" then return nil end
-  local septum, message = node.mycel:septum(SEPTUM, OPTIONS)
-  if not septum then return nil, message end
   return node.nodosum:campaign(ELECTION, {
     on_gained = function()
       watch(setmetatable({
-        node = node, options = options, septum = septum, agreed = {}, rest_until_ms = 0,
+        node = node, options = options, agreed = {}, rest_until_ms = 0,
         delays = backoff.new(PAUSE_MS, PAUSE_MAX_MS),
       }, Findings))
     end,

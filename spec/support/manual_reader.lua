@@ -105,9 +105,9 @@ local function ask(self, code)
   error(status and "it ended the shell" or ("it did not end within %d s"):format(LIMIT_S), 0)
 end
 
--- Without the shell's own words about jobs that ended.
-local function without_notices(text, path)
-  return (text:gsub(path:gsub("%p", "%%%0") .. ": line %d+: +%d+ [^\n]*\n?", ""))
+-- Removes the shell's notices about killed jobs. Inside a function, a notice names the file that defined the function.
+local function without_notices(text, folder)
+  return (text:gsub(folder:gsub("%p", "%%%0") .. "/%.typed/%d+: line %d+: +%d+ [^\n]*\n?", ""))
 end
 
 --- Types into the shell. Returns the last status, what was written on stdout and on stderr, and which command failed
@@ -131,7 +131,7 @@ trap 'echo "$LINENO $? $BASH_COMMAND" >>%s.failed' ERR
     local line, why, what = read_file(path .. ".failed"):match("^(%d+) (%d+) ([^\n]*)")
     failed = { line = tonumber(line), what = ("%s: exit status %s"):format(what, why) }
   end
-  return status, read_file(path .. ".out"), without_notices(read_file(path .. ".err"), path), failed
+  return status, read_file(path .. ".out"), without_notices(read_file(path .. ".err"), self.folder), failed
 end
 
 --- Types Lua into the conversation with pulse. Returns what it answered, and what it complained of ("" when nothing).

@@ -14,27 +14,36 @@ local M <const> = {}
 local Cluster <const> = {}
 Cluster.__index = Cluster
 
-local RECENT <const> = 200 -- ports that were given out last: who got one may not have bound it yet
-local given_at, given_count = {}, 0 -- by port
+-- These ports are above Linux's ephemeral range, so the kernel gives none of them away while its server is stopped.
+local FIRST_PORT <const>, PORT_COUNT <const> = 61000, 4500
 
---- Ports that nobody has now, and that were not given out lately.
+-- Concurrent spec processes share one counter: the size of a file, which an append increments atomically.
+local function next_port()
+  local counter <close> = assert(io.open("/tmp/myco-ports-" .. uv.getuid(), "a"))
+  assert(counter:write "." and counter:flush())
+  return FIRST_PORT + (uv.getuid() + counter:seek()) % PORT_COUNT
+end
+
+local function is_free(port)
+  local tcp <const>, udp <const> = uv.new_tcp(), uv.new_udp()
+  -- libuv defers the error of a TCP bind until the next call.
+  local is_bound <const> = tcp:bind("127.0.0.1", port) and tcp:getsockname() and udp:bind("127.0.0.1", port)
+  tcp:close()
+  udp:close()
+  return is_bound
+end
+
+--- Returns ports that are free for TCP and UDP, and that no spec process has been given recently.
 ---@param count integer
 ---@return integer[]
 function M.free_ports(count)
-  local held, ports = {}, {}
-  while #ports < count do
-    local tcp, udp = uv.new_tcp(), uv.new_udp()
-    assert(tcp:bind("127.0.0.1", 0))
-    local port = tcp:getsockname().port
-    local is_recent = given_at[port] and given_count - given_at[port] < RECENT
-    if not is_recent and udp:bind("127.0.0.1", port) then
-      given_count = given_count + 1
-      ports[#ports + 1], given_at[port] = port, given_count
-    end
-    held[#held + 1], held[#held + 2] = tcp, udp
+  local ports <const> = {}
+  for _ = 1, PORT_COUNT do
+    if #ports == count then return ports end
+    local port <const> = next_port()
+    if is_free(port) then ports[#ports + 1] = port end
   end
-  for _, handle in ipairs(held) do handle:close() end
-  return ports
+  error("too few free ports from " .. FIRST_PORT)
 end
 
 --- A cluster of these names, with nothing started yet. `options` holds for all nodes: program, expect, args, and

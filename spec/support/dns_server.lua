@@ -1,9 +1,9 @@
 -- A real name server for specs: dnsmasq on a free port of 127.0.0.1, with hosts that can be changed
 -- while it runs, and services.
 
+local clusters <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
 local dns <const> = require "mycorrizal.io.dns"
-local uv <const> = require "luv"
 
 local M <const> = {}
 
@@ -11,20 +11,6 @@ local M <const> = {}
 ---@field address string
 local Names <const> = {}
 Names.__index = Names
-
--- dnsmasq wants a number: one that is free now in UDP and TCP.
-local function free_port()
-  for _ = 1, 32 do
-    local udp, tcp = uv.new_udp(), uv.new_tcp()
-    udp:bind("127.0.0.1", 0)
-    local port = udp:getsockname().port
-    local ok = tcp:bind("127.0.0.1", port) and tcp:listen(1, function() end)
-    udp:close()
-    tcp:close()
-    if ok then return port end
-  end
-  error("no free port")
-end
 
 --- Writes what names stand for: { ["shop.internal"] = { "127.0.0.1" } }.
 ---@param hosts table<string, string[]>
@@ -45,7 +31,7 @@ end
 function M.start(folder, hosts, services)
   local self = setmetatable({ file = folder .. "/hosts" }, Names)
   self:set(hosts)
-  local port = free_port()
+  local port = clusters.free_ports(1)[1]
   self.address = "127.0.0.1:" .. port
   local argv = {
     "/usr/sbin/dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--port=" .. port,

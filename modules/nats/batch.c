@@ -129,7 +129,7 @@ static void republish(struct nats_batch *batch, const struct myco_relay_message 
     myco_buf_free(&headers);
 }
 
-/* `total` is the payload of the last message if that is a counter. Its field joins the response. */
+/* `total` is the stored payload of an increment. Its field joins the response, except in a batch. */
 static void acknowledge(const struct nats_batch *batch, uint64_t sequence, struct myco_slice total)
 {
     struct nats_client *client = batch->reply.size ? client_of(batch) : NULL;
@@ -139,11 +139,11 @@ static void acknowledge(const struct nats_batch *batch, uint64_t sequence, struc
     myco_buf_printf(&json, "{\"stream\":");
     myco_buf_json(&json, batch->stream, strlen(batch->stream));
     myco_buf_printf(&json, ",\"seq\":%" PRIu64, sequence);
-    if (total.size > 2)
-        myco_buf_printf(&json, ",%.*s", (int)total.size - 2, (const char *)total.data + 1);
     if (*batch->id) {
         myco_buf_printf(&json, ",\"count\":%zu,\"batch\":", batch->count);
         myco_buf_json(&json, batch->id, strlen(batch->id));
+    } else if (total.size > 2) {
+        myco_buf_printf(&json, ",%.*s", (int)total.size - 2, (const char *)total.data + 1);
     }
     myco_buf_u8(&json, '}');
     struct myco_msg msg = {.subject = batch->reply, .data = myco_buf_as_slice(&json)};

@@ -6,6 +6,7 @@
 #include "nats/nats.h"
 
 enum { NATS_BATCH_ID_MAX = 64 };
+enum { NATS_TOO_MANY_BATCHES = 10210 }; /* JetStream's number. Its status is 429. */
 
 /* A published message, as jetstream_publish.c has parsed it. Everything is borrowed. */
 struct nats_publication {
@@ -48,6 +49,15 @@ void nats_batch_add(struct nats_batch *batch, const struct nats_publication *pub
 void nats_batch_commit(struct nats_batch *batch, const struct nats_publication *last);
 /* The subject for the response, which is empty if none is wanted. */
 struct myco_slice nats_reply_subject(const struct nats_publication *publication);
+
+/* ── atomic_publish.c ── */
+
+/* Takes a message with Nats-Batch-Id. If `message_err` is set, the message is invalid and fails its
+ * batch. `message_number` is then as for nats_acknowledge_as(). */
+void nats_atomic_publish(
+    const struct nats_publication *next, const struct myco_err *message_err, int message_number);
+/* Discards the client's open batches. */
+void nats_atomic_disconnect(struct nats_client *client);
 
 /* ── counter.c ── */
 

@@ -98,7 +98,7 @@ void nats_acknowledge_as(struct nats_client *client, struct myco_slice reply, co
     put_text(&json, stream);
     put_literal(&json, "\",");
     if (number)
-        put_error(&json, 400, number, result->message);
+        put_error(&json, number == NATS_TOO_MANY_BATCHES ? 429 : 400, number, result->message);
     else
         put_result(&json, result);
     msg.data = myco_buf_as_slice(&json);
@@ -167,7 +167,7 @@ struct conditions {
 
 static int refuse_unknown(struct myco_slice headers, struct myco_err *err)
 {
-    static const char *const names[] = {"Nats-Batch-Id", "Nats-Scheduler"};
+    static const char *const names[] = {"Nats-Scheduler"};
     struct myco_slice value;
     for (size_t i = 0; i < sizeof names / sizeof *names; i++)
         if (nats_header(headers, names[i], &value))
@@ -330,10 +330,14 @@ void nats_keep(struct nats_server *server, struct nats_client *client, const cha
     if (!rc && headers.size) rc = read_conditions(headers, stream, &conditions, &err);
     if (!rc && headers.size) rc = read_subject_conditions(headers, subject, &conditions, &err);
     msg.id = conditions.id;
-    if (!rc && has(settings, "Counter")) {
+    bool is_atomic = has(headers, "Nats-Batch-Id");
+    if (is_atomic || (!rc && has(settings, "Counter"))) {
         struct nats_publication publication = {
             server, client, stream, &msg, &conditions.options, settings, subject, headers};
-        nats_counter_increment(&publication);
+        if (is_atomic)
+            nats_atomic_publish(&publication, &err, number);
+        else
+            nats_counter_increment(&publication);
         myco_buf_free(&mapped);
         return;
     }

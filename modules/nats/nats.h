@@ -77,6 +77,7 @@ struct nats_server {
     uint64_t mark;             /* of this server: who wants no echo */
     bool secured;              /* clients have to say who they are */
     bool serves_all;           /* while they have not to: those of other machines, too */
+    size_t staged_size;        /* The memory of all open atomic batches. */
     struct nats_counts counts;
 };
 
@@ -85,6 +86,7 @@ struct nats_client {
     struct nats_server *server;
     struct myco_map subscriptions; /* by the hash of its name */
     struct myco_map allowed;       /* by the hash of way and subject */
+    struct myco_map batches;       /* Its open atomic batches: see atomic_publish.c. */
     bool is_connected, is_waiting; /* CONNECT was answered; is being */
     bool is_verbose, wants_headers, wants_no_responders, wants_no_echo;
     bool may_all;

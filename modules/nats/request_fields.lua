@@ -105,7 +105,7 @@ M.STREAM = {
   deny_delete = FLAG, deny_purge = FLAG, allow_direct = FLAG, allow_rollup_hdrs = FLAG,
   allow_msg_ttl = FLAG, subject_delete_marker_ttl = integer(SECOND, math.maxinteger), allow_msg_schedules = FLAG,
   sealed = FLAG, mirror_direct = FLAG, no_ack = FLAG, first_seq = integer(1, 1 << 47),
-  allow_msg_counter = FLAG,
+  allow_msg_counter = FLAG, allow_atomic = FLAG,
   persist_mode = { fits = one_of("default", "async").fits, is = "default or async" },
   subject_transform = object { src = PATTERN, dest = TEXT },
   republish = object { src = PATTERN, dest = TEXT, headers_only = FLAG },

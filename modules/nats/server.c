@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "nats/batch.h"
 
 enum { PINGS_MAX = 2 };
 
@@ -40,6 +41,7 @@ static void on_client_closed(struct door_client *door)
     struct nats_client *client = (struct nats_client *)door;
     if (client->server) myco_list_remove(&client->stall.link); /* none: it was refused at once */
     nats_unsubscribe_all(client);
+    nats_atomic_disconnect(client);
     myco_map_free(&client->subscriptions);
     myco_map_free(&client->allowed);
 }

@@ -14,7 +14,7 @@ local FIXED <const> = { "retention", "storage", "first_seq", "allow_msg_counter"
 local IRREVERSIBLE <const> = { "sealed", "deny_delete", "deny_purge", "allow_msg_ttl", "allow_msg_schedules" }
 local NOT_FOR_BUCKETS <const> = { "subject_transform", "allow_msg_schedules" }
 local NOT_FOR_SEPTA <const> = {
-  "republish", "subject_delete_marker_ttl", "sealed", "no_ack", "first_seq", "allow_msg_counter",
+  "republish", "subject_delete_marker_ttl", "sealed", "no_ack", "first_seq", "allow_msg_counter", "allow_atomic",
 }
 local ALWAYS_SHOWN <const> = {
   "sealed", "deny_delete", "deny_purge", "allow_rollup_hdrs", "allow_direct", "mirror_direct", "allow_msg_ttl",
@@ -56,6 +56,7 @@ function M.complete(request, config, is_septum)
   if request.system == "mycel" then forbid(config, NOT_FOR_BUCKETS, "in a key-value bucket") end
   if is_septum then forbid(config, NOT_FOR_SEPTA, "in a bucket that is a septum") end
   if config.allow_msg_schedules then forbid(config, { "subject_transform", "republish" }, "with schedules") end
+  if config.persist_mode == "async" then forbid(config, { "allow_atomic" }, "with persist_mode 'async'") end
   if config.persist_mode == "default" then config.persist_mode = nil end
   if config.subject_delete_marker_ttl then config.allow_msg_ttl = true end
   if config.subject_delete_marker_ttl or config.allow_msg_schedules then

@@ -14,6 +14,30 @@ local function outcome(msg)
   return response.error and { error = response.error.err_code } or response.config and {} or response
 end
 
+-- A message is { subject, header… }, with the optional fields data and sequence. Only the last has a reply subject.
+local function batch_commands(client, id, messages, commit)
+  local commands <const> = {}
+  for i, message in ipairs(messages) do
+    local headers <const> =
+      { "Nats-Batch-Id: " .. id, "Nats-Batch-Sequence: " .. (message.sequence or i), table.unpack(message, 2) }
+    if i == #messages and commit then headers[#headers + 1] = "Nats-Batch-Commit: " .. commit end
+    commands[i] = client:command(message[1], message.data, headers)
+    if i < #messages then commands[i] = commands[i]:gsub(" _INBOX%S+", "", 1) end
+  end
+  return table.concat(commands)
+end
+
+local function send_batch(client, ...)
+  client.talk:send(batch_commands(client, ...))
+  return outcome(client:receive())
+end
+
+local function repeated(count, message)
+  local messages <const> = {}
+  for i = 1, count do messages[i] = message end
+  return messages
+end
+
 describe("JetStream", function()
   local cluster, server, reference, ports
   local clients <const>, turn = {}, 0
@@ -25,7 +49,9 @@ describe("JetStream", function()
     end)
   end
 
+  -- The tests share the servers until one is killed.
   before_each(function()
+    if cluster then return end
     ports = clusters.free_ports(4)
     cluster = clusters.new({ "a", "b", "c" }, { expect = 3 })
     server = helper.spawn {
@@ -43,12 +69,16 @@ describe("JetStream", function()
     reference = connect(ports[4])
   end)
 
-  after_each(function()
+  local function stop()
+    if not cluster then return end
     for _, client in ipairs { reference, table.unpack(clients) } do client:close() end
     server:kill "sigkill"
     server:wait_end()
     cluster:close()
-  end)
+    cluster = nil
+  end
+
+  teardown(stop)
 
   local function both(what, fn)
     turn = turn % #clients + 1
@@ -125,6 +155,75 @@ describe("JetStream", function()
     end)
   end)
 
+  local function batch(messages, commit)
+    return both(messages, function(client) return send_batch(client, "id", messages, commit or "1") end)
+  end
+
+  local function compare_state(name)
+    return both(name, function(client)
+      local state <const> = client:api("STREAM.INFO." .. name, { subjects_filter = ">" }).state
+      return { state.messages, state.last_seq, state.subjects }
+    end)
+  end
+
+  it("stores or rejects whole batches as nats-server does", function()
+    local LAST <const>, OF_SUBJECT <const> = "Nats-Expected-Last-Sequence: ", "Nats-Expected-Last-Subject-Sequence: "
+    local a <const>, b <const> = { "log.a", data = "one" }, { "log.b" }
+    assert.equal(10052, configure("CREATE", "log", { allow_atomic = true, persist_mode = "async" }))
+    create("log", {})
+    assert.equal(10174, batch { a }.error)
+    configure("UPDATE", "log", { allow_atomic = true, allow_rollup_hdrs = true, allow_msg_ttl = true })
+    assert.equal(3, batch { a, b, a }.count)
+    for _, messages in ipairs {
+      { a, { "log.b", sequence = 3 } }, { { "log.a", sequence = 2 } }, { a, { "log.b", LAST .. 4 } },
+      { { "log.a", LAST .. 2 }, b }, { a, { "log.b", OF_SUBJECT .. 1 }, a }, { b, { "log.b", OF_SUBJECT .. 2 } },
+      { { "log.a", LAST .. 3 }, { "log.b", OF_SUBJECT .. 2 }, { "log.c", OF_SUBJECT .. 0 } },
+      repeated(2, { "log.a", "Nats-Msg-Id: 1" }), { a, { "log.b", "Nats-Msg-Id: 1" } },
+      { b, { "log.a", "Nats-Msg-Id: 1" } }, { { "log.a", "Nats-Expected-Last-Msg-Id: 1" }, b },
+      { a, { "log.b", "Nats-Expected-Stream: other" }, a }, { { "log.a", "Nats-TTL: soon" }, b },
+      { a, { "log.a", "Nats-Rollup: sub" } }, { a, { "log.b", "Nats-Rollup: all" } }, { { "log.a", "Nats-Incr: 1" } },
+      { a, { "log.b", "Nats-Rollup: sub" }, { "log.c", "Nats-Rollup: sub" }, b },
+      repeated(1000, { "log.a", "Nats-TTL: 1h" }), repeated(1002, a), { { "log.a", "Nats-Rollup: all" }, b },
+    } do
+      batch(messages)
+      compare_state "log"
+    end
+    send("log.a", "", "Nats-Batch-Id: id")
+    send("log.a", "", "Nats-Batch-Id: " .. ("x"):rep(65), "Nats-Batch-Sequence: 1")
+    batch({ a, b }, "yes")
+    batch({ a }, "eob")
+    assert.equal(2, batch({ b, a, b }, "eob").count)
+    both("the end", function(client) return (assert(last(client, "log.a").headers:match "Commit: 1")) end)
+    batch { a, { "log.brief", "Nats-TTL: 1s" }, b }
+    both("expiry", function(client)
+      return helper.wait_until("expiry", 60, function() return last(client, "log.brief").headers:match "^%S+ 404" end)
+    end)
+    compare_state "log"
+
+    create("KV_few", { allow_atomic = true, max_msgs = 3, discard = "new", max_msgs_per_subject = 9 })
+    for _, count in ipairs { 4, 2, 2, 1 } do batch(repeated(count, { "$KV.few.a" })) end
+    assert.equal(3, compare_state("KV_few")[1])
+    create("paid", { allow_atomic = true, allow_msg_counter = true, max_msgs_per_subject = 1 })
+    batch { { "paid.a", "Nats-Incr: 2" }, { "paid.b", "Nats-Incr: 5" }, { "paid.a", "Nats-Incr: 2" } }
+    batch { { "paid.a", "Nats-Incr: 2" }, { "paid.b" } }
+    assert.equal("5", send("paid.a", "", "Nats-Incr: 1").val)
+  end)
+
+  it("limits open batches, and abandons idle ones", function()
+    local client <const>, large <const> = clients[1], { "open.a", data = ("x"):rep(1000000) }
+    local listener <close> = connect(ports[1])
+    create("open", { allow_atomic = true })
+    assert.equal(10199, send_batch(client, "large", repeated(9, large), "1").error)
+    listener:subscribe "$JS.EVENT.ADVISORY.STREAM.BATCH_ABANDONED.open"
+    local commands <const> = {}
+    for id = 1, 51 do commands[id] = batch_commands(client, id, { { "open.a" } }) end
+    client.talk:send(table.concat(commands))
+    for id = 1, 51 do assert.equal(id == 51 and 10210 or nil, outcome(client:receive()).error) end
+    for _ = 1, 50 do assert.equal("timeout", json.decode(listener:receive().data).reason) end
+    assert.equal(10176, send_batch(client, 1, { { "open.a", sequence = 2 } }, "1").error)
+    assert.equal(8, send_batch(client, 1, repeated(8, large), "1").seq)
+  end)
+
   -- Creates a stream on all nodes, and returns the index of its primary.
   local function replicate(name, config)
     config.subjects, config.num_replicas, config.allow_direct = { name .. ".>" }, 3, true
@@ -138,11 +237,14 @@ describe("JetStream", function()
     end)
   end
 
-  it("counts exactly through all nodes while the primary is killed", function()
+  it("counts exactly and splits no batch while the primary is killed", function()
+    finally(stop)
     local COUNT <const>, seen <const> = 100, {}
-    local primary <const> = replicate("bank", { allow_msg_counter = true })
+    local primary <const> = replicate("bank", { allow_msg_counter = true, allow_atomic = true })
     local function transfer(client, id)
-      return client:command("bank.hits", "", { "Nats-Incr: 1", "Nats-Msg-Id: " .. id })
+      local hit <const> = { "bank.hits", "Nats-Incr: 1", "Nats-Msg-Id: " .. id }
+      if id % 2 == 0 then return client:command(hit[1], "", { hit[2], hit[3] }) end
+      return batch_commands(client, id, { { "bank.from", "Nats-Incr: -3" }, hit, { "bank.to", "Nats-Incr: 3" } }, "1")
     end
     local function start(client, group)
       local commands <const> = {}
@@ -155,7 +257,7 @@ describe("JetStream", function()
         local ack <const> = outcome(client:receive())
         if ack.error == UNAVAILABLE then
           is_complete = false
-        elseif not ack.duplicate then
+        elseif not ack.duplicate and ack.error ~= 10201 and ack.count ~= 3 then
           assert.is_nil(seen[assert(ack.val, ack.error)])
           seen[ack.val] = true
         end
@@ -164,6 +266,7 @@ describe("JetStream", function()
     end
     for i, client in ipairs(clients) do start(client, i) end
     for _, client in ipairs(clients) do finish(client) end
+    for _, client in ipairs(clients) do send_batch(client, "open", { { "bank.to", "Nats-Incr: 1" } }) end
     for i, client in ipairs(clients) do start(client, 3 + i) end
     clients[primary]:receive()
     cluster:stop(cluster.names[primary], "sigkill")
@@ -175,7 +278,9 @@ describe("JetStream", function()
         return finish(clients[1])
       end)
     end
-    assert.equal('{"val":"600"}', last(clients[2], "bank.hits").data)
+    for name, total in pairs { hits = 600, from = -900, to = 900 } do
+      assert.equal(('{"val":"%d"}'):format(total), last(clients[2], "bank." .. name).data)
+    end
     assert.not_matches("stack traceback", cluster:log "a" .. cluster:log "b" .. cluster:log "c")
   end)
 end)

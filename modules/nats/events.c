@@ -1,0 +1,46 @@
+/* See events.h. */
+#include "nats/events.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <time.h>
+
+#include "base/json.h"
+
+struct myco_buf nats_event_begin(
+    const struct nats_server *server, const char *type, struct myco_slice stream)
+{
+    struct myco_buf json = {0};
+    struct timespec now;
+    struct tm parts;
+    char seconds[32];
+    timespec_get(&now, TIME_UTC);
+    strftime(seconds, sizeof seconds, "%Y-%m-%dT%H:%M:%S", gmtime_r(&now.tv_sec, &parts));
+    myco_buf_printf(&json,
+        "{\"type\":\"io.nats.jetstream.%s\",\"id\":\"%" PRIx64 "%" PRIx64
+        "\",\"timestamp\":\"%s.%09ldZ\",\"stream\":",
+        type, server->mark, uv_hrtime(), seconds, now.tv_nsec);
+    myco_buf_json(&json, stream.data, stream.size);
+    return json;
+}
+
+static void on_published(const struct myco_result *result, void *data)
+{
+    struct nats_server *server = data;
+    if (result->status) server->counts.dropped++;
+    door_drop(server->door);
+}
+
+void nats_event_publish(
+    struct nats_server *server, const char *kind, const char *address, struct myco_buf *json)
+{
+    char subject[MYCO_SUBJECT_SIZE_MAX + 1];
+    snprintf(subject, sizeof subject, "$JS.EVENT.%s.%s", kind, address);
+    myco_buf_u8(json, '}');
+    door_keep(server->door);
+    int rc = json->failed ? MYCO_ENOMEM
+                          : server->options.calls->publish_async(server->options.node, subject,
+                                myco_buf_as_slice(json), NULL, on_published, server);
+    if (rc) on_published(&(struct myco_result){.status = rc}, server);
+    myco_buf_free(json);
+}

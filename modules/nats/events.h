@@ -1,0 +1,14 @@
+/* Publishes JetStream's advisories and metrics from C. */
+#ifndef MYCO_MODULES_NATS_EVENTS_H
+#define MYCO_MODULES_NATS_EVENTS_H
+
+#include "nats/nats.h"
+
+/* Writes the fields that all events have, and leaves the object open. */
+struct myco_buf nats_event_begin(
+    const struct nats_server *server, const char *type, struct myco_slice stream);
+/* Closes the object, publishes it on $JS.EVENT.KIND.ADDRESS, and frees it. */
+void nats_event_publish(
+    struct nats_server *server, const char *kind, const char *address, struct myco_buf *json);
+
+#endif

@@ -13,7 +13,7 @@ local value <const> = require "mycorrizal.value"
 local M <const> = {}
 
 local check_consume <const> = known("consume", {
-  "from", "since", "at", "filter", "retries", "dead_letters", "order", "latest_at", "relayed",
+  "from", "since", "at", "filter", "retries", "dead_letters", "order", "latest_at", "relayed", "owner",
 }, { "ack", "ack_steps", "backoff", "backoff_max", "parallel", "in_flight", "pending", "idle" })
 local check_fetch <const> = known("fetch", { "bytes" }, { "wait" })
 
@@ -164,7 +164,7 @@ local function work(consumer)
 end
 
 local DURATIONS <const> = { ack = "ack_ms", backoff = "backoff_ms", backoff_max = "backoff_ms_max", idle = "idle_ms" }
-local PLAIN <const> = { "latest_at", "dead_letters", "order", "in_flight", "pending" }
+local PLAIN <const> = { "latest_at", "owner", "dead_letters", "order", "in_flight", "pending" }
 
 local function group_options(options)
   local out = { attempts = options.retries and options.retries + 1 }

@@ -305,7 +305,7 @@ end
 --- the group is deleted after it has been unused for that long. The options `parallel` and `in_flight` apply only to
 --- this consumer, not to its whole group. All other options apply to the whole group. If consumers pass different
 --- values, the group uses those of the consumer that joined most recently.
---- The manual's section on consumer groups describes the options `latest_at`, `ack_steps` and `relayed`.
+--- The manual's section on consumer groups describes the options `latest_at`, `ack_steps`, `relayed` and `owner`.
 ---@param name string? The name of the consumer group.
 ---@param options table? Options of the consumer and its group, such as `filter` and `retries`. They are described
 --- above.

@@ -185,7 +185,8 @@ local function update(request, old, new)
     "a consumer cannot be changed between pull and push")
   check_work_queue(request, new)
   new.before, new.latest_at, new.made = old.before, old.latest_at, old.made
-  if old.is_group then Group.open(request.source, new):close() end -- The group's filter decides what is retained.
+  -- The group's filter decides what is retained.
+  if old.is_group then Group.open(request.jetstream.catalog, request.source, new):close() end
   return change(request, new, function(consumer)
     consumer.config, consumer.filters, consumer.edition = new.config, new.filters, consumer.edition + 1
     if new.config.priority_policy ~= "pinned_client" then priority.release(consumer) end
@@ -197,10 +198,11 @@ local function add_group(request, consumer, notes)
   local source <const> = request.source
   local refused <const> = refusal.catch(function()
     check_work_queue(request, consumer) -- Another consumer may have been added at the same time.
-    Group.open(source, consumer):close()
+    Group.open(request.jetstream.catalog, source, consumer):close()
   end)
   if not refused then return end
-  must(notes:del(source.key .. consumer.config.name))
+  local current <const> = noted(request, consumer.config.name)
+  if current and current.made == consumer.made then must(notes:del(source.key .. consumer.config.name)) end
   error(refused.cause == "ETOOBIG" and refusal.new("consumers",
     "a stream can have at most 4,096 consumers, counting those that are durable or use acknowledgements") or refused)
 end
@@ -330,7 +332,7 @@ function M.delete(request, name)
   local consumer <const>, key <const> = noted(request, name) or raise "no_consumer", request.source.key .. name
   if consumer.config.durable_name then request:need "manage" else need(request, consumer) end
   must(request.jetstream.catalog:notes():del(key))
-  if consumer.is_group then Group.forget(request.source, name) end
+  if consumer.is_group then Group.forget(request.source, consumer) end
   advise(request, "DELETED", name)
   return { success = true }
 end

@@ -27,7 +27,7 @@ local IDLE_MS <const> = 5000 -- A consumer that has no clients here for this lon
 ---@field saved_sequence integer
 ---@field is_saving boolean?
 ---@field is_coordinating boolean? whether a task of consumer_priority.lua or consumer_leases.lua is running
----@field private feed { member: myco.consumer?, changes: nats.changes? }
+---@field private feed { member: myco.consumer?, changes: nats.changes?, has_failed: boolean? }
 ---@field private trouble string? the last failure that was logged
 local Serving <const> = {}
 Serving.__index = Serving
@@ -59,7 +59,7 @@ local function pointer_of(member) return member and core.consumer_pointer(member
 
 local function attach_stream(self, feed)
   local consumer <const>, is_unindexed <const> = self.consumer, unindexed.applies(self.source.node)
-  feed.member = consumer.is_group and Group.open(self.source, consumer) or nil
+  feed.member = consumer.is_group and Group.open(self.jetstream.catalog, self.source, consumer) or nil
   if feed ~= self.feed then return end
   self.handle:attach(pointer_of(feed.member), table.concat(consumer.filters, " "), consumer.latest_at, is_unindexed)
 end
@@ -100,6 +100,7 @@ function Serving:on_count(offset) self.jetstream:start(run_step, self, self.feed
 
 ---@param message string
 function Serving:on_failed(message)
+  self.feed.has_failed = self.feed.member ~= nil
   if message == self.trouble then return end
   self.trouble = message
   core.note("nats", ("consumer %s of stream %s: %s"):format(self.consumer.config.name, self.source.name, message))
@@ -115,7 +116,12 @@ function Serving:refresh()
   local idle_ms
   own.sequence, own.offset, self.receivers, idle_ms, self.pinned_ms, self.is_bound = self.handle:state()
   self.used_ms = loop.now_ms() - idle_ms
-  if own.sequence ~= before then self.trouble = nil end
+  if own.sequence ~= before then self.trouble, self.feed.has_failed = nil, nil end
+end
+
+--- Joins the group again after a failure, because only that can replace a group that was deleted by other means.
+function Serving:recover()
+  if self.feed.has_failed then renew_feed(self) end
 end
 
 local function configure(self)

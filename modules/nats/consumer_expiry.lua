@@ -52,7 +52,7 @@ local function delete(self, key, source, countdown)
   if not countdown.consumer.is_group then return end
   core.note("nats", ("deleted the consumer %s of stream %s: it was unused for its inactive_threshold of %s")
     :format(config.name, source.name, wire.duration(wire.ms(config.inactive_threshold))))
-  if not must(notes:get(key)) then Group.forget(source, config.name) end
+  if not must(notes:get(key)) then Group.forget(source, countdown.consumer) end
 end
 
 -- The countdown restarts after any outcome, including a failure, that does not call for another check.

@@ -134,7 +134,7 @@ end
 local function forget_group(self, key, consumer)
   local source <const> = self.jetstream.catalog:recall(consumer.stream) --[[@as nats.stream?]]
   if not source or source.key .. consumer.config.name ~= key then return end
-  if not must(self.jetstream.catalog:notes():get(key)) then Group.forget(source, consumer.config.name) end
+  if not must(self.jetstream.catalog:notes():get(key)) then Group.forget(source, consumer) end
 end
 
 local function unfollow(self)
@@ -192,6 +192,7 @@ end
 local function look_after(self, key, serving)
   local threshold <const> = serving.consumer.config.inactive_threshold
   serving:refresh()
+  serving:recover()
   leases.maintain(serving)
   local is_due <const> = threshold and serving.used_ms > serving.saved_ms
     and loop.now_ms() >= serving.saved_ms + wire.ms(threshold) / 3

@@ -1,6 +1,10 @@
 -- What a consumer of a stream gets that is durable, or acknowledges: it is the group of its name, and each node that
 -- has clients of it is one member. So the partition knows what is settled, and C and Lua may share the work.
+--
+-- The group's owner is derived from the note's `made`. Neither the late requests of a deleted consumer, nor a group
+-- that it has left behind, can therefore affect a new consumer of the same name.
 
+local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local refusal <const> = require "nats.api_errors"
 local task <const> = require "mycorrizal.task"
@@ -14,17 +18,23 @@ local LEAVE_MS <const> = 2000 -- for the other nodes to hear that it is deleted
 
 local Group <const> = {}
 
---- Joins the group, and creates it if necessary.
----@param stream nats.stream
----@param consumer nats.consumer
----@return myco.consumer
-function Group.open(stream, consumer)
+-- It has 53 bits, so that it is exact in JSON.
+local function owner_of(consumer) return tonumber(consumer.made, 16) >> 11 | 1 end
+
+local function forget(stream, name, owner)
+  local done <const>, message <const>, code <const> =
+    task.await(core.stream_forget_owned, stream.stream.handle, name, 0, owner, 0)
+  if code ~= "ENOTFOUND" and code ~= "ECONFLICT" then must(done, message, code) end
+end
+
+local function join(stream, consumer)
   local config <const>, filters <const> = consumer.config, consumer.filters
   local idle_ms <const> = not config.pause_until and config.inactive_threshold and wire.ms(config.inactive_threshold)
   local is_upgraded <const>, steps <const> = not unindexed.applies(stream.node), {}
   local filters_here <const> = filters[2] and not is_upgraded -- Older nodes support only one filter.
   for i, ns in ipairs(config.backoff or {}) do steps[i] = wire.duration(wire.ms(ns)) end
-  return must(stream.stream:consume(config.name, {
+  return stream.stream:consume(config.name, {
+    owner = is_upgraded and owner_of(consumer) or nil,
     from = consumer.before + 1, filter = filters[1] and not filters_here and filters or nil,
     latest_at = consumer.latest_at, relayed = is_upgraded and config.ack_policy ~= "none", ack_steps = steps,
     ack = wire.duration(wire.ms(config.ack_wait)), backoff = "1ms", backoff_max = "1ms",
@@ -32,7 +42,34 @@ function Group.open(stream, consumer)
     pending = config.max_ack_pending > 0 and math.min(config.max_ack_pending, PENDING_MAX) or PENDING_MAX,
     -- The group expires by itself if no node saw its consumer expire.
     idle = idle_ms and wire.duration(idle_ms + wire.ms(config.ack_wait) // 2 + 3600000) or nil,
-  }))
+  })
+end
+
+local function check_exists(notes, stream, consumer)
+  local note <const> = must(notes:get(stream.key .. consumer.config.name))
+  if note and note.made == consumer.made then return end
+  if not note or not unindexed.applies(stream.node) then forget(stream, consumer.config.name, owner_of(consumer)) end
+  refusal.raise "no_consumer"
+end
+
+--- Joins the group, and creates it if necessary. Raises an error if the consumer was deleted.
+---@param catalog nats.catalog
+---@param stream nats.stream
+---@param consumer nats.consumer
+---@return myco.consumer
+function Group.open(catalog, stream, consumer)
+  local notes <const> = catalog:notes()
+  local member, message, code = join(stream, consumer)
+  if code == "ECONFLICT" then
+    local other <const> = Group.find(stream, consumer.config.name)
+    check_exists(notes, stream, consumer) -- This proves that any other owner seen so far was deleted.
+    if other and other.owner ~= owner_of(consumer) then forget(stream, other.name, other.owner) end
+    member, message, code = join(stream, consumer)
+  end
+  local joined <const> = must(member, message, code)
+  local _ <close> = refusal.finally(function(raised) return raised and joined:close() end)
+  check_exists(notes, stream, consumer)
+  return joined
 end
 
 --- Returns a group as stream:look() describes it, and its partition.
@@ -62,16 +99,15 @@ function Group.progress(source, consumer)
   return { offset = offset, floor = group.floor, open = open, retried = group.retried or group.waiting }
 end
 
---- Forgets it once its members have left: one that still asked would make it anew.
+--- Deletes the group of a deleted consumer, once the other nodes have stopped serving it.
 ---@param stream nats.stream
----@param name string
-function Group.forget(stream, name)
-  local until_ms <const> = loop.now_ms() + LEAVE_MS
+---@param consumer nats.consumer
+function Group.forget(stream, consumer)
+  local name <const>, until_ms <const> = consumer.config.name, loop.now_ms() + LEAVE_MS
   while loop.now_ms() < until_ms and (Group.find(stream, name) or { members = {} }).members[1] do
     task.sleep "10ms"
   end
-  local done <const>, message <const>, code <const> = stream.stream:forget(name)
-  if code ~= "ENOTFOUND" then must(done, message, code) end
+  forget(stream, name, owner_of(consumer))
 end
 
 return Group

@@ -38,7 +38,7 @@ struct myco_nats_calls {
     int (*settle)(struct myco_stream *stream, const char *group, uint32_t partition,
         const struct myco_settlement *items, size_t count, unsigned timeout_ms, myco_result_cb cb,
         void *data);
-    int (*reached)(struct myco_stream *stream, const char *reader,
+    int (*settle_through)(struct myco_stream *stream, const char *group,
         const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data);
     uint64_t (*access_version)(struct myco *node);
     int (*keep_batch)(struct myco *node, const char *name,

@@ -114,6 +114,21 @@ MYCO_API int myco_stream_settle_many_async(struct myco_stream *stream, const cha
     uint32_t partition, const struct myco_settlement *items, size_t count, unsigned timeout_ms,
     myco_result_cb cb, void *data);
 
+/* Acknowledges the messages of the consumer group `group` up to and including `position`. Fails
+ * with MYCO_ENOTFOUND if the group does not exist. Until all cluster members support the feature
+ * `subject_index`, it creates the group instead, like myco_stream_reached_async(). If `timeout_ms`
+ * is 0, the node's default timeout applies. May be called from any thread. The callback runs once
+ * on the event-loop thread, unless the call itself returns an error. */
+MYCO_API int myco_stream_settle_through_async(struct myco_stream *stream, const char *group,
+    const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Like myco_stream_forget_async(), but fails with MYCO_ECONFLICT if the group has an owner other
+ * than `owner` (see `struct myco_consume_options`). If `timeout_ms` is 0, the node's default
+ * timeout applies. May be called from any thread. The callback runs once on the event-loop thread,
+ * unless the call itself returns an error. */
+MYCO_API int myco_stream_forget_owned_async(struct myco_stream *stream, const char *group,
+    uint32_t partition, uint64_t owner, unsigned timeout_ms, myco_result_cb cb, void *data);
+
 /* Makes a consumer group continue at `position`, which may be earlier or later than its current
  * position. The group forgets its deliveries, attempts and acknowledgements in that partition.
  * Fails with MYCO_ENOTFOUND if the group does not exist, and with MYCO_EVERSION until all cluster

@@ -125,6 +125,7 @@ void myco_group_set(struct myco_group *group, const struct myco_group_options *a
     options.latest_at = asked->latest_at;
     options.start_ms = asked->start_ms;
     options.relayed = asked->relayed;
+    options.owner = asked->owner ? asked->owner : group->options.owner;
     options.ack_step_count = asked->ack_step_count;
     memcpy(options.ack_steps_ms, asked->ack_steps_ms, sizeof options.ack_steps_ms);
     memcpy(options.filter, asked->filter, strlen(asked->filter));

@@ -44,7 +44,7 @@ struct myco_group_options {
     char filter[MYCO_FILTER_SIZE];       /* of subjects; "": all */
     char dead_letters[64];               /* the stream where the dead go; "": none */
     /* These need the feature subject_index. See struct myco_consume_options. */
-    uint64_t latest_at;
+    uint64_t latest_at, owner;
     uint32_t ack_steps_ms[MYCO_GROUP_STEPS_MAX];
     uint8_t ack_step_count;
     bool relayed;

@@ -18,12 +18,13 @@
 #define FORMAT_SPARSE 2
 #define MORE_OPTIONS  0x80 /* Set in the byte of the order if further options follow. */
 
-enum option_flag { OPTION_RELAYED = 1, OPTION_START = 2 };
+enum option_flag { OPTION_RELAYED = 1, OPTION_START = 2, OPTION_OWNER = 4 };
 enum stored_state { STORED_FAILED, STORED_DEAD, STORED_GIVEN };
 
 static bool has_more_options(const struct myco_group_options *options)
 {
-    return options->latest_at || options->relayed || options->ack_step_count || options->start_ms;
+    return options->latest_at || options->relayed || options->ack_step_count || options->start_ms ||
+           options->owner;
 }
 
 void myco_group_options_write(const struct myco_group_options *options, struct myco_buf *out)
@@ -39,9 +40,11 @@ void myco_group_options_write(const struct myco_group_options *options, struct m
     myco_buf_str(out, options->dead_letters);
     if (!has_more_options(options)) return;
     myco_buf_u64(out, options->latest_at);
-    myco_buf_u8(out, (uint8_t)((options->relayed ? OPTION_RELAYED : 0) |
-                               (options->start_ms ? OPTION_START : 0)));
+    myco_buf_u8(out,
+        (uint8_t)((options->relayed ? OPTION_RELAYED : 0) | (options->start_ms ? OPTION_START : 0) |
+                  (options->owner ? OPTION_OWNER : 0)));
     if (options->start_ms) myco_buf_u64(out, options->start_ms);
+    if (options->owner) myco_buf_u64(out, options->owner);
     myco_buf_u8(out, options->ack_step_count);
     for (unsigned i = 0; i < options->ack_step_count; i++)
         myco_buf_u32(out, options->ack_steps_ms[i]);
@@ -55,8 +58,10 @@ static void read_more_options(struct myco_reader *in, struct myco_group_options 
     options->relayed = flags & OPTION_RELAYED;
     if (flags & OPTION_START) options->start_ms = myco_read_u64(in);
     if ((flags & OPTION_START) && !options->start_ms) in->bad = true;
+    if (flags & OPTION_OWNER) options->owner = myco_read_u64(in);
+    if ((flags & OPTION_OWNER) && !options->owner) in->bad = true;
     options->ack_step_count = myco_read_u8(in);
-    if (flags > (OPTION_RELAYED | OPTION_START) || !has_more_options(options) ||
+    if (flags > (OPTION_RELAYED | OPTION_START | OPTION_OWNER) || !has_more_options(options) ||
         options->ack_step_count > MYCO_GROUP_STEPS_MAX)
         in->bad = true;
     for (unsigned i = 0; i < options->ack_step_count && !in->bad; i++)

@@ -63,7 +63,7 @@ return {
       members = "string?: The nodes on which the group's consumers run.", lag = "integer",
       floor = "integer: The offset up to which the consumer group has finished processing all messages.",
       given = "integer?", held = "integer?", waiting = "integer?", failures = "integer?", dead = "integer?",
-      reached = "integer?", open = "integer?", retried = "integer?",
+      reached = "integer?", open = "integer?", retried = "integer?", owner = "integer?",
     },
     Message = {
       "A message of a stream.",

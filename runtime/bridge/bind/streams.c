@@ -349,6 +349,20 @@ static int stream_forget(lua_State *L)
         L, myco_stream_forget_async(stream, reader, partition, timeout_ms, on_ready, call), call);
 }
 
+/* stream_forget_owned(stream, group, partition, owner, timeout_ms, callback) */
+static int stream_forget_owned(lua_State *L)
+{
+    struct myco_stream *stream = check_stream(L, 1);
+    const char *group = myco__check_text(L, 2);
+    uint32_t partition = (uint32_t)luaL_checkinteger(L, 3);
+    uint64_t owner = (uint64_t)luaL_checkinteger(L, 4);
+    unsigned timeout_ms = myco__optional_ms(L, 5);
+    struct myco__call *call = myco__call_new(L, 6);
+    return myco__started(L,
+        myco_stream_forget_owned_async(stream, group, partition, owner, timeout_ms, on_ready, call),
+        call);
+}
+
 /* In the order of enum myco_verdict. */
 static const char *const verdicts[] = {"ack", "nack", "working", "put back", NULL};
 
@@ -522,6 +536,9 @@ static void check_options(lua_State *L, int index, struct myco_consume_options *
     options->pending = number_field(L, index, "pending");
     options->idle_ms = number_field(L, index, "idle_ms");
     options->relayed = number_field(L, index, "relayed");
+    lua_getfield(L, index, "owner");
+    options->owner = (uint64_t)luaL_optinteger(L, -1, 0);
+    lua_pop(L, 1);
     lua_getfield(L, index, "latest_at");
     options->latest_at = (uint64_t)luaL_optinteger(L, -1, 0);
     lua_getfield(L, index, "ack_steps_ms"); /* A packed array, which the table keeps alive. */
@@ -604,4 +621,5 @@ const luaL_Reg myco__bind_streams[] = {{"stream", stream_open}, {"stream_publish
     {"consume", stream_consume}, {"fetch", stream_fetch}, {"stream_query", stream_query},
     {"stream_pointer", stream_pointer}, {"stream_settle", stream_settle},
     {"settle", consumer_settle}, {"stream_seek", stream_seek},
-    {"stream_look_group", stream_look_group}, {"consumer_pointer", consumer_pointer}, {NULL, NULL}};
+    {"stream_forget_owned", stream_forget_owned}, {"stream_look_group", stream_look_group},
+    {"consumer_pointer", consumer_pointer}, {NULL, NULL}};

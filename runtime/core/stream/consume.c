@@ -199,6 +199,9 @@ static void on_fetched(const struct myco_result *result, void *data)
     if (!result->status) part->obstacle.code = 0;
     if (part->joined && is_obstacle(result->status)) {
         obstructed(part, result);
+    } else if (part->joined && result->status == MYCO_ECONFLICT && !consumer->cb) {
+        myco_err(&part->obstacle, MYCO_ECONFLICT, "the consumer group was deleted: join it again");
+        part->again = true;
     } else if (result->status) {
         failed(part, result);
     } else if (!part->joined) {
@@ -274,6 +277,7 @@ static void copy_options(struct core_consumer *consumer, const struct myco_consu
     group->order = (uint8_t)options->order;
     group->latest_at = options->latest_at;
     group->relayed = options->relayed;
+    group->owner = options->owner;
     group->ack_step_count = (uint8_t)options->ack_step_count;
     for (unsigned i = 0; i < options->ack_step_count; i++)
         group->ack_steps_ms[i] = options->ack_steps_ms[i];

@@ -385,11 +385,13 @@ uint32_t core_group_page(
 }
 
 /* The clients of a relayed group can outlive a seek, the group or the stream, so their offsets may
- * refer to other messages. Other groups do not store their deliveries, and cannot check. */
+ * refer to other messages. So may those of an earlier owner's members. Other groups do not check,
+ * because a new primary does not know their deliveries. */
 static bool accepts_ack(const struct core_group *group, uint64_t offset)
 {
     const struct myco_group *machine = group->machine;
-    if (!myco_group_options(machine)->relayed || myco_group_awaits_ack(machine, offset))
+    const struct myco_group_options *options = myco_group_options(machine);
+    if ((!options->relayed && !options->owner) || myco_group_awaits_ack(machine, offset))
         return true;
     if (myco_group_needs(machine, offset)) return false;
     /* A queue still holds settled messages: those out of attempts, and those of other groups. */

@@ -16,8 +16,9 @@ static void pack_group(msgpack_packer *pack, const struct core_group *group)
 {
     struct myco_group_counts counts;
     uint64_t lag = lag_of(group, &counts);
-    msgpack_pack_map(pack, 13);
+    msgpack_pack_map(pack, 14);
     myco_pack_key_str(pack, "name", group->name);
+    myco_pack_key_u64(pack, "owner", myco_group_options(group->machine)->owner);
     myco_pack_key_u64(pack, "floor", counts.floor);
     myco_pack_key_u64(pack, "lag", lag);
     myco_pack_key_u64(pack, "reached", counts.reached);

@@ -227,6 +227,12 @@ static void forget_former(struct core_group *group, uint64_t member)
     }
 }
 
+static bool has_other_owner(const struct core_group *group, uint64_t owner)
+{
+    uint64_t current = myco_group_options(group->machine)->owner;
+    return owner && current && owner != current;
+}
+
 static int serve_fetch(struct core_part *part, struct myco_reader *in,
     const struct core_token *token, struct core_asked **given)
 {
@@ -244,6 +250,9 @@ static int serve_fetch(struct core_part *part, struct myco_reader *in,
     good = good && myco_read_done(in);
     if (!good || !*name || !asked.member || from > MYCO_FROM_TIME) return MYCO_EPROTO;
     bool is_new = core_group_open(part, name, NULL, 0, &asked.group) != 0;
+    /* An owner creates its group only by joining, so a late fetch cannot undo a deletion. */
+    if (is_new ? options.owner && count : has_other_owner(asked.group, options.owner))
+        return MYCO_ECONFLICT;
     uint64_t begin = is_new ? core_part_begin(part, from, at) : 1;
     if (!begin) return lost_at_time(part, at) ? MYCO_ECORRUPT : MYCO_EUNAVAILABLE;
     if (!is_new)
@@ -292,7 +301,7 @@ static int serve_seek(struct core_part *part, struct myco_reader *in,
     return park(part, token, &asked, 0, given);
 }
 
-/* A reader without members says how far it is. */
+/* The position of a reader without members, or a cumulative acknowledgement. */
 static int serve_reach(struct core_part *part, struct myco_reader *in,
     const struct core_token *token, struct core_asked **given)
 {
@@ -301,12 +310,15 @@ static int serve_reach(struct core_part *part, struct myco_reader *in,
     struct core_asked asked = {0};
     myco_read_str(in, name, sizeof name);
     uint64_t offset = myco_read_u64(in);
+    bool is_ack = myco_read_left(in) && myco_read_u8(in);
     if (!myco_read_done(in) || !*name) return MYCO_EPROTO;
     uint64_t last = offset < part->last ? offset : part->last;
     int rc = core_group_open(part, name, NULL, 0, &asked.group);
-    if (rc == MYCO_ENOTFOUND) rc = core_group_open(part, name, &options, part->first, &asked.group);
+    if (rc == MYCO_ENOTFOUND && !is_ack)
+        rc = core_group_open(part, name, &options, part->first, &asked.group);
     if (rc) return rc;
-    if (myco_group_options(asked.group->machine)->relayed)
+    const struct myco_group_options *current = myco_group_options(asked.group->machine);
+    if (current->relayed || (is_ack && current->owner))
         myco_group_settle_delivered(asked.group->machine, offset);
     else
         myco_group_trim(asked.group->machine, last);
@@ -355,9 +367,11 @@ static int serve_leave(
     uint64_t member = myco_read_u64(in);
     bool forget = myco_read_u8(in);
     uint32_t question = myco_read_left(in) ? myco_read_u32(in) : 0;
+    uint64_t owner = myco_read_left(in) ? myco_read_u64(in) : 0;
     if (!myco_read_done(in)) return MYCO_EPROTO;
     int rc = core_group_open(part, name, NULL, 0, &group);
     if (rc) return rc;
+    if (has_other_owner(group, owner)) return MYCO_ECONFLICT;
     end_member(group, member);
     core_group_asked(group, member, question); /* A page that crossed this request goes back. */
     core_group_left(group, member);

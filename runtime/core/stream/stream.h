@@ -95,14 +95,16 @@ enum core_verb {
                          the reply starts with u64 missed. count 0: only makes the group */
     CORE_VERB_SETTLE, /* str group, u64 member, then of each: u64 offset, u8 verdict, u32
                          after_ms, str reason */
-    CORE_VERB_LEAVE,  /* str group, u64 member, u8 forget; if relayed, u32 unanswered question */
+    CORE_VERB_LEAVE,  /* str group, u64 member, u8 forget; if relayed, u32 unanswered question;
+                         after that, optional u64 owner */
     CORE_VERB_LOOK, /* optional str group → MessagePack: the partition, and all groups or that one */
     CORE_VERB_DROP, /* u64 offset: one message, for good */
     /* feature readers: */
     CORE_VERB_TRIM, /* u64 offset: those before it → version: where the stream begins; u8 more */
     CORE_VERB_APPEND_MANY, /* u64 publisher, u64 if_next, slice id, u32 count, of each: slice
                               subject, slice headers, slice data */
-    CORE_VERB_REACH,       /* str group, u64 offset: it has all up to there */
+    CORE_VERB_REACH,       /* str group, u64 offset: it has all up to there; optional u8 is_ack
+                              (feature subject_index): the group must exist */
     /* feature producers: */
     CORE_VERB_APPEND_NUMBERED, /* u64 publisher, slice producer, u64 after, u64 upto, u32 count, of
                                   each: u64 number, slice subject, slice key, slice headers, slice

@@ -27,7 +27,7 @@ struct consuming {
 
 static bool needs_index_feature(const struct myco_consume_options *options)
 {
-    return options->latest_at || options->relayed || options->ack_step_count ||
+    return options->latest_at || options->relayed || options->owner || options->ack_step_count ||
            (options->filter && strchr(options->filter, ' '));
 }
 

@@ -13,11 +13,14 @@ struct group_call {
     uint32_t partition;
     unsigned timeout_ms;
     struct myco_buf request;
+    size_t extension_size; /* These last bytes of the request need the feature subject_index. */
 };
 
 static void begin(struct myco *node, struct node_ask *ask)
 {
     struct group_call *call = MYCO_CONTAINER(ask, struct group_call, ask);
+    if (!call->request.failed && !myco_state_feature(node->core->state, MYCO_FEATURE_SUBJECT_INDEX))
+        call->request.size -= call->extension_size;
     core_stream_ask(node->core, call->septum, call->partition, &call->request, call->timeout_ms,
         ask->cb, ask->data);
 }
@@ -28,11 +31,11 @@ static void release(struct node_ask *ask)
 }
 
 static int post(struct myco_stream *stream, uint32_t partition, struct myco_buf request,
-    unsigned timeout_ms, myco_result_cb cb, void *data)
+    size_t extension_size, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     struct group_call *call = myco_alloc(sizeof *call);
     *call = (struct group_call){{.begin = begin, .release = release, .cb = cb, .data = data},
-        stream->septum.id, partition, timeout_ms, request};
+        stream->septum.id, partition, timeout_ms, request, extension_size};
     return node_ask(stream->septum.node, &call->ask);
 }
 
@@ -52,7 +55,7 @@ int myco_stream_settle_many_async(struct myco_stream *stream, const char *group,
     for (const struct myco_settlement *item = items; item < items + count; item++)
         core_settle_request_add(
             &request, item->offset, verdicts[item->verdict], item->after_ms, "");
-    return post(stream, partition, request, timeout_ms, cb, data);
+    return post(stream, partition, request, 0, timeout_ms, cb, data);
 }
 
 int myco_stream_settle_async(struct myco_stream *stream, const char *group,
@@ -64,13 +67,35 @@ int myco_stream_settle_async(struct myco_stream *stream, const char *group,
         stream, group, position->partition, &item, 1, timeout_ms, cb, data);
 }
 
+int myco_stream_settle_through_async(struct myco_stream *stream, const char *group,
+    const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    if (!group || !myco__state_name_ok(group)) return node_refuse(MYCO_EINVAL, BAD_NAME);
+    struct myco_buf request = core_group_request(CORE_VERB_REACH, group);
+    myco_buf_u64(&request, position->offset);
+    myco_buf_u8(&request, true); /* is_ack */
+    return post(stream, position->partition, request, sizeof(uint8_t), timeout_ms, cb, data);
+}
+
+int myco_stream_forget_owned_async(struct myco_stream *stream, const char *group,
+    uint32_t partition, uint64_t owner, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    if (!group || !myco__state_name_ok(group)) return node_refuse(MYCO_EINVAL, BAD_NAME);
+    struct myco_buf request = core_group_request(CORE_VERB_LEAVE, group);
+    myco_buf_u64(&request, 0);   /* member */
+    myco_buf_u8(&request, true); /* forget */
+    myco_buf_u32(&request, 0);   /* question */
+    myco_buf_u64(&request, owner);
+    return post(stream, partition, request, sizeof(uint32_t) + sizeof owner, timeout_ms, cb, data);
+}
+
 int myco_stream_seek_async(struct myco_stream *stream, const char *group,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     if (!group || !myco__state_name_ok(group)) return node_refuse(MYCO_EINVAL, BAD_NAME);
     struct myco_buf request = core_group_request(CORE_VERB_SEEK, group);
     myco_buf_u64(&request, position->offset);
-    return post(stream, position->partition, request, timeout_ms, cb, data);
+    return post(stream, position->partition, request, 0, timeout_ms, cb, data);
 }
 
 int myco_stream_look_group_async(struct myco_stream *stream, const char *group, uint32_t partition,
@@ -78,5 +103,5 @@ int myco_stream_look_group_async(struct myco_stream *stream, const char *group, 
 {
     if (group && !myco__state_name_ok(group)) return node_refuse(MYCO_EINVAL, BAD_NAME);
     struct myco_buf request = core_group_request(CORE_VERB_LOOK, group ? group : "");
-    return post(stream, partition, request, timeout_ms, cb, data);
+    return post(stream, partition, request, 0, timeout_ms, cb, data);
 }

@@ -185,6 +185,8 @@ CALL(myco_stream_relay_batch, MYCO_ENOTFOUND, LOOP_ONLY(NODE), NAME("absent"), &
 CALL(myco_stream_relay_bind, MYCO_ENOTFOUND, LOOP_ONLY(NODE), NAME("absent"), NAME("subject"), NAME("settings"), INLINE_DONE(on_result), DATA)
 CHECK(myco_stream_relay_settings, !myco_stream_relay_settings(NODE, KEY))
 CALL(myco_stream_settle_many_async, MYCO_ENOTFOUND, STREAM, NAME("absent"), 0, &(struct myco_settlement){.offset = 1}, 1, 0, DONE(on_result), DATA)
+CALL(myco_stream_settle_through_async, MYCO_ENOTFOUND, STREAM, NAME("absent"), &FIRST, 0, DONE(on_result), DATA)
+CALL(myco_stream_forget_owned_async, MYCO_ENOTFOUND, STREAM, NAME("absent"), 0, 7, 0, DONE(on_result), DATA)
 CALL(myco_stream_seek_async, MYCO_ENOTFOUND, STREAM, NAME("absent"), &FIRST, 0, DONE(on_result), DATA)
 CALL(myco_stream_look_group_async, 0, STREAM, OPTIONAL("absent"), 0, 0, DONE(on_result), DATA)
 CALL(myco_stream_settle_async, MYCO_ENOTFOUND, STREAM, NAME("absent"), &FIRST, MYCO_VERDICT_ACK, 0, 0, DONE(on_result), DATA)

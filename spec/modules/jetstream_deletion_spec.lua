@@ -1,0 +1,73 @@
+-- Deleting a consumer removes its note, and then its group. These tests take one of the steps by hand, so that a
+-- request arrives at a known point of the deletion.
+
+local Client <const> = require "spec.nats.requests"
+local helper <const> = require "spec.support.helper"
+local plain <const> = require "spec.nats.plain"
+local pulse <const> = require "pulse.client"
+
+describe("a deleted JetStream consumer", function()
+  local folder, node, client, admin, stream
+
+  local function eval(code)
+    return assert(admin:request { op = "eval", code = (code:gsub("STREAM", ("%q"):format(stream))) }).text
+  end
+
+  local function add(policy)
+    return client:add_consumer(stream, { name = "c", durable_name = "c", ack_policy = policy }).num_pending
+  end
+
+  local function delete() assert.is_true(client:api(("CONSUMER.DELETE.%s.c"):format(stream)).success) end
+
+  local function take(count) return client:fetch(stream, "c", count)[count] end
+
+  setup(function()
+    local address
+    folder = helper.new_folder()
+    node, address = plain.start(folder)
+    client, admin = Client.connect(address), assert(pulse.connect(node.socket))
+  end)
+
+  teardown(function()
+    client:close()
+    admin:close()
+    assert.equal(0, helper.stop_node(node))
+    helper.remove(folder)
+  end)
+
+  before_each(function()
+    stream = ("s%x"):format(math.random(0))
+    assert.is_nil(client:api("STREAM.CREATE." .. stream).error)
+    for _ = 1, 3 do client:publish(stream, "x") end
+    add "all"
+  end)
+
+  it("does not get its group back from a late cumulative acknowledgement", function()
+    local msg <const> = take(2)
+    eval "assert(cytoplasm:stream(STREAM):forget 'c')"
+    client:request(msg.reply, "+ACK")
+    assert.equal("0", eval "return #cytoplasm:stream(STREAM):look()[1].groups")
+    assert.equal(1, take(1).seq) -- The note still exists, so the consumer starts again.
+  end)
+
+  it("does not pass its position to a successor that is created before the group is gone", function()
+    client:request(take(2).reply, "+ACK")
+    eval "assert(mycel:septum('_nats'):del(node:inspect('septa/' .. STREAM).id .. '/c'))"
+    assert.equal(3, add "explicit")
+  end)
+
+  it("neither recreates its group nor changes its successor's with a late fetch", function()
+    local fetch <const> = "return (select(3, stale:fetch(3, { wait = '100ms' })))"
+    local function await_rejection()
+      helper.wait_until("the fetch fails", 30, function() return eval(fetch) == '"ECONFLICT"' end)
+    end
+    delete()
+    eval "stale = assert(cytoplasm:stream(STREAM):consume('c', { owner = 7, from = 3, filter = 'other' }))"
+    eval "assert(cytoplasm:stream(STREAM):forget 'c')"
+    await_rejection()
+    assert.equal(3, add "none")
+    await_rejection()
+    assert.equal(3, take(3).seq)
+    eval "stale:close()"
+  end)
+end)

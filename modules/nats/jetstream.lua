@@ -8,6 +8,7 @@ local Served <const> = require "nats.consumer_registry"
 local advisories <const> = require "nats.advisories"
 local consumers <const> = require "nats.consumer_api"
 local core <const> = require "mycorrizal.core"
+local direct_get <const> = require "nats.direct_get"
 local json <const> = require "mycorrizal.json"
 local protocol_rights <const> = require "mycorrizal.access.protocol_rights"
 local refusal <const> = require "nats.api_errors"
@@ -40,7 +41,7 @@ local ROUTES <const> = {
   ["API.STREAM.INFO"] = { run = streams.info, type = "stream_info" },
   ["API.STREAM.MSG.DELETE"] = { run = streams.drop, type = "stream_msg_delete" },
   ["API.STREAM.MSG.GET"] = { run = streams.get, type = "stream_msg_get", is_frequent = true },
-  ["API.DIRECT.GET"] = { run = streams.get_direct, is_frequent = true },
+  ["API.DIRECT.GET"] = { run = direct_get.run, is_frequent = true },
   ["API.CONSUMER.CREATE"] = { run = consumers.create, type = "consumer_create" },
   ["API.CONSUMER.DURABLE.CREATE"] = { run = consumers.create_durable, type = "consumer_create" },
   ["API.CONSUMER.DELETE"] = { run = consumers.delete, type = "consumer_delete" },

@@ -137,6 +137,10 @@ M.LIST = { offset = integer(1, 1 << 31, 0), subject = PATTERN }
 M.INFO = { offset = COUNT, deleted_details = FLAG, subjects_filter = PATTERN }
 M.PURGE = { seq = COUNT, keep = COUNT, filter = PATTERN }
 M.GET = { seq = COUNT, last_by_subj = TEXT, next_by_subj = PATTERN }
+M.DIRECT_GET = {
+  seq = COUNT, last_by_subj = TEXT, next_by_subj = PATTERN, start_time = TIME, batch = COUNT, max_bytes = COUNT,
+  multi_last = PATTERNS, up_to_seq = COUNT, up_to_time = TIME, no_hdr = FLAG,
+}
 M.DELETE = { seq = COUNT, no_erase = FLAG }
 M.PAUSE = { pause_until = TIME }
 M.RESET = { seq = COUNT }

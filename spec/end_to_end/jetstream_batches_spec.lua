@@ -38,6 +38,18 @@ local function repeated(count, message)
   return messages
 end
 
+local function get_direct(client, name, query)
+  local found <const> = {}
+  client:send("$JS.API.DIRECT.GET." .. name, query)
+  repeat
+    local msg <const> = client:receive()
+    local seen <const> = { data = msg.data, status = msg.headers:match "^NATS/1.0 ([^\r]+)" }
+    for header, value in msg.headers:gmatch "\n([^:]+): ([^\r]*)" do seen[header] = value end
+    found[#found + 1], seen["Nats-Time-Stamp"] = seen, nil
+  until seen.status or not (query.batch or query.multi_last)
+  return found
+end
+
 describe("JetStream", function()
   local cluster, server, reference, ports
   local clients <const>, turn = {}, 0
@@ -222,6 +234,50 @@ describe("JetStream", function()
     for _ = 1, 50 do assert.equal("timeout", json.decode(listener:receive().data).reason) end
     assert.equal(10176, send_batch(client, 1, { { "open.a", sequence = 2 } }, "1").error)
     assert.equal(8, send_batch(client, 1, repeated(8, large), "1").seq)
+  end)
+
+  it("serves batched direct gets as nats-server does", function()
+    local PAST <const>, FUTURE <const>, ALL <const> = "2001-01-01T00:00:00Z", "2200-01-01T00:00:00Z", { "got.*" }
+    local function get(query) return both(query, function(client) return get_direct(client, "got", query) end) end
+    create("got", { allow_atomic = true })
+    get { multi_last = ALL }
+    for key in ("abacbdab"):gmatch "." do send("got." .. key, key, key == "c" and "Colour: red" or nil) end
+    send("$JS.API.STREAM.MSG.DELETE.got", { seq = 3 })
+    for _, query in ipairs {
+      {}, { batch = 2 }, { seq = 1, batch = 3 }, { seq = 3, batch = 99 }, { seq = 9, batch = 2 }, { seq = 3 },
+      { next_by_subj = "got.b", batch = 2 }, { next_by_subj = "got.x", batch = 2 }, { seq = 4, no_hdr = true },
+      { seq = 1, batch = 9, max_bytes = 12 }, { start_time = PAST },
+      { start_time = FUTURE }, { start_time = PAST, batch = 2, next_by_subj = "got.a" }, { seq = 1, start_time = PAST },
+      { last_by_subj = "got.a", batch = 1 }, { multi_last = ALL }, { multi_last = { "got.d", "got.a", "got.x" } },
+      { multi_last = { "got.x" } }, { multi_last = ALL, up_to_seq = 4 }, { multi_last = ALL, up_to_seq = 99 },
+      { multi_last = ALL, batch = 2 }, { multi_last = ALL, seq = 7 }, { multi_last = ALL, max_bytes = 1 },
+      { multi_last = ALL, up_to_time = PAST }, { multi_last = ALL, up_to_time = FUTURE }, { multi_last = ALL, seq = 9 },
+    } do
+      get(query)
+    end
+    for group = 1, 2 do -- Each group is longer than a page.
+      local messages <const> = {}
+      for i = 1, 520 do messages[i] = { ("got.%d.%d"):format(group, i), data = ("x"):rep(500) } end
+      batch(messages)
+    end
+    assert.equal(521, #get { multi_last = { "got.1.*" } })
+    assert.equal(601, #get { seq = 1, batch = 600 })
+    assert.matches("^413", get({ multi_last = { "got.>" } })[1].status)
+  end)
+
+  it("reads a consistent snapshot of counters that are being replaced", function()
+    local transfer <const> = { { "busy.from", "Nats-Incr: -1" }, { "busy.to", "Nats-Incr: 1" } }
+    create("busy", { allow_atomic = true, allow_msg_counter = true, max_msgs_per_subject = 1 })
+    send_batch(clients[1], "id", transfer, "1")
+    for _ = 1, 30 do
+      clients[1].talk:send(batch_commands(clients[1], "id", transfer, "1"))
+      for i = 2, 3 do
+        local found <const> = get_direct(clients[i], "busy", { multi_last = { "busy.*" } })
+        assert.equal(3, #found)
+        assert.equal(0, json.decode(found[1].data).val + json.decode(found[2].data).val)
+      end
+      assert.equal(2, outcome(clients[1]:receive()).count)
+    end
   end)
 
   -- Creates a stream on all nodes, and returns the index of its primary.

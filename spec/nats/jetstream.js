@@ -46,6 +46,24 @@ async function fill({ js, streams }, name, count, config = {}) {
 
 /** @type {Record<string, (here: Client, there: Client) => Promise<void>>} */
 const DOES = {
+  async batches(here, there) {
+    const config = { allow_msg_counter: true, allow_atomic: true, allow_direct: true };
+    await here.streams.add({ name: "votes", subjects: ["votes.*"], ...config });
+    const adding = (step) => {
+      const options = { ...PATIENT, headers: headers() };
+      options.headers.set("Nats-Incr", step);
+      return options;
+    };
+    assert.equal((await here.js.publish("votes.yes", "", adding("+5"))).val, "5");
+    const batch = await here.js.startBatch("votes.yes", "", adding("-2"));
+    batch.add("votes.no", "", adding("+1"));
+    assert.equal((await batch.commit("votes.no", "", adding("+1"))).seq, 4);
+    const totals = async (messages) => (await take(messages)).map((message) => message.json().val);
+    await there.streams.info("votes");
+    assert.deepEqual(await totals(there.direct.getLastMessagesFor("votes", { multi_last: ["votes.*"] })), ["3", "2"]);
+    assert.deepEqual(await totals(there.direct.getBatch("votes", { start_time: new Date(1), batch: 2 })), ["5", "3"]);
+  },
+
   async streams(here, there) {
     const config = { name: "shop", subjects: ["shop.>"], max_age: nanos(3600000), description: "all of it" };
     await Promise.all([here.streams.add(config), there.streams.add(config)]);

@@ -1,0 +1,170 @@
+-- DIRECT.GET: the messages themselves are the response. A batch ends with the status 204.
+-- kv_get_put.c serves the most frequent form, which gets one key of a bucket.
+
+local Stream <const> = require "nats.stream"
+local fields <const> = require "nats.request_fields"
+local refusal <const> = require "nats.api_errors"
+local text <const> = require "mycorrizal.text"
+local unindexed <const> = require "nats.unindexed"
+local wire <const> = require "nats.wire"
+
+local must <const>, raise <const> = refusal.must, refusal.raise
+
+local M <const> = {}
+
+local PAGE_MAX <const>, SUBJECTS_MAX <const>, PASSES_MAX <const> = 1024, 1024, 32
+local BYTES_MAX <const> = 64 * 1024 * 1024 -- Of one response.
+local NOT_FOUND <const>, NO_RESULTS <const> = "404 Message Not Found", "404 No Results"
+local EXCLUSIVE <const> = {
+  { "seq", "start_time" }, { "up_to_seq", "up_to_time" }, { "next_by_subj", "multi_last" }, { "last_by_subj", "seq" },
+  { "last_by_subj", "start_time" }, { "last_by_subj", "next_by_subj" }, { "last_by_subj", "batch" },
+  { "last_by_subj", "multi_last" },
+}
+
+local function finish(request, status, ...) request:answer("", wire.status(status, ...)) end
+
+local function send(request, query, entry, ...)
+  if query.no_hdr and not query.multi_last then return request:answer(entry.data) end
+  request:answer(entry.data, wire.with(entry.headers, "Nats-Stream", request.name, "Nats-Subject", entry.subject,
+    "Nats-Sequence", entry.offset, "Nats-Time-Stamp", wire.time(entry.time_ms), ...))
+end
+
+local function size_of(entry) return #entry.subject + #(entry.headers or "") + #entry.data end
+
+-- Returns the offset of the first message that is not older than `time`, or nil.
+local function offset_at(source, time)
+  local page <const> = must(source.stream:read { at = math.max(text.read_time(time) or 0, 0), count = 1, bytes = true })
+  return page[1] and page[1].offset
+end
+
+local function offset_before(source, time)
+  local last <const> = source:look().last
+  return (offset_at(source, time) or last + 1) - 1
+end
+
+-- ── Batches ──
+
+local function new_batch(request, query, pending)
+  return {
+    request = request, query = query, pending = pending, last = 0, messages_left = query.batch or SUBJECTS_MAX,
+    bytes_left = math.min(query.max_bytes or BYTES_MAX, BYTES_MAX),
+  }
+end
+
+-- Returns whether the batch can take another message.
+local function send_next(batch, entry)
+  batch.pending, batch.messages_left = math.max(batch.pending - 1, 0), batch.messages_left - 1
+  send(batch.request, batch.query, entry, "Nats-Num-Pending", batch.pending, "Nats-Last-Sequence", batch.last)
+  batch.last, batch.bytes_left = entry.offset, batch.bytes_left - size_of(entry)
+  return batch.messages_left > 0 and batch.bytes_left > 0
+end
+
+local function end_batch(batch, ...)
+  finish(batch.request, "204 EOB", "Nats-Num-Pending", batch.pending, "Nats-Last-Sequence", batch.last, ...)
+end
+
+local function get_range(request, query)
+  local source <const>, filter <const> = request.source, { query.next_by_subj }
+  local function count_from(first) return must(source.stream:count { filter = filter, first = first }) end
+  local batch <const>, first = new_batch(request, query, count_from(query.seq)), query.seq
+  repeat
+    local page <const> =
+      source:select { filter = filter, first = first, count = math.min(batch.messages_left, PAGE_MAX) }
+    local has_room = page[1] and request.jetstream.server:listener(request.client, request.reply)
+    for _, msg in ipairs(page) do has_room = has_room and send_next(batch, Stream.entry_of(msg)) end
+    first = page.next
+  until not has_room or batch.pending == 0
+  if batch.last == 0 then return finish(request, NOT_FOUND) end
+  batch.pending = count_from(batch.last + 1)
+  end_batch(batch)
+end
+
+-- ── The last message of several subjects ──
+
+-- Returns false if the snapshot has become too large.
+local function merge(snapshot, page)
+  for _, msg in ipairs(page) do
+    local known <const> = snapshot.entries[msg.subject]
+    if not known or known.offset < msg.offset then
+      local entry <const> = Stream.entry_of(msg)
+      snapshot.entries[msg.subject], snapshot.up_to = entry, math.max(snapshot.up_to, msg.offset)
+      snapshot.count = snapshot.count + (known and 0 or 1)
+      snapshot.size = snapshot.size + size_of(entry) - (known and size_of(known) or 0)
+    end
+  end
+  return snapshot.count <= SUBJECTS_MAX and snapshot.size <= BYTES_MAX
+end
+
+-- A message can be replaced before it is read, and its subject would then be missing. So without `up_to`, a pass also
+-- reads the messages that have arrived meanwhile. Only a single page is read atomically, so a pass of several pages is
+-- followed by another over the newer messages. Returns nil if there are too many results.
+local function take_snapshot(source, filter, up_to)
+  local latest_at <const>, first = up_to or source:look().last, 1
+  local snapshot <const> = { entries = {}, count = 0, size = 0, up_to = latest_at }
+  for _ = 1, PASSES_MAX do
+    local last, pages = up_to, 0
+    repeat
+      local page <const> =
+        source:select { filter = filter, latest_at = latest_at, first = first, last = last, reverse = true }
+      if not merge(snapshot, page) then return nil end
+      last, pages = page.next, pages + 1
+    until last == 0
+    if up_to or pages == 1 then return snapshot end
+    first = snapshot.up_to + 1
+  end
+  raise("bad_request", "the subjects of multi_last change faster than they can be read: set up_to_seq")
+end
+
+local function get_latest(request, query)
+  local up_to <const> = query.up_to_time and offset_before(request.source, query.up_to_time) or query.up_to_seq
+  if up_to == 0 or query.up_to_seq and up_to > request.source:look().last then
+    return finish(request, NO_RESULTS)
+  end
+  local snapshot <const>, entries <const> = take_snapshot(request.source, query.multi_last, up_to), {}
+  if not snapshot then return finish(request, "413 Too Many Results") end
+  if snapshot.count == 0 then return finish(request, NO_RESULTS) end
+  for _, entry in pairs(snapshot.entries) do
+    if entry.offset >= (query.seq or 1) then entries[#entries + 1] = entry end
+  end
+  table.sort(entries, function(one, other) return one.offset < other.offset end)
+  local batch <const> = new_batch(request, query, #entries)
+  for _, entry in ipairs(entries) do
+    if not send_next(batch, entry) then break end
+  end
+  end_batch(batch, "Nats-UpTo-Sequence", snapshot.up_to)
+end
+
+-- ── Requests ──
+
+-- Returns the status of an invalid request.
+local function check(request, query)
+  if not (query.seq or query.last_by_subj or query.next_by_subj or query.multi_last or query.start_time) then
+    return "408 Empty Request"
+  end
+  for _, pair in ipairs(EXCLUSIVE) do
+    if query[pair[1]] and query[pair[2]] then return "408 Bad Request" end
+  end
+  if query.last_by_subj and not wire.is_subject(query.last_by_subj, true) then return NOT_FOUND end
+  if not (query.batch or query.multi_last or query.start_time) then return nil end
+  if not request.source.stream then
+    raise("bad_request", "batch, multi_last and start_time are not supported in a bucket that is a septum")
+  end
+  if unindexed.applies(request.source.node) then
+    raise("bad_request", "batch, multi_last and start_time need the feature subject_index: upgrade all nodes first")
+  end
+end
+
+---@param request nats.request
+---@param ... string the tokens of a subject whose last message is wanted
+function M.run(request, ...)
+  local query <const> = not ... and fields.read(fields.DIRECT_GET, request.data)
+    or fields.check(fields.DIRECT_GET, { last_by_subj = table.concat({ ... }, ".") }, "bad_request")
+  local status <const> = check(request, query)
+  if status then return finish(request, status) end
+  if query.multi_last then return get_latest(request, query) end
+  if query.start_time then query.seq = offset_at(request.source, query.start_time) or raise "no_message" end
+  if query.batch then return get_range(request, query) end
+  send(request, query, request.source:get(query) or raise "no_message")
+end
+
+return M

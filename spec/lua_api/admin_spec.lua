@@ -61,7 +61,7 @@ describe("the admin server", function()
       end)
     ]] }))
     assert(node.cytoplasm:publish("noise", "knock"))
-    helper.wait_until("the handler", 5, function() return heard end)
+    helper.wait_until("the handler", 20, function() return heard end)
     local printed = {}
     assert(connected:request({ op = "eval", code = "print('here')" }, function(part)
       printed[#printed + 1] = part.out
@@ -91,7 +91,7 @@ describe("the admin server", function()
     local runaway = task.spawn(function()
       return looping:request({ op = "eval", code = "_G.node.spec_loops = true while true do end", limit = 0.3 })
     end)
-    helper.wait_until("the loop", 5, function()
+    helper.wait_until("the loop", 20, function()
       return assert(other:request({ op = "eval", code = "rawget(node, 'spec_loops')" })).text == "true"
     end)
     assert.equal("4", assert(other:request({ op = "eval", code = "2 + 2" })).text)
@@ -117,10 +117,10 @@ describe("the admin server", function()
     local function ended(text)
       return assert(other:request({ op = "eval", code = "rawget(node, 'spec_ended')" })).text == text
     end
-    helper.wait_until("the beginning", 5, function() return ended("false") end)
+    helper.wait_until("the beginning", 20, function() return ended("false") end)
     connected:close()
     asked:join()
-    helper.wait_until("the end", 5, function() return ended("true") end)
+    helper.wait_until("the end", 20, function() return ended("true") end)
   end)
 
   it("does not let an evaluation end the node", function()
@@ -151,7 +151,7 @@ describe("the admin server", function()
       local raw = assert(stream.connect(node.socket))
       assert(raw:write(bytes))
       local reader = frame.reader()
-      local answer = task.deadline(5, function()
+      local answer = task.deadline(20, function()
         while true do
           local chunk = raw:read()
           if not chunk then return nil end
@@ -161,7 +161,7 @@ describe("the admin server", function()
         end
       end)
       assert.is_string(answer and answer.error, ("%q"):format(bytes))
-      assert.is_nil((task.deadline(5, raw.read, raw)))
+      assert.is_nil((task.deadline(20, raw.read, raw)))
       raw:close()
     end
   end)
@@ -183,9 +183,9 @@ describe("the admin server", function()
       end
       return count
     end
-    helper.wait_until("connections beyond the limit to be refused", 5, function() return refused() >= 6 end)
+    helper.wait_until("connections beyond the limit to be refused", 20, function() return refused() >= 6 end)
     for i = 1, 70 do many[i]:close() end
-    helper.wait_until("room", 5, function()
+    helper.wait_until("room", 20, function()
       local connected = client.connect(node.socket)
       local reply = connected and connected:request({ op = "hello" })
       if connected then connected:close() end

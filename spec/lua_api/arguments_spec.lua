@@ -173,7 +173,7 @@ describe("a call", function()
     report.invokes(function(text) said = text end)
     finally(function() report:revert() end)
     local _ <close> = node.hypha:advertise("ill", { port = 1, check = function() return nil, "no disk" end })
-    helper.wait_until("the log line", 5, function() return said end)
+    helper.wait_until("the log line", 20, function() return said end)
     assert.matches("service ill: .*no disk", said)
   end)
 

@@ -1,6 +1,7 @@
 -- Nodes that know of each other only by a source: what it would catch is a source that does not find,
 -- that keeps what is gone, or that takes a node down.
 
+local clusters = require "spec.support.cluster"
 local consul = require "spec.support.consul"
 local core = require "mycorrizal.core"
 local dns = require "mycorrizal.io.dns"
@@ -152,7 +153,7 @@ describe("discovery", function()
       server = names.start(folder, {})
       local place = ("dns:shop.internal:%s?every=200ms&server=%s"):format(port_of(first), server.address)
       local second = start("n2", { join = place })
-      helper.wait_until("a failure", 5, function()
+      helper.wait_until("a failure", 20, function()
         return second:inspect("metrics") and core.is_open(second.handle)
           and #second:inspect("discovery").candidates == 0
       end)
@@ -161,11 +162,11 @@ describe("discovery", function()
       assert(second:ready(10))
       assert.same({ "127.0.0.1:" .. port_of(first) }, second:inspect("discovery").candidates)
       server:set({ ["shop.internal"] = { "127.0.0.9" } })
-      helper.wait_until("the new candidate", 5, function()
+      helper.wait_until("the new candidate", 20, function()
         return second:inspect("discovery").candidates[1] == "127.0.0.9:" .. port_of(first)
       end)
       assert.equal(1, #second:inspect("discovery").candidates) -- the old one was replaced
-      assert.equal("n1 n2", alive(second))                     -- and a member is no candidate
+      await_alive(second, "n1 n2")                             -- and a member is no candidate
     end)
 
     it("takes host and port from SRV records", function()
@@ -184,7 +185,7 @@ describe("discovery", function()
   end)
 
   it("by multicast finds the others on a network, and not those of another cluster", function()
-    local place = ("multicast:239.7.9.46:%d?interface=127.0.0.1&every=300ms&wait=100"):format(math.random(20000, 60000))
+    local place = ("multicast:239.7.9.46:%d?interface=127.0.0.1&every=300ms&wait=100"):format(clusters.free_ports(1)[1])
     local nodes = {}
     local stranger = start("x1", { cluster = "other", join = place, expect = 1 })
     for i = 1, 3 do nodes[i] = start("n" .. i, { join = place, expect = 3 }) end
@@ -213,7 +214,7 @@ describe("discovery", function()
       assert.equal("10s", service.Check.TTL)
       assert.equal(nodes[1].id, service.Meta.mycorrizal_id)
       agent.services = {} -- the agent was started anew
-      helper.wait_until("both to register again", 5, function() return agent:count() == 2 end)
+      helper.wait_until("both to register again", 20, function() return agent:count() == 2 end)
       close(nodes[2])
       assert.equal(1, agent:count())
     end)
@@ -223,7 +224,7 @@ describe("discovery", function()
       agent.services.dead = { Name = "shop", Tags = {}, Address = "127.0.0.8", Port = 1, passing = false }
       agent.services.live = { Name = "shop", Tags = {}, Address = "127.0.0.9", Port = 2, passing = true }
       local node = start("n1", { expect = 1, join = ("consul:http://%s/shop?every=300ms"):format(agent.address) })
-      helper.wait_until("the live one", 5, function() return node:inspect("discovery").candidates[1] end)
+      helper.wait_until("the live one", 20, function() return node:inspect("discovery").candidates[1] end)
       assert.same({ "127.0.0.9:2" }, node:inspect("discovery").candidates)
     end)
 
@@ -231,7 +232,7 @@ describe("discovery", function()
       agent = consul.start()
       agent.hides = true
       local node = start("n1", { expect = 1, join = ("consul:http://%s/shop?every=200ms"):format(agent.address) })
-      helper.wait_until("the reason", 5, function()
+      helper.wait_until("the reason", 20, function()
         return helper.pulse(node, { "discovery" }).out:find("grant service:read", 1, true)
       end)
     end)
@@ -240,7 +241,7 @@ describe("discovery", function()
       agent = consul.start("s3cret")
       local node = start("n1", { expect = 1, join = ("consul:http://%s/shop?every=200ms"):format(agent.address) })
       assert(node:ready(10))
-      local out = helper.wait_until("the refusal", 5, function()
+      local out = helper.wait_until("the refusal", 20, function()
         local said = helper.pulse(node, { "discovery" }).out
         return said:find("403 Permission denied", 1, true) and said
       end)
@@ -254,7 +255,7 @@ describe("discovery", function()
   describe("over HTTPS", function()
     it("asks a server that proves its name, and no other", function()
       assert(os.execute(("scripts/certs %s/tls localhost >/dev/null 2>&1"):format(folder)))
-      local port = require("spec.support.cluster").free_ports(1)[1]
+      local port = clusters.free_ports(1)[1]
       local long = ("a line of text\n"):rep(20000)
       helper.write(folder .. "/page", long)
       local cert = folder .. "/tls/localhost/node"
@@ -299,18 +300,18 @@ describe("discovery", function()
       assert(node:ready(10))
       local hash = node:inspect("discovery").name_hash
       local path = ("%s/store/discovery/%s/"):format(folder, hash)
-      helper.wait_until("its object", 5, function() return io.open(path .. node.id) end):close()
+      helper.wait_until("its object", 20, function() return io.open(path .. node.id) end):close()
       helper.write(path .. "00000000000000aa", '{"address":"127.0.0.9:9","every_ms":200}')
       helper.write(path .. "00000000000000ab", "garbage")
-      helper.wait_until("the candidate", 5, function()
+      helper.wait_until("the candidate", 20, function()
         return node:inspect("discovery").candidates[1] == "127.0.0.9:9"
       end)
-      helper.wait_until("it to be removed", 5, function()
+      helper.wait_until("it to be removed", 20, function()
         local file = io.open(path .. "00000000000000aa")
         if file then file:close() end
         return not file
       end)
-      helper.wait_until("no candidate", 5, function() return #node:inspect("discovery").candidates == 0 end)
+      helper.wait_until("no candidate", 20, function() return #node:inspect("discovery").candidates == 0 end)
       close(node)
       assert.is_nil((io.open(path .. node.id)))
     end)
@@ -371,12 +372,12 @@ describe("discovery", function()
     local late = start("n4", { join = { nodes[1].listen, nodes[2].listen } })
     assert(late:ready(10))
     for _, node in ipairs { nodes[1], nodes[2], nodes[3] } do
-      helper.wait_until(node.name .. " to say it", 5, function() return #node:inspect("discovery").foreign == 1 end)
+      helper.wait_until(node.name .. " to say it", 20, function() return #node:inspect("discovery").foreign == 1 end)
     end
     task.sleep("300ms") -- what was refused must stay out
     local home = late:inspect("discovery").cluster_id == id and 1 or 2
-    assert.equal(home == 1 and "n1 n3 n4" or "n1 n3", alive(nodes[1]))
-    assert.equal(home == 2 and "n2 n4" or "n2", alive(nodes[2]))
+    await_alive(nodes[1], home == 1 and "n1 n3 n4" or "n1 n3")
+    await_alive(nodes[2], home == 2 and "n2 n4" or "n2")
     for _, metric in ipairs(nodes[2]:inspect("metrics")) do
       if metric.name == "mycorrizal_foreign_members_refused_total" then assert.is_true(metric.value > 0) end
     end

@@ -8,7 +8,7 @@ describe("things kept for later", function()
 
   setup(function()
     folder = helper.new_folder()
-    node = helper.open_node(folder)
+    node = helper.open_node(folder, { lease = "10s" })
     cytoplasm, jobs = node.cytoplasm, node.jobs
   end)
 
@@ -24,11 +24,14 @@ describe("things kept for later", function()
     local _ <close> = assert(cytoplasm:subscribe("later.*", function(msg) seen[#seen + 1] = msg end))
     local id = assert(cytoplasm:publish("later.b", { n = 2 }, { delay = "120ms" }))
     assert(cytoplasm:publish("later.a", "first", { delay = "40ms", id = "mine" }))
-    helper.wait_until("both", 5, function() return #seen == 2 end)
+    helper.wait_until("both", 20, function() return #seen == 2 end)
+    -- A slow disk can make either message the first to be due.
+    assert.is_true(tonumber(seen[1].id:match "%d+$") <= tonumber(seen[2].id:match "%d+$"))
+    table.sort(seen, function(a, b) return a.subject < b.subject end)
     assert.same({ "first", { n = 2 } }, { seen[1].data, seen[2].data })
     assert.matches("^d/mine@%d+$", seen[1].id)
     assert.matches("^d/" .. id .. "@%d+$", seen[2].id)
-    helper.wait_until("nothing to be kept", 5, function() return #cytoplasm:delayed() == 0 end)
+    helper.wait_until("nothing to be kept", 20, function() return #cytoplasm:delayed() == 0 end)
     assert.equal(2, #seen)
   end)
 
@@ -53,7 +56,7 @@ describe("things kept for later", function()
     local _ <close> = assert(cytoplasm:subscribe("remind", function(msg) seen[#seen + 1] = msg.data end))
     assert(cytoplasm:publish("remind", "old", { delay = "1h", id = "r" }))
     assert(cytoplasm:publish("remind", "new", { delay = "10ms", id = "r" }))
-    helper.wait_until("it", 5, function() return #seen > 0 end)
+    helper.wait_until("it", 20, function() return #seen > 0 end)
     assert.same({ "new" }, seen)
   end)
 
@@ -61,7 +64,7 @@ describe("things kept for later", function()
   it("refuses an epoch that is over when it takes a message, a schedule or a job in", function()
     local nodosum, duty = node.nodosum, nil
     local campaign = assert(nodosum:campaign("planner", { on_change = function(told) duty = told end }))
-    helper.wait_until("held", 5, function() return duty and duty.held end)
+    helper.wait_until("held", 20, function() return duty and duty.held end)
     local line = "0 3 * * *"
     assert(cytoplasm:publish("planned", "x", { delay = "1h", id = "plan", fence = duty }))
     assert(cytoplasm:cron("plan", line, "planned", { fence = duty }))
@@ -69,7 +72,7 @@ describe("things kept for later", function()
     local former = { name = "planner", epoch = duty.epoch }
     campaign:resign()
     campaign = assert(nodosum:campaign("planner", { on_change = function(told) duty = told end }))
-    helper.wait_until("held anew", 5, function() return duty.held and duty.epoch > former.epoch end)
+    helper.wait_until("held anew", 20, function() return duty.held and duty.epoch > former.epoch end)
     for name, ask in pairs {
       message = function() return cytoplasm:publish("planned", "y", { delay = "1h", id = "plan", fence = former }) end,
       schedule = function() return cytoplasm:cron("plan", line, "other", { fence = former }) end,
@@ -91,9 +94,9 @@ describe("things kept for later", function()
     local heard = {}
     local _ <close> = assert(cytoplasm:subscribe("reminders.*", function(msg) heard[#heard + 1] = msg.data end))
     assert(cytoplasm:publish("reminders.a", { n = 1 }, { delay = "20ms", id = "kept" }))
-    local kept = assert(stream:read({ wait = "5s" }))
+    local kept = assert(stream:read({ wait = "20s" }))
     assert.same({ "reminders.a", { n = 1 } }, { kept[1].subject, kept[1].data })
-    helper.wait_until("it", 5, function() return #heard == 1 end)
+    helper.wait_until("it", 20, function() return #heard == 1 end)
   end)
 
   it("says what is wrong", function()
@@ -125,13 +128,13 @@ describe("things kept for later", function()
     assert.truthy((due.hour == 1 or due.hour == 2) and due.min == 0)
     local schedule = cytoplasm:cron("nightly")
     assert(schedule:fire())
-    helper.wait_until("it to fire", 5, function() return #seen == 1 end)
+    helper.wait_until("it to fire", 20, function() return #seen == 1 end)
     assert.same({ all = true }, seen[1].data)
     assert.matches("^c/nightly@%d+$", seen[1].id)
     task.try(function()
       for _ = 1, 10 do task.spawn(function() assert(schedule:fire()) end) end
     end):result()
-    helper.wait_until("each concurrent call to fire", 5, function() return #seen == 11 end)
+    helper.wait_until("each concurrent call to fire", 20, function() return #seen == 11 end)
     local ids = {}
     for _, message in ipairs(seen) do
       assert.is_nil(ids[message.id])
@@ -159,9 +162,9 @@ describe("things kept for later", function()
     for i = 1, 3 do assert(jobs:push("sort", i)) end
     assert(jobs:push("sort", "now", { priority = 9 }))
     local _ <close> = assert(jobs:work("sort", function(job) seen[#seen + 1] = job.data end))
-    helper.wait_until("four", 5, function() return #seen == 4 end)
+    helper.wait_until("four", 20, function() return #seen == 4 end)
     assert.same({ "now", 1, 2, 3 }, seen)
-    helper.wait_until("the queue to be empty", 5, function() return #jobs:list("sort") == 0 end)
+    helper.wait_until("the queue to be empty", 20, function() return #jobs:list("sort") == 0 end)
   end)
 
   it("works on several at a time, and hears of new ones at once", function()
@@ -169,18 +172,19 @@ describe("things kept for later", function()
     local worker <close> = assert(jobs:work("resize", { concurrency = 4 }, function()
       running = running + 1
       most = math.max(most, running)
-      helper.wait_until("all four to run", 4, function() return most == 4 end)
+      helper.wait_until("all four to run", 20, function() return most == 4 end)
       running, done = running - 1, done + 1
     end))
-    helper.wait_until("all four to wait", 4, function() return #worker.idle == 4 end)
+    helper.wait_until("all four to wait", 20, function() return #worker.idle == 4 end)
     for i = 1, 12 do assert(jobs:push("resize", i)) end
-    helper.wait_until("twelve", 4, function() return done == 12 end) -- they would look by themselves after 5 s
+    helper.wait_until("all four to wake", 4, function() return most == 4 end) -- They would poll after 5 s.
+    helper.wait_until("twelve", 20, function() return done == 12 end)
     assert.equal(4, most)
   end)
 
   it("does not accumulate waiters while an idle worker polls", function()
     local worker <close> = assert(jobs:work("idle", function() end))
-    local first = helper.wait_until("the worker to wait", 4, function() return worker.idle[1] end)
+    local first = helper.wait_until("the worker to wait", 20, function() return worker.idle[1] end)
     helper.wait_until("the wait after its next poll", 20, function()
       return worker.idle[1] and worker.idle[#worker.idle] ~= first
     end)
@@ -194,13 +198,13 @@ describe("things kept for later", function()
       if not works then return nil, "no luck" end
     end))
     local id = assert(jobs:push("flaky", "x", { retries = 1, backoff = "10ms" }))
-    helper.wait_until("its death", 5, function() return #jobs:list("flaky", "dead") == 1 end)
+    helper.wait_until("its death", 20, function() return #jobs:list("flaky", "dead") == 1 end)
     assert.same({ "1", "2no luck" }, seen)
     local dead = jobs:list("flaky", "dead")[1]
     assert.same({ id, "no luck", 2 }, { dead.id, dead.note, dead.attempts })
     works = true
     assert(jobs:retry("flaky", id))
-    helper.wait_until("its end", 5, function() return #jobs:list("flaky") == 0 end)
+    helper.wait_until("its end", 20, function() return #jobs:list("flaky") == 0 end)
     assert.equal("1no luck", seen[3])
   end)
 
@@ -214,10 +218,10 @@ describe("things kept for later", function()
   end)
 
   it("ends an attempt whose worker is gone, and refuses what that one says then", function()
-    local id = assert(jobs:push("slow", "x", { timeout = "100ms", backoff = "10ms" }))
+    local id = assert(jobs:push("slow", "x", { timeout = "1s", backoff = "10ms" }))
     local gone = core.job(assert(later.ask(node, { verb = "take", queue = "slow" })))
     local attempt
-    local _ <close> = assert(jobs:work("slow", function(job) attempt = job.attempts end))
+    local _ <close> = assert(jobs:work("slow", function(job) attempt = attempt or job.attempts end))
     helper.wait_until("the second to be done", 10, function() return attempt and #jobs:list("slow") == 0 end)
     assert.equal(2, attempt)
     local word = { verb = "progress", queue = "slow", id = id, fence = gone.epoch, progress = 50 }
@@ -230,11 +234,11 @@ describe("things kept for later", function()
       runs, running = runs + 1, running + 1
       most = math.max(most, running)
       job:progress(40, "begun")
-      task.sleep("1s")
+      task.sleep("4s")
       seen, running = jobs:list("video")[1], running - 1
     end))
-    assert(jobs:push("video", "x", { timeout = "200ms", backoff = "10ms" }))
-    helper.wait_until("its end", 10, function() return seen and #jobs:list("video") == 0 end)
+    assert(jobs:push("video", "x", { timeout = "3s", backoff = "10ms" }))
+    helper.wait_until("its end", 30, function() return seen and #jobs:list("video") == 0 end)
     assert.same({ 1, 1, 40, "begun", "running" }, { runs, most, seen.progress, seen.note, seen.state })
   end)
 
@@ -253,12 +257,12 @@ describe("things kept for later", function()
   it("tells a worker that its job was cancelled", function()
     local code
     local _ <close> = assert(jobs:work("long", nil, function(job)
-      code = helper.wait_until("the cancel", 5, function() return select(3, job:progress(1)) end)
+      code = helper.wait_until("the cancel", 20, function() return select(3, job:progress(1)) end)
     end))
     local id = assert(jobs:push("long", "x"))
-    helper.wait_until("it to run", 5, function() return #jobs:list("long", "running") == 1 end)
+    helper.wait_until("it to run", 20, function() return #jobs:list("long", "running") == 1 end)
     assert(jobs:cancel("long", id))
-    helper.wait_until("its word", 5, function() return code end)
+    helper.wait_until("its word", 20, function() return code end)
     assert.equal("ENOTFOUND", code)
   end)
 

@@ -25,7 +25,7 @@ describe("a septum", function()
   it("knows which keys are read most, on whatever thread", function()
     assert(septum:put("hottest", 1))
     for _ = 1, 20000 do assert(septum:get("hottest")) end
-    helper.wait_until("the key", 5, function()
+    helper.wait_until("the key", 20, function()
       for _, hot in ipairs(node:inspect("hot")) do
         if hot.key == "hottest" then return hot.per_second > 500 end -- 2,000 in ten seconds; 30 went over the loop
       end
@@ -146,10 +146,11 @@ describe("a septum", function()
   end)
 
   it("forgets what has a time to live", function()
-    assert(septum:put("short", "x", { ttl = "50ms" }))
+    assert(septum:put("short", "x", { ttl = "1m" }))
     local _, _, expires = septum:get("short")
-    assert.is_true(expires > 0 and expires <= 50)
-    helper.wait_until("its end", 5, function() return septum:get("short") == nil end)
+    assert.is_true(expires > 0 and expires <= 60000)
+    assert(septum:put("short", "x", { ttl = "50ms" }))
+    helper.wait_until("its end", 20, function() return septum:get("short") == nil end)
   end)
 
   it("is found by name, and only when it is there", function()

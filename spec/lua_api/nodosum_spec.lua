@@ -7,7 +7,7 @@ describe("nodosum", function()
 
   setup(function()
     folder = helper.new_folder()
-    node = helper.open_node(folder)
+    node = helper.open_node(folder, { lease = "10s" })
   end)
 
   teardown(function()
@@ -16,7 +16,7 @@ describe("nodosum", function()
   end)
 
   it("tells who leads what, in which epoch", function()
-    local found = helper.wait_until("a leader of mycel", 5, function()
+    local found = helper.wait_until("a leader of mycel", 20, function()
       for _, leader in ipairs(node.nodosum:leaders()) do
         if leader.name == "mycel" and leader.leader == "here" then return leader end
       end
@@ -36,11 +36,11 @@ describe("nodosum", function()
           task.sleep("1h")
         end,
       }))
-      helper.wait_until("the duty", 5, function() return epochs[round] end)
+      helper.wait_until("the duty", 20, function() return epochs[round] end)
       assert.is_true(election.duty.held)
       election:resign()
-      helper.wait_until("the end of the work", 5, function() return cancelled end)
-      helper.wait_until("the release", 5, function()
+      helper.wait_until("the end of the work", 20, function() return cancelled end)
+      helper.wait_until("the release", 20, function()
         for _, leader in ipairs(node.nodosum:leaders()) do
           if leader.name == "nightly" and leader.leader then return false end
         end
@@ -57,7 +57,7 @@ describe("nodosum", function()
     end))
     assert.equal("observer of watch.*", tostring(observer))
     local election = assert(node.nodosum:campaign("watch.me"))
-    helper.wait_until("a leader", 5, function() return seen[#seen] and seen[#seen].leader == "here" end)
+    helper.wait_until("a leader", 20, function() return seen[#seen] and seen[#seen].leader == "here" end)
     assert.equal("elected", seen[#seen].reason)
     local epoch = seen[#seen].epoch
     local done, message, code = node.nodosum:hand_over("watch.me", "nobody")
@@ -66,7 +66,7 @@ describe("nodosum", function()
     assert.equal("ENOTFOUND", code)
     assert(node.nodosum:hand_over("watch.me", "here"))
     election:resign()
-    helper.wait_until("the end", 5, function() return seen[#seen].leader == "" end)
+    helper.wait_until("the end", 20, function() return seen[#seen].leader == "" end)
     assert.same({ "watch.me", epoch, "given up" }, { seen[#seen].name, seen[#seen].epoch, seen[#seen].reason })
   end)
 
@@ -81,14 +81,14 @@ describe("nodosum", function()
         local lock <close> = assert(node.nodosum:lock("import"))
         order[#order + 1] = lock.epoch
       end)
-      helper.wait_until("a waiter", 5, function() return #node.nodosum:locks()[1].waiters == i end)
+      helper.wait_until("a waiter", 20, function() return #node.nodosum:locks()[1].waiters == i end)
     end
     assert.same({ "here" }, { node.nodosum:locks()[1].holders[1].node })
     first:unlock()
     for i = 1, 3 do tasks[i]:join() end
     assert.equal(3, #order)
     assert.is_true(first.epoch < order[1] and order[1] < order[2] and order[2] < order[3])
-    helper.wait_until("nothing left", 5, function() return #node.nodosum:locks() == 0 end)
+    helper.wait_until("nothing left", 20, function() return #node.nodosum:locks() == 0 end)
   end)
 
   -- Would catch: a task that waits for itself until its deadline; another task that is refused though it may wait.
@@ -122,7 +122,7 @@ describe("nodosum", function()
     local lock = assert(node.nodosum:lock("import"))
     assert(septum:put("k", 1, { fence = lock }))
     lock:unlock()
-    helper.wait_until("its end", 5, function() return #node.nodosum:locks() == 0 end)
+    helper.wait_until("its end", 20, function() return #node.nodosum:locks() == 0 end)
     local done, message, code = septum:put("k", 2, { fence = lock })
     assert.is_nil(done)
     assert.equal("EFENCED", code)

@@ -174,7 +174,7 @@ describe("a watch", function()
     assert.equal("ECLOSED", select(3, watch:token()))
     assert(septum:put("t:2", 2))
     local function note(event) seen[event.key] = event.value end
-    local again <close> = assert(task.deadline("3s", septum.watch, septum, "t:", note, { from = token }))
+    local again <close> = assert(task.deadline(20, septum.watch, septum, "t:", note, { from = token }))
     helper.wait_until("what came meanwhile", 10, function() return seen["t:2"] == 2 end)
     local none, message, code = septum:watch("t:", print, { from = "no token" })
     assert.is_nil(none)

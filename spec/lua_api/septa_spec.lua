@@ -159,7 +159,7 @@ describe("the limits of a septum", function()
     assert.is_true(use("bytes").bytes <= 65536)
     assert.is_true(use("bytes").entries > 50)
     assert(node.mycel:alter("bytes", "size=16KiB"))
-    helper.wait_until("what is too much is gone", 5, function() return use("bytes").bytes <= 16384 end)
+    helper.wait_until("what is too much is gone", 20, function() return use("bytes").bytes <= 16384 end)
     local done, message, code = cache:put("large", ("x"):rep(20000))
     assert.is_nil(done)
     assert.equal("ETOOBIG", code)
@@ -203,7 +203,7 @@ describe("the limits of a septum", function()
       return select(3, cache:put("more" .. count, 1)) == "ENOSPC"
     end
     for i = 1, 4 do assert(cache:put("k" .. i, i)) end
-    helper.wait_until("the policy is asked", 5, refuses)
+    helper.wait_until("the policy is asked", 20, refuses)
     assert.equal("EPOLICY", select(3, node.nodosum:apply_policy("eviction", "wrong", [[
       return {
         kind = "eviction", doc = "Wrong.", evict = function() return { algorithm = "best" } end,
@@ -211,7 +211,7 @@ describe("the limits of a septum", function()
       }
     ]])))
     assert(node.nodosum:rollback_policy("eviction"))
-    helper.wait_until("the default is back", 5, function() return not refuses() end)
+    helper.wait_until("the default is back", 20, function() return not refuses() end)
   end)
 
   it("refuse values that are larger than one may be", function()
@@ -225,10 +225,10 @@ describe("the limits of a septum", function()
   end)
 
   it("forget what nobody uses, and keep what somebody reads", function()
-    local cache = assert(node.mycel:septum("idle", { idle = "1s", hyphae = 1 }))
+    local cache = assert(node.mycel:septum("idle", { idle = "3s", hyphae = 1 }))
     assert(cache:put("read", 1))
     assert(cache:put("left", 1))
-    helper.wait_until("it is forgotten", 8, function()
+    helper.wait_until("it is forgotten", 20, function()
       assert(cache:get("read"))
       return use("idle").entries == 1
     end)

@@ -45,7 +45,7 @@ describe("stored data", function()
   end
 
   it("does not expire as idle while any kind of read uses it", function()
-    local used = assert(node.mycel:septum("used", { kind = "durable", hyphae = 1, idle = "2s", types = "yes" }))
+    local used = assert(node.mycel:septum("used", { kind = "durable", hyphae = 1, idle = "4s", types = "yes" }))
     assert(used:hash("hash"):put("user", "ann"))
     assert(used:list("list"):push("x"))
     assert(used:set("set"):add { "x" })

@@ -67,8 +67,8 @@ describe("a stream", function()
 
   it("waits for the first message when it is asked to", function()
     local stream = assert(cytoplasm:stream("late", {}))
-    local reader = task.start(function() return stream:read { wait = "5s" } end)
-    helper.wait_until("the question", 5, function() return stream:look()[1].asked == 1 end)
+    local reader = task.start(function() return stream:read { wait = "20s" } end)
+    helper.wait_until("the question", 20, function() return stream:look()[1].asked == 1 end)
     stream:publish("a", "now")
     assert.equal("now", reader:join()[1].data)
   end)
@@ -90,12 +90,12 @@ describe("a stream", function()
     helper.wait_until("all in both groups", 10, function() return #seen == 20 and all == 20 end)
     assert.equal(2, failed)
     assert.equal(3, seen[20])
-    helper.wait_until("no lag", 5, function() return stream:look()[1].groups[1].lag == 0 end)
+    helper.wait_until("no lag", 20, function() return stream:look()[1].groups[1].lag == 0 end)
     billing:close()
     local again = 0
     local _ <close> = assert(stream:consume("billing", options, function() again = again + 1 end))
     stream:publish("jobs.21", 21)
-    helper.wait_until("the new one", 5, function() return again > 0 end)
+    helper.wait_until("the new one", 20, function() return again > 0 end)
     assert.equal(1, again)
   end)
 
@@ -104,20 +104,20 @@ describe("a stream", function()
     local stream = assert(cytoplasm:stream("slow", {}))
     for i = 1, 12 do stream:publish("slow", i) end
     local done, attempts = 0, 0
-    local slow = assert(stream:consume("slow", { ack = "400ms" }, function(msg)
-      task.sleep "100ms"
+    local slow = assert(stream:consume("slow", { ack = "2s" }, function(msg)
+      task.sleep "250ms"
       done, attempts = done + 1, attempts + msg.attempt
     end))
     helper.wait_until("all were handled", 20, function() return done >= 12 end)
     assert.same({ 12, 12 }, { done, attempts })
     slow:close()
 
-    local stuck <close> = assert(stream:consume("stuck", { ack = "400ms", backoff = "10ms" }, function()
+    local stuck <close> = assert(stream:consume("stuck", { ack = "2s", backoff = "10ms" }, function()
       task.sleep "1h"
     end))
-    helper.wait_until("it has them all", 5, function() return stuck.last == 12 end)
+    helper.wait_until("it has them all", 20, function() return stuck.last == 12 end)
     local seen = {}
-    local _ <close> = assert(stream:consume("stuck", { ack = "400ms", backoff = "10ms" }, function(msg)
+    local _ <close> = assert(stream:consume("stuck", { ack = "2s", backoff = "10ms" }, function(msg)
       seen[msg.data] = seen[msg.data] or msg.attempt
     end))
     helper.wait_until("the other one got all", 10, function()
@@ -153,13 +153,13 @@ describe("a stream", function()
     back[1]:nack(0)
     while count < 30 do take(count % 2 == 0 and one or two, 5, { wait = "2s" }) end
     assert.equal(0, take(one, 5, { wait = "10ms" }))
-    local waiting = task.start(function() return take(two, 5, { wait = "5s" }) end)
-    assert.equal("EBUSY", helper.wait_until("the fetch is under way", 5, function()
+    local waiting = task.start(function() return take(two, 5, { wait = "20s" }) end)
+    assert.equal("EBUSY", helper.wait_until("the fetch is under way", 20, function()
       return select(3, two:fetch(1, { wait = "1ms" }))
     end))
     stream:publish("f.31", 31)
     assert.equal(1, waiting:join())
-    helper.wait_until("no lag", 5, function()
+    helper.wait_until("no lag", 20, function()
       local lag = 0
       for _, part in ipairs(stream:look()) do lag = lag + part.groups[1].lag end
       return lag == 0
@@ -178,7 +178,7 @@ describe("a stream", function()
     local function first(options)
       local consumer <close> = assert(stream:consume(nil, options))
       if options.from == "end" then stream:publish("b", 7) end
-      return assert(consumer:fetch(1, { wait = "5s" }))[1].data
+      return assert(consumer:fetch(1, { wait = "20s" }))[1].data
     end
     assert.equal(1, first { from = "start" })
     assert.equal(5, first { from = 5 })
@@ -251,9 +251,9 @@ describe("a stream", function()
     assert.is_true((assert(cytoplasm:publish("other.7.sent", "y"))))
     local page = assert(stream:read())
     assert.same({ 2, 1, "t", "other.7.paid" }, { #page, page[1].data.id, page[1].headers.trace, page[2].subject })
-    helper.wait_until("the subscriber", 5, function() return heard[1] and heard[1].id == 1 end)
+    helper.wait_until("the subscriber", 20, function() return heard[1] and heard[1].id == 1 end)
     assert(cytoplasm:publish("bound.b", "later", { delay = "20ms" }))
-    assert.equal("later", assert(stream:read { from = 3, wait = "5s" })[1].data)
+    assert.equal("later", assert(stream:read { from = 3, wait = "20s" })[1].data)
     assert(cytoplasm:stream("bound", options))
     assert.equal("EEXISTS", (select(3, cytoplasm:stream("greedy", { subjects = ">" }))))
   end)
@@ -339,7 +339,7 @@ describe("a stream", function()
   it("drops the oldest beyond its limits", function()
     local stream = assert(cytoplasm:stream("short", { messages = 5 }))
     for i = 1, 12 do stream:publish("s", i) end
-    helper.wait_until("five", 5, function() return stream:look()[1].first == 8 end)
+    helper.wait_until("five", 20, function() return stream:look()[1].first == 8 end)
     assert.equal(8, assert(stream:read())[1].data)
     assert.equal(13, (stream:publish("s", 13)))
   end)

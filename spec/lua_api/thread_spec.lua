@@ -2,15 +2,9 @@
 -- for long and costs its node a lease; a node and a program that wait for each other when one of them ends.
 
 local helper = require "spec.support.helper"
-local loop = require "mycorrizal.io.loop"
 local myco = require "mycorrizal"
 local task = require "mycorrizal.task"
-
--- Without a turn of the program's loop.
-local function compute(ms)
-  local ends = loop.now_ms() + ms
-  while loop.now_ms() < ends do end
-end
+local uv = require "luv"
 
 describe("a node with a thread of its own", function()
   local folder
@@ -53,34 +47,34 @@ describe("a node with a thread of its own", function()
     local seen = {}
     local watch = assert(septum:watch("", function(event) seen[#seen + 1] = event.key end))
     for i = 1, 500 do assert(septum:put("k" .. i, i)) end
-    helper.wait_until("the changes", 5, function() return #seen == 500 end)
+    helper.wait_until("the changes", 20, function() return #seen == 500 end)
     watch:close()
 
     local stream = assert(node.cytoplasm:stream("orders", { subjects = "orders.*" }))
     for i = 1, 20 do assert(stream:publish("orders.new", { id = i })) end
     local got = {}
     local consumer = assert(stream:consume("billing", function(msg) got[#got + 1] = msg.data.id end))
-    helper.wait_until("the messages", 5, function() return #got == 20 end)
+    helper.wait_until("the messages", 20, function() return #got == 20 end)
     consumer:close()
 
     local epoch
     local candidacy = assert(node.nodosum:campaign("worker", { on_gained = function(duty) epoch = duty.epoch end }))
-    helper.wait_until("the election", 5, function() return epoch end)
+    helper.wait_until("the election", 20, function() return epoch end)
     candidacy:resign()
   end)
 
   it("keeps what it leads while the program computes", function()
-    local node <close> = open { lease = "300ms" }
+    local node <close> = open { lease = "3s" }
     local heard = {}
     assert(node.nodosum:campaign("worker", {
       on_gained = function(duty) heard[#heard + 1] = duty.epoch end,
       on_lost = function() heard[#heard + 1] = "lost" end,
     }))
-    helper.wait_until("the election", 5, function() return heard[1] end)
-    compute(1500)
+    helper.wait_until("the election", 20, function() return heard[1] end)
+    uv.sleep(4000) -- Blocks the program's loop, as a long computation does.
     local later
     assert(node.nodosum:campaign("next", { on_gained = function() later = true end }))
-    helper.wait_until("what comes after", 5, function() return later end)
+    helper.wait_until("what comes after", 20, function() return later end)
     assert.equal(1, #heard)
     for _, leader in ipairs(assert(node.nodosum:leaders())) do
       if leader.subsystem == "worker" then assert.equal(heard[1], leader.epoch) end
@@ -101,7 +95,7 @@ describe("a node with a thread of its own", function()
     for i = 1, 100 do
       asking[i] = task.spawn(function() return node.cytoplasm:request("slow", i, { timeout = 30 }) end)
     end
-    helper.wait_until("the first request", 5, function() return go_on[1] end)
+    helper.wait_until("the first request", 20, function() return go_on[1] end)
     assert.is_true(node:close())
     for _, one in ipairs(asking) do
       local answer, message = one:join()

@@ -65,7 +65,7 @@ describe("a stream that keeps little in memory", function()
     helper.wait_until("all of them", 10, function() return #seen == COUNT and some == COUNT // 4 end)
     table.sort(seen)
     check_all(seen)
-    helper.wait_until("no lag", 5, function() return stream:look()[1].groups[1].lag == 0 end)
+    helper.wait_until("no lag", 20, function() return stream:look()[1].groups[1].lag == 0 end)
   end)
 
   -- Would catch: segments that only a running node knows; a table in the store that names none; a message that was

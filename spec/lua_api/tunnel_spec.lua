@@ -45,7 +45,7 @@ describe("another node, by way of the one that pulse is connected to", function(
     local back = assert(there:through(cluster.nodes.a.id))
     assert.equal("a", assert(back:request { op = "hello" }).name)
     there:close()
-    assert.is_nil((task.deadline(5, function() return back:request { op = "hello" } end)))
+    assert.is_nil((task.deadline(20, function() return back:request { op = "hello" } end)))
   end)
 
   it("is asked again over the same tunnel, on behalf of the same person", function()

@@ -52,8 +52,8 @@ describe("a persistence policy with rules", function()
       for i = 1, 2 do assert(septa[name]:put("k" .. i, "v")) end
     end
     assert(septa.large:put("k3", ("x"):rep(1000)))
-    helper.wait_until("the one with many bytes", 5, function() return stored() == 1 end)
+    helper.wait_until("the one with many bytes", 20, function() return stored() == 1 end)
     assert(septa.few:put("k3", "v"))
-    helper.wait_until("the one with enough writes", 5, function() return stored() == 2 end)
+    helper.wait_until("the one with enough writes", 20, function() return stored() == 2 end)
   end)
 end)

@@ -167,16 +167,17 @@ describe("the HTTP server", function()
     end)
 
     it("that is late is not waited for", function()
-      local done
+      local was_refused, done
       serve():route("GET", "/late", { patience = "100ms" }, function()
-        task.sleep("300ms")
+        helper.wait_until("the refusal", 20, function() return was_refused end)
         done = true
         return { body = "late" }
       end)
       local connection <close> = assert(stream.connect(server.address))
       connection:write("GET /late HTTP/1.1\r\nHost: x\r\n\r\n")
       assert.same({ 503 }, statuses(connection:read()))
-      helper.wait_until("the handler", 5, function() return done end)
+      was_refused = true
+      helper.wait_until("the handler", 20, function() return done end)
       connection:write("GET /none HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
       assert.same({ 404 }, statuses(read_all(connection)))
     end)
@@ -193,9 +194,9 @@ describe("the HTTP server", function()
       end)
       local connection <close> = assert(stream.connect(server.address))
       connection:write("GET /parts HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-      helper.wait_until("the first part", 5, function() return sent > 0 end)
+      helper.wait_until("the first part", 20, function() return sent > 0 end)
       local before
-      helper.wait_until("back-pressure", 5, function() -- what sockets and streams hold is less than all
+      helper.wait_until("back-pressure", 20, function() -- what sockets and streams hold is less than all
         local stands = sent == before
         before = sent
         task.sleep "100ms"
@@ -222,7 +223,7 @@ describe("the HTTP server", function()
       connection:write("GET /events HTTP/1.1\r\nHost: x\r\n\r\n")
       connection:read()
       connection:close()
-      helper.wait_until("the end", 5, function() return result == nil end)
+      helper.wait_until("the end", 20, function() return result == nil end)
     end)
   end)
 
@@ -239,7 +240,7 @@ describe("the HTTP server", function()
       serve { held = 3000 }
       local held <close> = assert(stream.connect(server.address))
       held:write("POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 2000\r\n\r\n" .. ("x"):rep(1999))
-      helper.wait_until("the first body", 5, function() return server:counts().held == 1999 end)
+      helper.wait_until("the first body", 20, function() return server:counts().held == 1999 end)
       local refused = curl("--data", ("x"):rep(1500), url .. "/echo")
       assert.equal(503, refused.status)
       assert.matches("\r\nRetry%-After: 1\r\n", refused.head)
@@ -254,7 +255,7 @@ describe("the HTTP server", function()
         helper.wait_until("the other answer", 10, function() return was_refused end)
       end)
       local slow = task.spawn(curl, url .. "/slow")
-      helper.wait_until("the first", 5, function() return server:counts().requests == 1 end)
+      helper.wait_until("the first", 20, function() return server:counts().requests == 1 end)
       assert.equal(503, curl("--data", "x", url .. "/echo").status)
       was_refused = true
       assert.equal(204, slow:join().status)
@@ -284,7 +285,7 @@ describe("the HTTP server", function()
       task.sleep "200ms"
       assert.is_true(loop.cpu_ms() - cpu < 100, "idle connections cost time")
       assert.equal("x", curl("--data", "x", url .. "/echo").body)
-      helper.wait_until("the end of curl's", 5, function() return server:counts().connections == 1000 end)
+      helper.wait_until("the end of curl's", 20, function() return server:counts().connections == 1000 end)
       open[1001] = assert(stream.connect(server.address))
       assert.equal(503, curl("--data", "x", url .. "/echo").status)
       assert.equal(1, server:counts().refused)
@@ -316,7 +317,7 @@ describe("the HTTP server", function()
       end)
       local idle <close> = assert(stream.connect(server.address))
       local slow = task.spawn(curl, url .. "/slow")
-      helper.wait_until("the request", 5, function() return has_begun end)
+      helper.wait_until("the request", 20, function() return has_begun end)
       local address = server.address
       server:close()
       server = assert(http.serve { listen = address })

@@ -74,10 +74,14 @@ describe("real records", function()
     assert.equal(25, count)
     assert.is_true(#numbers >= 2, "ten records a second, and no more")
     assert.is_true(numbers[#numbers] > numbers[1])
-    local shown = json.decode(select(2, pulse("workflow", "show", "made", "--json")))
-    local first, last = shown.connections[1], shown.connections[3]
+    local first, last
+    helper.wait_until("a lower rate after the filter", 20, function()
+      local shown = json.decode(select(2, pulse("workflow", "show", "made", "--json")))
+      first, last = shown.connections[1], shown.connections[3]
+      return first.rate > last.rate and last.rate > 0
+    end)
     assert.same({ "generate", "filter", "function", "file" }, { first.from, first.to, last.from, last.to })
-    assert.is_true(first.rate > last.rate and last.rate > 0 and last.records > 0)
+    assert.is_true(last.records > 0)
   end)
 
   it("are shown around one step, which must be there", function()

@@ -14,7 +14,7 @@ local parse <const>, value_of <const> = prometheus.parse, prometheus.value
 -- Everything that comes until the server closes the connection.
 local function read_all(connection)
   local parts = {}
-  task.deadline("5s", function()
+  task.deadline(20, function()
     for bytes in function() return connection:read() end do parts[#parts + 1] = bytes end
   end)
   return table.concat(parts)
@@ -37,7 +37,7 @@ end
 local function address_of(node)
   local connected = assert(client.connect(node.socket))
   local code = "local m = node.modules.metrics return m.handle and m.handle.address or m.error"
-  local address = helper.wait_until("metrics", 5, function()
+  local address = helper.wait_until("metrics", 20, function()
     local text = assert(connected:request({ op = "eval", code = code })).text
     return text ~= "nil" and text:gsub('^"(.*)"$', "%1")
   end)
@@ -90,7 +90,7 @@ describe("the metrics module", function()
     local pages = assert(node.mycel:septum("pages", { kind = "cache", hyphae = 4 }))
     for i = 1, 20 do assert(carts:put("c" .. i, "v")) end
     for i = 1, 5 do assert(pages:put("p" .. i, "v")) end
-    helper.wait_until("the figures", 5, function()
+    helper.wait_until("the figures", 20, function()
       local families = parse(get(address, "/metrics").body)
       return value_of(families, "mycorrizal_septum_keys", { septum = "carts", role = "primary" }) == 20
         and value_of(families, "mycorrizal_septum_keys", { septum = "pages", role = "primary" }) == 5
@@ -177,7 +177,7 @@ describe("the metrics module", function()
     local function read_answer(connection)
       local bytes = ""
       while not bytes:match("\r\n\r\nok\n$") do
-        bytes = bytes .. assert(task.deadline("2s", connection.read, connection))
+        bytes = bytes .. assert(task.deadline(20, connection.read, connection))
       end
       return bytes
     end
@@ -277,14 +277,14 @@ describe("the metrics module", function()
     local hasty, where
 
     setup(function()
-      hasty = open(folder, "connections = 2, patience = '100ms', refresh = '0ms'", "hasty")
+      hasty = open(folder, "connections = 2, patience = '1s', refresh = '0ms'", "hasty")
       where = address_of(hasty)
     end)
 
     teardown(function() hasty:close() end)
 
     local function wait_for_free()
-      helper.wait_until("a free connection", 5, function() return get(where, "/health").status == 200 end)
+      helper.wait_until("a free connection", 20, function() return get(where, "/health").status == 200 end)
     end
 
     it("answers 408 to who does not finish a request, and nothing to who says nothing", function()
@@ -297,10 +297,10 @@ describe("the metrics module", function()
     it("is patient between requests", function()
       wait_for_free()
       local connection <close> = assert(stream.connect(where))
-      for _ = 1, 2 do
+      for round = 1, 2 do
         assert(connection:write("GET /health HTTP/1.1\r\nHost: x\r\n\r\n"))
         assert.matches("^HTTP/1%.1 200", assert(connection:read()))
-        task.sleep("200ms")
+        if round == 1 then task.sleep("1500ms") end
       end
     end)
 
@@ -308,7 +308,7 @@ describe("the metrics module", function()
       wait_for_free()
       -- Asks once, and keeps its connection. The one before may still be closing.
       local function idle()
-        return helper.wait_until("an answer", 5, function()
+        return helper.wait_until("an answer", 20, function()
           local connection = assert(stream.connect(where))
           connection:write("GET /health HTTP/1.1\r\nHost: x\r\n\r\n")
           if (connection:read() or ""):find("^HTTP/1%.1 200") then return connection end

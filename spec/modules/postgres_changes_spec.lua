@@ -42,7 +42,9 @@ describe("changes of PostgreSQL", function()
     server:ask "create table other (id int); insert into other select i from generate_series(1, 1000) i"
     local written = server:ask "select pg_current_wal_lsn()"
     assert.same({}, run())
-    assert.equal("t", server:ask(("select confirmed_flush_lsn >= '%s' from pg_replication_slots"):format(written)))
+    helper.wait_until("the slot to advance", 20, function()
+      return server:ask(("select confirmed_flush_lsn >= '%s' from pg_replication_slots"):format(written)) == "t"
+    end)
   end)
 
   it("tells what it does not know of a large value, and finds it where the whole row is told", function()
@@ -179,7 +181,7 @@ describe("changes of PostgreSQL", function()
 
   it("names the gap when the server did not keep all for so long", function()
     assert.same({}, run())
-    finally(function() server:ask "alter system reset max_slot_wal_keep_size" end)
+    finally(function() server:ask "alter system reset max_slot_wal_keep_size; select pg_reload_conf()" end)
     server:ask "alter system set max_slot_wal_keep_size = '1MB'"
     server:ask "select pg_reload_conf()"
     for i = 1, 4 do server:ask(("insert into t values (%d); select pg_switch_wal()"):format(i)) end
@@ -238,7 +240,7 @@ describe("changes of PostgreSQL", function()
     end
     side.settled(handle, part, to)
     assert.equal(100000, count)
-    server:ask "alter system reset wal_sender_timeout"
+    server:ask "alter system reset wal_sender_timeout; select pg_reload_conf()"
   end)
 
   it("shows rows as they are when it may change nothing", function()
@@ -263,7 +265,7 @@ describe("changes of PostgreSQL", function()
     helper.wait_until("alarm", 10, said "exceeds wal_max (1.0MB)")
     finally(function()
       watching.every = every
-      server:ask "alter system reset max_slot_wal_keep_size"
+      server:ask "alter system reset max_slot_wal_keep_size; select pg_reload_conf()"
     end)
     server:ask "alter system set max_slot_wal_keep_size = '64MB'"
     server:ask "select pg_reload_conf()"

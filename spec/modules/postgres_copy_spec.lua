@@ -116,6 +116,7 @@ describe("the first copy of a table", function()
     server:ask(is_held and "alter system set synchronous_standby_names = 'nobody'"
       or "alter system reset synchronous_standby_names")
     server:ask "select pg_reload_conf()"
+    if is_held then server:ask "checkpoint" end -- The checkpointer is the process that applies this setting.
   end
 
   -- An update that is committed, and that nobody sees until the standby is not waited for any more.

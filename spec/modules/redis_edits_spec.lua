@@ -72,7 +72,9 @@ describe("edits of collections", function()
 
   setup(function()
     real, cluster = redis.start(), cluster_module.new({ "a", "b", "c" }, { expect = 3 })
-    addresses = door.start_all(cluster, "")
+    addresses = door.start_all(cluster, 'timeout = "60s"')
+    -- A failover during the comparison would leave the outcome of a write unknown.
+    assert.equal(0, cluster:pulse("a", "-e", 'assert(nodosum:set_lease "3s")').status)
   end)
 
   teardown(function()

@@ -100,7 +100,7 @@ describe("hash field TTLs", function()
     compare(function(run, _, client)
       ask(client, "hello 3")
       run "hset h a 1 b 2"
-      run "hpexpire h 1500 fields 1 a"
+      run "hpexpire h 3000 fields 1 a"
       run "client tracking on"
       run "watch h"
       run "hget h a"

@@ -59,7 +59,7 @@ describe("scripts of Redis' clients", function()
 
   setup(function()
     folder = helper.new_folder()
-    node, address = start(folder, "--lease", "10s", "--script-time", "2s", "--script-memory", "16MiB")
+    node, address = start(folder, "--lease", "10s", "--script-time", "30s", "--script-memory", "16MiB")
   end)
 
   teardown(function()

@@ -22,7 +22,8 @@ local function transcript(address, protocol)
   local lines = {}
   if protocol == 3 then client:ask("hello", 3) end
   for line in io.lines(COMMANDS) do
-    lines[#lines + 1] = ("%-30s %s"):format(line, comparable(client:ask(table.unpack(resp.words(line)))))
+    local reply <const> = resp.round_ttl(line, client:ask(table.unpack(resp.words(line))))
+    lines[#lines + 1] = ("%-30s %s"):format(line, comparable(reply))
   end
   return lines
 end

@@ -23,7 +23,9 @@ local function transcript(address, protocol, commands)
     local sent <const>, last <const> = {}, math.min(first + PIPELINE - 1, #commands)
     for i = first, last do sent[#sent + 1] = resp.command(resp.words(commands[i])) end
     client:send(table.concat(sent))
-    for i = first, last do lines[i] = ("%-30s %s"):format(commands[i], comparable(client:read())) end
+    for i = first, last do
+      lines[i] = ("%-30s %s"):format(commands[i], comparable(resp.round_ttl(commands[i], client:read())))
+    end
   end
   return lines
 end

@@ -38,11 +38,11 @@ describe("a script of the application", function()
   end
 
   local function ask(node)
-    return (node.cytoplasm:request("count", "", { timeout = "1s" }))
+    return (node.cytoplasm:request("count", "", { timeout = "5s" }))
   end
 
   local function await(node, pattern)
-    return helper.wait_until(pattern, 5, function()
+    return helper.wait_until(pattern, 20, function()
       local said = ask(node)
       return said and said:match(pattern)
     end)
@@ -80,7 +80,7 @@ describe("a script of the application", function()
       local node <close> = open()
       await(node, "^one")
       broken()
-      assert.matches("counter", helper.wait_until("the error", 5, function() return error_of(node) end))
+      assert.matches("counter", helper.wait_until("the error", 20, function() return error_of(node) end))
       local count = tonumber(await(node, "^one (%d+)"))
       assert.is_true(count > 1)
       write "three"
@@ -93,17 +93,19 @@ describe("a script of the application", function()
     write "hello"
     helper.write(folder .. "/other.lua", "return { start = function() return { stop = function() end } end }")
     local node = helper.start_node(folder, "--script", path, "--script", folder .. "/other.lua")
-    helper.wait_until("the scripts", 5, function()
+    helper.wait_until("the scripts", 20, function()
       return helper.pulse(node, { "request", "count", "x" }).out:find("hello 1!", 1, true)
     end)
     local status = helper.pulse(node, { "-e", "node.modules.other.status, node.modules.other.loads" }).out
     assert.matches('^"running"%s+1\n', status)
     write("broken", "error 'boom'")
-    helper.wait_until("the traceback", 5, function()
+    helper.wait_until("the traceback", 20, function()
       local log <close> = assert(io.open(folder .. "/api-1.log"))
       return log:read("a"):find("module counter: .*boom\n?.*stack traceback")
     end)
-    assert.matches("hello 2!", helper.pulse(node, { "request", "count", "x" }).out, 1, true)
+    assert.equal("2", helper.wait_until("the previous version", 20, function()
+      return helper.pulse(node, { "request", "count", "x" }).out:match "hello (%d+)!"
+    end))
     assert.equal(0, helper.stop_node(node))
     local refused = helper.run { "run", "--data", folder .. "/n", "--log", "off", "--script", folder .. "/none.lua" }
     assert.equal(1, refused.status)

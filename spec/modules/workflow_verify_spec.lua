@@ -74,6 +74,7 @@ describe("syncing a database", function()
       if not process.status then process:kill("sigkill") end
       process:wait_end()
     end
+    server:drop_slots() -- The slot of a killed workflow can still be active, which would prevent the drop.
     server:ask(("drop database source%d with (force)"):format(count))
     helper.remove(folder)
   end)

@@ -20,14 +20,15 @@ async function take(subscription, count) {
 
 async function subjects(here, there) {
   const all = here.subscribe("shop.*.created", { max: 3 });
-  const below = there.subscribe("shop.>", { max: 4 });
+  const below = new Promise((resolve) => {
+    there.subscribe("shop.>", { callback: (error, { subject }) => subject !== "shop.warm.up" && resolve(subject) });
+  });
   await Promise.all([here.flush(), there.flush()]);
   await heard(here, there, "shop.warm.up");
   for (const subject of ["shop.1.created", "shop.2.created", "shop.2.gone", "shop.3.created"]) here.publish(subject, subject);
   const found = (await take(all, 3)).map((message) => message.string());
   assert.deepEqual(found, ["shop.1.created", "shop.2.created", "shop.3.created"]);
-  const last = (await take(below, 4)).map((message) => message.subject).filter((subject) => subject !== "shop.warm.up");
-  assert.equal(last[0], "shop.1.created");
+  assert.equal(await below, "shop.1.created");
 }
 
 /** Other nodes hear of a subscription a moment later: waits until a message goes through. */

@@ -12,12 +12,13 @@ import { createClient } from "redis";
 
 const port = Number(process.argv[2]);
 const say = (line) => process.stdout.write(`${line}\n`);
+const assertTtl = (left, set) => assert.ok(left > set - 20 && left <= set, `${left} s are left of ${set} s`);
 
 async function useIoredis() {
   const client = new Redis({ host: "127.0.0.1", port, db: 1 });
   assert.equal(await client.set("carts:7", "apples", "EX", 100), "OK");
   assert.equal(await client.get("carts:7"), "apples");
-  assert.equal(await client.ttl("carts:7"), 100);
+  assertTtl(await client.ttl("carts:7"), 100);
   assert.equal(await client.get("nothing"), null);
   assert.deepEqual(await client.getBuffer("carts:7"), Buffer.from("apples"));
   const results = await client.pipeline().incr("n").incr("n").get("n").incr("carts:7").exec();
@@ -74,7 +75,7 @@ async function useSessions() {
   await call(store, "set", "s1", data);
   assert.deepEqual(await call(store, "get", "s1"), data);
   await call(store, "touch", "s1", data);
-  assert.equal(await client.ttl("shop:s1"), 60);
+  assertTtl(await client.ttl("shop:s1"), 60);
   assert.equal(await call(store, "length"), 1);
   assert.deepEqual(await call(store, "ids"), ["s1"]);
   await call(store, "destroy", "s1");

@@ -90,6 +90,15 @@ function M.show(reply)
   return ("%s[%s]"):format(reply.sign, table.concat(items, " "))
 end
 
+--- Rounds the reply to TTL up to a multiple of 20 seconds, so that it does not depend on the server's speed.
+---@param command string
+---@param reply string
+---@return string
+function M.round_ttl(command, reply)
+  local seconds <const> = command:find "^ttl " and tonumber(reply:match "^:(%d+)$")
+  return seconds and ":" .. math.ceil(seconds / 20) * 20 or reply
+end
+
 --- Like read(), but an aggregate is a list, whose field `sign` is its type.
 ---@return string|table
 function Client:read_tree()

@@ -74,7 +74,7 @@ void redis_wait_review(struct redis_connection *connection)
 }
 
 /* only: of these rivals; 0: of all. */
-static void poke_line(struct redis_line *line, uint64_t only)
+static void poke_line(struct redis_line *line, uint64_t only, bool for_barrier)
 {
     uint64_t seen[RIVALS_MAX];
     size_t seen_count = 0;
@@ -85,6 +85,7 @@ static void poke_line(struct redis_line *line, uint64_t only)
         while (at < seen_count && seen[at] != rivals) at++;
         if (at < seen_count || (only && rivals != only)) continue;
         poke(connection);
+        if (for_barrier) redis_barrier_add(connection);
         if (only) return;
         if (rivals && seen_count < RIVALS_MAX) seen[seen_count++] = rivals;
     }
@@ -93,13 +94,19 @@ static void poke_line(struct redis_line *line, uint64_t only)
 void redis_waits_changed(struct redis_server *server, unsigned database, struct myco_slice key)
 {
     struct redis_line *line = redis_line_find(server, REDIS_AWAITED, database, key);
-    if (line) poke_line(line, 0);
+    if (line) poke_line(line, 0, false);
 }
 
 void redis_waits_missed(struct redis_server *server, unsigned database)
 {
     MYCO_LIST_EACH (item, &server->lines[REDIS_AWAITED].all)
-        if (REDIS_LINE(item)->database == database) poke_line(REDIS_LINE(item), 0);
+        if (REDIS_LINE(item)->database == database) poke_line(REDIS_LINE(item), 0, false);
+}
+
+void redis_waits_recheck(struct redis_server *server, uint64_t databases)
+{
+    MYCO_LIST_EACH (item, &server->lines[REDIS_AWAITED].all)
+        if (databases >> REDIS_LINE(item)->database & 1) poke_line(REDIS_LINE(item), 0, true);
 }
 
 /* left_some: its keys may have something, of which the next in line has not heard. */
@@ -110,8 +117,10 @@ static void leave(struct redis_connection *connection, bool left_some)
         struct redis_line *line = REDIS_OWN_PLACE(item)->line;
         bool stays = line->count > 1;
         redis_line_leave(REDIS_OWN_PLACE(item));
-        if (stays && left_some && wait->rivals) poke_line(line, wait->rivals);
+        if (stays && left_some && wait->rivals)
+            poke_line(line, wait->rivals, wait->attempts_due > 0);
     }
+    redis_barrier_note_attempt(connection, true);
     if (wait->has_waited) redis_feed_leave(connection->server, connection->database);
     myco_list_remove(&wait->link);
     myco_buf_free(&wait->command);
@@ -222,6 +231,7 @@ static void on_reply(const struct myco_result *result, void *data)
         redis_feed_use(connection->server, connection->database);
     }
     wait->is_parked = true;
+    redis_barrier_note_attempt(connection, !wait->is_stale);
     redis_pushes_release(connection);
     if (wait->is_stale || wait->is_over) redis_later(connection, REDIS_DUE_WAIT);
 }

@@ -51,6 +51,8 @@ static void ask_now(struct redis_connection *connection, struct myco_septum *sep
     connection->at_alone = true; /* what is left of it, too */
     connection->asked = true;
     connection->asked_septum = septum;
+    if (!(flags & MYCO_REDIS_READS))
+        connection->written_databases |= UINT64_C(1) << connection->asked_database;
     if (connection->tracking.mode)
         redis_tracking_note(
             connection, connection->asked_database, commands, flags & MYCO_REDIS_ATOMIC);
@@ -504,6 +506,8 @@ static enum step take_command(struct redis_connection *connection)
                : redis_pause_check_script(connection, command, arguments) ? RETRY
                                                                           : STOP;
         connection->is_paused = step == STOP;
+    } else if (!runs && redis_barrier_holds(connection, command, arguments, count)) {
+        step = STOP;
     } else if (!connection->is_free &&
                (command == REDIS_DO_publish || command == REDIS_DO_spublish)) {
         redis_later(connection, REDIS_DUE_TALK);

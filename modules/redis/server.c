@@ -148,7 +148,7 @@ struct redis_server *redis_server_open(struct myco *node, uv_loop_t *loop,
     myco_list_init(&server->bundles);
     redis_rolls_init(server->lines);
     for (unsigned i = 0; i < REDIS_DATABASES_MAX; i++) server->databases[i].server = server;
-    server->handle_count = 7;
+    server->handle_count = 8;
     server->diagnostics.slow_us = server->diagnostics.spike_us = UINT64_MAX;
     uv_tcp_init(loop, &server->socket);
     uv_timer_init(loop, &server->look);
@@ -157,6 +157,8 @@ struct redis_server *redis_server_open(struct myco *node, uv_loop_t *loop,
     uv_check_init(loop, &server->sends);
     uv_prepare_init(loop, &server->lull);
     uv_timer_init(loop, &server->pause_timer);
+    uv_timer_init(loop, &server->barrier.timeout);
+    server->barrier.timeout.data = server;
     server->pause_timer.data = server->sends.data = server->lull.data = server;
     server->socket.data = server->look.data = server->patience.data = server->turn.data = server;
     if (listen_at(server, &address, err) == 0) return server;
@@ -175,6 +177,7 @@ void redis_server_close(struct redis_server *server)
     redis_events_choose(server, "");
     uv_close((uv_handle_t *)&server->patience, on_closed);
     uv_close((uv_handle_t *)&server->pause_timer, on_closed);
+    uv_close((uv_handle_t *)&server->barrier.timeout, on_closed);
     uv_close((uv_handle_t *)&server->look, on_closed);
     uv_close((uv_handle_t *)&server->lull, on_closed);
     uv_close((uv_handle_t *)&server->sends, on_closed);

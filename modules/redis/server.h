@@ -96,6 +96,13 @@ struct redis_probe {
     uint64_t version;
 };
 
+/* Holds back commands until woken clients have been served: wake_barrier.c. */
+struct redis_barrier {
+    uv_timer_t timeout;
+    size_t pending;       /* blocked clients whose `attempts_due` is not 0 */
+    uint64_t last_ticket; /* Clients that blocked later are not waited for. */
+};
+
 struct redis_server {
     uv_tcp_t socket;
     uv_timer_t look;     /* after clients that take nothing, and feeds that nobody uses */
@@ -142,6 +149,7 @@ struct redis_server {
     struct myco_map monitors;  /* connections, by ID */
     struct myco_map script_clients; /* connections that wait for a script, by ID: busy_scripts.c */
     uint64_t busy_ms, idle_ms, tracked_keys_max; /* settings of CONFIG SET; 0: no limit */
+    struct redis_barrier barrier;
     struct redis_diagnostics diagnostics;
     struct myco_buf spares[REDIS_SPARES_MAX];
     unsigned spare_count, probe_count;
@@ -201,8 +209,9 @@ struct redis_wait {
     bool is_parked;    /* and nothing of it is under way */
     bool is_stale;     /* a key has changed since it was asked */
     bool is_over, is_unblocked;
-    bool is_plain;       /* The primary runs an earlier release, which does not queue clients. */
-    bool outwaits_types; /* a key that gets another type is as none */
+    bool is_plain;        /* The primary runs an earlier release, which does not queue clients. */
+    bool outwaits_types;  /* a key that gets another type is as none */
+    uint8_t attempts_due; /* that the barrier waits for */
 };
 
 enum redis_tracks {
@@ -277,6 +286,8 @@ struct redis_connection {
     char user[REDIS_TEXT_MAX];
     char *name, *library, *library_version, *subcommand; /* owned; NULL: not set */
     bool no_touch, no_evict, is_paused;
+    bool is_at_barrier;
+    uint64_t written_databases; /* since its last barrier, a bit each */
     bool has_read_topology, has_used_data;
     enum { REDIS_SCRIPT_UNCHECKED, REDIS_SCRIPT_READS, REDIS_SCRIPT_WRITES } paused_script;
     bool wants_report;  /* for the request in flight: run_report.h */
@@ -535,6 +546,18 @@ void redis_wait_forget(struct redis_connection *connection); /* the client is go
 void redis_wait_release(struct redis_connection *connection);
 void redis_waits_changed(struct redis_server *server, unsigned database, struct myco_slice key);
 void redis_waits_missed(struct redis_server *server, unsigned database); /* any may have changed */
+/* Retries the first clients of each key, and adds them to the barrier. */
+void redis_waits_recheck(struct redis_server *server, uint64_t databases);
+
+/* ── wake_barrier.c ── */
+
+/* Returns whether the command must wait. If so, the connection is busy until the barrier opens. */
+bool redis_barrier_holds(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count);
+/* Keeps the barrier closed until the blocked client's next attempt has been answered. */
+void redis_barrier_add(struct redis_connection *blocked);
+/* Notes the end of an attempt. is_last: no further attempt is scheduled. */
+void redis_barrier_note_attempt(struct redis_connection *blocked, bool is_last);
 
 /* ── client_tracking.c ── */
 

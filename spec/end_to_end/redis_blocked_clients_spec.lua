@@ -89,6 +89,30 @@ describe("blocked Redis clients", function()
     end)
   end
 
+  -- Four clients wait for three elements. Each command must find only the last client still blocked.
+  for command, check in pairs {
+    ["info clients"] = function(reply) assert.equal("1", reply:match "blocked_clients:(%d+)") end,
+    ["client list"] = function(reply) assert.equal(1, select(2, reply:gsub("flags=b", ""))) end,
+    ["client unblock THIRD"] = function(reply) assert.equal(":0", reply) end,
+    ["client kill id THIRD"] = function(reply) assert.equal(":1", reply) end,
+  } do
+    it("are served before the writer's " .. command, function()
+      for _, name in ipairs { other, primary } do
+        local writer <const>, blocked <const>, ids <const> = connect(name), {}, {}
+        local key <const> = name .. command:gsub(" ", "-")
+        nodes.until_blocked(writer, 0)
+        for i = 1, 4 do
+          blocked[i] = connect(name)
+          ids[i] = blocked[i]:ask("client", "id"):sub(2)
+          blocked[i]:send(resp.command { "blpop", key, "0" })
+          nodes.until_blocked(writer, i)
+        end
+        check(pipeline(writer, ("rpush %s 1 2 3, %s"):format(key, (command:gsub("THIRD", ids[3])))))
+        for i = 1, 3 do assert.equal(('*["%s" "%d"]'):format(key, i), blocked[i]:read()) end
+      end
+    end)
+  end
+
   it("track the key of a blocking XREAD", function()
     local reader <const>, writer <const> = connect(other), connect(primary)
     pipeline(writer, "xadd tracked 1 f v")

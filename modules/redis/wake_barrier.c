@@ -1,0 +1,70 @@
+/* Orders a writer's INFO and CLIENT commands after the replies to the clients that it woke.
+ *
+ * A woken client's pop commits after the write is acknowledged. The primary hides that interval from
+ * commands on the key (core/redis/blocked_clients.h), but it never sees the commands that inspect
+ * this node's clients. They wait here instead, so that writes need not wait for a second commit.
+ *
+ * The change feed may lag behind the acknowledgement, so blocked clients are retried without it. */
+#include "redis/server.h"
+
+static void open_barrier(struct redis_server *server)
+{
+    uv_timer_stop(&server->barrier.timeout);
+    server->barrier.pending = 0;
+    MYCO_LIST_EACH (link, &server->connections) {
+        struct redis_connection *connection = MYCO_CONTAINER(link, struct redis_connection, link);
+        connection->wait.attempts_due = 0;
+        if (!connection->is_at_barrier) continue;
+        connection->is_at_barrier = connection->busy = false;
+        redis_later(connection, REDIS_DUE_TALK);
+    }
+}
+
+static void on_timeout(uv_timer_t *timer)
+{
+    open_barrier(timer->data);
+}
+
+void redis_barrier_add(struct redis_connection *blocked)
+{
+    struct redis_barrier *barrier = &blocked->server->barrier;
+    if (blocked->ticket > barrier->last_ticket) return;
+    if (!blocked->wait.attempts_due) barrier->pending++;
+    /* An attempt in flight may have run before the write. */
+    blocked->wait.attempts_due = blocked->wait.is_parked ? 1 : 2;
+}
+
+void redis_barrier_note_attempt(struct redis_connection *blocked, bool is_last)
+{
+    struct redis_wait *wait = &blocked->wait;
+    if (!wait->attempts_due) return;
+    if (!is_last && --wait->attempts_due) return;
+    wait->attempts_due = 0;
+    if (!--blocked->server->barrier.pending) open_barrier(blocked->server);
+}
+
+static bool inspects_clients(
+    enum redis_command command, const struct myco_slice *arguments, uint32_t count)
+{
+    if (command != REDIS_DO_client || count < 2) return command == REDIS_DO_info;
+    return redis_is_word(arguments[1], "list") || redis_is_word(arguments[1], "kill") ||
+           redis_is_word(arguments[1], "unblock");
+}
+
+bool redis_barrier_holds(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count)
+{
+    struct redis_server *server = connection->server;
+    struct redis_barrier *barrier = &server->barrier;
+    if (!connection->written_databases || connection->queue.open ||
+        !inspects_clients(command, arguments, count))
+        return false;
+    barrier->last_ticket = server->next_ticket;
+    redis_waits_recheck(server, connection->written_databases);
+    connection->written_databases = 0;
+    if (!barrier->pending) return false;
+    if (!uv_is_active((uv_handle_t *)&barrier->timeout))
+        uv_timer_start(&barrier->timeout, on_timeout, server->options.timeout_ms, 0);
+    connection->is_at_barrier = connection->busy = true;
+    return true;
+}

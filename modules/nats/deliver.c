@@ -145,14 +145,12 @@ void nats_deny_subscription(struct nats_client *client, struct myco_slice subjec
 }
 
 /* Clients close their connection after any -ERR but a permissions violation. */
-static void reject_overlong(
-    struct nats_client *client, struct myco_slice subject, struct myco_slice queue)
+static void reject_overlong(struct nats_client *client, struct myco_slice subject,
+    struct myco_slice queue, const char *reason)
 {
-    nats_error(client,
-        "Permissions Violation for Subscription to \"%.*s%s%.*s\": %s is longer than %d bytes",
+    nats_error(client, "Permissions Violation for Subscription to \"%.*s%s%.*s\": %s",
         (int)subject.size, (const char *)subject.data, queue.size ? "\" using queue \"" : "",
-        (int)queue.size, queue.size ? (const char *)queue.data : "",
-        subject.size > MYCO_SUBJECT_SIZE_MAX ? "subject" : "queue name", MYCO_SUBJECT_SIZE_MAX);
+        (int)queue.size, queue.size ? (const char *)queue.data : "", reason);
 }
 
 bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struct myco_slice queue,
@@ -167,8 +165,8 @@ bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struc
         return false;
     }
     if (nats_subscription(client, sid)) return true;
-    if (subject.size > MYCO_SUBJECT_SIZE_MAX || queue.size >= sizeof group) {
-        reject_overlong(client, subject, queue);
+    if (queue.size >= sizeof group) {
+        reject_overlong(client, subject, queue, "queue name is longer than 255 bytes");
         return false;
     }
     if (client->subscriptions.count >= options->subscriptions_max) {
@@ -189,7 +187,10 @@ bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struc
     if (*group) own.queue = group;
     if (options->calls->subscribe(
             options->node, made->subject, &own, on_message, made, &made->sub, &err)) {
-        nats_error(client, "Invalid Subject: %s", err.message);
+        if (myco_subject_is_long(subject))
+            reject_overlong(client, subject, queue, err.message);
+        else
+            nats_error(client, "Invalid Subject: %s", err.message);
         myco_free(made);
         return false;
     }

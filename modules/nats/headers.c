@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/digest.h"
 #include "base/err.h"
 #include "nats/nats.h"
 #include "stream/headers.h"
@@ -74,6 +75,19 @@ int nats_read_headers(
     }
     if (from) headers[count++] = (struct myco_header){myco_str(NATS_FROM), myco_str(from)};
     return myco_headers_write(to, headers, count, err);
+}
+
+const char *nats_message_id(struct myco_slice value, char id[MYCO_STREAM_TEXT_MAX + 1])
+{
+    uint8_t digest[MYCO_SHA1_SIZE];
+    if (value.size <= MYCO_STREAM_TEXT_MAX && !memchr(value.data, 0, value.size)) {
+        id[value.size] = 0;
+        return memcpy(id, value.data, value.size);
+    }
+    myco_sha1(value, digest);
+    id[0] = '\n'; /* No header value begins with it, so a digest equals no literal ID. */
+    for (size_t i = 0; i < sizeof digest; i++) snprintf(id + 1 + 2 * i, 3, "%02x", digest[i]);
+    return id;
 }
 
 bool nats_header(struct myco_slice headers, const char *name, struct myco_slice *value)

@@ -160,8 +160,8 @@ static void on_kept(const struct myco_result *result, void *data)
 /* ── What its headers ask for ── */
 
 struct conditions {
-    char id[MYCO_SUBJECT_SIZE_MAX + 1];
-    char subject[MYCO_SUBJECT_SIZE_MAX + 1];
+    char id[MYCO_STREAM_TEXT_MAX + 1], last_id[MYCO_STREAM_TEXT_MAX + 1];
+    char *subject; /* A separate buffer, which is too large to clear for every message. */
     struct myco_stream_publish_options options;
 };
 
@@ -196,6 +196,7 @@ static int read_subject_conditions(struct myco_slice headers, struct myco_slice 
     if (!nats_read_number(value, &read->options.if_subject_last))
         return myco_err(err, MYCO_EINVAL, EXPECTED_LAST " must be a number");
     if (myco_subject_check_lenient(subject, true, err)) return MYCO_EINVAL;
+    read->subject[subject.size] = 0;
     read->options.if_subject = memcpy(read->subject, subject.data, subject.size);
     return 0;
 }
@@ -211,12 +212,9 @@ static int read_conditions(
             return myco_err(err, MYCO_EINVAL, "Nats-Expected-Last-Sequence must be a number");
         read->options.if_next++;
     }
-    if (nats_header(headers, "Nats-Msg-Id", &value)) {
-        if (value.size >= sizeof read->id || memchr(value.data, 0, value.size))
-            return myco_err(err, MYCO_EINVAL, "Nats-Msg-Id must be a string of at most 255 bytes");
-        memcpy(read->id, value.data, value.size);
-    }
-    nats_header(headers, "Nats-Expected-Last-Msg-Id", &read->options.if_last_id);
+    if (nats_header(headers, "Nats-Msg-Id", &value)) nats_message_id(value, read->id);
+    if (nats_header(headers, "Nats-Expected-Last-Msg-Id", &value))
+        read->options.if_last_id = myco_str(nats_message_id(value, read->last_id));
     return refuse_unknown(headers, err);
 }
 
@@ -318,7 +316,9 @@ void nats_keep(struct nats_server *server, struct nats_client *client, const cha
     const struct myco_msg *given, struct myco_slice headers)
 {
     const struct nats_options *host = &server->options;
-    struct conditions conditions = {.options = MYCO_STREAM_PUBLISH_OPTIONS_INIT};
+    char if_subject[MYCO_LONG_SUBJECT_SIZE_MAX + 1];
+    struct conditions conditions = {
+        .subject = if_subject, .options = MYCO_STREAM_PUBLISH_OPTIONS_INIT};
     struct myco_msg msg = *given;
     struct myco_buf mapped = {0};
     struct myco_err err = {0};

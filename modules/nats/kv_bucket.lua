@@ -289,7 +289,7 @@ end
 function Bucket:write(subject, headers, data)
   local key <const>, most <const> = key_of(self, subject), self.config.max_msg_size
   if not key then
-    raise("bad_request", "a key must not contain wildcards, and its subject must not exceed 255 bytes")
+    raise("bad_request", "a key must be a valid subject without wildcards")
   end
   if most > 0 and #data > most then raise "too_large" end
   return (self.has_past and write_with_past or write_plain)(self, key, data, read_headers(self, headers))

@@ -217,7 +217,7 @@ static void on_got(const struct myco_result *result, void *data)
 static int get(const struct nats_bucket *bucket, struct asked *asked)
 {
     const struct myco_nats_calls *calls = asked->server->options.calls;
-    char subject[MYCO_SUBJECT_SIZE_MAX + 1];
+    char subject[MYCO_LONG_SUBJECT_SIZE_MAX + 1];
     struct myco_stream_query newest = {
         .size = sizeof newest, .filter = subject, .count = 1, .reverse = true};
     if (bucket->septum) return calls->get(bucket->septum, asked->key, 0, on_got, asked);

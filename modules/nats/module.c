@@ -525,6 +525,14 @@ static int is_subject(lua_State *L)
     return 1;
 }
 
+/* message_id(value of Nats-Msg-Id) */
+static int message_id(lua_State *L)
+{
+    char id[MYCO_STREAM_TEXT_MAX + 1];
+    lua_pushstring(L, nats_message_id(check_slice(L, 1), id));
+    return 1;
+}
+
 /* overlap(pattern, pattern or subject) */
 static int overlap(lua_State *L)
 {
@@ -540,8 +548,8 @@ int luaopen_nats(lua_State *L)
         {"judge", judge}, {"clients", push_clients}, {"done", done}, {"begun", note_begun},
         {"put", put}, {"bucket", note_bucket}, {"deny", deny}, {"listener", push_listener},
         {"send", send_message}, {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
-    static const luaL_Reg functions[] = {
-        {"open", open_server}, {"is_subject", is_subject}, {"overlap", overlap}, {NULL, NULL}};
+    static const luaL_Reg functions[] = {{"open", open_server}, {"is_subject", is_subject},
+        {"overlap", overlap}, {"message_id", message_id}, {NULL, NULL}};
     http_listeners_share(L);
     luaL_newmetatable(L, SERVER);
     luaL_setfuncs(L, methods, 0);

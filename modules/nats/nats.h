@@ -234,6 +234,9 @@ int nats_read_headers(
     struct myco_buf *to, struct myco_slice headers, const char *from, struct myco_err *err);
 /* The first of this name, of headers as NATS writes them; lends. */
 bool nats_header(struct myco_slice headers, const char *name, struct myco_slice *value);
+/* The ID by which a stream knows a Nats-Msg-Id: the value itself, or a digest if it is too long or
+ * has a zero byte. */
+const char *nats_message_id(struct myco_slice value, char id[MYCO_STREAM_TEXT_MAX + 1]);
 /* From ours; nothing when there are none. */
 void nats_write_headers(struct myco_buf *to, const struct myco_msg *msg);
 /* A header of ours that says which client wants no echo. */

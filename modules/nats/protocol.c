@@ -8,6 +8,8 @@
 #include "nats/nats.h"
 
 enum { WORDS_MAX = 5 };
+/* nats-server's limit counts only the arguments of a command. */
+enum { WHOLE_LINE_MAX = NATS_LINE_MAX + sizeof "HPUB \r\n" - 1 };
 
 struct line {
     struct myco_slice words[WORDS_MAX];
@@ -263,8 +265,8 @@ static size_t take_line(struct nats_client *client, const uint8_t *at, const uin
 {
     struct line line = {.end = end};
     size_t left = (size_t)(end - at), used = 1;
-    const uint8_t *feed = memchr(at, '\n', left < NATS_LINE_MAX ? left : NATS_LINE_MAX);
-    if (!feed && left >= NATS_LINE_MAX) nats_refuse(client, "Maximum Control Line Exceeded");
+    const uint8_t *feed = memchr(at, '\n', left < WHOLE_LINE_MAX ? left : WHOLE_LINE_MAX);
+    if (!feed && left >= WHOLE_LINE_MAX) nats_refuse(client, "Maximum Control Line Exceeded");
     if (!feed) return 0;
     const uint8_t *last = feed > at && feed[-1] == '\r' ? feed - 1 : feed;
     line.next = feed + 1;

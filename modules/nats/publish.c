@@ -6,7 +6,6 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "nats/nats.h"
-#include "stream/subjects.h"
 
 /* Of all clients. It is below the node's limit of operations, because nobody would see an error. */
 #define UNANSWERED_MAX 16384
@@ -75,7 +74,7 @@ static int wait(struct nats_client *client, const struct myco_msg *msg)
     struct nats_server *server = client->server;
     struct myco_header headers[MYCO_HEADERS_MAX];
     struct myco_publish_options options = MYCO_PUBLISH_OPTIONS_INIT;
-    char subject[MYCO_SUBJECT_SIZE_MAX + 1], reply[MYCO_SUBJECT_SIZE_MAX + 1];
+    char subject[MYCO_LONG_SUBJECT_SIZE_MAX + 1], reply[MYCO_LONG_SUBJECT_SIZE_MAX + 1];
     snprintf(
         subject, sizeof subject, "%.*s", (int)msg->subject.size, (const char *)msg->subject.data);
     snprintf(reply, sizeof reply, "%.*s", (int)msg->reply.size,
@@ -116,24 +115,13 @@ static void tell_nobody(struct nats_client *client, struct myco_slice reply)
     server->options.calls->publish_now(server->options.node, &msg, NULL, NULL);
 }
 
-/* The stream for which a message is meant, or NULL. An overlong subject counts by its beginning. */
-static const char *intended_stream(const struct nats_options *options, struct myco_slice subject)
-{
-    if (subject.size > MYCO_SUBJECT_SIZE_MAX) {
-        subject.size = MYCO_SUBJECT_SIZE_MAX;
-        if (((const char *)subject.data)[subject.size - 1] == '.') subject.size--;
-    }
-    if (myco_subject_check_lenient(subject, false, NULL)) return NULL;
-    return options->calls->keeper(options->node, subject);
-}
-
 /* Fails one message. Clients close their connection after any -ERR but a permissions violation. */
 static void reject(
     struct nats_client *client, const struct myco_msg *msg, int status, const char *reason)
 {
     const struct nats_options *options = &client->server->options;
     bool is_request = msg->reply.size && nats_listener(client, msg->reply);
-    const char *stream = is_request ? intended_stream(options, msg->subject) : NULL;
+    const char *stream = is_request ? options->calls->keeper(options->node, msg->subject) : NULL;
     if (!*reason) reason = options->calls->strerror(status);
     if (stream) {
         nats_acknowledge(

@@ -104,8 +104,9 @@ end
 local function options_of(request, source, headers)
   ---@type table<string, any>
   local options <const> = {
-    bytes = true, rollup = "subject", headers = { ["Nats-Headers"] = request.headers }, id = headers["Nats-Msg-Id"],
-    ttl = ttl_of(source, headers["Nats-TTL"]), if_last_id = headers["Nats-Expected-Last-Msg-Id"],
+    bytes = true, rollup = "subject", headers = { ["Nats-Headers"] = request.headers },
+    id = wire.message_id(headers["Nats-Msg-Id"]),
+    ttl = ttl_of(source, headers["Nats-TTL"]), if_last_id = wire.message_id(headers["Nats-Expected-Last-Msg-Id"]),
     if_subject = headers["Nats-Expected-Last-Subject-Sequence-Subject"],
   }
   for name, option in pairs(CONDITIONS) do options[option] = math.tointeger(tonumber(headers[name]) or false) end

@@ -308,7 +308,7 @@ end
 -- kv_get_put.c stores a put itself, unless the put had to wait behind another request of its client.
 local function put_in_stream(request)
   if not wire.is_subject(request.subject) then
-    raise("bad_request", "a key must not contain wildcards, and its subject must not exceed 255 bytes")
+    raise("bad_request", "a key must be a valid subject without wildcards")
   end
   local is_taken <const> = request.jetstream.server:put(
     request.client, request.own, request.subject, request.reply, request.headers, request.data)

@@ -92,6 +92,11 @@ function M.is_subject(subject, has_wildcards)
   return type(subject) == "string" and native.load("nats").is_subject(subject, has_wildcards)
 end
 
+--- The ID by which a stream knows this value of Nats-Msg-Id.
+---@param value string?
+---@return string?
+function M.message_id(value) return value and native.load("nats").message_id(value) end
+
 --- Whether one of these patterns has a subject in common with that one.
 ---@param patterns string[]
 ---@param subject string

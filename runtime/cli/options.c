@@ -180,6 +180,7 @@ const struct myco_option myco_run_options[] = {
 void myco_run_options_init(struct myco_run_options *options)
 {
     *options = (struct myco_run_options){.node = MYCO_OPTIONS_INIT};
+    options->node.long_subjects = 1;
     myco_options_set_defaults(myco_run_options, options);
 }
 

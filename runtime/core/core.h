@@ -62,6 +62,7 @@ struct myco_core_options {
     /* For the scripts of Redis' clients, when the first comes. NULL, or it gives that: none run. */
     const struct redis_engine_calls *(*engine)(struct myco_err *err);
     bool no_nap;
+    bool long_subjects;  /* See bus/subject_limits.h. */
     uint64_t memory_max; /* bytes; 0: no limit */
     /* Both are NULL in the simulator. See env/memory_limit.h. */
     bool (*measure_memory)(uint64_t limit, struct myco_memory_usage *usage);

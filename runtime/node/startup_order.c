@@ -177,6 +177,7 @@ static int load_core(struct myco *node, const struct myco_keys *keys, struct myc
                                                                : myco_memory_default_limit(),
         .measure_memory = myco_memory_measure,
         .trim_memory = myco_memory_trim,
+        .long_subjects = node->options.long_subjects,
         .no_nap = node->options.no_nap,
         .script_ms = node->options.script_ms,
         .script_size_max = node->options.script_size_max,

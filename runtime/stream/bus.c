@@ -82,7 +82,7 @@ static int check_subscribe(
 {
     int rc = myco_subject_check_lenient(pattern, true, err);
     if (rc) return rc;
-    if (queue.size > 0 && myco_subject_check(queue, false, err)) {
+    if (queue.size > 0 && myco_subject_check_short(queue, err)) {
         return myco_err_wrap(err, "invalid queue group name");
     }
     if (bus->sub_count >= MYCO__SUBS_MAX) {

@@ -68,6 +68,8 @@ struct myco_bus_events {
     uint32_t (*cost)(struct myco_slice queue, uint64_t node, void *data);
     /* After a publish was refused with EFULL: another one may be taken now. May be NULL. */
     void (*room)(void *data);
+    /* Whether subscribers may receive long subjects from peers. If not, they are told of a gap. */
+    bool long_subjects;
 };
 
 struct myco_bus *myco_bus_new(

@@ -1,5 +1,6 @@
 /* The bytes of the bus's messages. Little-endian, no padding; a text is its size (u8), then
- * bytes.
+ * bytes. A subject or pattern of more than 255 bytes (feature subject_index) begins with the bytes
+ * 255 and 0, as no other text does, and then its size (u16).
  *
  *   PUBLISH (lane data)
  *   +---------+---------------+---------------+---------+-----------------+-------------------+
@@ -53,6 +54,8 @@
 #include "stream/headers.h"
 #include "wire/message.h"
 
+#define LONG_SUBJECT 0x00ff
+
 void myco__write_short(struct myco_buf *buf, struct myco_slice text)
 {
     MYCO_ASSERT(text.size <= UINT8_MAX);
@@ -63,6 +66,27 @@ void myco__write_short(struct myco_buf *buf, struct myco_slice text)
 struct myco_slice myco__read_short(struct myco_reader *reader)
 {
     size_t size = myco_read_u8(reader);
+    return myco_read_bytes(reader, size);
+}
+
+void myco__write_subject(struct myco_buf *buf, struct myco_slice subject)
+{
+    if (!myco_subject_is_long(subject)) {
+        myco__write_short(buf, subject);
+        return;
+    }
+    myco_buf_u16(buf, LONG_SUBJECT);
+    myco_buf_u16(buf, (uint16_t)subject.size);
+    myco_buf_bytes(buf, subject.data, subject.size);
+}
+
+struct myco_slice myco__read_subject(struct myco_reader *reader)
+{
+    struct myco_reader ahead = *reader;
+    if (myco_read_u16(&ahead) != LONG_SUBJECT) return myco__read_short(reader);
+    *reader = ahead;
+    size_t size = myco_read_u16(reader);
+    if (size <= MYCO_SUBJECT_SIZE_MAX) reader->bad = true;
     return myco_read_bytes(reader, size);
 }
 
@@ -81,8 +105,8 @@ bool myco__publication_decode(struct myco_slice payload, struct myco__publicatio
     for (unsigned i = 0; i < publication->group_count; i++) {
         if (!subject_ok(myco__read_short(&reader), false)) return false;
     }
-    publication->subject = myco__read_short(&reader);
-    publication->reply = myco__read_short(&reader);
+    publication->subject = myco__read_subject(&reader);
+    publication->reply = myco__read_subject(&reader);
     publication->data = myco_read_bytes(&reader, myco_read_left(&reader));
     return !reader.bad && flags <= MYCO__PUBLISH_PLAIN && subject_ok(publication->subject, false) &&
            (publication->reply.size == 0 || subject_ok(publication->reply, false));
@@ -157,7 +181,7 @@ static bool interest_ok(struct myco_slice pattern, struct myco_slice queue)
 
 void myco__mark_write(struct myco_buf *buf, const struct myco__mark *mark)
 {
-    myco__write_short(buf, mark->pattern);
+    myco__write_subject(buf, mark->pattern);
     myco__write_short(buf, mark->queue);
     myco_buf_u64(buf, mark->position);
     myco_buf_u64(buf, mark->missed);
@@ -166,7 +190,7 @@ void myco__mark_write(struct myco_buf *buf, const struct myco__mark *mark)
 bool myco__mark_read(struct myco_slice payload, struct myco__mark *mark)
 {
     struct myco_reader reader = myco_reader(payload.data, payload.size);
-    mark->pattern = myco__read_short(&reader);
+    mark->pattern = myco__read_subject(&reader);
     mark->queue = myco__read_short(&reader);
     mark->position = myco_read_u64(&reader);
     mark->missed = myco_read_u64(&reader);
@@ -175,7 +199,7 @@ bool myco__mark_read(struct myco_slice payload, struct myco__mark *mark)
 
 void myco__answer_write(struct myco_buf *buf, const struct myco__answer *answer)
 {
-    myco__write_short(buf, answer->pattern);
+    myco__write_subject(buf, answer->pattern);
     myco__write_short(buf, answer->queue);
     myco_buf_u64(buf, answer->position);
     myco_buf_u32(buf, answer->load);
@@ -185,7 +209,7 @@ void myco__answer_write(struct myco_buf *buf, const struct myco__answer *answer)
 bool myco__answer_read(struct myco_slice payload, struct myco__answer *answer)
 {
     struct myco_reader reader = myco_reader(payload.data, payload.size);
-    answer->pattern = myco__read_short(&reader);
+    answer->pattern = myco__read_subject(&reader);
     answer->queue = myco__read_short(&reader);
     answer->position = myco_read_u64(&reader);
     answer->load = myco_read_u32(&reader);
@@ -205,14 +229,14 @@ void myco__interest_item_write(
     struct myco_buf *buf, uint8_t op, struct myco_slice pattern, struct myco_slice queue)
 {
     myco_buf_u8(buf, op);
-    myco__write_short(buf, pattern);
+    myco__write_subject(buf, pattern);
     myco__write_short(buf, queue);
 }
 
 bool myco__interest_item_read(struct myco_reader *reader, struct myco__interest_item *item)
 {
     item->op = myco_read_u8(reader);
-    item->pattern = myco__read_short(reader);
+    item->pattern = myco__read_subject(reader);
     item->queue = myco__read_short(reader);
     return !reader->bad && (item->op == MYCO__ITEM_ADD || item->op == MYCO__ITEM_REMOVE) &&
            interest_ok(item->pattern, item->queue);

@@ -1,22 +1,29 @@
 /* Messages of streams as bytes:
  *
  *     u8 format │ u64 time_ms │ u64 publisher │ u8 subject │ u8 key │ u8 id │ u16 headers (sizes),
- *     then the bytes of each, and what is left is the data */
+ *     then the bytes of each, and what is left is the data
+ *
+ * Format 2 is only for subjects of more than 255 bytes, whose size is a u16. */
 #include "stream/entry.h"
 
 #include <string.h>
 
-#define FORMAT    1
-#define HEAD_SIZE 22 /* what stands before the subject */
+#define FORMAT      1
+#define FORMAT_LONG 2
+#define HEAD_SIZE   22 /* what stands before the subject */
 
 void myco_entry_write(const struct myco_entry *entry, struct myco_buf *out)
 {
-    myco_buf_reserve(out, HEAD_SIZE + entry->subject.size + entry->key.size + entry->id.size +
-                              entry->headers.size + entry->data.size);
-    myco_buf_u8(out, FORMAT);
+    bool is_long = entry->subject.size > UINT8_MAX;
+    myco_buf_reserve(out, HEAD_SIZE + (size_t)is_long + entry->subject.size + entry->key.size +
+                              entry->id.size + entry->headers.size + entry->data.size);
+    myco_buf_u8(out, is_long ? FORMAT_LONG : FORMAT);
     myco_buf_u64(out, entry->time_ms);
     myco_buf_u64(out, entry->publisher);
-    myco_buf_u8(out, (uint8_t)entry->subject.size);
+    if (is_long)
+        myco_buf_u16(out, (uint16_t)entry->subject.size);
+    else
+        myco_buf_u8(out, (uint8_t)entry->subject.size);
     myco_buf_u8(out, (uint8_t)entry->key.size);
     myco_buf_u8(out, (uint8_t)entry->id.size);
     myco_buf_u16(out, (uint16_t)entry->headers.size);
@@ -30,10 +37,12 @@ void myco_entry_write(const struct myco_entry *entry, struct myco_buf *out)
 bool myco_entry_read(struct myco_slice bytes, struct myco_entry *entry)
 {
     struct myco_reader in = myco_reader(bytes.data, bytes.size);
-    bool known = myco_read_u8(&in) == FORMAT;
+    uint8_t format = myco_read_u8(&in);
     entry->time_ms = myco_read_u64(&in);
     entry->publisher = myco_read_u64(&in);
-    uint8_t subject = myco_read_u8(&in), key = myco_read_u8(&in), id = myco_read_u8(&in);
+    size_t subject = format == FORMAT_LONG ? myco_read_u16(&in) : myco_read_u8(&in);
+    bool known = format == FORMAT || (subject > UINT8_MAX && subject <= MYCO_LONG_SUBJECT_SIZE_MAX);
+    uint8_t key = myco_read_u8(&in), id = myco_read_u8(&in);
     uint16_t headers = myco_read_u16(&in);
     entry->subject = myco_read_bytes(&in, subject);
     entry->key = myco_read_bytes(&in, key);

@@ -6,7 +6,7 @@
 
 #define MYCO_ENTRY_KEY_SIZE    9 /* 'm', then the offset, big-endian: in the order of keys */
 #define MYCO_ENTRY_OFFSET_MAX  ((UINT64_C(1) << 48) - 1)
-#define MYCO_ENTRY_TEXT_MAX    255 /* subject, partition key, id */
+#define MYCO_ENTRY_TEXT_MAX    255 /* partition key, id */
 #define MYCO_ENTRY_HEADERS_MAX 65535
 
 struct myco_entry {

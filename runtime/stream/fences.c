@@ -10,6 +10,7 @@
  */
 #include "stream/state.h"
 
+#include "base/digest.h"
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -19,7 +20,7 @@ struct seen {
     struct seen *same;     /* the next whose text has this hash */
     uint64_t epoch;
     size_t size;
-    char text[]; /* the name, or the name, 0 and the subject */
+    char text[]; /* the name, or the name, 0 and the subject (its digest, if it is long) */
 };
 
 /* What an epoch is remembered by. */
@@ -39,9 +40,15 @@ static struct key key_of(const struct myco_bus *bus, const struct myco_msg *msg)
     memcpy(key.text, msg->fence.name, key.size);
     key.ahead = agreed && ahead;
     if (!agreed) {
+        uint8_t digest[MYCO_SHA1_SIZE];
+        struct myco_slice subject = msg->subject;
+        if (myco_subject_is_long(subject)) {
+            myco_sha1(subject, digest);
+            subject = myco_bytes(digest, sizeof digest);
+        }
         key.text[key.size++] = 0;
-        memcpy(key.text + key.size, msg->subject.data, msg->subject.size);
-        key.size += msg->subject.size;
+        memcpy(key.text + key.size, subject.data, subject.size);
+        key.size += subject.size;
     }
     key.hash = myco_hash(key.text, key.size);
     return key;

@@ -151,8 +151,8 @@ static void encode(const struct myco_bus *bus, const struct myco__peer *peer,
     for (size_t at = peer->assigned; at; at = bus->assigned.items[at - 1].next) {
         myco__write_short(payload, myco__group_name(bus->assigned.items[at - 1].group));
     }
-    myco__write_short(payload, msg->subject);
-    myco__write_short(payload, msg->reply);
+    myco__write_subject(payload, msg->subject);
+    myco__write_subject(payload, msg->reply);
     myco_buf_bytes(payload, msg->data.data, msg->data.size);
 }
 
@@ -383,7 +383,7 @@ static void tell_unanswered(struct myco_bus *bus, uint64_t to, struct myco_slice
     if (!myco_map_get(&bus->peers, to)) return;
     if (bus->events.knows && !bus->events.knows(to, MYCO_MESSAGE_NO_RESPONDERS, bus->events.data))
         return;
-    myco__write_short(&payload, reply);
+    myco__write_subject(&payload, reply);
     if (payload.failed) return;
     bus->sending = true; /* when it is lost, the asker's time ends */
     bus->events.send(to, MYCO_MESSAGE_NO_RESPONDERS, &payload, bus->events.data);
@@ -393,11 +393,25 @@ static void tell_unanswered(struct myco_bus *bus, uint64_t to, struct myco_slice
 void myco__unanswered_receive(struct myco_bus *bus, struct myco_slice payload)
 {
     struct myco_reader reader = myco_reader(payload.data, payload.size);
-    struct myco_slice reply = myco__read_short(&reader);
+    struct myco_slice reply = myco__read_subject(&reader);
     if (!myco_read_done(&reader) || myco_subject_check_lenient(reply, false, NULL))
         MYCO_METRIC_ADD(bus->env->metrics, FRAMES_REFUSED, 1);
     else if (bus->events.unanswered)
         bus->events.unanswered(reply, bus->events.data);
+}
+
+/* The chosen subscribers miss a message whose subject could overflow their buffers. */
+static void withhold(struct myco_bus *bus, uint64_t from)
+{
+    if (!bus->chosen.count) return;
+    if (!bus->has_withheld)
+        MYCO_WARN(bus->env->log, "stream",
+            "dropping messages whose subject exceeds 255 bytes: set the option long_subjects",
+            "node=%016llx", (unsigned long long)from);
+    bus->has_withheld = true;
+    MYCO_METRIC_ADD(bus->env->metrics, DROPPED, bus->chosen.count);
+    for (size_t i = 0; i < bus->chosen.count; i++) myco__slow_missed(bus, bus->chosen.items[i], 1);
+    bus->chosen.count = 0;
 }
 
 void myco__publish_receive(
@@ -423,6 +437,9 @@ void myco__publish_receive(
     msg.data = publication.data;
     msg.reply = publication.reply;
     myco__choose(bus, msg.subject, publication.plain, false);
+    if (!bus->events.long_subjects &&
+        (myco_subject_is_long(msg.subject) || myco_subject_is_long(msg.reply)))
+        withhold(bus, from);
     if (bus->chosen.count == 0 && msg.reply.size > 0) tell_unanswered(bus, from, msg.reply);
     myco__once_choose(bus, msg.id);
     myco__deliver_now(bus, &msg);

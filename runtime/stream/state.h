@@ -176,7 +176,8 @@ struct myco_bus {
     struct myco_env *env;
     struct myco_bus_events events;
     uint64_t self;
-    bool sending; /* in events.send, which must not call back */
+    bool sending;      /* in events.send, which must not call back */
+    bool has_withheld; /* A message with a long subject, which is logged once. */
 
     struct myco_list subs;
     size_t sub_count;
@@ -374,6 +375,8 @@ struct myco__interest_item {
 
 void myco__write_short(struct myco_buf *buf, struct myco_slice text); /* u8 size, bytes */
 struct myco_slice myco__read_short(struct myco_reader *reader);
+void myco__write_subject(struct myco_buf *buf, struct myco_slice subject); /* It may be long. */
+struct myco_slice myco__read_subject(struct myco_reader *reader);
 bool myco__publication_decode(struct myco_slice payload, struct myco__publication *publication);
 void myco__fence_write(struct myco_buf *buf, const struct myco_fence *fence);
 void myco__parts_write(struct myco_buf *buf, const struct myco_msg *msg); /* of a _HEADED */

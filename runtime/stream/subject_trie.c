@@ -26,7 +26,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 
-#define TOKENS_MAX  ((MYCO_SUBJECT_SIZE_MAX + 1) / 2)
+#define TOKENS_NEAR ((MYCO_SUBJECT_SIZE_MAX + 1) / 2) /* on the stack */
 #define BUCKETS_MIN 16
 #define KNOWN_SLOTS 256 /* subjects whose values are kept */
 #define KNOWN_MAX   64  /* values; with more of them the search is not what costs */
@@ -48,7 +48,7 @@ struct node {
     uint64_t hash;
     struct values values, tail;
     size_t children; /* literal ones */
-    uint8_t token_size;
+    uint16_t token_size;
     char token[];
 };
 
@@ -88,7 +88,7 @@ static struct node *node_new(struct myco_trie *trie, struct node *parent, struct
     struct node *node = myco_alloc(sizeof(*node) + token.size);
     node->parent = parent;
     node->number = ++trie->node_numbers;
-    node->token_size = (uint8_t)token.size;
+    node->token_size = (uint16_t)token.size;
     memcpy(node->token, token.at, token.size);
     return node;
 }
@@ -180,13 +180,19 @@ static void prune(struct myco_trie *trie, struct node *node)
 
 /* ── Patterns ───────────────────────────────────────────────────────────────────────────────── */
 
+/* Room for the tokens of a subject. The caller frees it, unless it is `near`. */
+static struct token *tokens_for(struct myco_slice subject, struct token near[TOKENS_NEAR])
+{
+    return myco_subject_is_long(subject) ? myco_alloc((subject.size + 1) / 2 * sizeof *near) : near;
+}
+
 /* Cuts at the dots; 0 when there are more tokens than a subject can have. */
-static size_t cut(struct myco_slice subject, struct token tokens[TOKENS_MAX])
+static size_t cut(struct myco_slice subject, struct token *tokens)
 {
     const char *at = subject.data, *end = at + subject.size;
     size_t count = 0;
     for (;;) {
-        if (count == TOKENS_MAX) return 0;
+        if (count >= TOKENS_NEAR && count >= (subject.size + 1) / 2) return 0;
         const char *dot = memchr(at, '.', (size_t)(end - at));
         struct token *token = &tokens[count++];
         token->at = at;
@@ -217,13 +223,14 @@ static struct node *step(
 static struct node *find(
     struct myco_trie *trie, struct myco_slice pattern, bool create, struct values **list)
 {
-    struct token tokens[TOKENS_MAX];
-    MYCO_ASSERT(pattern.size > 0 && pattern.size <= MYCO_SUBJECT_SIZE_MAX);
+    struct token near[TOKENS_NEAR], *tokens = tokens_for(pattern, near);
+    MYCO_ASSERT(pattern.size > 0 && pattern.size <= MYCO_LONG_SUBJECT_SIZE_MAX);
     size_t count = cut(pattern, tokens);
     MYCO_ASSERT(count > 0);
     bool tail = is_wild(&tokens[count - 1], '>');
     struct node *node = trie->root;
     for (size_t i = 0; i < count - tail && node; i++) node = step(trie, node, &tokens[i], create);
+    if (tokens != near) myco_free(tokens);
     if (node) *list = tail ? &node->tail : &node->values;
     return node;
 }
@@ -335,14 +342,13 @@ static void found(struct search *search, const struct values *list)
 
 static void descend(struct search *search, const struct node *node, size_t at)
 {
-    if (at == search->token_count) {
-        found(search, &node->values);
-        return;
+    for (; node && at < search->token_count; at++) {
+        found(search, &node->tail);
+        const struct node *child = child_get(search->trie, node, &search->tokens[at]);
+        if (child && node->star) descend(search, child, at + 1);
+        node = node->star ? node->star : child;
     }
-    found(search, &node->tail);
-    const struct node *child = child_get(search->trie, node, &search->tokens[at]);
-    if (child) descend(search, child, at + 1);
-    if (node->star) descend(search, node->star, at + 1);
+    if (node) found(search, &node->values);
 }
 
 static int by_number(const void *a, const void *b)
@@ -354,7 +360,7 @@ static int by_number(const void *a, const void *b)
 static size_t look(const struct myco_trie *trie, struct slot *slot, uint64_t hash,
     struct myco_slice subject, myco_trie_cb cb, void *data)
 {
-    struct token tokens[TOKENS_MAX];
+    struct token near[TOKENS_NEAR], *tokens = tokens_for(subject, near);
     struct search search;
     search.trie = trie;
     search.tokens = tokens;
@@ -363,8 +369,8 @@ static size_t look(const struct myco_trie *trie, struct slot *slot, uint64_t has
     search.count = 0;
     search.capacity = NEAR_MAX;
     search.token_count = cut(subject, tokens);
-    if (search.token_count == 0) return 0;
-    descend(&search, trie->root, 0);
+    if (search.token_count) descend(&search, trie->root, 0);
+    if (tokens != near) myco_free(tokens);
 
     const struct value *items = search.only ? search.only->items : search.found;
     size_t count = search.only ? search.only->count : search.count;
@@ -378,7 +384,7 @@ static size_t look(const struct myco_trie *trie, struct slot *slot, uint64_t has
 size_t myco_trie_match(
     const struct myco_trie *trie, struct myco_slice subject, myco_trie_cb cb, void *data)
 {
-    if (trie->value_count == 0 || subject.size == 0 || subject.size > MYCO_SUBJECT_SIZE_MAX)
+    if (trie->value_count == 0 || subject.size == 0 || subject.size > MYCO_LONG_SUBJECT_SIZE_MAX)
         return 0;
     uint64_t hash = myco_hash(subject.data, subject.size);
     struct slot *slot = &trie->slots[hash % KNOWN_SLOTS];

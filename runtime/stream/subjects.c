@@ -49,8 +49,9 @@ int myco_subject_check_lenient(struct myco_slice subject, bool wildcards, struct
 {
     const char *at = subject.data;
     if (subject.size == 0) return myco_err(err, MYCO_EINVAL, "subject is empty");
-    if (subject.size > MYCO_SUBJECT_SIZE_MAX) {
-        return myco_err(err, MYCO_EINVAL, "subject is longer than %d bytes", MYCO_SUBJECT_SIZE_MAX);
+    if (subject.size > MYCO_LONG_SUBJECT_SIZE_MAX) {
+        return myco_err(
+            err, MYCO_EINVAL, "subject is longer than %d bytes", MYCO_LONG_SUBJECT_SIZE_MAX);
     }
     if (is_plain(subject.data, subject.size)) return 0;
     for (size_t from = 0; from <= subject.size;) {
@@ -63,7 +64,7 @@ int myco_subject_check_lenient(struct myco_slice subject, bool wildcards, struct
     return 0;
 }
 
-bool myco_subject_has_literal_wildcard(struct myco_slice subject)
+static bool has_literal_wildcard(struct myco_slice subject)
 {
     const char *at = subject.data;
     for (size_t i = 0; i < subject.size; i++) {
@@ -76,10 +77,29 @@ bool myco_subject_has_literal_wildcard(struct myco_slice subject)
 int myco_subject_check(struct myco_slice subject, bool wildcards, struct myco_err *err)
 {
     int rc = myco_subject_check_lenient(subject, wildcards, err);
-    if (rc || !myco_subject_has_literal_wildcard(subject)) return rc;
+    if (rc || !has_literal_wildcard(subject)) return rc;
     return myco_err(err, MYCO_EINVAL,
         "in this subject, a wildcard (* or >) must be a whole token, with nothing else between the "
         "dots");
+}
+
+int myco_subject_check_short(struct myco_slice subject, struct myco_err *err)
+{
+    if (!myco_subject_is_long(subject)) return myco_subject_check(subject, false, err);
+    return myco_err(err, MYCO_EINVAL, "subject is longer than %d bytes", MYCO_SUBJECT_SIZE_MAX);
+}
+
+int myco_subject_check_option(struct myco_slice subject, bool long_subjects, struct myco_err *err)
+{
+    if (long_subjects || !myco_subject_is_long(subject)) return 0;
+    return myco_err(err, MYCO_EINVAL,
+        "subject is longer than %d bytes, which requires the node option long_subjects",
+        MYCO_SUBJECT_SIZE_MAX);
+}
+
+bool myco_subject_needs_feature(struct myco_slice subject)
+{
+    return myco_subject_is_long(subject) || has_literal_wildcard(subject);
 }
 
 static size_t token_size(const char *at, size_t left)

@@ -8,14 +8,23 @@
 
 #include "mycorrizal.h"
 
-/* 1–255 bytes, tokens not empty, no spaces or control characters; wildcards only as whole tokens
+static inline bool myco_subject_is_long(struct myco_slice subject)
+{
+    return subject.size > MYCO_SUBJECT_SIZE_MAX;
+}
+
+/* 1–4,095 bytes, tokens not empty, no spaces or control characters; wildcards only as whole tokens
  * and where allowed. */
 int myco_subject_check(struct myco_slice subject, bool wildcards, struct myco_err *err);
 /* The same, but `*` and `>` within a longer token are ordinary characters, as in NATS. This is the
  * rule for messages, subscriptions and filters. */
 int myco_subject_check_lenient(struct myco_slice subject, bool wildcards, struct myco_err *err);
-/* Whether it has such a token, which nodes without the feature subject_index reject. */
-bool myco_subject_has_literal_wildcard(struct myco_slice subject);
+/* The strict rule without wildcards, for at most MYCO_SUBJECT_SIZE_MAX bytes. */
+int myco_subject_check_short(struct myco_slice subject, struct myco_err *err);
+/* Checks only that a long subject has the node option `long_subjects`. */
+int myco_subject_check_option(struct myco_slice subject, bool long_subjects, struct myco_err *err);
+/* Whether nodes without the feature subject_index reject it: it is long, or has a literal * or >. */
+bool myco_subject_needs_feature(struct myco_slice subject);
 /* The nth token, from 1 on; the whole subject when it has fewer. Lends. */
 struct myco_slice myco_subject_token(struct myco_slice subject, uint32_t number);
 bool myco_subject_match(struct myco_slice pattern, struct myco_slice subject);

@@ -122,7 +122,7 @@ static void report(struct myco_timed_outcome *out, const struct myco_timed_ask *
 
 static int add_check(const struct myco_timed *timed, struct myco_err *err)
 {
-    if (timed->kind != MYCO_TIMED_JOB) return myco_subject_check(timed->subject, false, err);
+    if (timed->kind != MYCO_TIMED_JOB) return myco_subject_check_short(timed->subject, err);
     if (timed->timeout_ms == 0)
         return myco_err(err, MYCO_EINVAL, "a job requires a timeout greater than 0");
     return 0;

@@ -187,7 +187,7 @@ describe("the cytoplasm", function()
   end)
 
   it("refuses subjects that are none", function()
-    for _, wrong in ipairs { "", "a..b", ("x"):rep(300), "a b" } do
+    for _, wrong in ipairs { "", "a..b", ("x"):rep(4096), "a b" } do
       local ok, message, code = cytoplasm:publish(wrong, "x")
       assert.is_nil(ok, wrong)
       assert.is_string(message)

@@ -55,20 +55,13 @@ describe("JetStream", function()
     helper.remove(folder)
   end)
 
-  it("fails only the operation whose subject is too long", function()
-    local one <close>, long <const> = connect(address, ',"no_responders":true'), ("x"):rep(600)
-    assert.is_nil(api(one, "STREAM.CREATE.long", { subjects = { "long.>" } }).error)
-    for _, subject in ipairs { "long." .. long, "long." .. ("x."):rep(200) .. "x" } do
-      assert.matches("longer than 255 bytes", json.decode((ask(one, subject, "data"))).error.description)
-    end
-    for _, command in ipairs { "PUB %s 0\r\n", "PUB long.%s 0\r\n", "PUB a %s 0\r\n", "SUB %s 2", "SUB a %s 2" } do
-      assert.matches("^%-ERR 'Permissions Violation for .* 255 bytes'\r\nPONG", one:ask(command:format(long) .. "\r\n"))
-    end
-    publish(one, long, "", "_INBOX.mine")
-    assert.matches(('Publish to "%s"'):format(long), one:line())
+  it("fails only the operation whose subject or queue name is invalid", function()
+    local one <close> = connect(address, ',"no_responders":true')
+    local command <const> = ("SUB a %s 2\r\n"):format(("x"):rep(256))
+    assert.matches("^%-ERR 'Permissions Violation .* 255 bytes'\r\nPONG", one:ask(command))
+    publish(one, "a..b", "", "_INBOX.mine")
+    assert.matches('Publish to "a..b"', one:line())
     assert.matches("^NATS/1.0 503", (select(2, receive(one))))
-    assert.equal('{"stream":"long","seq":1}', (ask(one, "long." .. long:sub(1, 250))))
-    assert.is_true(api(one, "STREAM.DELETE.long").success)
   end)
 
   it("has our streams, and its consumers are their groups", function()

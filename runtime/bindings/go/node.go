@@ -73,6 +73,7 @@ func Open(o Options) (*Node, error) {
 		options := o.convert(a)
 		options.log, options.log_data = C.myco_log_cb(C.mygo_on_log), a.data
 		options.log_level = C.int(n.log.minLevel)
+		options.long_subjects = 1
 		return C.myco_open(&node, &options, a.err())
 	})
 	if err != nil {

@@ -124,6 +124,7 @@ static void read_options(lua_State *L, struct myco_options *options)
     options->script_size_max = number_option(L, "script_size_max", 0);
     options->events_max = number_option(L, "events_max", 0);
     options->insecure_network = number_option(L, "insecure_network", 0);
+    options->long_subjects = 1;
     options->no_lua = number_option(L, "no_lua", 0);
     options->no_nap = number_option(L, "no_nap", 0);
     options->no_rejoin = number_option(L, "no_rejoin", 0);

@@ -61,6 +61,11 @@ int myco__apply_subjects(struct myco__apply *apply)
         if (myco_subject_check(pattern, true, NULL))
             return myco__refuse(
                 apply, MYCO_EINVAL, "a subject in the stream's list of subjects is malformed");
+        if (myco_subject_is_long(pattern) &&
+            !myco_state_feature(apply->state, MYCO_FEATURE_SUBJECT_INDEX))
+            return myco__refuse(apply, MYCO_EINVAL,
+                "a subject of more than 255 bytes needs the feature subject_index: upgrade all "
+                "nodes");
         if (find_taken(apply->state, septum, pattern))
             return myco__refuse(apply, MYCO_EEXISTS,
                 "another stream already stores some of these subjects: see pulse streams");

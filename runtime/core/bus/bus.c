@@ -120,7 +120,8 @@ struct myco_bus *core_bus_new(struct myco_core *core)
         .slow = ask_slow,
         .cost = core_queue_cost,
         .life = life_of,
-        .room = core_publish_room};
+        .room = core_publish_room,
+        .long_subjects = core->options.long_subjects};
     return myco_bus_new(core->env, core->identity.id, &events);
 }
 

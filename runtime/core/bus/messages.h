@@ -11,6 +11,7 @@ struct core_messages {
     struct myco_bus_sub *inbox_sub;
     struct myco_map lines; /* subject → messages that wait to be published, publish.c */
     struct myco_timer lines_late;
+    bool has_truncated;     /* subject_limits.c logs it once. */
     struct myco_map queues; /* queue_groups.c: hash of a name → struct core_queue */
     struct myco_deferred queues_due;
     struct core_topics *topics; /* topics.c: being made what the policy says */

@@ -8,9 +8,9 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "core/bus/messages.h"
+#include "core/bus/subject_limits.h"
 #include "core/internal.h"
 #include "core/stream/stream.h"
-#include "stream/subjects.h"
 
 #define LATE_MS 50
 
@@ -21,6 +21,13 @@ struct line {
 static uint64_t key_of(struct myco_slice subject)
 {
     return myco_hash(subject.data, subject.size);
+}
+
+static int check_subjects(
+    const struct myco_core *core, const struct myco_msg *msg, struct myco_err *err)
+{
+    int rc = core_subject_check(core, msg->subject, err);
+    return rc || !msg->reply.size ? rc : core_subject_check(core, msg->reply, err);
 }
 
 static int check_features(
@@ -34,12 +41,6 @@ static int check_features(
         return myco_err(err, MYCO_EVERSION,
             "fencing tokens on messages are not available yet: a member runs an older version that "
             "does not check them");
-    if (!myco_state_feature(core->state, MYCO_FEATURE_SUBJECT_INDEX) &&
-        (myco_subject_has_literal_wildcard(msg->subject) ||
-            myco_subject_has_literal_wildcard(msg->reply)))
-        return myco_err(err, MYCO_EVERSION,
-            "* and > within a token of a subject are not available yet: a member runs an older "
-            "version that rejects them");
     if (msg->id && !myco_state_feature(core->state, MYCO_FEATURE_TIMED))
         return myco_err(err, MYCO_EVERSION,
             "message IDs are not available yet: a member runs an older version that does not "
@@ -65,7 +66,8 @@ int myco_core_publish(
     if (core->messages->lines.count && myco_map_get(&core->messages->lines, key_of(msg->subject)))
         return myco_err(err, MYCO_EFULL,
             "other publishers are already waiting for buffer space on this subject; retry later");
-    return publish(core, myco_bus_publish_message, msg, receivers, err);
+    int rc = check_subjects(core, msg, err);
+    return rc ? rc : publish(core, myco_bus_publish_message, msg, receivers, err);
 }
 
 /* ── waiting ── */
@@ -93,6 +95,8 @@ static struct line *line_of(const struct myco_core *core, const struct myco_msg 
 static bool try(struct myco_core *core, publish_fn fn, const struct myco_msg *msg,
     size_t *receivers, int *status, struct myco_err *err)
 {
+    *status = check_subjects(core, msg, err);
+    if (*status) return true;
     if (core_bound_to(core, msg->subject) || line_of(core, msg)) return false;
     *status = publish(core, fn, msg, receivers, err);
     return *status != MYCO_EFULL;

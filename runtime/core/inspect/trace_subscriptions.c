@@ -69,7 +69,7 @@ void core_reach_tell(struct myco_core *core, uint64_t to, uint64_t number, struc
 {
     struct myco_slice subject = myco_read_slice(in);
     struct myco_buf entries = {0}, out = {0};
-    if (!myco_read_done(in) || myco_subject_check(subject, false, NULL)) {
+    if (!myco_read_done(in) || myco_subject_check_short(subject, NULL)) {
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
         return;
     }
@@ -239,7 +239,7 @@ void myco_core_reach(
     struct myco_core *core, struct myco_slice subject, myco_result_cb cb, void *data)
 {
     struct myco_err err = {0};
-    if (myco_subject_check(subject, false, &err)) {
+    if (myco_subject_check_short(subject, &err)) {
         cb(&(struct myco_result){.status = err.code, .message = err.message}, data);
         return;
     }

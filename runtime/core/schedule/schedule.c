@@ -86,7 +86,7 @@ int core_later_check(const struct myco_later *later, struct myco_err *err)
         return myco_err(err, MYCO_EINVAL,
             "the name of a schedule that pushes jobs must be at most %d bytes long",
             JOB_SCHEDULE_NAME_MAX);
-    if (says && myco_subject_check(myco_str(later->subject), false, err)) return MYCO_EINVAL;
+    if (says && myco_subject_check_short(myco_str(later->subject), err)) return MYCO_EINVAL;
     if (later->verb == MYCO_LATER_CRON && !later->line)
         return myco_err(
             err, MYCO_EINVAL, "a schedule requires a cron expression, such as \"0 3 * * *\"");

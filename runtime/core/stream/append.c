@@ -25,8 +25,9 @@ static const struct myco_fence no_fence = {NULL, 0};
 
 bool core_append_fits(const struct append *ask, const struct message *message)
 {
-    return message->subject.size <= MYCO_ENTRY_TEXT_MAX && ask->id.size <= MYCO_ENTRY_TEXT_MAX &&
-           message->id.size <= MYCO_ENTRY_TEXT_MAX && message->key.size <= MYCO_ENTRY_TEXT_MAX &&
+    return message->subject.size <= MYCO_LONG_SUBJECT_SIZE_MAX &&
+           ask->id.size <= MYCO_ENTRY_TEXT_MAX && message->id.size <= MYCO_ENTRY_TEXT_MAX &&
+           message->key.size <= MYCO_ENTRY_TEXT_MAX &&
            message->headers.size <= MYCO_ENTRY_HEADERS_MAX;
 }
 

@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "base/parse_units.h"
+#include "core/bus/subject_limits.h"
 #include "core/client/op.h"
 #include "core/stream/consumer.h"
 #include "core/stream/group_requests.h"
@@ -182,6 +183,7 @@ static void hand_over(struct core_consumer_part *part, struct myco_slice page)
     struct myco_kept kept;
     while (myco_read_left(&in) && !consumer->closed && core_kept_read(&in, part->index, &kept)) {
         hold(consumer, &kept.position);
+        core_subject_truncate(consumer->core, &kept.msg.subject);
         consumer->cb(&kept, consumer->data);
     }
 }

@@ -9,6 +9,7 @@
  * for them, and fails with the cause if they do not arrive. */
 #include <string.h>
 
+#include "core/bus/subject_limits.h"
 #include "core/stream/consumer.h"
 
 #define ROUND_MS 1000 /* partitions may take so long to say what they have, when nobody waits */
@@ -32,6 +33,7 @@ static size_t read_all(struct core_consumer *consumer, struct myco_slice pages,
         struct myco_reader messages = myco_reader(page.data, page.size);
         struct myco_kept kept;
         while (myco_read_left(&messages) && core_kept_read(&messages, partition, &kept)) {
+            core_subject_truncate(consumer->core, &kept.msg.subject);
             if (count == wanted)
                 give_back(consumer, &kept);
             else

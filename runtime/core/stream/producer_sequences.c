@@ -5,6 +5,7 @@
 
 #include "core/client/op.h"
 #include "core/stream/stream.h"
+#include "stream/subjects.h"
 
 struct carrying {
     uint32_t left;
@@ -35,6 +36,7 @@ static void on_carried(const struct myco_result *result, void *data)
 struct share {
     struct myco_buf messages;
     uint32_t count;
+    bool has_long_subject;
 };
 
 static void deal(struct myco_core *core, uint64_t septum, struct myco_slice messages,
@@ -56,6 +58,7 @@ static void deal(struct myco_core *core, uint64_t septum, struct myco_slice mess
         myco_buf_slice(&share->messages, message.headers);
         myco_buf_slice(&share->messages, message.data);
         share->count++;
+        share->has_long_subject |= myco_subject_is_long(message.subject);
     }
 }
 
@@ -72,7 +75,8 @@ void core_stream_carry(struct myco_core *core, uint64_t septum, const struct cor
         struct core_op *op = core_op_new(
             core, MYCO_REQUEST_STREAM, septum, carried->timeout_ms, on_carried, carrying);
         op->hypha = i;
-        op->needs = MYCO_FEATURE_PRODUCERS;
+        op->needs =
+            shares[i].has_long_subject ? MYCO_FEATURE_SUBJECT_INDEX : MYCO_FEATURE_PRODUCERS;
         op->writes = op->repeats = true; /* what is there already is not kept again */
         myco_buf_u8(&op->value, CORE_VERB_APPEND_NUMBERED);
         myco_buf_u64(&op->value, core->identity.id);

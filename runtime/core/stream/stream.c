@@ -5,11 +5,11 @@
 #include <string.h>
 
 #include "base/parse_units.h"
+#include "core/bus/subject_limits.h"
 #include "core/client/client_internal.h"
 #include "core/client/op.h"
 #include "core/stream/append_order.h"
 #include "core/stream/stream.h"
-#include "stream/subjects.h"
 
 #define APPEND_ROOM   48 /* for numbers and sizes */
 #define KEPT_SIZE_MIN 32 /* No message of a page is shorter. */
@@ -84,13 +84,23 @@ struct core_op *core_stream_ask(struct myco_core *core, uint64_t septum, uint32_
     return op;
 }
 
+/* A key is shorter than a long subject. Subjects differ mostly at their end, so that is used,
+ * beginning at a whole UTF-8 character. */
+static struct myco_slice fit_key(struct myco_slice text)
+{
+    if (text.size <= MYCO_ENTRY_TEXT_MAX) return text;
+    const uint8_t *end = (const uint8_t *)text.data + text.size, *at = end - MYCO_ENTRY_TEXT_MAX;
+    for (int i = 0; i < 3 && (*at & 0xc0) == 0x80; i++) at++;
+    return myco_bytes(at, (size_t)(end - at));
+}
+
 struct myco_slice core_stream_key(
     const struct myco_core *core, uint64_t septum, const struct core_append *append)
 {
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     if (append->key.size) return append->key;
-    if (!record || !record->options.key_token) return append->subject;
-    return myco_subject_token(append->subject, record->options.key_token);
+    if (!record || !record->options.key_token) return fit_key(append->subject);
+    return fit_key(myco_subject_token(append->subject, record->options.key_token));
 }
 
 int core_append_conditions(struct core_append *append,
@@ -127,7 +137,7 @@ static struct core_op *new_append(struct myco_core *core, uint64_t septum,
     if (append->in_order) core_order_join(op);
     if (verb == CORE_VERB_APPEND_MANY) op->needs = MYCO_FEATURE_READERS;
     if (!myco_state_feature(core->state, MYCO_FEATURE_SUBJECT_INDEX) &&
-        myco_subject_has_literal_wildcard(append->subject))
+        myco_subject_needs_feature(append->subject))
         op->needs = MYCO_FEATURE_SUBJECT_INDEX; /* Subscribers could not receive it. */
     if (append->rollup || append->if_subject.size || append->if_last_id.size || append->ttl_ms) {
         op->needs = MYCO_FEATURE_SUBJECT_INDEX;
@@ -155,10 +165,24 @@ void core_stream_append(struct myco_core *core, uint64_t septum, const struct co
     core_op_start(op);
 }
 
+static bool any_subject_needs_feature(struct myco_slice messages)
+{
+    struct myco_reader in = myco_reader(messages.data, messages.size);
+    for (uint32_t left = myco_read_u32(&in); left && !in.bad; left--) {
+        if (myco_subject_needs_feature(myco_read_slice(&in))) return true;
+        myco_read_slice(&in); /* headers */
+        myco_read_slice(&in); /* data */
+    }
+    return false;
+}
+
 void core_stream_append_many(struct myco_core *core, uint64_t septum,
     const struct core_append *append, myco_result_cb cb, void *data)
 {
     struct core_op *op = new_append(core, septum, append, CORE_VERB_APPEND_MANY, cb, data);
+    if (!myco_state_feature(core->state, MYCO_FEATURE_SUBJECT_INDEX) &&
+        any_subject_needs_feature(append->data))
+        op->needs = MYCO_FEATURE_SUBJECT_INDEX;
     myco_buf_slice(&op->value, append->id);
     myco_buf_bytes(&op->value, append->data.data, append->data.size);
     core_op_start(op);
@@ -193,6 +217,7 @@ bool core_kept_read(struct myco_reader *in, uint32_t partition, struct myco_kept
 }
 
 struct reading {
+    struct myco_core *core;
     uint32_t partition;
     myco_kept_cb cb;
     void *data;
@@ -212,7 +237,7 @@ static void on_read(const struct myco_result *result, void *data)
             page.count < capacity && core_kept_read(&in, reading->partition, &items[page.count]);
         if (!good)
             page.status = MYCO_EPROTO, page.message = "the reply to a stream read is malformed";
-        page.count += good;
+        if (good) core_subject_truncate(reading->core, &items[page.count++].msg.subject);
     }
     if (page.status) page.count = 0;
     page.items = items;
@@ -225,7 +250,7 @@ void core_stream_ask_page(struct myco_core *core, uint64_t septum, uint32_t part
     struct myco_buf *asked, unsigned timeout_ms, myco_kept_cb cb, void *data)
 {
     struct reading *reading = myco_alloc(sizeof *reading);
-    *reading = (struct reading){partition, cb, data};
+    *reading = (struct reading){core, partition, cb, data};
     core_stream_ask(core, septum, partition, asked, timeout_ms, on_read, reading)->asker = data;
 }
 

@@ -28,7 +28,8 @@ struct consuming {
 static bool needs_index_feature(const struct myco_consume_options *options)
 {
     return options->latest_at || options->relayed || options->owner || options->ack_step_count ||
-           (options->filter && strchr(options->filter, ' '));
+           (options->filter && strchr(options->filter, ' ')) ||
+           myco_subject_needs_feature(myco_str(options->filter));
 }
 
 static int do_consume(struct myco *node, void *arg)

@@ -36,7 +36,10 @@ static int write_message(const struct myco_stream *stream,
     struct myco_slice subject = myco_str(message->subject);
     struct myco_buf headers = {0};
     if (!value_max) value_max = MYCO_VALUE_SIZE_MAX;
-    if (myco_subject_check_lenient(subject, false, myco_err_said())) return MYCO_EINVAL;
+    if (myco_subject_check_lenient(subject, false, myco_err_said()) ||
+        myco_subject_check_option(
+            subject, stream->septum.node->options.long_subjects, myco_err_said()))
+        return MYCO_EINVAL;
     if (message->key.size > MYCO_STREAM_TEXT_MAX)
         return node_refuse(
             MYCO_ETOOBIG, "the key of a message is longer than %d bytes", MYCO_STREAM_TEXT_MAX);

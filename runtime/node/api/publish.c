@@ -111,6 +111,8 @@ int myco_publish_async(struct myco *node, const char *subject, struct myco_slice
     struct myco_buf headers = {0};
     int rc = NODE_GIVEN(options, myco_publish_options, given, myco_err_said());
     if (!rc) rc = myco_subject_check_lenient(msg.subject, false, myco_err_said());
+    if (!rc)
+        rc = myco_subject_check_option(msg.subject, node->options.long_subjects, myco_err_said());
     if (rc || !given) return rc ? rc : post(node, &msg, cb, cb_data);
     msg.reply = myco_str(options.reply);
     msg.fence = options.fence;

@@ -4,12 +4,12 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "core/bus/subject_limits.h"
 #include "core/internal.h"
 #include "core/stream/stream.h"
 #include "mycorrizal_relay.h"
 #include "node/call.h"
 #include "stream/headers.h"
-#include "stream/subjects.h"
 
 struct keeping {
     struct myco_core *core;
@@ -111,7 +111,8 @@ static int publish(struct myco *node, const struct myco_msg *msg, const char *st
     if (!stream)
         return myco_err(err, MYCO_ENOTFOUND,
             "no stream stores this subject: create a stream whose subjects include it");
-    int rc = prepare(&append, msg, stored_subject, options, err);
+    int rc = core_subject_check(node->core, msg->subject, err);
+    if (!rc) rc = prepare(&append, msg, stored_subject, options, err);
     if (rc) return rc;
     struct keeping *keeping = myco_try_alloc(
         sizeof *keeping + msg->subject.size + msg->reply.size + msg->headers.size + msg->data.size);

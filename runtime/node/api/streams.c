@@ -101,7 +101,10 @@ static int check_publish(const struct myco_stream *stream, struct myco_slice sub
 {
     uint32_t value_max = stream->septum.node->options.value_size_max;
     if (!value_max) value_max = MYCO_VALUE_SIZE_MAX;
-    if (myco_subject_check_lenient(subject, false, myco_err_said())) return MYCO_EINVAL;
+    if (myco_subject_check_lenient(subject, false, myco_err_said()) ||
+        myco_subject_check_option(
+            subject, stream->septum.node->options.long_subjects, myco_err_said()))
+        return MYCO_EINVAL;
     if (options->key.size > MYCO_STREAM_TEXT_MAX || options->id.size > MYCO_STREAM_TEXT_MAX)
         return node_refuse(MYCO_ETOOBIG, "the key or the ID of a message is longer than %d bytes",
             MYCO_STREAM_TEXT_MAX);

@@ -5,9 +5,9 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "core/bus/subject_limits.h"
 #include "core/internal.h"
 #include "node/call.h"
-#include "stream/subjects.h"
 
 #define FUNCTIONS_MAX 1024
 
@@ -130,11 +130,8 @@ struct subscribe {
 static int do_subscribe(struct myco *node, void *arg)
 {
     struct subscribe *ask = arg;
-    if (!myco_state_feature(node->core->state, MYCO_FEATURE_SUBJECT_INDEX) &&
-        myco_subject_has_literal_wildcard(myco_str(ask->subject)))
-        return myco_err(&ask->err, MYCO_EVERSION,
-            "* and > within a token of a subject are not available yet: a member runs an older "
-            "version that rejects them");
+    int rc = core_subject_check(node->core, myco_str(ask->subject), &ask->err);
+    if (rc) return rc;
     return myco_bus_subscribe_with(myco_core_bus(node->core), myco_str(ask->subject), ask->options,
         ask->cb, ask->data, &ask->sub->bus_sub, &ask->err);
 }

@@ -46,11 +46,11 @@ static void test_check(void)
     for (size_t i = 0; i < sizeof(never) / sizeof(*never); i++) {
         is_int(check(never[i], true), MYCO_EINVAL, "subject %zu is neither", i);
     }
-    char longest[257];
-    memset(longest, 'x', 256);
-    longest[256] = '\0';
-    is_int(check(longest, false), MYCO_EINVAL, "256 bytes are too many");
-    is_int(check(longest + 1, false), 0, "255 are not");
+    char longest[4097];
+    memset(longest, 'x', 4096);
+    longest[4096] = '\0';
+    is_int(check(longest, false), MYCO_EINVAL, "4,096 bytes are too many");
+    is_int(check(longest + 1, false), 0, "4,095 are not");
     struct myco_err err;
     myco_subject_check(myco_str("a..b"), false, &err);
     is_str(err.message, "the subject has an empty token (a leading, trailing or doubled dot)",
@@ -205,20 +205,21 @@ static void count_value(void *value, void *data)
 static void test_edges(void)
 {
     struct myco_trie *trie = myco_trie_new();
-    char deep[256], dots[300];
-    for (unsigned i = 0; i < 255; i++) deep[i] = i % 2 ? '.' : 'a';
-    deep[255] = '\0';
+    char deep[4096], dots[4096];
+    for (unsigned i = 0; i < 4095; i++) deep[i] = i % 2 ? '.' : 'a';
+    deep[4095] = '\0';
     memset(dots, '.', sizeof(dots));
     size_t sum = 0;
     myco_trie_add(trie, myco_str(deep), (void *)1);
     myco_trie_add(trie, myco_str(deep), (void *)1);
     myco_trie_add(trie, myco_str(">"), (void *)1);
-    is_int(
-        myco_trie_match(trie, myco_str(deep), count_value, &sum), 3, "128 tokens; twice is twice");
+    is_int(myco_trie_match(trie, myco_str(deep), count_value, &sum), 3,
+        "2,048 tokens; twice is twice");
     is_int(myco_trie_match(trie, myco_bytes(dots, 255), count_value, &sum), 0,
         "more tokens than a subject can have match nothing");
+    is_int(myco_trie_match(trie, myco_bytes(dots, 300), count_value, &sum), 0, "nor in a long one");
     is_int(
-        myco_trie_match(trie, myco_bytes(dots, 300), count_value, &sum), 0, "nor too many bytes");
+        myco_trie_match(trie, myco_bytes(dots, 4096), count_value, &sum), 0, "nor too many bytes");
     is_int(myco_trie_match(trie, myco_bytes(NULL, 0), count_value, &sum), 0, "nor none");
     for (uintptr_t i = 0; i < 1000; i++) myco_trie_add(trie, myco_str("wide"), (void *)(i + 1));
     sum = 0;

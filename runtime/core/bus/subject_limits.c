@@ -1,0 +1,29 @@
+/* See subject_limits.h. */
+#include "core/bus/subject_limits.h"
+
+#include "base/err.h"
+#include "core/bus/messages.h"
+
+int core_subject_check(
+    const struct myco_core *core, struct myco_slice subject, struct myco_err *err)
+{
+    if (myco_subject_check_option(subject, core->options.long_subjects, err)) return MYCO_EINVAL;
+    if (myco_state_feature(core->state, MYCO_FEATURE_SUBJECT_INDEX) ||
+        !myco_subject_needs_feature(subject))
+        return 0;
+    return myco_err(err, MYCO_EVERSION,
+        "%s are not available yet: a member runs an older version that rejects them",
+        myco_subject_is_long(subject) ? "subjects of more than 255 bytes"
+                                      : "* and > within a token of a subject");
+}
+
+void core_subject_truncate(struct myco_core *core, struct myco_slice *subject)
+{
+    if (!myco_subject_is_long(*subject) || core->options.long_subjects) return;
+    if (!core->messages->has_truncated)
+        MYCO_WARN(core->env->log, "stream",
+            "truncating the subjects of stored messages to 255 bytes: set the option long_subjects",
+            "size=%zu", subject->size);
+    core->messages->has_truncated = true;
+    subject->size = MYCO_SUBJECT_SIZE_MAX;
+}

@@ -296,15 +296,6 @@ function M.get(request)
   }
 end
 
---- The message itself is the answer; the rest of the request's subject may say whose last one.
-function M.get_direct(request, ...)
-  local query <const> = ... and fields.check(fields.GET, { last_by_subj = table.concat({ ... }, ".") }, "bad_request")
-    or fields.read(fields.GET, request.data)
-  local entry <const> = entry_for(request, query)
-  request:answer(entry.data, wire.with(entry.headers, "Nats-Stream", request.name, "Nats-Subject", entry.subject,
-    "Nats-Sequence", entry.offset, "Nats-Time-Stamp", wire.time(entry.time_ms)))
-end
-
 -- kv_get_put.c stores a put itself, unless the put had to wait behind another request of its client.
 local function put_in_stream(request)
   if not wire.is_subject(request.subject) then

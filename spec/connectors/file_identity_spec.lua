@@ -1,9 +1,9 @@
 -- Catches: a file that is mistaken for another one, a bad or busy file that holds up the others, and a dropped file
 -- that is read partly, twice or not at all.
 
+local file_clock = require "spec.support.file_clock"
 local helper = require "spec.support.helper"
 local log_files = require "spec.support.logs"
-local logrotate = require "spec.support.logrotate"
 local source = require "connectors.file.source"
 local task = require "mycorrizal.task"
 local uv = require "luv"
@@ -21,7 +21,7 @@ describe("the file source", function()
 
   local function export(name, middle)
     helper.write(logs:path(name), lines(1000, 1200) .. lines(middle, middle) .. lines(1202, 1400))
-    logrotate.tick(logs.folder)
+    file_clock.tick()
   end
 
   it("does not take another program's log for a generation", function()
@@ -62,7 +62,6 @@ describe("the file source", function()
   it("finds the generations of a log that was empty when the workflow stopped", function()
     logs:empty "app.log"
     local reader <const> = logs:reader("app.log"):once()
-    logrotate.tick(logs.folder)
     logs:append("app.log", lines(1, 2))
     logs:run "mv app.log app.log.1 && gzip app.log.1"
     logs:append("app.log", lines(3, 3))
@@ -73,10 +72,10 @@ describe("the file source", function()
     logs:run "mkdir old"
     logs:empty "app.log"
     local reader <const> = logs:reader("app.log"):open():at_hand(9)
-    logrotate.tick(logs.folder)
+    file_clock.tick()
     logs:append("app.log", lines(1, 2))
     logs:copy("app.log", "old/app.log.1")
-    logrotate.tick(logs.folder)
+    file_clock.tick()
     helper.write(logs:path "app.log", lines(3, 3))
     assert.same({ 1, 2, 3 }, reader:until_count(3):close():once():field "n")
   end)
@@ -84,10 +83,10 @@ describe("the file source", function()
   it("finds a generation that it had not listed yet when it stored a later position", function()
     logs:append("app.log", lines(0, 0))
     local reader <const> = logs:reader("app.log", { rotated_to = { "old" } }):open():until_count(1):at_hand(9)
-    logrotate.tick(logs.folder)
+    file_clock.tick()
     logs:run "mkdir old"
     logs:append("old/app.log.1", lines(2, 2))
-    logrotate.tick(logs.folder)
+    file_clock.tick()
     logs:append("app.log", lines(1, 1))
     local tail <const> = select(2, next(reader.handle.known.tails))
     reader.handle.known:touch(tail) -- The source reads the log before any event has made it list the files.
@@ -103,7 +102,7 @@ describe("the file source", function()
     logs:run "mv app.log old/app.log.1 && touch app.log"
     local handle <const> = reader:open():at_hand(9).handle
     handle.look_ms, handle.quiet_ms = math.huge, math.huge -- No look happens while the lines are written.
-    logrotate.tick(logs.folder)
+    file_clock.tick()
     logs:append("old/app.log.1", lines(2, 2))
     for n = 3, 9 do
       logs:append("app.log", lines(n, n))
@@ -117,10 +116,9 @@ describe("the file source", function()
   it("finds a generation that was created before its predecessor was compressed", function()
     logs:append("app.log", lines(1, 2))
     local reader <const> = logs:reader("app.log"):once()
-    logrotate.tick(logs.folder)
     logs:rename("app.log", "app.log.2")
     logs:append("app.log.1", lines(3, 4))
-    logrotate.tick(logs.folder)
+    file_clock.tick()
     logs:run "gzip app.log.2"
     logs:append("app.log", lines(5, 5))
     reader:open():at_hand(1):close() -- This stores only the position of the compressed file.
@@ -189,7 +187,6 @@ describe("the file source", function()
     logs:run "mkdir in"
     logs:append("in/app.log", lines(1, 1))
     local reader <const> = logs:reader("in/app.log", { follow_links = false }):once()
-    logrotate.tick(logs.folder)
     logs:append("outside", lines(90, 90))
     logs:run "mv in/app.log in/app.log.2 && ln -s ../outside in/app.log.1"
     logs:append("in/app.log", lines(2, 2))
@@ -305,7 +302,6 @@ describe("the file source", function()
       logs:age "a.jsonl"
       local reader <const>, time <const> = logs:reader("*.jsonl", { mode = "whole", min_age = 0 }):once(),
         uv.fs_stat(logs:path "a.jsonl").mtime.sec
-      logrotate.tick(logs.folder)
       export("a.jsonl", 7777)
       assert(uv.fs_utime(logs:path "a.jsonl", time, time))
       assert.equal(802, #reader:once().rows)

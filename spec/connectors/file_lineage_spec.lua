@@ -1,5 +1,6 @@
 -- Catches: lines that are silently lost or repeated when names and content say little about where a file came from.
 
+local file_clock = require "spec.support.file_clock"
 local helper = require "spec.support.helper"
 local log_files = require "spec.support.logs"
 local logrotate = require "spec.support.logrotate"
@@ -49,7 +50,7 @@ describe("the file source", function()
         if tail.file:find "app%.log$" and tail.offset == 0 then return true end
       end
     end, "1ms")
-    logrotate.tick(logs.folder)
+    file_clock.tick()
     assert(os.execute(([[cd %s/logs && rm app.log.1 && mv app.log.1.gz app.log.2.gz && echo '{"n":201}' >app.log &&
       cp app.log app.log.1 && : >app.log && sleep 0.02 && echo '{"n":202}' >>app.log]]):format(logs.folder)))
     assert.same(numbers(1, 202), reader:until_count(202):field "n")
@@ -82,7 +83,6 @@ describe("the file source", function()
   it("reports a file that only its name suggests to be a generation", function()
     logs:empty "logs/app.log"
     local reader <const> = logs:reader("logs/app.log"):once()
-    logrotate.tick(logs.folder)
     logs:append("logs/app.log", lines(1, 1))
     rotate "addextension"
     assert.matches("app.log.1.old.gz is not read", warnings(reader:once()), 1, true)
@@ -94,7 +94,7 @@ describe("the file source", function()
         logs:run("mkdir -p " .. form:format(day):match "^(.*)/")
         logs:append(form:format(day), lines(day, day))
         logs:run(("ln -sfn %s current"):format(form:format(day)))
-        logrotate.tick(logs.folder)
+        file_clock.tick()
       end
       write(7)
       write(8)

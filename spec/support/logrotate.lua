@@ -1,5 +1,6 @@
 -- Rotates a log with the real logrotate, which is either installed, or unpacked in build/logrotate by scripts/setup.
 
+local file_clock <const> = require "spec.support.file_clock"
 local helper <const> = require "spec.support.helper"
 local uv <const> = require "luv"
 
@@ -31,17 +32,6 @@ M.MODES = {
 
 local count = 0
 
---- Waits until the file system's clock has advanced, which takes a few milliseconds.
----@param folder string
-function M.tick(folder)
-  local function now() return uv.fs_stat(helper.write(folder .. "/clock", "x")).mtime end
-  local before <const> = now()
-  helper.wait_until("the clock to advance", 20, function()
-    local time <const> = now()
-    return (time.sec - before.sec) * 1e9 + time.nsec - before.nsec > 1e6
-  end, "1ms")
-end
-
 --- Rotates FOLDER/logs/app.log. Other tasks run meanwhile.
 ---@param folder string
 ---@param mode string a key of MODES
@@ -51,7 +41,7 @@ function M.rotate(folder, mode)
   local config <const> = helper.write(folder .. "/rotate.conf",
     ("%s/logs/app.log {\nrotate 99\nmissingok\n%s\n}\n"):format(folder, directives))
   assert(uv.fs_chmod(config, tonumber("644", 8)))
-  M.tick(folder)
+  file_clock.tick()
   local process <const> = helper.spawn {
     "bash", "-c", 'PATH=$PATH:/usr/sbin:$PWD/build/logrotate/usr/sbin\n'
       .. 'LD_LIBRARY_PATH=$PWD/build/logrotate/usr/lib/$(uname -m)-linux-gnu exec logrotate "$@"', "-",
@@ -59,7 +49,7 @@ function M.rotate(folder, mode)
   }
   process:wait_end()
   assert(process.status == 0, "logrotate failed (scripts/setup provides it): " .. process.err)
-  M.tick(folder)
+  file_clock.tick()
 end
 
 return M

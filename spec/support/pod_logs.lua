@@ -1,5 +1,6 @@
 -- A directory of container logs, as a kubelet and a container runtime write it.
 
+local file_clock <const> = require "spec.support.file_clock"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 local uv <const> = require "luv"
@@ -84,7 +85,8 @@ function Log:rotate(pause)
   pause = pause or function() end
   for _, path in ipairs(self.rotated) do
     -- The compressed file gets a later modification time than the log that follows it.
-    assert(helper.spawn { "sh", "-c", 'sleep 0.01; gzip <"$0" >"$0.tmp"', path }:wait_end() == 0)
+    file_clock.tick()
+    assert(helper.spawn { "sh", "-c", 'gzip <"$0" >"$0.tmp"', path }:wait_end() == 0)
     pause()
     assert(uv.fs_rename(path .. ".tmp", path .. ".gz"))
     pause()

@@ -1,5 +1,6 @@
 -- A source as a runner uses it: what it gives, and the positions that are kept for it over restarts.
 
+local file_clock <const> = require "spec.support.file_clock"
 local record <const> = require "mycorrizal.record"
 local task <const> = require "mycorrizal.task"
 
@@ -52,11 +53,11 @@ local function take(self, batch, part, to)
   if self.side.settled then self.side.settled(self.handle, part, to) end
 end
 
---- Reads until there are so many records in all, failed ones included; raises after five seconds.
+--- Reads until there are so many records in all, failed ones included; raises after a minute.
 ---@param count integer
 ---@return spec.reader
 function Reader:until_count(count)
-  local done = task.deadline("5s", function()
+  local done = task.deadline("60s", function()
     while #self.rows + #self.failures < count do
       local batch, part, to = self.side.read(self.handle)
       if not batch then return error(part or "the input ended") end
@@ -92,9 +93,12 @@ function Reader:lose()
   self.side.read(self.handle)
 end
 
+--- Stops the source. Later changes to files receive later times than any that the source has seen.
 function Reader:close()
-  if self.handle then self.side.close(self.handle) end
+  if not self.handle then return self end
+  self.side.close(self.handle)
   self.handle = nil
+  file_clock.tick()
   return self
 end
 

@@ -1,5 +1,6 @@
 -- Catches: sources that misjudge a file by its size and modification time.
 
+local file <const> = require "mycorrizal.io.file"
 local log_files <const> = require "spec.support.logs"
 local readers <const> = require "spec.support.source_driver"
 local task <const> = require "mycorrizal.task"
@@ -57,7 +58,44 @@ describe("a source of files", function()
     assert.same({ "one" }, reader:once():once():field "content")
   end)
 
+  -- Makes the latest change to a file look as if it had happened in the same clock tick as the previous one.
+  local function equalize_times(reader, name)
+    local stat <const>, position <const> = file.stat(logs:path(name)), select(2, next(reader.positions))
+    position.changed, position.touched = stat.changed, position.touched and stat.touched
+  end
+
+  for mode, expected in pairs { follow = { "one", "two" }, whole = { "one", "one", "two" } } do
+    for _, filter in ipairs { "cat", "gzip" } do
+      it(("notices that %s has extended a file within one clock tick, in mode %s"):format(filter, mode), function()
+        logs:run(("echo one | %s >a"):format(filter))
+        local reader <const> = logs:reader("a", { mode = mode, min_age = 0, format = "lines" }):once()
+        logs:run(("echo two | %s >>a"):format(filter))
+        equalize_times(reader, "a")
+        assert.same(expected, reader:once():once():field "line")
+      end)
+    end
+  end
+
+  it("reads a compressed log that is replaced by one with the same modification time", function()
+    local reader <const> = logs:reader("a.gz", { format = "lines" })
+    for _, text in ipairs { "one", "three" } do
+      logs:run(("echo %s | gzip >a.gz && touch -d 2020-01-01 a.gz"):format(text))
+      reader:once():once()
+    end
+    assert.same({ "one", "three" }, reader:field "line")
+  end)
+
   for _, mode in ipairs { "follow", "whole" } do
+    it("reads other content that has the inode, the size and the times of a position, in mode " .. mode, function()
+      put("a", "one")
+      local reader <const> = logs:reader("a", { mode = mode, min_age = 0, format = "lines" }):once()
+      put("a", "two")
+      equalize_times(reader, "a")
+      finally(function() reader:close() end)
+      assert.truthy(task.deadline("30s", reader.once, reader))
+      assert.same({ "one", "two" }, reader:once():field "line")
+    end)
+
     it("has no lag and reports no loss for a CSV file with only a header, in mode " .. mode, function()
       logs:append("a.csv", "id,v\n")
       logs:age "a.csv"

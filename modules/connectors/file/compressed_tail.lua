@@ -126,7 +126,8 @@ function Packed:position()
 end
 
 local function finish(self)
-  self.is_read, self.is_unsaved, self.has_rest, self.read_changed = true, true, false, self.changed
+  self.is_read, self.is_unsaved, self.has_rest = true, true, false
+  self.read_size, self.read_changed = self.size, self.changed
   drop(self)
 end
 

@@ -41,6 +41,7 @@ local TIME_ERROR <const> = 0.0002 -- seconds; a destination that stores position
 ---@field lines integer that lie before it
 ---@field size integer of the file when it was looked at last
 ---@field changed number likewise, seconds since 1970
+---@field file_size integer? of a compressed or whole file, as it is stored; absent in the positions of earlier versions
 ---@field turn integer counts the files that a part had
 ---@field found myco.record.found? what the file is
 ---@field former myco.record.found? what the file was before it was copied and truncated
@@ -103,5 +104,15 @@ function M.is_earlier(a, b) return a < b - TIME_ERROR end
 ---@param b number?
 ---@return boolean
 function M.is_same_time(a, b) return not a or not b or math.abs(a - b) <= TIME_ERROR end
+
+--- Returns whether a file has the modification time and the size that its lane records. The time alone is not enough,
+--- because it stays the same within one tick of the file system's clock, and programs can set it.
+---@param lane connectors.file.lane
+---@param tail connectors.file.tail
+---@return boolean
+function M.is_unchanged(lane, tail)
+  return not lane.is_stale and M.is_same_time(lane.position.changed, tail.changed)
+    and (lane.position.file_size or tail.size) == tail.size
+end
 
 return M

@@ -51,7 +51,7 @@ function M.recall(known, tail)
   local lane <const> = known.lanes:of_file(tail.key)
   if not lane or not identity.is_same_time(lane.position.born, tail.born) then return false end
   local position <const> = lane.position
-  local is_unchanged <const> = not lane.is_stale and identity.is_same_time(position.changed, tail.changed)
+  local is_unchanged <const> = identity.is_unchanged(lane, tail)
   local digest = position.digest
   if is_unchanged and position.is_read and not lane.from_start then
     tail.is_read, tail.is_packed = true, true

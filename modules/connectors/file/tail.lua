@@ -392,7 +392,7 @@ function Tail:position()
     lines = self.lines, size = self.read_size, changed = self.read_changed, since = self.since, turn = self.turn,
     former = not self.found and self.former or nil, skipped_size = self.skipped_size, gap = self.gap,
     found = self.found, content = self.content, touched = self.content and self.touched,
-    is_blank = self.blank_size == self.size or nil,
+    is_blank = self.blank_size == self.size or nil, file_size = (self.is_packed or self.content) and self.read_size,
     floor = not self.settings.is_whole and self.floor ~= self.read_changed and self.floor or nil,
   }
 end

@@ -68,9 +68,9 @@ local function find_lane(self, tail, latest)
   local own = self.known.lanes:of_file(tail.key)
   if own and (own.position.is_deleted or not identity.is_same_time(own.position.born, tail.born)) then own = nil end
   local position <const> = own and own.position ---@type connectors.file.position?
-  local is_unchanged <const> = position and identity.is_same_time(position.changed, tail.changed)
-    and identity.is_same_time(position.touched, tail.touched)
-  tail.content = is_unchanged and position.content or hash_of(tail)
+  local is_unchanged <const> = own and identity.is_unchanged(own, tail)
+    and identity.is_same_time(own.position.touched, tail.touched)
+  tail.content = is_unchanged and position and position.content or hash_of(tail)
   if position and not position.content then -- The position was stored in follow mode, or for an unreadable file.
     return is_unchanged and own or nil
   end

@@ -43,7 +43,7 @@ function M.rotate(folder, mode)
   assert(uv.fs_chmod(config, tonumber("644", 8)))
   file_clock.tick()
   local process <const> = helper.spawn {
-    "bash", "-c", 'PATH=$PATH:/usr/sbin:$PWD/build/logrotate/usr/sbin\n'
+    "sh", "-c", 'PATH=$PATH:/usr/sbin:$PWD/build/logrotate/usr/sbin\n'
       .. 'LD_LIBRARY_PATH=$PWD/build/logrotate/usr/lib/$(uname -m)-linux-gnu exec logrotate "$@"', "-",
     "--force", "--state", folder .. "/rotate.state", config,
   }

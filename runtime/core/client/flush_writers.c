@@ -5,6 +5,7 @@
 #include "core/client/write_behind.h"
 #include "core/internal.h"
 #include "core/serve/backlog.h"
+#include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 
 #define LIMIT_MS     5000
@@ -17,24 +18,46 @@ struct flush {
     struct myco_list link; /* core->ask->flushes */
     struct myco_core *core;
     uint64_t septum, began_ms;
+    struct myco_map cutoffs; /* core_hypha.stream → struct cutoff */
     struct myco_timer timer;
     myco_result_cb cb;
     void *data;
 };
 
-static bool has_old_changes(struct core_hypha *copy, uint64_t age_ms, size_t *budget)
+/* A flush waits for a shard's changes up to this time. It is in the shard's log time, which does not
+ * advance in step with the node's clock. */
+struct cutoff {
+    uint64_t epoch, time_ms;
+};
+
+/* Each epoch rebuilds the index, which dates the changes that it finds to its own creation. */
+static uint64_t cutoff_ms(struct flush *flush, const struct core_hypha *copy)
+{
+    struct cutoff now = {myco_hypha_set(copy->hypha)->epoch, core_expiry_now(copy)};
+    struct cutoff *cutoff = myco_map_get(&flush->cutoffs, copy->stream);
+    if (cutoff && cutoff->epoch == now.epoch) return cutoff->time_ms;
+    if (!cutoff) {
+        cutoff = myco_alloc(sizeof *cutoff);
+        myco_map_put(&flush->cutoffs, copy->stream, cutoff);
+    }
+    *cutoff = now;
+    return now.time_ms;
+}
+
+static bool has_old_changes(struct flush *flush, struct core_hypha *copy, size_t *budget)
 {
     struct core_backlog_size size = {0};
     core_backlog_tick(copy, budget);
     if (!core_backlog_pending(copy)) return false;
+    uint64_t now_ms = core_expiry_now(copy); /* Read first, so that no change appears too recent. */
     core_backlog_measure(copy, 0, &size);
-    return !size.changes || size.age_ms >= age_ms; /* Without changes, it is still being indexed. */
+    if (!size.changes) return true; /* The shard is still being indexed. */
+    return now_ms <= cutoff_ms(flush, copy) + size.age_ms;
 }
 
-static bool is_pending(const struct flush *flush)
+static bool is_pending(struct flush *flush)
 {
     struct myco_core *core = flush->core;
-    uint64_t age_ms = myco_now_ms(core->env) - flush->began_ms;
     size_t budget = INDEX_BUDGET;
     if (!core->joined || core->failed) return false;
     bool pending = core_behinds_hurry(core, flush->septum, flush->began_ms);
@@ -44,7 +67,7 @@ static bool is_pending(const struct flush *flush)
         if (flush->septum && septum != myco_state_septum_current(core->state, flush->septum))
             continue;
         bool may_have_writer = core->up.count || core_behinds_open(core, septum);
-        if (may_have_writer && has_old_changes(copy, age_ms, &budget)) pending = true;
+        if (may_have_writer && has_old_changes(flush, copy, &budget)) pending = true;
     }
     return pending;
 }
@@ -55,6 +78,8 @@ static void finish(struct flush *flush, int status)
     myco_list_remove(&flush->link);
     struct myco_result result = {.status = status, .message = status ? myco_strerror(status) : ""};
     flush->cb(&result, flush->data);
+    MYCO_MAP_EACH (struct cutoff, cutoff, &flush->cutoffs) myco_free(cutoff);
+    myco_map_free(&flush->cutoffs);
     myco_free(flush);
 }
 

@@ -286,6 +286,25 @@ static void test_close(bool database_down)
     myco_sim_free(world.trio.sim);
 }
 
+/* After the wall clock steps back, a shard's time runs slower than the monotonic clock. */
+static void test_flush_with_slow_log_time(void)
+{
+    struct answer flush = {0};
+    unsigned primary = 0;
+    start_world(13, "kind=cache hyphae=1", 0);
+    uint64_t id = myco_state_septum(core_of(0)->state, world.septum)->hyphae[0].set.primary;
+    while (core_of(primary)->identity.id != id) primary++;
+    start_writer((primary + 1) % CORE_TRIO);
+    run(3000);
+    world.database_down = true;
+    change(primary, PUT, &world.keys[0]);
+    core_writers_flush(core_of(primary), 0, on_answer, &flush);
+    myco_sim_jump_wall(world.trio.sim, primary, -1000);
+    is_int(
+        await(&flush), MYCO_ETIMEDOUT, "a flush waits for a change that immediately precedes it");
+    myco_sim_free(world.trio.sim);
+}
+
 static void test_redis_delete(void)
 {
     start_world(5, "kind=cache hyphae=1 idle=1s", 0);
@@ -493,6 +512,7 @@ int main(int argc, char **argv)
     test_load_of_expired_entry(false);
     test_close(false);
     test_close(true);
+    test_flush_with_slow_log_time();
     test_redis_delete();
     test_backlog_metrics();
     test_fence_names();

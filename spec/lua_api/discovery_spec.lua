@@ -301,11 +301,13 @@ describe("discovery", function()
       local hash = node:inspect("discovery").name_hash
       local path = ("%s/store/discovery/%s/"):format(folder, hash)
       helper.wait_until("its object", 20, function() return io.open(path .. node.id) end):close()
-      helper.write(path .. "00000000000000aa", '{"address":"127.0.0.9:9","every_ms":200}')
+      local announcement = '{"address":"127.0.0.9:9","every_ms":%d}'
+      helper.write(path .. "00000000000000aa", announcement:format(60000))
       helper.write(path .. "00000000000000ab", "garbage")
       helper.wait_until("the candidate", 20, function()
         return node:inspect("discovery").candidates[1] == "127.0.0.9:9"
       end)
+      helper.write(path .. "00000000000000aa", announcement:format(200))
       helper.wait_until("it to be removed", 20, function()
         local file = io.open(path .. "00000000000000aa")
         if file then file:close() end

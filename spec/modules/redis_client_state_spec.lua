@@ -21,6 +21,8 @@ describe("a Redis client", function()
   setup(function()
     folder = helper.new_folder()
     node, address = nodes.start(folder, 'timeout = "30s"')
+    -- After a lease has lapsed, an invalidation can arrive late.
+    assert.equal(0, helper.pulse(node, { "-e", 'assert(nodosum:set_lease "10s")' }).status)
     valkey = redis.start_valkey()
   end)
 

@@ -33,6 +33,7 @@ local KINDS <const> = {
   overlap = { 400, 10065, "subjects overlap with an existing stream" },
   wrong_last = { 400, 10071, "wrong last sequence" },
   not_stored = { 503, 10077, "maximum bytes or messages exceeded" },
+  pull_rate_limit = { 400, 10086, "rate_limit_bps is valid only for a push consumer" },
   queue_ack = { 400, 10098, "a work queue requires ack_policy 'explicit'" },
   queue_unfiltered = { 400, 10099, "a consumer without a filter must be the only consumer of a work queue" },
   queue_overlap = { 400, 10100, "the filters of a work queue's consumers must not overlap" },
@@ -55,6 +56,7 @@ local KINDS <const> = {
   schedule_pattern = { 400, 10189, "Nats-Schedule or its time zone is invalid" },
   schedule_target = { 400, 10190, "Nats-Schedule-Target must be another subject of the same stream" },
   schedule_rollup = { 400, 10192, "the roll-up of a schedule must be 'sub'" },
+  scheduler = { 400, 10212, "Nats-Scheduler must be the subject of a schedule, and not that of this message" },
   schedule_source = { 400, 10203, "Nats-Schedule-Source must be a third subject, without wildcards" },
 }
 

@@ -62,6 +62,8 @@ static bool deliver(
         return false;
     consumer->backlog.pending = pending;
     consumer->sequence++;
+    consumer->rate.last_size = nats_delivery_size(&msg);
+    if (consumer->config.bytes_per_ms > 0) consumer->rate.level += (double)consumer->rate.last_size;
     if (entry->offset > consumer->offset) consumer->offset = entry->offset;
     nats_sample_delivery(consumer, entry->offset);
     if (entry->attempt > 1) return true;
@@ -85,6 +87,28 @@ static bool delay_replay(struct nats_consumer *consumer, const struct nats_entry
     return consumer->replay.due_ms > nats_consumer_now(consumer);
 }
 
+/* Returns how long the rate limit delays the next delivery. */
+static uint64_t rate_delay_ms(struct nats_consumer *consumer, uint64_t now)
+{
+    const struct nats_consumer_config *config = &consumer->config;
+    if (config->bytes_per_ms <= 0) return 0;
+    consumer->rate.level -= (double)(now - consumer->rate.drained_ms) * config->bytes_per_ms;
+    consumer->rate.drained_ms = now;
+    if (consumer->rate.level < 0) consumer->rate.level = 0;
+    double excess = consumer->rate.level - config->burst_size;
+    return excess > 0 ? (uint64_t)(excess / config->bytes_per_ms) + 1 : 0;
+}
+
+/* Estimates how many messages can be delivered without a delay, so that few are put back. */
+static unsigned page_count(const struct nats_consumer *consumer)
+{
+    if (is_replaying(consumer)) return 1;
+    if (consumer->config.bytes_per_ms <= 0 || !consumer->rate.last_size) return PAGE_MAX;
+    double count =
+        (consumer->config.burst_size - consumer->rate.level) / (double)consumer->rate.last_size;
+    return count < PAGE_MAX ? (unsigned)count + 1 : PAGE_MAX;
+}
+
 /* Nothing can be delivered now. A message that stayed in the feed would use up its `ack_wait`. */
 static uint64_t suspend(struct nats_consumer *consumer, uint64_t until_ms)
 {
@@ -105,12 +129,12 @@ static bool has_demand(const struct nats_consumer *consumer)
 static uint64_t pump(struct nats_consumer *consumer)
 {
     uint64_t now = nats_consumer_now(consumer), pending;
-    unsigned count = is_replaying(consumer) ? 1 : PAGE_MAX, wait_ms = WAIT_MS;
     struct nats_entry entry;
     if (now < consumer->config.paused_until_ms)
         return suspend(consumer, consumer->config.paused_until_ms);
     if (now < consumer->replay.due_ms) return suspend(consumer, consumer->replay.due_ms);
-    while (has_demand(consumer) && nats_feed_peek(consumer->feed, &entry, &pending)) {
+    while (has_demand(consumer) && !rate_delay_ms(consumer, now) &&
+           nats_feed_peek(consumer->feed, &entry, &pending)) {
         if (delay_replay(consumer, &entry)) return suspend(consumer, consumer->replay.due_ms);
         if (deliver(consumer, &entry, pending))
             nats_feed_delivered(consumer->feed, &entry);
@@ -118,6 +142,9 @@ static uint64_t pump(struct nats_consumer *consumer)
             return now + RETRY_MS;
     }
     if (!has_demand(consumer)) return suspend(consumer, NATS_NEVER);
+    uint64_t delay_ms = rate_delay_ms(consumer, now);
+    if (delay_ms) return suspend(consumer, now + delay_ms);
+    unsigned count = page_count(consumer), wait_ms = WAIT_MS;
     if (!consumer->config.is_push) nats_pull_demand(consumer, &count, &wait_ms);
     return nats_feed_fetch(consumer->feed, count, wait_ms);
 }

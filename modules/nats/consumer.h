@@ -16,6 +16,7 @@
 enum nats_ack_policy { NATS_ACK_NONE, NATS_ACK_EXPLICIT, NATS_ACK_ALL };
 enum nats_priority_policy { NATS_NO_PRIORITY, NATS_OVERFLOW, NATS_PINNED, NATS_PRIORITIZED };
 enum { NATS_LABEL_SIZE = 32 }; /* Holds the name of a priority group, or the ID of a pin. */
+enum { NATS_PRIORITY_GROUPS_MAX = 32 };
 
 /* A limit or interval of 0 is not set. */
 struct nats_consumer_config {
@@ -23,10 +24,11 @@ struct nats_consumer_config {
     bool is_push, headers_only, flow_control;
     uint64_t max_waiting, max_batch, max_bytes, max_expires_ms;
     uint64_t heartbeat_ms, sample_percent;
+    double bytes_per_ms, burst_size; /* The rate limit. */
     bool replays_original;
     uint64_t paused_until_ms; /* On the loop's clock. */
     enum nats_priority_policy priority_policy;
-    char priority_group[NATS_LABEL_SIZE];
+    char priority_groups[NATS_PRIORITY_GROUPS_MAX * NATS_LABEL_SIZE]; /* Separated by spaces. */
     uint64_t pin_ttl_ms;
 };
 
@@ -112,6 +114,11 @@ struct nats_consumer {
         uint64_t due_ms;             /* Of the next one. */
         bool has_caught_up;
     } replay;
+    struct {
+        double level; /* Deliveries add their size, and it drains at the configured rate. */
+        uint64_t drained_ms;
+        size_t last_size;
+    } rate;                  /* A leaky bucket. */
     struct myco_map samples; /* From offsets to the uv_hrtime() of their deliveries. */
     struct myco_map allowed; /* The users that `events.may` has accepted, by their hash. */
     uint64_t access_version;

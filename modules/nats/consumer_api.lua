@@ -3,10 +3,10 @@
 local Group <const> = require "nats.durable_consumer"
 local advisories <const> = require "nats.advisories"
 local configs <const> = require "nats.consumer_config"
-local core <const> = require "mycorrizal.core"
 local fields <const> = require "nats.request_fields"
 local json <const> = require "mycorrizal.json"
 local leases <const> = require "nats.consumer_leases"
+local listing <const> = require "mycorrizal.shard_listing"
 local loop <const> = require "mycorrizal.io.loop"
 local priority <const> = require "nats.consumer_priority"
 local refusal <const> = require "nats.api_errors"
@@ -207,6 +207,30 @@ local function add_group(request, consumer, notes)
     "a stream can have at most 4,096 consumers, counting those that are durable or use acknowledgements") or refused)
 end
 
+local function ensure_group(request, old)
+  local consumer <const> = old.is_group and old or change(request, old, function(note)
+    if not note.is_group then note.is_group, note.before, note.edition = true, note.offset, note.edition + 1 end
+  end)
+  Group.open(request.jetstream.catalog, request.source, consumer):close()
+  return consumer
+end
+
+--- Gives each consumer of the stream a group, because interest retention keeps messages only for groups.
+---@param request nats.request
+function M.ensure_groups(request)
+  for _, name in ipairs(M.names_of(request.jetstream.catalog, request.source)) do
+    local consumer <const> = noted(request, name)
+    local refused <const> = consumer and refusal.catch(ensure_group, request, consumer)
+    if refused and noted(request, name) then error(refused) end
+  end
+end
+
+-- The stream may have been updated since the request began.
+local function has_interest_retention(request)
+  local record <const> = request.jetstream.catalog:record(request.source.name)
+  return record and listing.options_of(record).keep == "interest"
+end
+
 -- nil: another was quicker.
 local function add(request, consumer)
   local source <const>, notes <const> = request.source, request.jetstream.catalog:notes()
@@ -223,6 +247,7 @@ local function add(request, consumer)
   if code == "ECONFLICT" then return nil end
   must(done, message, code)
   if consumer.is_group then add_group(request, consumer, notes) end
+  if not consumer.is_group and has_interest_retention(request) then consumer = ensure_group(request, consumer) end
   advise(request, "CREATED", consumer.config.name)
   return consumer
 end
@@ -255,7 +280,6 @@ local function create(request, name, is_durable)
   if old and (given.durable_name or "") == "" then given.durable_name = old.config.durable_name end
   local config <const> = configs.read(given, name, source)
   check(config.durable_name or not is_durable, "durable_name is missing")
-  check(not config.priority_policy or not unindexed.applies(source.node), "priority_policy: upgrade all nodes first")
   local new <const> = {
     stream = source.name, config = config, filters = filters_of(source, config), made = new_name(), edition = 0,
     created_ms = math.floor(loop.wall_ms()), sequence = 0,
@@ -311,7 +335,7 @@ function M.reset(request, name)
   if unindexed.applies(source.node) then raise("invalid_reset", "upgrade all nodes first") end
   if offset then check_reset(source, old, offset) end
   offset = math.min(offset or info_of(request, old).ack_floor.stream_seq + 1, source:look().last + 1)
-  if old.is_group then must(task.await(core.stream_seek, source.stream.handle, name, 0, offset, 0)) end
+  if old.is_group then Group.seek(source, old, offset) end
   local info <const> = info_of(request, change(request, old, function(note)
     note.sequence, note.offset, note.edition, note.resets = 0, offset - 1, note.edition + 1, (note.resets or 0) + 1
   end))
@@ -323,7 +347,9 @@ end
 function M.unpin(request, name)
   local group <const> = fields.read(fields.UNPIN, request.data).group
   local old <const> = noted(request, name) or raise "no_consumer"
-  if not group or group ~= (old.config.priority_groups or {})[1] then raise "no_priority_group" end
+  local is_known = false
+  for _, known in ipairs(old.config.priority_groups or {}) do is_known = is_known or known == group end
+  if not is_known then raise "no_priority_group" end
   info_of(request, change(request, old, priority.release)) -- This node obeys before it responds.
   return {}
 end

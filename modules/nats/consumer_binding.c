@@ -99,7 +99,7 @@ static void on_measure(void *data)
 
 /* ── Methods of a consumer ── */
 
-/* configure(JetStream configuration, priority group, milliseconds until a pause ends) */
+/* configure(JetStream configuration, priority groups, ms until a pause ends, max_msg_size or 0) */
 static int configure(lua_State *L)
 {
     static const char *const acks[] = {"none", "explicit", "all", NULL};
@@ -122,7 +122,10 @@ static int configure(lua_State *L)
     config->pin_ttl_ms = nats_ms_of(number_at(L, field(L, "priority_timeout")));
     config->priority_policy = (enum nats_priority_policy)luaL_checkoption(
         L, field(L, "priority_policy"), "none", priorities);
-    snprintf(config->priority_group, sizeof config->priority_group, "%s", luaL_checkstring(L, 3));
+    snprintf(config->priority_groups, sizeof config->priority_groups, "%s", luaL_checkstring(L, 3));
+    config->bytes_per_ms = (double)number_at(L, field(L, "rate_limit_bps")) / 8000;
+    config->burst_size =
+        (double)(number_at(L, 5) ? number_at(L, 5) : consumer->server->options.payload_max);
     config->paused_until_ms = deadline_after(consumer, number_at(L, 4));
     nats_consumer_wake(consumer);
     return 0;

@@ -2,6 +2,7 @@
 
 local fields <const> = require "nats.request_fields"
 local refusal <const> = require "nats.api_errors"
+local unindexed <const> = require "nats.unindexed"
 local wire <const> = require "nats.wire"
 
 local raise <const> = refusal.raise
@@ -28,6 +29,7 @@ local function check_together(config)
   if config.flow_control and not config.idle_heartbeat then raise "flow_control" end
   if config.backoff and config.max_deliver > 0 and config.max_deliver < #config.backoff then raise "backoff" end
   local is_push <const> = config.deliver_subject ~= nil
+  if config.rate_limit_bps and not is_push then raise "pull_rate_limit" end
   for _, name in ipairs(is_push and { "max_waiting", "priority_groups" } or { "flow_control", "idle_heartbeat" }) do
     check(not config[name], "the field %s is not valid for a %s consumer", name, is_push and "push" or "pull")
   end
@@ -66,6 +68,14 @@ local function apply_priority(config)
   config.priority_timeout = config.priority_timeout or (120 * SECOND)
 end
 
+-- Nodes of version 0.1.0 would not apply these settings.
+local function check_for_older_nodes(config)
+  local name <const> = config.priority_policy and "priority_policy" or config.rate_limit_bps and "rate_limit_bps"
+    or config.max_deliver > 65534 and "a max_deliver above 65,534"
+    or (config.inactive_threshold or 0) > 30 * 86400 * SECOND and "an inactive_threshold above 30 days"
+  check(not name, "%s: upgrade all nodes first", name)
+end
+
 -- The stream's consumer_limits are both defaults and upper bounds.
 local function apply_limits(config, given, limits)
   for _, name in ipairs { "inactive_threshold", "max_ack_pending" } do
@@ -90,6 +100,7 @@ function M.read(given, name, source)
   check_filters(config)
   apply_priority(config)
   apply_limits(config, given, source.config.consumer_limits or {})
+  if unindexed.applies(source.node) then check_for_older_nodes(config) end
   config.name, config.ack_wait = name, config.backoff and config.backoff[1] or config.ack_wait
   if not config.deliver_subject then config.max_waiting = config.max_waiting or 512 end
   if not config.durable_name then config.inactive_threshold = config.inactive_threshold or (5 * SECOND) end

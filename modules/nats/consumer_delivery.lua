@@ -28,6 +28,7 @@ local IDLE_MS <const> = 5000 -- A consumer that has no clients here for this lon
 ---@field is_saving boolean?
 ---@field is_coordinating boolean? whether a task of consumer_priority.lua or consumer_leases.lua is running
 ---@field private feed { member: myco.consumer?, changes: nats.changes?, has_failed: boolean? }
+---@field private was_reader boolean? whether it has got a group that does not know this node's position yet
 ---@field private trouble string? the last failure that was logged
 local Serving <const> = {}
 Serving.__index = Serving
@@ -60,6 +61,11 @@ local function pointer_of(member) return member and core.consumer_pointer(member
 local function attach_stream(self, feed)
   local consumer <const>, is_unindexed <const> = self.consumer, unindexed.applies(self.source.node)
   feed.member = consumer.is_group and Group.open(self.jetstream.catalog, self.source, consumer) or nil
+  if feed == self.feed and self.was_reader then
+    local is_ahead <const> = consumer.offset > Group.progress(self.source, consumer).offset
+    if is_ahead then Group.seek(self.source, consumer, consumer.offset + 1) end
+    self.was_reader = nil
+  end
   if feed ~= self.feed then return end
   self.handle:attach(pointer_of(feed.member), table.concat(consumer.filters, " "), consumer.latest_at, is_unindexed)
 end
@@ -126,8 +132,8 @@ end
 
 local function configure(self)
   local config <const> = self.consumer.config
-  self.handle:configure(config, config.priority_groups and config.priority_groups[1] or "",
-    wire.ms_until(config.pause_until))
+  self.handle:configure(config, table.concat(config.priority_groups or {}, " "), wire.ms_until(config.pause_until),
+    math.max(self.source.config.max_msg_size, 0))
 end
 
 local function set_position(self, sequence, offset)
@@ -148,6 +154,7 @@ function Serving:follow(noted)
     set_position(self, noted.sequence, math.max(own.offset, noted.offset))
   end
   own.config, own.filters, own.edition, own.resets = noted.config, noted.filters, noted.edition, noted.resets
+  if noted.is_group and not own.is_group then own.is_group, own.before, self.was_reader = true, noted.before, true end
   if is_updated then configure(self) end
   if is_updated or is_passed and not own.is_group then renew_feed(self) end
   priority.follow(self, noted.pin)

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "nats/consumer.h"
+#include "stream/filter.h"
 
 #define WRONG_PIN "423 Nats-Wrong-Pin-Id"
 
@@ -39,8 +40,9 @@ const char *nats_priority_admit(struct nats_consumer *consumer, const struct nat
     if (pull->priority && config->priority_policy != NATS_PRIORITIZED)
         return "400 bad request: priority requires the priority_policy prioritized";
     if (pull->priority > PRIORITY_MAX) return "400 bad request: priority must be from 0 to 9";
-    if (config->priority_policy && strcmp(pull->group, config->priority_group) != 0)
-        return "400 bad request: group must name the consumer's priority group";
+    if (config->priority_policy &&
+        !myco_filter_match(myco_str(config->priority_groups), myco_str(pull->group)))
+        return "400 bad request: group must name one of the consumer's priority groups";
     if (!*pull->pin) return NULL;
     if (!holds_pin(consumer, pull)) return WRONG_PIN;
     consumer->pin.until_ms = nats_consumer_now(consumer) + config->pin_ttl_ms;

@@ -14,6 +14,8 @@ local wire <const> = require "nats.wire"
 local must <const> = refusal.must
 
 local PENDING_MAX <const> = 65536
+local RETRIES_MAX <const> = 65533
+local IDLE_MS_MAX <const> = 30 * 86400000
 local LEAVE_MS <const> = 2000 -- for the other nodes to hear that it is deleted
 
 local Group <const> = {}
@@ -38,10 +40,11 @@ local function join(stream, consumer)
     from = consumer.before + 1, filter = filters[1] and not filters_here and filters or nil,
     latest_at = consumer.latest_at, relayed = is_upgraded and config.ack_policy ~= "none", ack_steps = steps,
     ack = wire.duration(wire.ms(config.ack_wait)), backoff = "1ms", backoff_max = "1ms",
-    retries = config.max_deliver > 0 and config.max_deliver - 1 or nil,
+    retries = config.max_deliver > 0 and config.max_deliver - 1 <= RETRIES_MAX and config.max_deliver - 1 or nil,
     pending = config.max_ack_pending > 0 and math.min(config.max_ack_pending, PENDING_MAX) or PENDING_MAX,
     -- The group expires by itself if no node saw its consumer expire.
-    idle = idle_ms and wire.duration(idle_ms + wire.ms(config.ack_wait) // 2 + 3600000) or nil,
+    idle = idle_ms and idle_ms <= IDLE_MS_MAX
+      and wire.duration(idle_ms + wire.ms(config.ack_wait) // 2 + 3600000) or nil,
   })
 end
 
@@ -97,6 +100,14 @@ function Group.progress(source, consumer)
   local offset <const> = group.reached or part.last - (group.lag - open)
   if consumer.config.ack_policy == "none" then return { offset = offset, floor = offset, open = 0, retried = 0 } end
   return { offset = offset, floor = group.floor, open = open, retried = group.retried or group.waiting }
+end
+
+--- Makes the group forget its deliveries, and continue at an offset.
+---@param stream nats.stream
+---@param consumer nats.consumer
+---@param offset integer
+function Group.seek(stream, consumer, offset)
+  must(task.await(core.stream_seek, stream.stream.handle, consumer.config.name, 0, offset, 0))
 end
 
 --- Deletes the group of a deleted consumer, once the other nodes have stopped serving it.

@@ -5,6 +5,7 @@
  */
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
 #include "base/digest.h"
 #include "base/err.h"
@@ -145,4 +146,14 @@ void nats_write_headers(struct myco_buf *to, const struct myco_msg *msg)
         myco_buf_printf(to, "\r\n");
     }
     if (has_any) myco_buf_printf(to, "\r\n");
+}
+
+void nats_end_headers(struct myco_buf *to, uint64_t time_ms)
+{
+    time_t seconds = (time_t)(time_ms / 1000);
+    struct tm date = {0};
+    gmtime_r(&seconds, &date);
+    myco_buf_printf(to, "Nats-Time-Stamp: %04d-%02d-%02dT%02d:%02d:%02d.%03uZ\r\n\r\n",
+        date.tm_year + 1900, date.tm_mon + 1, date.tm_mday, date.tm_hour, date.tm_min, date.tm_sec,
+        (unsigned)(time_ms % 1000));
 }

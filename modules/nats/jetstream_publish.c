@@ -28,7 +28,8 @@ enum {
     ROLLUP_FAILED = 10111,
     TTL_INVALID = 10165,
     TTL_DISABLED = 10166,
-    SCHEDULES_DISABLED = 10188
+    SCHEDULES_DISABLED = 10188,
+    SCHEDULER_INVALID = 10212
 };
 
 struct keeping {
@@ -165,16 +166,6 @@ struct conditions {
     struct myco_stream_publish_options options;
 };
 
-static int refuse_unknown(struct myco_slice headers, struct myco_err *err)
-{
-    static const char *const names[] = {"Nats-Scheduler"};
-    struct myco_slice value;
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        if (nats_header(headers, names[i], &value))
-            return myco_err(err, MYCO_EINVAL, "the header %s is not supported", names[i]);
-    return 0;
-}
-
 static bool is_text(struct myco_slice value, const char *text)
 {
     return value.size == strlen(text) && memcmp(value.data, text, value.size) == 0;
@@ -215,7 +206,7 @@ static int read_conditions(
     if (nats_header(headers, "Nats-Msg-Id", &value)) nats_message_id(value, read->id);
     if (nats_header(headers, "Nats-Expected-Last-Msg-Id", &value))
         read->options.if_last_id = myco_str(nats_message_id(value, read->last_id));
-    return refuse_unknown(headers, err);
+    return 0;
 }
 
 /* Reads "never", a number of seconds, or a duration such as "1h2m3.5s". */
@@ -255,6 +246,11 @@ static bool has(struct myco_slice headers, const char *name)
     return headers.size && nats_header(headers, name, &value);
 }
 
+static bool changes_schedule(struct myco_slice headers)
+{
+    return has(headers, "Nats-Schedule") || has(headers, "Nats-Scheduler");
+}
+
 static int reject(struct myco_err *err, int number, const char *reason)
 {
     myco_err(err, MYCO_EINVAL, "%s", reason);
@@ -265,11 +261,15 @@ static int reject(struct myco_err *err, int number, const char *reason)
 static int check_settings(
     struct myco_slice settings, struct myco_slice headers, uint64_t *ttl_ms, struct myco_err *err)
 {
-    struct myco_slice ttl;
+    struct myco_slice ttl, next;
     if (has(settings, "Sealed")) return reject(err, SEALED, "invalid operation on sealed stream");
-    if (has(headers, "Nats-Schedule") && !has(settings, "Schedules"))
-        return reject(err, SCHEDULES_DISABLED,
-            "Nats-Schedule requires the stream setting allow_msg_schedules");
+    bool has_next = headers.size && nats_header(headers, "Nats-Schedule-Next", &next);
+    if (has_next != has(headers, "Nats-Scheduler") || (has_next && !is_text(next, "purge")))
+        return reject(err, SCHEDULER_INVALID,
+            "Nats-Scheduler and 'Nats-Schedule-Next: purge' must be used together");
+    if (changes_schedule(headers) && !has(settings, "Schedules"))
+        return reject(
+            err, SCHEDULES_DISABLED, "schedules require the stream setting allow_msg_schedules");
     if (!headers.size || !nats_header(headers, "Nats-TTL", &ttl)) return 0;
     if (!read_ttl(ttl, ttl_ms))
         return reject(err, TTL_INVALID, "Nats-TTL must be 'never' or a duration of at least 1s");
@@ -341,7 +341,7 @@ void nats_keep(struct nats_server *server, struct nats_client *client, const cha
         myco_buf_free(&mapped);
         return;
     }
-    if (!rc && client && has(headers, "Nats-Schedule")) {
+    if (!rc && client && changes_schedule(headers)) {
         myco_buf_free(&mapped);
         schedule(client, msg, headers);
         return;

@@ -2,7 +2,6 @@
  * catalog.lua reports which these are. jetstream.lua answers all other requests to a bucket. */
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/hash.h"
 #include "base/mem.h"
@@ -167,20 +166,16 @@ static void write_value_headers(
 {
     int size = (int)asked->bucket.size;
     const char *bucket = asked->bucket.data;
-    time_t seconds = (time_t)(value->time_ms / 1000);
-    struct tm date = {0};
-    gmtime_r(&seconds, &date);
     nats_write_headers(out, &value->msg);
     if (out->size >= 2)
         out->size -= 2; /* The empty line that ends them. */
     else
         myco_buf_printf(out, "NATS/1.0\r\n");
     myco_buf_printf(out,
-        "Nats-Stream: KV_%.*s\r\nNats-Subject: $KV.%.*s.%.*s\r\nNats-Sequence: %llu\r\n"
-        "Nats-Time-Stamp: %04d-%02d-%02dT%02d:%02d:%02d.%03uZ\r\n\r\n",
-        size, bucket, size, bucket, (int)asked->key.size, (const char *)asked->key.data,
-        (unsigned long long)value->position.offset, date.tm_year + 1900, date.tm_mon + 1,
-        date.tm_mday, date.tm_hour, date.tm_min, date.tm_sec, (unsigned)(value->time_ms % 1000));
+        "Nats-Stream: KV_%.*s\r\nNats-Subject: $KV.%.*s.%.*s\r\nNats-Sequence: %llu\r\n", size,
+        bucket, size, bucket, (int)asked->key.size, (const char *)asked->key.data,
+        (unsigned long long)value->position.offset);
+    nats_end_headers(out, value->time_ms);
 }
 
 static void on_selected(const struct myco_kept_page *page, void *data)

@@ -239,6 +239,8 @@ bool nats_header(struct myco_slice headers, const char *name, struct myco_slice 
 const char *nats_message_id(struct myco_slice value, char id[MYCO_STREAM_TEXT_MAX + 1]);
 /* From ours; nothing when there are none. */
 void nats_write_headers(struct myco_buf *to, const struct myco_msg *msg);
+/* Writes the header Nats-Time-Stamp, and the empty line that ends the headers. */
+void nats_end_headers(struct myco_buf *to, uint64_t time_ms);
 /* A header of ours that says which client wants no echo. */
 #define NATS_FROM "Nats-From"
 

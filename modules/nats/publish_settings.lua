@@ -18,27 +18,62 @@ local FLAGS <const> = {
 
 local function is_function(token) return token:find "^%$%d+$" or token:find "^{{.*}}$" end
 
+-- The functions that take a wildcard and one more argument, with their codes in subject_mapping.h.
+local CUTS <const> = {
+  left = "l", right = "r", splitfromleft = "L", splitfromright = "R", slicefromleft = "s", slicefromright = "S",
+  split = "/",
+}
+
+local function parse_call(token)
+  local name <const>, list <const> = token:gsub("^%$(%d+)$", "{{wildcard(%1)}}"):match "^{{ *(%a+) *%((.*)%) *}}$"
+  local arguments <const> = {}
+  for argument in ((list or "") .. ","):gmatch "([^,]*)," do arguments[#arguments + 1] = argument:gsub("^ +", "") end
+  return (name or ""):lower(), arguments
+end
+
+local function number_of(argument)
+  local number <const> = tonumber(argument:match "^(%d+) *$")
+  return number and number < 1 << 31 and number
+end
+
+local function compile_partition(arguments, positions)
+  local numbers <const> = {}
+  for i, argument in ipairs(arguments) do
+    numbers[i] = i == 1 and number_of(argument) or positions[number_of(argument)]
+    if not numbers[i] then return nil end
+  end
+  return "%" .. table.concat(numbers, ",")
+end
+
 -- `positions` has the position of each * of the source, and under ">" that of its last token.
 local function compile_token(token, positions)
   if token == ">" then return positions[">"] and ">" .. positions[">"] end
   if not is_function(token) then return token ~= "*" and "=" .. token end
-  local call <const> = token:gsub(" ", ""):lower()
-  local index <const> = tonumber(call:match "^%$(%d+)$" or call:match "^{{wildcard%((%d+)%)}}$")
-  if index then return positions[index] and "*" .. positions[index] end
-  local compiled, indexes = call:match "^{{partition%(([1-9]%d*)([,%d]*)%)}}$"
-  if not compiled or #compiled > 9 then return nil end
-  for number in indexes:gmatch "%d+" do
-    if not positions[tonumber(number)] then return nil end
-    compiled = compiled .. "," .. positions[tonumber(number)]
-  end
-  return "%" .. compiled
+  local name <const>, arguments <const> = parse_call(token)
+  local first <const> = number_of(arguments[1])
+  if name == "partition" then return compile_partition(arguments, positions) end
+  if name == "random" then return #arguments == 1 and first and "?" .. first end
+  if not positions[first] then return nil end
+  if name == "wildcard" then return #arguments == 1 and "*" .. positions[first] end
+  if not CUTS[name] or #arguments ~= 2 then return nil end
+  local second <const> = name == "split" and arguments[2]:match "^[^%s%c]+$" or number_of(arguments[2])
+  if second == 0 then return "*" .. positions[first] end
+  return second and ("%s%d,%s"):format(CUTS[name], positions[first], second)
 end
 
---- The pattern of the subjects that a mapping produces.
+local function without_functions(dest)
+  return (dest:gsub("[^.]+", function(token) return is_function(token) and "*" end))
+end
+
+--- A pattern that matches all subjects that a mapping produces.
 ---@param mapping { src: string?, dest: string }
 ---@return string
 function M.destinations(mapping)
-  return (mapping.dest:gsub("[^.]+", function(token) return is_function(token) and "*" end))
+  for at, token in mapping.dest:gmatch "()([^.]+)" do
+    local name <const> = parse_call(token)
+    if name:find "^split" or name:find "^slice" then return without_functions(mapping.dest:sub(1, at - 1)) .. ">" end
+  end
+  return without_functions(mapping.dest)
 end
 
 -- Returns the format of subject_mapping.h.
@@ -48,12 +83,12 @@ local function compile_mapping(field, mapping)
     position = position + 1
     if token == "*" or token == ">" then positions[token == ">" and ">" or #positions + 1] = position end
   end
-  if not mapping.dest or not wire.is_subject(M.destinations(mapping), true) then
+  if not mapping.dest or not wire.is_subject(without_functions(mapping.dest), true) then
     raise("stream_config", "%s: dest must be a subject", field)
   end
   for token in mapping.dest:gmatch "[^.]+" do
     words[#words + 1] = compile_token(token, positions) or raise("stream_config",
-      "%s: %s must refer to a wildcard of src, as >, $1, {{wildcard(1)}} or {{partition(COUNT,1)}}", field, token)
+      "%s: %s must be >, $1 or a function such as {{left(1,3)}}, and refer to a wildcard of src", field, token)
   end
   if positions[">"] and not words[#words]:find "^>" then raise("stream_config", "%s: dest must end in >", field) end
   return table.concat(words, " ")

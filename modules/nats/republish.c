@@ -1,6 +1,8 @@
 /* See republish.h. A stream can store a copy, but does not republish it, so there are no cycles. */
 #include "nats/republish.h"
 
+#include <time.h>
+
 #include "base/mem.h"
 #include "nats/subject_mapping.h"
 
@@ -36,8 +38,11 @@ int nats_copy_publish(struct nats_server *server, struct nats_copy *copy, const 
     struct myco_header headers[MYCO_HEADERS_MAX + 1];
     struct myco_publish_options options = {.size = sizeof options, .headers = headers};
     struct myco_buf encoded = {0};
-    myco_buf_printf(&copy->headers, "Nats-Stream: %s\r\nNats-Sequence: %llu\r\n\r\n", stream,
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    myco_buf_printf(&copy->headers, "Nats-Stream: %s\r\nNats-Sequence: %llu\r\n", stream,
         (unsigned long long)sequence);
+    nats_end_headers(&copy->headers, (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000);
     if (copy->subject.failed || copy->headers.failed || copy->data.failed) return MYCO_ENOMEM;
     int rc = nats_read_headers(&encoded, myco_buf_as_slice(&copy->headers), NULL, NULL);
     struct myco_msg msg = {.headers = myco_buf_as_slice(&encoded)};

@@ -15,6 +15,7 @@ local TIMER_MAX <const> = 30 * 86400 * SECOND
 ---@field fits fun(value: any): any
 ---@field is string for people
 ---@field default any
+---@field floor integer? lower integers are raised to it
 ---@field members table<string, nats.field>? of an object
 
 local function integer(least, most, default)
@@ -22,6 +23,10 @@ local function integer(least, most, default)
   local is <const> = most == math.maxinteger and ("an integer of at least %d"):format(least)
     or ("an integer from %d to %d"):format(least, most)
   return { fits = fits, is = is, default = default }
+end
+
+local function with_floor(floor, field)
+  return { fits = field.fits, is = field.is, default = field.default, floor = floor }
 end
 
 -- The first is the default.
@@ -39,12 +44,15 @@ local function object(members)
   return { fits = function(value) return type(value) == "table" end, is = "an object", members = members }
 end
 
-local function are_subjects(list)
-  if type(list) ~= "table" or not json.is_array(list) then return false end
-  for _, subject in ipairs(list) do
-    if not wire.is_subject(subject, true) then return false end
+local function list_of(fits, most, is)
+  local function all_fit(list)
+    if type(list) ~= "table" or not json.is_array(list) or #list > most then return false end
+    for _, item in ipairs(list) do
+      if not fits(item) then return false end
+    end
+    return true
   end
-  return true
+  return { fits = all_fit, is = is }
 end
 
 local function are_texts(map)
@@ -72,28 +80,19 @@ local SUBJECT <const> = { fits = wire.is_subject, is = "a subject of at most 255
 local PATTERN <const> = {
   fits = function(value) return wire.is_subject(value, true) end, is = "a subject of at most 255 bytes",
 }
-local PATTERNS <const> = { fits = are_subjects, is = "a list of subjects of at most 255 bytes each" }
+local PATTERNS <const> = list_of(PATTERN.fits, math.maxinteger, "a list of subjects of at most 255 bytes each")
 local METADATA <const> = { fits = are_texts, is = "a JSON object of at most 16 KiB whose values are all strings" }
 local COUNT <const> = integer(1, math.maxinteger)
-local LIMIT <const> = integer(-1, math.maxinteger, -1)
+local LIMIT <const> = with_floor(-1, integer(-1, math.maxinteger, -1))
+local PULL_LIMIT <const> = with_floor(0, COUNT)
+local THRESHOLD <const> = with_floor(0, integer(1, 1 << 62))
 local TIMER <const> = integer(1, TIMER_MAX)
 
 local function is_percentage(value)
   return type(value) == "string" and (tonumber(value:match "^(%d+)%%?$") or math.huge) <= 100
 end
 
-local function is_one_group(list)
-  local name <const> = type(list) == "table" and #list == 1 and list[1]
-  return type(name) == "string" and #name <= 16 and name:find "^[%w/_=-]+$"
-end
-
-local function are_timers(list)
-  if type(list) ~= "table" or not json.is_array(list) or #list > 32 then return false end
-  for _, timer in ipairs(list) do
-    if not TIMER.fits(timer) then return false end
-  end
-  return true
-end
+local function is_group(name) return type(name) == "string" and #name <= 16 and name:find "^[%w/_=-]+$" end
 
 M.STREAM = {
   name = NAME, description = TEXT, metadata = METADATA, subjects = PATTERNS,
@@ -109,7 +108,8 @@ M.STREAM = {
   persist_mode = { fits = one_of("default", "async").fits, is = "default or async" },
   subject_transform = object { src = PATTERN, dest = TEXT },
   republish = object { src = PATTERN, dest = TEXT, headers_only = FLAG },
-  consumer_limits = object { inactive_threshold = TIMER, max_ack_pending = integer(-1, math.maxinteger) },
+  placement = object { cluster = TEXT, tags = list_of(TEXT.fits, 64, "a list of at most 64 strings") },
+  consumer_limits = object { inactive_threshold = THRESHOLD, max_ack_pending = integer(-1, math.maxinteger) },
 }
 
 M.CONSUMER = {
@@ -117,15 +117,16 @@ M.CONSUMER = {
   deliver_policy = one_of("all", "last", "new", "by_start_sequence", "by_start_time", "last_per_subject"),
   opt_start_seq = COUNT, opt_start_time = TIME, filter_subject = PATTERN, filter_subjects = PATTERNS,
   ack_policy = one_of("none", "explicit", "all"), ack_wait = integer(1, TIMER_MAX, 30 * SECOND),
-  max_deliver = integer(-1, 65534, -1), max_ack_pending = integer(-1, math.maxinteger, 1000),
-  backoff = { fits = are_timers, is = "a list of at most 32 durations of up to 30 days" },
+  max_deliver = LIMIT, max_ack_pending = with_floor(-1, integer(-1, math.maxinteger, 1000)),
+  backoff = list_of(TIMER.fits, 32, "a list of at most 32 durations of up to 30 days"),
   replay_policy = one_of("instant", "original"), sample_freq = { fits = is_percentage, is = 'a string such as "50%"' },
   priority_policy = one_of("none", "overflow", "pinned_client", "prioritized"),
   priority_timeout = integer(SECOND, TIMER_MAX),
-  priority_groups = { fits = is_one_group, is = "a list with one name of at most 16 letters, digits and - _ / =" },
-  headers_only = FLAG, inactive_threshold = TIMER, pause_until = TIME,
-  max_waiting = integer(1, 65536), max_batch = COUNT, max_expires = COUNT, max_bytes = COUNT,
-  deliver_subject = SUBJECT, deliver_group = TEXT, flow_control = FLAG,
+  priority_groups = list_of(is_group, 32, "a list of at most 32 names, each of up to 16 letters, digits and - _ / ="),
+  headers_only = FLAG, inactive_threshold = THRESHOLD, pause_until = TIME,
+  max_waiting = with_floor(0, integer(1, 65536)),
+  max_batch = PULL_LIMIT, max_expires = PULL_LIMIT, max_bytes = PULL_LIMIT,
+  deliver_subject = SUBJECT, deliver_group = TEXT, flow_control = FLAG, rate_limit_bps = COUNT,
   idle_heartbeat = integer(SECOND // 10, TIMER_MAX), num_replicas = integer(1, 5, 0), mem_storage = FLAG,
 }
 
@@ -164,6 +165,7 @@ function M.check(fields, given, kind)
   for name, field in pairs(fields) do checked[name] = field.default end
   for name, value in pairs(given) do
     local field <const> = fields[name]
+    if field and field.floor and math.type(value) == "integer" then value = math.max(value, field.floor) end
     if not says_nothing(value) then
       if not field then refusal.raise(kind, "the field %.80s is not supported", name) end
       if not field.fits(value) then refusal.raise(kind, "%s must be %s", name, field.is) end

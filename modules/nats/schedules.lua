@@ -16,6 +16,7 @@ local M <const> = {}
 
 local QUEUE <const> = "_nats_schedules"
 local RETRIES <const> = 100
+local ROLLUPS <const> = { sub = "subject", all = "all" }
 local CONDITIONS <const> = {
   ["Nats-Expected-Last-Sequence"] = "if_next", ["Nats-Expected-Last-Subject-Sequence"] = "if_subject_last",
 }
@@ -101,11 +102,19 @@ local function check(request, source, headers)
   ttl_of(source, headers["Nats-Schedule-TTL"])
 end
 
+local function check_cancellation(request, source, subject)
+  if not wire.is_subject(subject) or subject == request.subject then raise "scheduler" end
+  request:need("write", subject, "cytoplasm")
+  local last <const> = source:get { last_by_subj = subject }
+  if last and not wire.read_headers(last.headers or "")["Nats-Schedule"] then raise "scheduler" end
+end
+
 local function options_of(request, source, headers)
   ---@type table<string, any>
   local options <const> = {
-    bytes = true, rollup = "subject", headers = { ["Nats-Headers"] = request.headers },
+    bytes = true, headers = { ["Nats-Headers"] = request.headers },
     id = wire.message_id(headers["Nats-Msg-Id"]),
+    rollup = headers["Nats-Schedule"] and "subject" or ROLLUPS[headers["Nats-Rollup"]],
     ttl = ttl_of(source, headers["Nats-TTL"]), if_last_id = wire.message_id(headers["Nats-Expected-Last-Msg-Id"]),
     if_subject = headers["Nats-Expected-Last-Subject-Sequence-Subject"],
   }
@@ -114,19 +123,22 @@ local function options_of(request, source, headers)
   return options
 end
 
---- Stores a schedule, and acknowledges it once its first run is planned. jetstream_publish.c has checked the
---- permission for the subject, and the headers that any message can have.
+--- Stores a schedule, or a message that cancels one, and acknowledges it once it has taken effect.
+--- jetstream_publish.c has checked the permission for the subject, and the headers that any message can have.
 ---@param request nats.request
 function M.publish(request)
   local jetstream <const>, headers <const> = request.jetstream, wire.read_headers(request.headers)
   local name <const> = core.stream_keeper(jetstream.node.handle, request.subject)
   local source <const> = name and jetstream.catalog:find(name) or raise "no_stream"
-  check(request, source, headers)
+  local cancelled <const> = headers["Nats-Scheduler"]
+  if headers["Nats-Schedule"] then check(request, source, headers) end
+  if cancelled then check_cancellation(request, source, cancelled) end
   local offset <const>, message <const>, code <const> =
     source.stream:publish(request.subject, request.data, options_of(request, source, headers))
   if code == "ECONFLICT" then raise "wrong_last" end
   local stored <const> = source:get { seq = (must(offset, message, code)) } -- It can be an earlier duplicate.
   local planned <const> = wire.read_headers(stored and stored.headers or "")
+  if cancelled then must(source.stream:purge { filter = cancelled, last = offset }) end
   if planned["Nats-Schedule"] then
     plan(source, offset, times.next(planned, stored.time_ms, now_ms()) or raise "schedule_pattern")
   end

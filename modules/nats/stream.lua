@@ -51,8 +51,9 @@ function Stream.options_for(config, node, existing)
   if config.allow_rollup_hdrs and config.deny_purge then
     raise("stream_config", "allow_rollup_hdrs cannot be combined with deny_purge")
   end
+  local has_new_retention <const> = existing and existing.config.retention ~= config.retention
   -- An existing stream retains its setting, because a change from "unread" could delete messages.
-  local keep <const> = existing and existing.options.keep
+  local keep <const> = existing and not has_new_retention and existing.options.keep
     or config.retention ~= "limits" and unindexed.applies(node) and "unread" or KEEP[config.retention]
   if keep == "unread" and config.discard == "old" and math.max(config.max_msgs, config.max_bytes) > 0 then
     raise("stream_config", "a stream with keep=unread and a limit does not support discard 'old': use discard 'new'")

@@ -7,12 +7,14 @@ local advisories <const> = require "nats.advisories"
 local base64 <const> = require "mycorrizal.base64"
 local configs <const> = require "nats.stream_config"
 local consumers <const> = require "nats.consumer_api"
+local core <const> = require "mycorrizal.core"
 local fields <const> = require "nats.request_fields"
 local json <const> = require "mycorrizal.json"
 local listing <const> = require "mycorrizal.shard_listing"
 local loop <const> = require "mycorrizal.io.loop"
 local refusal <const> = require "nats.api_errors"
 local settings <const> = require "nats.publish_settings"
+local unindexed <const> = require "nats.unindexed"
 local wire <const> = require "nats.wire"
 
 local must <const>, raise <const> = refusal.must, refusal.raise
@@ -123,6 +125,14 @@ local function is_septum(request, config)
   return is_bucket(request, config) and request.jetstream.catalog:creates_septum(request.own, request.jetstream.buckets)
 end
 
+-- The default duplicate_window does not exceed max_age, except in a stream that already has both values.
+local function limit_default_window(request, config)
+  if config.max_age == 0 or (json.decode(request.data).duplicate_window or 0) ~= 0 then return end
+  local old <const> = request.source and request.source.config
+  if old and not fields.differing(old, config, { "max_age", "duplicate_window" }) then return end
+  config.duplicate_window = math.min(config.duplicate_window, config.max_age)
+end
+
 local function config_of(request)
   local config <const> = fields.read(fields.STREAM, request.data, "stream_config")
   if (config.name or request.name) ~= request.name then raise "other_name" end
@@ -131,6 +141,7 @@ local function config_of(request)
   end
   config.name, config.subjects = request.name, config.subjects or { request.name }
   if is_bucket(request, config) then check_bucket(request, config) else Stream.check_subjects(config.subjects) end
+  limit_default_window(request, config)
   configs.complete(request, config, is_septum(request, config))
   return config
 end
@@ -191,6 +202,9 @@ local function write_note(request, config, is_update)
     note.created_ms = note.created_ms or math.floor(loop.wall_ms())
     return note
   end))
+  if config.placement and fields.differing(request.source and request.source.config or {}, config, { "placement" }) then
+    core.note("nats", ("the placement setting of stream %s has no effect: use a placement policy"):format(config.name))
+  end
   return catalog:open(record)
 end
 
@@ -231,7 +245,11 @@ function M.update(request)
     or source.has_past and config.max_msgs_per_subject == 1 and "max_msgs_per_subject (from a higher value to 1)"
   if fixed then raise("stream_config", "the field %s cannot be updated", fixed) end
   if source.stream then check_subjects(request, config) end
+  local gains_interest <const> = config.retention == "interest" and source.config.retention ~= "interest"
+  if gains_interest and unindexed.applies(node) then raise("stream_config", "retention: upgrade all nodes first") end
+  if gains_interest then consumers.ensure_groups(request) end
   must(node.mycel:alter(source.record.name, options))
+  if gains_interest then consumers.ensure_groups(request) end -- Consumers may have been added in the meantime.
   if source.stream then settings.bind(node, config) end
   advisories.publish(request.jetstream, "STREAM.UPDATED", { stream = config.name })
   local updated <const> = write_note(request, config, true)

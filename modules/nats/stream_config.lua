@@ -10,7 +10,7 @@ local raise <const> = refusal.raise
 
 local M <const> = {}
 
-local FIXED <const> = { "retention", "storage", "first_seq", "allow_msg_counter" }
+local FIXED <const> = { "storage", "first_seq", "allow_msg_counter" }
 local IRREVERSIBLE <const> = { "sealed", "deny_delete", "deny_purge", "allow_msg_ttl", "allow_msg_schedules" }
 local NOT_FOR_BUCKETS <const> = { "subject_transform", "allow_msg_schedules" }
 local NOT_FOR_SEPTA <const> = {
@@ -69,7 +69,7 @@ function M.complete(request, config, is_septum)
     config.deny_delete, config.deny_purge = true, true
   end
   local has_settings <const> = not is_septum and settings.compile(config) ~= ""
-  if (has_settings or config.compression ~= "none" or config.persist_mode or config.consumer_limits)
+  if (has_settings or config.compression ~= "none" or config.persist_mode or config.consumer_limits or config.placement)
     and unindexed.applies(request.jetstream.node) then
     raise("stream_config", "this configuration needs the feature subject_index: upgrade all nodes first")
   end
@@ -81,10 +81,12 @@ end
 ---@param new table
 ---@return string?
 function M.fixed_field(old, new)
+  if (old.retention == "workqueue") ~= (new.retention == "workqueue") then return "retention (to or from workqueue)" end
   for _, name in ipairs(IRREVERSIBLE) do
     if old[name] and not new[name] then return name end
   end
-  return fields.differing(old, new, old.sealed and { "max_msgs_per_subject", table.unpack(FIXED) } or FIXED)
+  return fields.differing(old, new,
+    old.sealed and { "max_msgs_per_subject", "retention", table.unpack(FIXED) } or FIXED)
 end
 
 --- The configuration for a response, in which some flags appear even if they are false.

@@ -33,18 +33,67 @@ static uint32_t partition(struct myco_slice arguments, struct myco_slice subject
     return hash % count;
 }
 
+static void put_random(struct myco_buf *out, uint32_t count)
+{
+    uint64_t number = 0;
+    if (uv_random(NULL, NULL, &number, sizeof number, 0, NULL)) out->failed = true;
+    myco_buf_printf(out, "%u", (uint32_t)(number % count));
+}
+
+/* Begins a new token after `first` bytes, and then after every `step` bytes. */
+static void put_pieces(struct myco_buf *out, struct myco_slice text, size_t first, size_t step)
+{
+    for (size_t i = 0; i < text.size; i++) {
+        if (i && i >= first && (i - first) % step == 0) myco_buf_u8(out, '.');
+        myco_buf_u8(out, ((const uint8_t *)text.data)[i]);
+    }
+}
+
+/* Empty pieces are left out. */
+static void put_split(struct myco_buf *out, struct myco_slice text, struct myco_slice delimiter)
+{
+    const char *at = text.data, *end = at + text.size;
+    size_t start = out->size;
+    while (at < end && delimiter.size) {
+        const char *found = memmem(at, (size_t)(end - at), delimiter.data, delimiter.size);
+        if (found != at && out->size > start) myco_buf_u8(out, '.');
+        myco_buf_bytes(out, at, (size_t)((found ? found : end) - at));
+        at = found ? found + delimiter.size : end;
+    }
+}
+
+static void put_cut(struct myco_buf *out, char kind, struct myco_slice text, size_t size)
+{
+    if (!text.size) return;
+    if (size > text.size) size = text.size;
+    switch (kind) {
+    case 'l': myco_buf_bytes(out, text.data, size); break;
+    case 'r': myco_buf_bytes(out, (const char *)text.data + text.size - size, size); break;
+    case 'L': put_pieces(out, text, size, text.size); break;
+    case 'R': put_pieces(out, text, text.size - size, text.size); break;
+    case 's': put_pieces(out, text, size, size); break;
+    default: put_pieces(out, text, text.size % size, size);
+    }
+}
+
 static void put_token(struct myco_buf *out, struct myco_slice token, struct myco_slice subject)
 {
     if (!token.size) return;
     const char *kind = token.data, *end = (const char *)subject.data + subject.size;
-    struct myco_slice text = myco_bytes(kind + 1, token.size - 1);
-    if (*kind == '%') {
-        myco_buf_printf(out, "%u", partition(text, subject));
-        return;
+    struct myco_slice arguments = myco_bytes(kind + 1, token.size - 1);
+    switch (*kind) {
+    case '=': myco_buf_bytes(out, arguments.data, arguments.size); return;
+    case '%': myco_buf_printf(out, "%u", partition(arguments, subject)); return;
+    case '?': put_random(out, take_number(&arguments)); return;
+    default: break;
     }
-    if (*kind != '=') text = myco_subject_token(subject, take_number(&text));
-    if (*kind == '>') text.size = (size_t)(end - (const char *)text.data);
-    myco_buf_bytes(out, text.data, text.size);
+    struct myco_slice text = myco_subject_token(subject, take_number(&arguments));
+    switch (*kind) {
+    case '*': myco_buf_bytes(out, text.data, text.size); break;
+    case '>': myco_buf_bytes(out, text.data, (size_t)(end - (const char *)text.data)); break;
+    case '/': put_split(out, text, arguments); break;
+    default: put_cut(out, *kind, text, take_number(&arguments));
+    }
 }
 
 bool nats_map_subject(struct myco_slice mapping, struct myco_slice subject, struct myco_buf *out)

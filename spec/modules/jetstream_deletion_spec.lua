@@ -57,7 +57,7 @@ describe("a deleted JetStream consumer", function()
   end)
 
   it("neither recreates its group nor changes its successor's with a late fetch", function()
-    local fetch <const> = "return (select(3, stale:fetch(3, { wait = '100ms' })))"
+    local fetch <const> = "return (select(3, stale:fetch(3, { wait = '1s' })))"
     local function await_rejection()
       helper.wait_until("the fetch fails", 30, function() return eval(fetch) == '"ECONFLICT"' end)
     end

@@ -204,7 +204,7 @@ describe("JetStream", function()
       { "STREAM.INFO.KV_wide", "", "64 shards" }, { "STREAM.INFO.\xff", "", "stream not found" },
       { "STREAM.SNAPSHOT.there", "", "STREAM.SNAPSHOT.there is not supported" },
       { "STREAM.MSG.GET.there", "", "with last_by_subj" }, { "STREAM.MSG.DELETE.there", '{"seq":9}', "no message" },
-      { "STREAM.UPDATE.there", '{"retention":"interest"}', "retention cannot be updated" },
+      { "STREAM.UPDATE.there", '{"retention":"workqueue"}', "(to or from workqueue) cannot be updated" },
       { "CONSUMER.INFO.there", "", "consumer not found" },
       { "CONSUMER.CREATE.there", '{"stream_name":"there","config":{"opt_start_seq":1}}', "must be used together" },
       { "CONSUMER.CREATE.there.a", '{"stream_name":"there","config":{"name":"b"}}', "does not match" },

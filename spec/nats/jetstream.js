@@ -268,11 +268,11 @@ const DOES = {
   async refusals(here) {
     await fill(here, "plain", 1);
     for (const [name, value] of Object.entries({
-      mirror: { name: "plain" }, republish: { src: ">", dest: "_admin.>" }, sealed: true, placement: { tags: ["a"] },
+      mirror: { name: "plain" }, republish: { src: ">", dest: "_admin.>" }, sealed: true,
     })) {
       await refused(here.streams.add({ name: "odd", [name]: value }), 10052, new RegExp(name));
     }
-    await refused(here.consumers.add("plain", { ack_policy: "none", rate_limit_bps: 9 }), 10012, /rate_limit_bps/);
+    await refused(here.consumers.add("plain", { ack_policy: "none", rate_limit_bps: 9 }), 10086, /rate_limit_bps/);
     await refused(here.js.publish("plain.a", "", { expect: { lastMsgID: "7" } }), 10070, /last message/);
     assert.equal((await here.streams.info("plain")).state.messages, 1);
   },

@@ -1,0 +1,181 @@
+-- Runs the same tests of stream and consumer settings against a node and against nats-server.
+
+local Client <const> = require "spec.nats.requests"
+local clusters <const> = require "spec.support.cluster"
+local helper <const> = require "spec.support.helper"
+local plain <const> = require "spec.nats.plain"
+local text <const> = require "mycorrizal.text"
+
+local SECOND <const> = 1000000000
+local HOUR <const> = 3600 * SECOND
+
+local function start_node(folder)
+  local node <const>, address <const> = plain.start(folder)
+  return address, function() assert.equal(0, helper.stop_node(node)) end
+end
+
+local function start_reference(folder)
+  local port <const> = tostring(clusters.free_ports(1)[1])
+  local server <const> =
+    helper.spawn { "build/nats-server/bin/nats-server", "-js", "-a", "127.0.0.1", "-p", port, "-sd", folder }
+  return "127.0.0.1:" .. port, function()
+    server:kill "sigkill"
+    server:wait_end()
+  end
+end
+
+for server, start in pairs { ["a node"] = start_node, ["nats-server"] = start_reference } do
+  describe("JetStream in " .. server, function()
+    local folder, address, stop, client
+
+    local function set(verb, config)
+      config.name, config.subjects = "s", { "s.>" }
+      return client:api(("STREAM.%s.s"):format(verb), config)
+    end
+
+    local function add(config)
+      config.name, config.inactive_threshold = "c", config.inactive_threshold or HOUR
+      return client:add_consumer("s", config)
+    end
+
+    local function code_of(response) return response.error and response.error.err_code end
+
+    local function await_messages(count)
+      helper.wait_until("the stream's size", 60, function()
+        return client:api("STREAM.INFO.s").state.messages == count
+      end)
+    end
+
+    setup(function()
+      folder = helper.new_folder()
+      address, stop = start(folder)
+      client = helper.wait_until("the server listens", 60, function()
+        local is_connected <const>, connected <const> = pcall(Client.connect, address)
+        return is_connected and connected
+      end)
+    end)
+
+    teardown(function()
+      client:close()
+      stop()
+      helper.remove(folder)
+    end)
+
+    after_each(function() client:api "STREAM.DELETE.s" end)
+
+    it("applies every subject mapping function", function()
+      set("CREATE", {})
+      for call, expected in pairs {
+        ["left(1,3)"] = "abX", ["Right(1, 2)"] = "eX", ["right(1,99)"] = "abXXcdeX", ["left(1,0)"] = "abXXcdeX",
+        ["splitFromLeft(1,3)"] = "abX.XcdeX", ["SplitFromRight(1,3)"] = "abXXc.deX",
+        ["sliceFromLeft(1,3)"] = "abX.Xcd.eX", ["sliceFromRight(1,3)"] = "ab.XXc.deX",
+        ["splitfromright(1,8)"] = "abXXcdeX", ["sliceFromRight(1,4)"] = "abXX.cdeX",
+        [" split(1, X) "] = "ab.cde", ["split(1,ab)"] = "XXcdeX", ["random(1)"] = "0", ["partition(0,1)"] = "0",
+      } do
+        assert.is_nil(set("UPDATE", { subject_transform = { src = "s.*", dest = "t.{{" .. call .. "}}.z" } }).error)
+        local stored <const> = client:api("STREAM.MSG.GET.s", { seq = client:publish("s.abXXcdeX").seq })
+        assert.equal("t." .. expected .. ".z", stored.message.subject, call)
+      end
+      for _, call in ipairs { "left(1)", "left(2,1)", "left(1,x)", "split(1,a b)", "random()", "middle(1,1)", "" } do
+        local transform <const> = { src = "s.*", dest = "t.{{ " .. call .. "}}" }
+        assert.truthy(set("UPDATE", { subject_transform = transform }).error, call)
+      end
+    end)
+
+    it("spreads messages over random subjects", function()
+      set("CREATE", { subject_transform = { src = "s.*", dest = "t.{{random(2)}}" } })
+      for _ = 1, 50 do client:publish "s.a" end
+      assert.equal(2, client:api("STREAM.INFO.s").state.num_subjects)
+    end)
+
+    it("republishes with a timestamp", function()
+      local listener <close> = Client.connect(address)
+      listener:subscribe "copy.>"
+      set("CREATE", { republish = { src = "s.*", dest = "copy.{{split(1,-)}}" } })
+      client:publish "s.a-b"
+      local copy <const> = listener:receive()
+      assert.equal("copy.a.b", copy.subject)
+      assert.near(os.time(), text.read_time(copy.headers:match "Nats%-Time%-Stamp: (%S+)") / 1000, 600)
+    end)
+
+    it("reports placement, and normalises limits", function()
+      local placement <const> = { cluster = "east", tags = { "ssd" } }
+      local config = set("CREATE", { placement = placement, max_msgs = -5, max_age = SECOND }).config
+      assert.same({ placement, -1, SECOND }, { config.placement, config.max_msgs, config.duplicate_window })
+      config =
+        add { ack_policy = "all", max_deliver = 1 << 40, max_batch = -1, inactive_threshold = 9000 * HOUR }.config
+      assert.same({ 1 << 40, 9000 * HOUR }, { config.max_deliver, config.inactive_threshold, config.max_batch })
+    end)
+
+    for _, policy in ipairs { "none", "explicit" } do
+      it("changes between limits and interest retention, with ack_policy " .. policy, function()
+        -- After the change, nats-server does not promptly delete messages that need no acknowledgement.
+        local checks_size <const> = policy == "explicit" or start == start_node
+        local function take(seq)
+          local msg <const> = client:fetch("s", "c", 1)[1]
+          assert.equal(seq, msg.seq)
+          if policy == "explicit" then client:request(msg.reply, "+ACK") end
+        end
+        set("CREATE", {})
+        add { ack_policy = policy }
+        for _ = 1, 4 do client:publish "s.a" end
+        take(1)
+        assert.equal("interest", set("UPDATE", { retention = "interest" }).config.retention)
+        take(2)
+        if checks_size then await_messages(2) end
+        assert.equal("limits", set("UPDATE", {}).config.retention)
+        take(3)
+        take(4)
+        if checks_size then await_messages(2) end
+        assert.equal(10052, code_of(set("UPDATE", { retention = "workqueue" })))
+      end)
+
+      it("limits the rate of a push consumer, with ack_policy " .. policy, function()
+        local listener <close> = Client.connect(address)
+        set("CREATE", { max_msg_size = 1000 })
+        for _ = 1, 12 do client:publish("s.a", ("x"):rep(900)) end
+        assert.equal(10086, code_of(add { ack_policy = policy, rate_limit_bps = 8 }))
+        listener:subscribe "out"
+        local began <const> = os.time()
+        add { ack_policy = policy, ack_wait = HOUR, deliver_subject = "out", rate_limit_bps = 8 * 4000 }
+        for seq = 1, 12 do
+          local msg <const> = listener:receive()
+          assert.same({ seq, 1 }, { msg.seq, msg.attempt })
+        end
+        assert.is_true(os.time() - began >= 2)
+      end)
+    end
+
+    it("serves several priority groups", function()
+      local function pull(group)
+        return client:request("$JS.API.CONSUMER.MSG.NEXT.s.c", { batch = 1, group = group })
+      end
+      set("CREATE", {})
+      for _ = 1, 2 do client:publish "s.a" end
+      add { ack_policy = "explicit", ack_wait = HOUR, priority_policy = "overflow", priority_groups = { "a", "b" } }
+      for _, group in ipairs { "c", "", "*", "a b" } do assert.matches("^NATS/1.0 400", pull(group).headers) end
+      assert.same({ 1, 2 }, { pull("b").seq, pull("a").seq })
+      assert.is_nil(client:api("CONSUMER.UNPIN.s.c", { group = "b" }).error)
+    end)
+
+    it("cancels a schedule", function()
+      local function cancel(subject, ...)
+        return code_of(client:publish("s.log", "", { "Nats-Schedule-Next: purge", "Nats-Scheduler: " .. subject, ... }))
+      end
+      set("CREATE", {})
+      assert.equal(10188, cancel "s.plan")
+      set("UPDATE", { allow_msg_schedules = true })
+      client:publish("s.plan", "", { "Nats-Schedule: @every 24h", "Nats-Schedule-Target: s.out" })
+      client:publish "s.data"
+      for _, subject in ipairs { "s.data", "s.log", "s.*" } do assert.equal(10212, cancel(subject)) end
+      for _, header in ipairs { "Nats-Scheduler: s.plan", "Nats-Schedule-Next: purge", "Nats-Schedule-Next: soon" } do
+        assert.equal(10212, code_of(client:publish("s.log", "", { header })))
+      end
+      assert.equal(10071, cancel("s.plan", "Nats-Expected-Last-Sequence: 9"))
+      await_messages(2)
+      for _ = 1, 2 do assert.is_nil(cancel "s.plan") end
+      local subjects <const> = client:api("STREAM.INFO.s", { subjects_filter = ">" }).state.subjects
+      assert.same({ ["s.data"] = 1, ["s.log"] = 2 }, subjects)
+    end)
+  end)
+end

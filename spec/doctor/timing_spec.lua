@@ -21,13 +21,17 @@ end
 
 local function delay_file(cluster) return cluster.folder .. "/sync_delay" end
 
-local function start_with_faulty_disk_on_c(cluster)
+local function program_with_faulty_disk(cluster)
   local library = cluster.folder .. "/slow_sync.so"
   run("cc", "-shared", "-fPIC", "-o", library, "spec/support/slow_sync.c")
   local script = WRAPPER:format(library, delay_file(cluster), helper.build)
   local program = helper.write(cluster.folder .. "/slow_sync", script)
   run("chmod", "+x", program)
-  cluster:spawn("c", { program = program })
+  return program
+end
+
+local function start_with_faulty_disk_on_c(cluster)
+  cluster:spawn("c", { program = program_with_faulty_disk(cluster) })
   cluster:start { "a", "b" }
   cluster:wait_ready "c"
 end
@@ -109,7 +113,8 @@ local FAULTS = {
     inject = function(cluster)
       matrix.wait_primary(cluster, "c", "carts")
       helper.pause(cluster.nodes.c.process)
-      task.sleep "3200ms" -- the fault itself
+      task.sleep "4s" -- the fault itself
+      helper.wait_until("c to lose its shards", 60, function() return primaries_on(cluster, "c") == 0 end)
       cluster.nodes.c.process:kill "sigcont"
     end,
     code = "lease_lost", metric = { name = "mycorrizal_lease_lost_total", node = "c" },
@@ -128,6 +133,25 @@ describe("a node that gets SIGTERM", function()
     process:kill "sigterm"
     assert.equal(1, (task.deadline(60, function() return process:wait_end() end)))
     assert.matches("cannot finish the shutdown: the disk has completed nothing for 10 s", cluster:log "c")
+  end)
+end)
+
+describe("pulse policy apply", function()
+  it("reports a rollback that a slow disk delays", function()
+    local cluster = require("spec.support.cluster").new({ "c" }, { expect = 1 })
+    finally(function() cluster:close() end)
+    cluster:start({ "c" }, { program = program_with_faulty_disk(cluster) })
+    pulse(cluster, "c", "septum", "create", "carts", "--hyphae", "1")
+    helper.wait_until("the features", 30, function() return cluster:log("c"):find "activated the features" end)
+    helper.write(delay_file(cluster), "500")
+    local ran = cluster:pulse("c", "policy", "apply", helper.write(cluster.folder .. "/picky.lua", [[return {
+      kind = "placement", doc = "Fails except in its example.",
+      place = function(world) return assert(world.septum == "s") and { { "a" } } end,
+      examples = {
+        { given = { septum = "s", hyphae = 1, copies = 1, members = { { id = "a" } } }, expect = { { "a" } } },
+      },
+    }]]))
+    assert.matches("the previous policy is active again", ran.err)
   end)
 end)
 

@@ -237,13 +237,15 @@ local function may_change(context, kind)
   return context.may("admin", "manage", kind)
 end
 
--- Most policies are asked as soon as they are in force; one that fails then is taken back within milliseconds.
+-- Most policies are evaluated at once. A rollback is then proposed within milliseconds, but may wait for a slow disk.
 local function was_taken_back(context, kind, version)
-  for _ = 1, 5 do
+  for turn = 1, 100 do
     task.sleep("50ms")
+    local log = context.node:inspect("voters")
     for _, policy in ipairs(context.node.nodosum:policies() or {}) do
       if policy.kind == kind and policy.failed == version then return policy.reason end
     end
+    if turn >= 5 and (not log or log.applied_index >= log.last_index) then return nil end
   end
 end
 

@@ -142,7 +142,9 @@ local FAULTS = {
     name = "an older journal in place of the only copy", nodes = { "a" },
     prepare = function(cluster)
       create(cluster, "--hyphae", "1", "--replicas", "0")
+      helper.pause(cluster.nodes.a.process)
       back_up(cluster, "a")
+      cluster.nodes.a.process:kill("sigcont")
       fill(cluster, { "a" })
     end,
     inject = function(cluster)

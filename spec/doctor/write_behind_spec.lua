@@ -1,5 +1,6 @@
 -- A row of doctor's fault matrix: a write-behind writer that no node runs.
 
+local helper <const> = require "spec.support.helper"
 local matrix <const> = require "spec.support.fault_matrix"
 
 local pulse <const> = matrix.pulse
@@ -27,11 +28,13 @@ describe("pulse doctor", function()
       code = "write_behind_backlog", finding = "^rows: the write%-behind writer db has not written 4 changes .* full",
       metric = { name = "mycorrizal_operations_failed_total" },
       repair = function(cluster, finding)
-        assert.equal(4, backlog(cluster))
+        helper.wait_until("a backlog of 4", 30, function() return backlog(cluster) == 4 end)
         pulse(cluster, "a", "-e", (finding.advice:match "pulse %-e '(.*)'$"))
         pulse(cluster, "a", "put", "rows", "k5", "v")
       end,
-      verify = function(cluster) assert.equal(0, backlog(cluster)) end,
+      verify = function(cluster)
+        helper.wait_until("an empty backlog", 30, function() return backlog(cluster) == 0 end)
+      end,
     }
   end)
 end)

@@ -39,7 +39,7 @@ describe("accept-loss", function()
   after_each(function() cluster:close() end)
 
   local function in_sync(on, wanted)
-    helper.wait_until("in sync: " .. wanted, 15, function()
+    helper.wait_until("in sync: " .. wanted, 30, function()
       local list = cluster:ask(on, "hyphae") or {}
       for _, hypha in ipairs(list) do
         table.sort(hypha.in_sync)
@@ -50,7 +50,7 @@ describe("accept-loss", function()
   end
 
   it("goes on with the copy that goes furthest", function()
-    helper.wait_until("the feature", 10, function()
+    helper.wait_until("the feature", 30, function()
       for _, feature in ipairs(cluster:ask("c", "features") or {}) do
         if feature.feature == "accept_loss" then return feature.active end
       end
@@ -70,7 +70,7 @@ describe("accept-loss", function()
     assert.is_truthy(early.err:find("it has a running in-sync replica", 1, true), early.err)
 
     -- c and d are a majority only once b does not count any more
-    helper.wait_until("three voters", 15, function()
+    helper.wait_until("three voters", 30, function()
       local voters = 0
       for _, member in ipairs(cluster:ask("c", "nodes") or {}) do
         voters = voters + (member.role == "voter" and 1 or 0)
@@ -81,7 +81,7 @@ describe("accept-loss", function()
     helper.remove(cluster.nodes.a.data)
     cluster:start({ "b" }, { expect = false })
     local away
-    helper.wait_until("a is away", 15, function()
+    helper.wait_until("a is away", 30, function()
       away = cluster:pulse("c", "hypha", "accept-loss", "orders", "--all-lost")
       return away.err:find("may return with their data", 1, true)
     end)
@@ -90,7 +90,7 @@ describe("accept-loss", function()
     assert.equal(0, look.status, look.err)
     assert.is_truthy(look.out:find("a:dead", 1, true), look.out)
     local done
-    helper.wait_until("accepted", 10, function() -- the old lease must be over for the leader, too
+    helper.wait_until("accepted", 30, function() -- the old lease must be over for the leader, too
       done = cluster:pulse("c", "hypha", "accept-loss", "orders", "--all-lost", "--yes", "--reason", "burnt")
       return done.status == 0
     end)

@@ -41,7 +41,7 @@ describe("who may do what", function()
     assert.equal(0, helper.pulse({ socket = address }, { "put", "carts", "k", "1" }).status)
 
     helper.write(cluster.folder .. "/alice", local_pulse("a", "user", "set", "alice", "--role", "reader"))
-    helper.wait_until("b to know", 5, function() return #cluster:ask("b", "user", "list") == 1 end)
+    helper.wait_until("b to know", 30, function() return #cluster:ask("b", "user", "list") == 1 end)
     local stranger = helper.pulse({ socket = address }, { "get", "carts", "k" })
     assert.same({ 2, "" }, { stranger.status, stranger.out })
     assert.matches("--token", stranger.err, 1, true)
@@ -67,7 +67,7 @@ describe("who may do what", function()
 
     local_pulse("b", "role", "set", "buyer", "--", "mycel:write:carts")
     local_pulse("b", "user", "set", "alice", "--role", "reader,buyer")
-    helper.wait_until("alice to be allowed", 5, function() return as("alice", "put", "carts", "k", "2").status == 0 end)
+    helper.wait_until("the new role", 30, function() return as("alice", "put", "carts", "k", "2").status == 0 end)
 
     helper.write(cluster.folder .. "/wrong", "alice:wrong\n")
     helper.write(cluster.folder .. "/nobody", "bob:wrong\n")
@@ -89,7 +89,7 @@ return {
 }
 ]])
     assert.equal(0, as("carol", "policy", "apply", path_of_policy, "--author", "mallory").status)
-    local history = helper.wait_until("the policy to be taken back", 5, function()
+    local history = helper.wait_until("the policy to be taken back", 30, function()
       as("bob", "septa") -- admins are not asked about
       local ended = as("carol", "policy", "history", "authz", "--json")
       return ended.status == 0 and json.decode(ended.out)[2] and json.decode(ended.out)

@@ -11,16 +11,15 @@ describe("a node that was started again", function()
   after_each(function() cluster:close() end)
 
   it("serves only its owner until it has found its cluster", function()
-    cluster:start({ "a", "b" }, { args = { "--admin", "127.0.0.1:0" } })
+    local address = "127.0.0.1:" .. cluster_module.free_ports(1)[1]
+    cluster:spawn "b"
+    cluster:start({ "a" }, { args = { "--admin", address } })
+    cluster:wait_ready "b"
     helper.wait_until("users to be there", 10, function() return cluster:log("a"):find("activated the features") end)
     local secret = cluster:pulse("a", "user", "set", "root", "--role", "admin").out
     local token = helper.write(cluster.folder .. "/root", secret)
-    local address
-    for _, member in ipairs(cluster:ask("a", "members")) do
-      if member.name == "a" then address = member.admin end
-    end
     local function ask(...) return helper.pulse({ socket = address }, { "-e", "6 * 7", ... }) end
-    helper.wait_until("strangers to be refused", 5, function() return ask().status == 2 end)
+    helper.wait_until("strangers to be refused", 30, function() return ask().status == 2 end)
 
     cluster:stop("a", "sigkill")
     cluster:stop("b", "sigkill")

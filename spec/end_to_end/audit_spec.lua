@@ -13,7 +13,7 @@ describe("the audit log", function()
   -- Its lines, once the cluster knows the first three.
   local function written()
     local ask = "(select(2, next(node.access:notes 'audit/')) or { n = 0 }).n"
-    helper.wait_until("the cluster to know it", 5, function()
+    helper.wait_until("the cluster to know it", 30, function()
       return tonumber(cluster:pulse("a", "-e", ask).out) >= 3
     end)
     assert.matches("none modified", verify().out, 1, true) -- waits for the disk: that question is an entry, too
@@ -49,7 +49,7 @@ describe("the audit log", function()
 
     helper.remove(path)
     create "four"
-    assert.matches("the log file was removed", cluster:log("a"), 1, true)
+    helper.wait_until("the warning", 30, function() return cluster:log("a"):find "the log file was removed" end)
     assert.matches("start of the audit log is missing", verify().err, 1, true)
   end)
 

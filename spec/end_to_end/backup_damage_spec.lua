@@ -105,7 +105,9 @@ describe("a damaged store", function()
   end
 
   it("fails verify while its newest manifests are missing", function()
+    helper.pause(node.process) -- cp fails if a file disappears.
     shell("cp -a store/m older")
+    node.process:kill "sigcont"
     pulse("put", "orders", "k", "second")
     stop()
     shell("rm -r store/m; mv older store/m")

@@ -42,6 +42,14 @@ describe("a backup", function()
     return last.time
   end
 
+  local function flip_bit(path, offset)
+    local file <close> = assert(io.open(path, "r+b"))
+    file:seek("set", offset)
+    local byte = file:read(1):byte()
+    file:seek("set", offset)
+    file:write(string.char(byte ~ 1))
+  end
+
   local function some_object()
     local files = io.popen("find " .. folder .. "/store/d -type f"):read("a")
     return files:match("[^\n]+")
@@ -102,11 +110,7 @@ describe("a backup", function()
     assert.equal(1, wrong.status)
     assert.matches("key %x+, which is not among this node's store keys", wrong.err)
 
-    local path = some_object()
-    local file <close> = assert(io.open(path, "r+b"))
-    file:seek("set", 50)
-    file:write("?")
-    file:close()
+    flip_bit(some_object(), 50)
     local damaged = helper.run { "backup", "verify", "--store", store, "--store-key", key, "--json" }
     assert.equal(1, damaged.status)
     assert.equal(1, json.decode(damaged.out).damaged)
@@ -183,10 +187,7 @@ describe("a backup", function()
       return io.popen(("cd %s/store && find t -name '*-%d'"):format(folder, number)):read("l")
     end
     local bad, lost = segment(1), segment(2)
-    local file <close> = assert(io.open(folder .. "/store/" .. bad, "r+b"))
-    file:seek("set", 5000)
-    file:write("?")
-    file:close()
+    flip_bit(folder .. "/store/" .. bad, 5000)
     assert(os.remove(folder .. "/store/" .. lost))
     local damaged, after = verify()
     assert.equal(1, damaged.status)

@@ -32,8 +32,6 @@ describe("a new version of a workflow", function()
 
   before_each(function()
     fleet = fleets.new()
-    local quick = declare.find_policy("rollout", "one-first"):gsub("60000", "1500")
-    fleet:pulse("policy", "apply", helper.write(fleet.folder .. "/quick.lua", quick))
     local token = fleet:pulse("daemon", "invite", "--labels", "site=berlin", "--uses", "3"):match "%x+"
     for _, name in ipairs(NAMES) do fleet:start_daemon(name, token) end
     fleet:apply("logs", [[return { on = { site = "berlin" },
@@ -46,6 +44,8 @@ describe("a new version of a workflow", function()
     fleet:apply("logs", [[return { on = { site = "berlin" },
       { "file", connection = "log" }, { "tag", line = "line" }, { "file", connection = "out" } }]], "--to", "d2")
     wait_for("the one that tries it", function() return versions() == "1 2 1" end)
+    local quick = declare.find_policy("rollout", "one-first"):gsub("60000", "1500")
+    fleet:pulse("policy", "apply", helper.write(fleet.folder .. "/quick.lua", quick))
     wait_for("all", function() return versions() == "2 2 2" end)
     wait_for("the end", function() return state() == "done" end)
   end)

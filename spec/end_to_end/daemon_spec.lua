@@ -21,9 +21,9 @@ describe("a daemon", function()
 
   local function start_control()
     local config = helper.write(folder .. "/control.lua",
-      ('return { modules = { { "control", listen = "127.0.0.1:%d"%s } } }'):format(port or 0, tls or ""))
+      ('return { modules = { { "control", listen = "127.0.0.1:%d"%s } } }'):format(port, tls or ""))
     control = helper.start_node(folder, "--config", config)
-    port = port or tonumber(says("api-1", "control: listening on https?://127.0.0.1:(%d+)"))
+    says("api-1", "control: listening on")
   end
 
   local function pulse(...)
@@ -72,7 +72,7 @@ describe("a daemon", function()
   end
 
   before_each(function()
-    folder, port, daemons, tls, started_with = helper.new_folder(), nil, {}, nil, nil
+    folder, port, daemons, tls, started_with = helper.new_folder(), clusters.free_ports(1)[1], {}, nil, nil
     start_control()
   end)
   after_each(function()

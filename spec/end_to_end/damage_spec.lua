@@ -42,7 +42,7 @@ describe("damaged data", function()
     assert.equal(0, cluster:pulse("a", "septum", "create", "lone", "--replicas", "0", "--hyphae", "6").status)
     for i = 1, 20 do assert.equal(0, cluster:pulse("a", "put", "orders", "k" .. i, "v" .. i).status) end
     local alone
-    helper.wait_until("all copies", 10, function()
+    helper.wait_until("all copies", 30, function()
       alone = 0
       for _, hypha in ipairs(cluster:ask("b", "hyphae") or {}) do
         if hypha.septum == "orders" and #hypha.in_sync < 2 then return false end

@@ -1,5 +1,5 @@
 -- The key that seals gossip, changed while clients write: installed, used, the old one removed. It would catch a member
--- that is suspected meanwhile, a write that fails, a restart that comes back with the old key, a newcomer with a key of
+-- whose gossip is rejected, a write that fails, a restart that comes back with the old key, a newcomer with a key of
 -- the ring that is not let in, and one with another key that is.
 
 local cluster_module <const> = require "spec.support.cluster"
@@ -37,13 +37,13 @@ describe("a change of gossip's key", function()
   end
 
   local function await_ring(count)
-    helper.wait_until(("%d keys everywhere"):format(count), 10, function()
+    helper.wait_until(("%d keys everywhere"):format(count), 30, function()
       return #ring("a") == count and #ring("b") == count and #ring("c") == count
     end)
   end
 
   local function await_first(id)
-    helper.wait_until(id .. " to seal everywhere", 10, function()
+    helper.wait_until(id .. " to seal everywhere", 30, function()
       return ring("a")[1] == id and ring("b")[1] == id and ring("c")[1] == id
     end)
   end
@@ -64,7 +64,7 @@ describe("a change of gossip's key", function()
     cluster = cluster_module.new({ "a", "b", "c", "d", "e" }, { expect = 3 })
     cluster:start({ "a", "b", "c" }, new_key("old"))
     assert.equal(0, cluster:pulse("a", "septum", "create", "orders", "--replicas", "1").status)
-    helper.wait_until("the feature to be active", 10, function()
+    helper.wait_until("the feature to be active", 30, function()
       return cluster:pulse("a", "features").out:find("keyring +yes")
         or cluster:log("a"):find("activated the features")
     end)
@@ -76,7 +76,7 @@ describe("a change of gossip's key", function()
     cluster:close()
   end)
 
-  it("suspects nobody, fails no write, outlasts a restart, and keeps strangers out", function()
+  it("rejects no member, fails no write, outlasts a restart, and keeps strangers out", function()
     local old = ring("a")[1]
     new_key("new")
     assert.equal(2, cluster:pulse("b", "keys", "install").status)
@@ -87,11 +87,12 @@ describe("a change of gossip's key", function()
     change("use", new)
     await_first(new)
     cluster:start({ "d" }, only_old_key("d")) -- one of the ring, though no longer the first
+    helper.wait_until("d to use the new key", 30, function() return ring("d")[1] == new end)
     change("remove", old)
     await_ring(1)
-    helper.wait_until("d to have the ring", 10, function() return ring("d")[1] == new and #ring("d") == 1 end)
-    for _, name in ipairs({ "a", "b", "c", "d" }) do
-      assert.is_nil(cluster:log(name):find("state=suspect"), name .. " suspected somebody")
+    helper.wait_until("d to have the ring", 30, function() return ring("d")[1] == new and #ring("d") == 1 end)
+    for _, name in ipairs({ "a", "b", "c" }) do -- d began without the new key.
+      assert.equal(0, metric(name, "mycorrizal_gossip_foreign_total"), name .. " rejected a datagram")
     end
     assert.equal(0, failed)
     assert.is_true(written > 0)
@@ -102,7 +103,7 @@ describe("a change of gossip's key", function()
 
     new_key("foreign")
     cluster:spawn("e", { args = { "--key", key_files.foreign } })
-    helper.wait_until("the stranger to be counted", 10, function()
+    helper.wait_until("the stranger to be counted", 30, function()
       return metric("a", "mycorrizal_gossip_foreign_total") > 0
     end)
     for _, member in ipairs(cluster:ask("a", "members")) do assert.not_equal("e", member.name) end

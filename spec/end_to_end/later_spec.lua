@@ -46,7 +46,7 @@ describe("what is kept for later", function()
     for _, name in ipairs { "n1", other } do
       ears[name] = helper.spawn({
         helper.build .. "/bin/pulse", "--connect", cluster.nodes[name].socket,
-        "sub", "due.*", "--json", "--timeout", "8s",
+        "sub", "due.*", "--json",
       }, { log = cluster.folder .. "/ear-" .. name })
     end
     helper.wait_until("both to listen", 10, function()
@@ -57,9 +57,17 @@ describe("what is kept for later", function()
       return true
     end)
     -- Many ids: some of them lie in hyphae of the one that dies.
-    for i = 1, 12 do done("n1", "pub", "due." .. i, "x", "--delay", "2s", "--id", "m" .. i) end
+    for i = 1, 12 do done("n1", "pub", "due." .. i, "x", "--delay", "4s", "--id", "m" .. i) end
     cluster:stop(victim, "sigkill")
+    helper.wait_until("all messages to be sent", 60, function()
+      local waiting = cluster:ask("n1", "delayed")
+      return waiting and #waiting == 0
+    end, "250ms")
+    -- Each node's marker follows all that the node has sent, including any duplicate.
+    for name in pairs(ears) do done(name, "pub", "due.end", "x") end
     for name, ear in pairs(ears) do
+      helper.wait_until("both markers", 30, function() return ear.out:find "due%.end.*due%.end.*\n" end)
+      ear:kill "sigkill"
       ear:wait_end()
       local seen = {}
       for line in ear.out:gmatch("[^\n]+") do

@@ -43,12 +43,12 @@ describe("recover", function()
   it("makes a cluster of the survivor, with all that it had", function()
     assert.equal(0, cluster:pulse("a", "septum", "create", "orders", "--kind", "durable", "--replicas", "2",
       "--hyphae", "4").status)
-    helper.wait_until("three copies", 10, function()
+    helper.wait_until("three copies", 30, function()
       local all = true
       for _, hypha in ipairs(cluster:ask("a", "hyphae") or {}) do all = all and #hypha.in_sync == 3 end
       return all
     end)
-    helper.wait_until("features", 10, function()
+    helper.wait_until("features", 30, function()
       for _, feature in ipairs(cluster:ask("a", "features")) do
         if not feature.active then return false end
       end
@@ -123,7 +123,7 @@ describe("recover", function()
   --- From now on it is silent: connections that nobody takes fill its queue, and the system drops all others.
   local function silence(server)
     server.dial()
-    helper.wait_until("the first connection", 5, function() return server.came end)
+    helper.wait_until("the first connection", 30, function() return server.came end)
     for _ = 1, 8 do server.dial() end
   end
 

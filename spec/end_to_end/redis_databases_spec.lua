@@ -73,7 +73,7 @@ describe("two Redis databases on three nodes", function()
     local paused <const> = ("abc"):match("[^" .. primaries .. "]")
     local stale <const>, other <const> = connect(paused, 0), connect(primaries:sub(1, 1), 0)
     assert.equal('"old"', stale:ask("get", "k"))
-    cluster.nodes[paused].process:kill "sigstop"
+    helper.pause(cluster.nodes[paused].process)
     local command <const> = resp.command { "get", "k" }
     stale:send(command:sub(1, 1)) -- The node will read this socket before it reads the Raft log.
     local is_answered <const>, replied <const> = pcall(other.ask, other, "swapdb", 0, 1)

@@ -20,6 +20,8 @@ describe("three nodes with the redis module", function()
     cluster = cluster_module.new({ "a", "b", "c" }, { expect = 3 })
     addresses = door.start_all(cluster, 'sentinel_name = "shop"')
     assert.equal("+OK", connect "a":ask("set", "k", "v"))
+  end)
+  before_each(function() -- The primary may have moved since the previous test.
     primary, others = door.primary(cluster, "a", "redis0"), {}
     for _, name in ipairs(cluster.names) do others[#others + 1] = name ~= primary and name or nil end
   end)
@@ -143,7 +145,9 @@ describe("three nodes with the redis module", function()
       helper.wait_until("the other sentinels", 20, function()
         return client:ask("sentinel", "masters"):find('"num-other-sentinels" "2"', 1, true)
       end)
-      assert.equal(addresses[primary], master_of(client))
+      helper.wait_until("the primary as master", 30, function()
+        return master_of(client) == addresses[door.primary(cluster, "a", "redis0")]
+      end)
       assert.equal(2, select(2, client:ask("sentinel", "sentinels", "shop"):gsub('"flags" "sentinel"', "")))
       assert.equal("*-1", client:ask("sentinel", "get-master-addr-by-name", "unknown"))
       assert.matches("^%-ERR No such master", client:ask("sentinel", "master", "unknown"))
@@ -159,7 +163,7 @@ describe("three nodes with the redis module", function()
     connect(primary):ask("subscribe", "lost")
     assert.equal(addresses[primary], master_of(watcher))
     watcher:ask("subscribe", "+switch-master")
-    cluster.nodes[primary].process:kill "sigstop"
+    helper.pause(cluster.nodes[primary].process)
     writer:send(resp.command { "echo", "sent" } .. resp.command { "incr", "n" })
     assert.equal('"sent"', writer:read())
     cluster:stop(primary, "sigkill")

@@ -41,7 +41,8 @@ describe("clients of Redis", function()
         return clients.out:find(what, 1, true)
       end)
     end
-    wait_for "redis counted 20\n"
+    wait_for "\nredis counted 20\n"
+    wait_for "\nioredis counted 20\n"
     cluster:stop(primary, "sigkill")
     local reached = clients.out
     local function last(name) return tonumber(reached:match(".*\n" .. name .. " counted (%d+)\n")) end

@@ -19,24 +19,20 @@ describe("a member that is cut off (scripts/lab)", function()
     lab = lab_module.up(4)
     lab:wait_whole()
     assert(lab:ask("n1", "septum create", { name = "things" }, { kind = "durable", hyphae = 8, replicas = 1 }))
-    helper.wait_until("the septum to serve", 10, function()
+    helper.wait_until("the septum to serve", 30, function()
       return lab:ask("n1", "put", { septum = "things", key = "k", value = "0" })
     end)
     local holder = assert(lab:ask("n1", "why", { septum = "things", key = "k" }).primary)
     local asked = holder == "n1" and "n2" or "n1"
     local writer = lab:writer(holder, "things", "k")
-    writer.wait(5, 10)
+    writer.wait(5, 30)
 
+    local _, refusal = lab:ask(asked, "remove", { member = holder })
     lab:run("split", holder)
-    local refusal
-    helper.wait_until("it to be removed", 20, function()
-      local removed, message = lab:ask(asked, "remove", { member = holder })
-      refusal = refusal or message
-      return removed
-    end)
+    helper.wait_until("it to be removed", 30, function() return lab:ask(asked, "remove", { member = holder }) end)
     local removed_ms, last_ms = loop.now_ms(), writer.last_ms
     assert.matches("stop it first", refusal, 1, true) -- as long as it was held alive
-    helper.wait_until("others to write", 10, function()
+    helper.wait_until("others to write", 30, function()
       return lab:ask(asked, "put", { septum = "things", key = "k", value = "ours" })
     end)
     assert.is_true(last_ms < removed_ms)
@@ -47,7 +43,7 @@ describe("a member that is cut off (scripts/lab)", function()
     helper.wait_until("it to be told", 20, function()
       return lab:log(holder):find("was permanently removed from the cluster", 1, true)
     end)
-    helper.wait_until("its process to end", 10, function() return lab:state_of(holder, asked) ~= "alive" end)
+    helper.wait_until("its process to end", 30, function() return lab:state_of(holder, asked) ~= "alive" end)
     assert.equal("ours", lab:ask(asked, "get", { septum = "things", key = "k" }))
   end)
 end)

@@ -29,7 +29,7 @@ describe("who has few rights", function()
 
   setup(function()
     cluster = cluster_module.new({ "a", "b" }, { expect = 2 })
-    cluster:start({ "a", "b" }, { args = { "--admin", "127.0.0.1:0" } })
+    cluster:start({ "a", "b" }, { args = { "--admin", "127.0.0.1:0", "--lease", "3s" } })
     helper.wait_until("users to be there", 10, function() return cluster:log("a"):find("activated the features") end)
     for _, member in ipairs(cluster:ask("a", "members")) do
       if member.name == "a" then address = member.admin end
@@ -137,7 +137,7 @@ describe("who has few rights", function()
       for i, text in ipairs(texts) do compiled[i] = access.parse(text) end
       assert(client.use_token(cluster.folder .. "/" .. name))
       local here <const> = assert(client.connect(address))
-      helper.wait_until("b to know them", 5, function()
+      helper.wait_until("b to know them", 30, function()
         return #cluster:ask("b", "user", "list") == #cluster:ask("a", "user", "list")
       end)
       local there <const> = assert(here:through(cluster.nodes.b.id))

@@ -81,7 +81,7 @@ describe("a rolling deploy", function()
       start_worker(name)
     end
     local before = load.done
-    helper.wait_until("more requests", 10, function() return load.done > before + 100 end)
+    helper.wait_until("more requests", 30, function() return load.done > before + 100 end)
     for _, name in ipairs(names) do stop_worker(name) end
     assert.same({}, load.failed)
     connection = assert(client.connect(cluster.nodes.b.socket))

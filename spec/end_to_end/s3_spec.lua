@@ -136,17 +136,17 @@ describe("persistence to S3", function()
     end)
   end
 
-  -- Several times as long as it may be silent.
+  -- The upload takes longer than the connection may be silent.
   s3_it("uploads over a slow line, which is no silence", function()
     s3.counts = {}
     s3.fault = function(head) return #(head:match("\r\nContent%-Length: (%d+)") or "") == 7 and "trickle" or nil end
-    local node = start("trickle", nil, "&timeout=1s&attempts=1")
+    local node = start("trickle", nil, "&timeout=3s&attempts=1")
     local value = helper.write(folder .. "/value", ("x"):rep(7 << 20))
     assert.equal(0, helper.pulse(node, { "septum", "create", "things", "--kind", "durable", "--hyphae", "1" }).status)
     assert.equal(0, helper.pulse(node, { "put", "things", "k", "--file", value }).status)
     wait_persisted(node)
     assert.equal(1, s3.counts.trickle)
-    assert.is_true(s3.slowest_ms > 2000, "it was not slow: " .. s3.slowest_ms)
+    assert.is_true(s3.slowest_ms > 4000, "it was not slow: " .. s3.slowest_ms)
     assert.equal(0, helper.stop_node(node))
   end)
 

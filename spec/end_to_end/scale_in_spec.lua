@@ -14,6 +14,7 @@ describe("scale-in", function()
     cluster:start(names)
     pulse(cluster, "a", "septum", "create", "carts", "--replicas", "0", "--hyphae", "32")
     matrix.fill(cluster, "a", "carts", 200)
+    matrix.wait_primary(cluster, "c", "carts")
   end
 
   local function assert_all_keys() assert.equal("200\n", pulse(cluster, "a", "count", "carts")) end

@@ -148,7 +148,7 @@ describe("a cluster with certificates", function()
     assert.equal(3, ask(admin).status)
 
     local removed_s = os.time()
-    helper.wait_until("the next second", 3, function() return os.time() > removed_s end)
+    helper.wait_until("the next second", 30, function() return os.time() > removed_s end)
     assert.equal("42\n", ask(helper.write(cluster.folder .. "/new", token("--user", "admin"))).out)
   end)
 end)

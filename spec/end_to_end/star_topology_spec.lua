@@ -88,7 +88,7 @@ describe("over cohort stars", function()
   end)
 
   local function wait_known(subject, nodes)
-    helper.wait_until("subscriptions to " .. subject .. " to be known", 10, function()
+    helper.wait_until("subscriptions to " .. subject .. " to be known", 30, function()
       for _, row in ipairs(assert(lab:ask(from, "topics"))) do
         if row.subject == subject then return #row.nodes == nodes end
       end
@@ -97,9 +97,9 @@ describe("over cohort stars", function()
 
   lab_it("requests are answered, by one or by all", function()
     on[to] [[prices = cytoplasm:subscribe("price.get", function(msg) return 2 * msg.data end)]]
-    helper.wait_until("an answer", 10, function() return on[from] [[cytoplasm:request("price.get", 21)]] == 42 end)
+    helper.wait_until("an answer", 30, function() return on[from] [[cytoplasm:request("price.get", 21)]] == 42 end)
     on.n1 [[prices = cytoplasm:subscribe("price.get", function(msg) return 3 * msg.data end)]]
-    helper.wait_until("both to answer", 10, function()
+    helper.wait_until("both to answer", 30, function()
       return on[from] [[(function()
         local answers = cytoplasm:gather("price.get", 1, { count = 2, timeout = "1s" })
         return answers and answers[2] and answers[1].data + answers[2].data
@@ -117,7 +117,7 @@ describe("over cohort stars", function()
     wait_known("jobs", #members)
     on[from]([[for i = 1, %d do assert(cytoplasm:publish("jobs", i)) end]], JOBS)
     local seen
-    helper.wait_until("all were heard", 10, function()
+    helper.wait_until("all were heard", 30, function()
       seen = {}
       for _, name in ipairs(members) do
         local last = 0
@@ -162,7 +162,7 @@ describe("over cohort stars", function()
     end
     on[from] [[done = true publisher:join()]]
     local said = on[from] "said"
-    helper.wait_until("the last message", 10, function() return on[to] "heard" == said end)
+    helper.wait_until("the last message", 30, function() return on[to] "heard" == said end)
     assert.equal(0, on[to] "wrong")
   end)
 
@@ -206,7 +206,7 @@ describe("over cohort stars", function()
     local count = acknowledged()
     for i, offset in ipairs(on[from] "offsets") do assert.equal(i, offset) end
     helper.wait_until("all were consumed", 20, function() return on[to] "count" == count end)
-    helper.wait_until("everything is settled", 10, function()
+    helper.wait_until("everything is settled", 30, function()
       local rows = lab:ask(to, "lag", { stream = "orders" })
       return rows and rows[1] and rows[1].lag == 0
     end)

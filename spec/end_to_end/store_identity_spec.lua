@@ -17,6 +17,7 @@ describe("a cluster's object store", function()
     cluster.options.args = { "--store", store() }
     cluster:start(names)
     pulse(cluster, "a", "septum", "create", "orders", "--level", "object", "--replicas", "0", "--hyphae", "8")
+    matrix.wait_primary(cluster, names[#names], "orders")
     matrix.fill(cluster, "a", "orders", 100)
   end
 
@@ -127,6 +128,7 @@ describe("a cluster's object store", function()
     cluster:start(names)
     pulse(cluster, "a", "septum", "create", "orders", "--kind", "durable", "--replicas", "0", "--hyphae", "8")
     pulse(cluster, "a", "septum", "create", "empty", "--kind", "durable", "--hyphae", "2")
+    matrix.wait_primary(cluster, "c", "orders")
     matrix.fill(cluster, "a", "orders", 100)
     for _, name in ipairs { "c", "b", "a" } do cluster:stop(name, "sigkill") end
     cluster.options.args = { "--store", store() }
@@ -188,6 +190,7 @@ describe("a cluster's object store", function()
   it("makes --yes unnecessary for an unreachable node, but only at level object", function()
     start { "a", "b", "c" }
     pulse(cluster, "a", "septum", "create", "carts", "--replicas", "0", "--hyphae", "8")
+    matrix.wait_primary(cluster, "c", "carts")
     matrix.fill(cluster, "a", "carts", 100)
     pulse(cluster, "a", "backup", "now")
     cluster:stop("c", "sigkill")

@@ -28,7 +28,7 @@ describe("a stream on three nodes", function()
     repeat -- this node is left alone, so it must not be the primary
       number = number + 1
       stream = assert(node.cytoplasm:stream("orders" .. number, { replicas = 2 }))
-      local hypha = helper.wait_until("a primary", 10, function() return hypha_of(stream.name) end)
+      local hypha = helper.wait_until("a primary", 30, function() return hypha_of(stream.name) end)
     until cluster.nodes[hypha.primary]
   end)
 
@@ -83,13 +83,13 @@ describe("a stream on three nodes", function()
       at = page.next
     end
     assert.equal(0, #assert(stream:read { from = at }))
-    helper.wait_until("everything is settled", 10, function() return stream:look()[1].groups[1].lag == 0 end)
+    helper.wait_until("everything is settled", 30, function() return stream:look()[1].groups[1].lag == 0 end)
     consumer:close()
     kill_primary()
     local again = 0
     local _ <close> = assert(stream:consume("billing", {}, function() again = again + 1 end))
     stream:publish("orders.last", 0)
-    helper.wait_until("the last one", 10, function() return again > 0 end)
+    helper.wait_until("the last one", 30, function() return again > 0 end)
     assert.equal(1, again)
   end)
 end)

@@ -11,7 +11,7 @@ describe("pulse trace", function()
   local cluster
 
   setup(function()
-    cluster = clusters.new({ "a", "b", "c" }, { expect = 3 })
+    cluster = clusters.new({ "a", "b", "c" }, { expect = 3, args = { "--lease", "3s" } })
     cluster:start { "a", "b", "c" }
     helper.pulse(cluster.nodes.a, { "septum", "create", "carts", "--hyphae", "64", "--replicas", "2" })
   end)
@@ -82,10 +82,10 @@ describe("pulse trace", function()
     local asking <close> = setmetatable({ client = assert(client.connect(cluster.nodes.a.socket)) },
       { __close = function(self) self.client:close() end })
     helper.pause(cluster.nodes.c.process)
-    helper.wait_until("c to stand still", 5, function() return is_stopped(cluster.nodes.c.process.pid) end)
+    helper.wait_until("c to stand still", 30, function() return is_stopped(cluster.nodes.c.process.pid) end)
     local tracing = task.spawn(asking.client.request, asking.client,
       { op = "command", name = "trace", args = { name = "carts", key = key }, flags = {} })
-    task.sleep("400ms") -- that long c has nothing
+    task.sleep("700ms") -- that long c has nothing
     cluster.nodes.c.process:kill("sigcont")
     local report = assert(tracing:join()).result.value
     assert.is_true(held(report, "c") > 200, "c took " .. held(report, "c"))

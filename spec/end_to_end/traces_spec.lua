@@ -83,13 +83,13 @@ describe("traces", function()
       end)
       return nodes
     end
-    local function order(number)
-      return (api:ask("POST", "/subjects/orders.7?wait=3s", "o" .. number, "-H", "traceparent: " .. parent(number),
-        "-H", "tracestate: shop=" .. number))
+    local function order(number, wait)
+      return (api:ask("POST", "/subjects/orders.7?wait=" .. wait, "o" .. number,
+        "-H", "traceparent: " .. parent(number), "-H", "tracestate: shop=" .. number))
     end
     local shop_spans <const> = { "process orders.*", "publish bills", "process bills", "charge", "publish" }
 
-    assert.equal(200, order(1))
+    assert.equal(200, order(1, "15s"))
     local nodes = follow(1, CALL, "request", table.unpack(shop_spans))
     assert.same({ "n1", true }, { nodes[CALL], nodes.charge ~= "n1" })
     local call <const> = receiver:span(CALL, trace_id(1))
@@ -103,7 +103,7 @@ describe("traces", function()
     cluster:stop(killed, "sigkill")
     helper.wait_until("an order after the failover", 60, function()
       number = number + 1
-      return order(number) == 200
+      return order(number, "3s") == 200
     end)
     nodes = follow(number, CALL, "request", table.unpack(shop_spans))
     assert.equal(killed == "n2" and "n3" or "n2", nodes.charge)

@@ -64,7 +64,7 @@ describe("a rolling upgrade", function()
     upgrade("b")
     assert.is_false((active("a")))
     upgrade("c")
-    helper.wait_until("the feature to be active", 5, function() return active("a") and active("c") end)
+    helper.wait_until("the feature to be active", 30, function() return active("a") and active("c") end)
 
     helper.wait_until("some more writes", 30, function() return written.k20 end)
     writer:cancel()
@@ -82,7 +82,7 @@ describe("a rolling upgrade", function()
     -- the older version can't join any more, and is told what to do
     cluster:spawn("d", { program = PREVIOUS })
     if os.getenv("SPEC_PREVIOUS") then -- it may be too old to be told anything: the cluster says it
-      helper.wait_until("the refusal", 10, function()
+      helper.wait_until("the refusal", 30, function()
         return (cluster:log("a") .. cluster:log("b") .. cluster:log("c")):find("rejected a .-command for")
       end)
     else
@@ -111,10 +111,12 @@ describe("a rolling upgrade", function()
     helper.wait_until("it to begin", 20, function()
       return cluster:pulse("a", "get", "write-behind", "orders.other").status == 0
     end)
+    written = {}
+    helper.wait_until("the write in flight", 30, function() return next(written) end)
     written = {} -- what came before is in no batch
-    helper.wait_until("some writes", 10, function() return next(written) end)
+    helper.wait_until("some writes", 30, function() return next(written) end)
     writer:cancel()
-    helper.wait_until("the other system to know all", 10, function()
+    helper.wait_until("the other system to know all", 30, function()
       local told, file <close> = {}, io.open(told_path)
       if not file then return false end
       for line in file:lines() do told[line:match("^%S+")] = line:match("%S+$") end

@@ -52,7 +52,7 @@ describe("the consensus group", function()
     end)
     local standby, dead = having(found, "standby")[1], having(found, "voter")[3]
     cluster:stop(dead, "sigkill")
-    helper.wait_until("the stand-by votes", 15, function()
+    helper.wait_until("the stand-by votes", 30, function()
       local now = roles("a")
       return now[standby] == "voter" and now[dead] ~= "voter" and count(now, "voter") == 3
     end)
@@ -66,7 +66,7 @@ describe("the consensus group", function()
     assert.is_truthy(cluster:log(dead):find("was permanently removed from the cluster", 1, true))
     helper.remove(cluster.nodes[dead].data)
     cluster:start({ dead })
-    helper.wait_until("a new member", 5, function() return roles("a")[dead] end)
+    helper.wait_until("a new member", 30, function() return roles("a")[dead] end)
   end)
 
   it("spreads over zones, though its voters live, and so outlives the loss of any zone", function()
@@ -85,7 +85,7 @@ describe("the consensus group", function()
       return most == 2 and count(now, "voter") == 5
     end)
     for _, name in ipairs { "x1", "x2", "x3" } do cluster:stop(name, "sigkill") end
-    helper.wait_until("something is decided without zone x", 15, function()
+    helper.wait_until("something is decided without zone x", 30, function()
       return cluster:pulse("a", "lock", "still", "--", "true").status == 0
     end)
   end)

@@ -45,6 +45,7 @@ describe("a record that a table with a key refuses", function()
   end
 
   local function assert_failed(expected)
+    helper.wait_until("the failed records", 30, function() return #failed() >= #expected end)
     local found = failed()
     for _, record in ipairs(found) do record[3] = nil end
     assert.same(expected, found)
@@ -118,13 +119,17 @@ describe("a record that a table with a key refuses", function()
     uv.os_setenv("MYCO_DIE_AT", "workflow.again:2") -- the database has them, and `failed`, too
     start()
     uv.os_unsetenv "MYCO_DIE_AT"
-    helper.wait_until("a node", 20, function() return pulse("failed", "retry", "--all", "orders") ~= "" end)
+    helper.wait_until("a node", 20, function() -- It may die before it replies.
+      return run.status or pulse("failed", "retry", "--all", "orders") ~= ""
+    end)
     assert.equal(137, run:wait_end())
     start()
     helper.wait_until("the last", 30, function() return #failed() == 1 end)
     assert_failed { { "even", "refused" } }
     local expected = {}
     for id = 1, 300 do expected[#expected + 1] = id ~= 10 and tostring(id) or nil end
+    run:kill "sigkill" -- This releases its locks on the database.
+    run:wait_end()
     assert.equal(table.concat(expected, "\n") .. "\n", ask "select id from orders order by rowid")
   end)
 

@@ -18,9 +18,9 @@ describe("a node with workflows", function()
 
   local function write(name, text, ...) return helper.write(folder .. "/" .. name, text:format(...)) end
 
-  local function start(more)
+  local function start(more, ...)
     local config = write("node.lua", 'return { workflows = { "%s/orders.lua"%s } }', folder, more or "")
-    last = helper.start_node(folder, "--config", config)
+    last = helper.start_node(folder, "--config", config, ...)
     return last
   end
 
@@ -181,7 +181,7 @@ describe("a node with workflows", function()
 
   it("keeps its leases while a runner computes, and does not wait for ever for one that hangs", function()
     write("orders.lua", "while true do end")
-    local node = start(', stop = "500ms"')
+    local node = start(', stop = "500ms"', "--lease", "5s")
     helper.wait_until("a runner that computes", 60, function()
       return tonumber(helper.pulse(node, { "-e", "return require('mycorrizal.io.loop').cpu_ms()" }).out) > 500
     end)
@@ -216,7 +216,7 @@ describe("a cluster with a workflow that is bound to no machine", function()
     }]])
     local config = helper.write(cluster.folder .. "/node.lua",
       ('return { workflows = { "%s/made.lua" } }'):format(cluster.folder))
-    cluster.options.args = { "--config", config }
+    cluster.options.args = { "--config", config, "--lease", "2s" }
   end)
   after_each(function() cluster:close() end)
 
@@ -257,12 +257,15 @@ describe("a cluster with a workflow that is bound to no machine", function()
 
   it("runs it on one node, and goes on elsewhere when that is killed, or leaves: each record once", function()
     cluster:start(NAMES)
-    local first = runner_of(NAMES)
-    for _, name in ipairs(NAMES) do
-      assert.equal(first, runner_of { name })
-      local shown = cluster:pulse(name, "workflow", "show", "made").out
-      assert.matches("^made is running\n.*\nnode +" .. first .. "\n", shown)
-    end
+    local first = helper.wait_until("all nodes to name the same runner", 60, function() -- It may still move.
+      local runner = runner_of(NAMES)
+      for _, name in ipairs(NAMES) do
+        if runner_of { name } ~= runner then return false end
+        local shown = cluster:pulse(name, "workflow", "show", "made").out
+        if not shown:find("^made is running\n.*\nnode +" .. runner .. "\n") then return false, shown end
+      end
+      return runner
+    end)
     cluster:stop(first, "sigkill")
     local left = without(NAMES, first)
     local second = runner_of(left)

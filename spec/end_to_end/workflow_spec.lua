@@ -59,7 +59,8 @@ describe("mycorrizal workflow", function()
     write("in.jsonl", numbered(1, 2))
     local process = start("run", file)
     helper.wait_until("the first records", 20, function() return process.out == numbered(1, 2) end)
-    write("in.jsonl", numbered(1, 4))
+    local input <close> = assert(io.open(folder .. "/in.jsonl", "a")) -- A truncated file would be read again.
+    assert(input:write(numbered(3, 4)):flush())
     helper.wait_until("the next ones", 20, function() return process.out == numbered(1, 4) end)
     process:kill("sigint")
     assert.equal(0, process:wait_end())
@@ -145,7 +146,10 @@ describe("mycorrizal workflow", function()
       local process = helper.spawn({ helper.build .. "/bin/pulse", "--connect", node.socket, ... })
       return process:wait_end(), process.out .. process.err
     end
-    local failed = json.decode(select(2, pulse("failed", "list", "--json")))
+    local failed = helper.wait_until("both failures", 30, function()
+      local list = json.decode(select(2, pulse("failed", "list", "--json")))
+      return list and list[2] and list
+    end)
     assert.same({ '{"n":"x"}', '{"n":"y"}' }, { failed[1].record, failed[2].record })
     assert.equal(0, (pulse("failed", "edit", failed[1].key, '{"n":8}')))
     assert.equal(0, (pulse("failed", "retry", "--all", "a")))
@@ -153,7 +157,9 @@ describe("mycorrizal workflow", function()
     helper.wait_until("it to be forgotten", 20, function()
       return #json.decode(select(2, pulse("failed", "list", "--json"))) == 1
     end)
-    assert.matches("attempts +1", select(2, pulse("failed", "show", failed[2].key)))
+    helper.wait_until("the other to fail again", 30, function()
+      return select(2, pulse("failed", "show", failed[2].key)):find "attempts +1"
+    end)
     running:kill("sigint")
     assert.equal(1, running:wait_end())
     assert.equal('{"n":2}\n{"n":"x"}\n{"n":4}\n{"n":"y"}\n', read("all.jsonl"))

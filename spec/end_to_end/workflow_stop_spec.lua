@@ -38,6 +38,7 @@ describe("a workflow that is told to end", function()
   it("ends while a file is written without pause", function()
     local command <const> = [[while :; do printf '{"id":1}\n{"id":'; printf '2}\n'; done >%s/in.jsonl]]
     writer = helper.spawn { "sh", "-c", command:format(folder) }
+    helper.wait_until("the writer", 30, function() return size_of "in.jsonl" > 0 end)
     for _, once in ipairs { "--once", "--json" } do
       local before <const> = size_of "out.jsonl"
       start('{ "file", path = "in.jsonl" }, ' .. OUT, once)

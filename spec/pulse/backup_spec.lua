@@ -84,7 +84,9 @@ describe("a backup, by way of pulse,", function()
   it("tells damage, and what is wrong with how it is asked", function()
     pulse("put", "carts", "damaged", "x")
     local broken = folder .. "/broken"
+    helper.pause(node.process) -- cp fails if a file disappears.
     assert(os.execute(("cp -r %s/store %s"):format(folder, broken)))
+    node.process:kill "sigcont"
     assert(os.execute(("find %s/d -type f | while read -r file; do printf x > $file; done"):format(broken)))
     local ran = helper.pulse(node, { "backup", "verify", "--store", "file:" .. broken, "--store-key", key })
     assert.equal(1, ran.status)

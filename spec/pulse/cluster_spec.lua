@@ -27,6 +27,16 @@ describe("of a cluster that changes, pulse", function()
   end)
 
   teardown(function() cluster:close() end)
+  before_each(function() -- The previous test may have paused c.
+    for _, name in ipairs(NAMES) do
+      helper.wait_until(name .. " to see all members alive", 60, function()
+        for _, member in ipairs(assert(cluster:ask(name, "nodes"))) do
+          if member.state ~= "alive" then return false end
+        end
+        return true
+      end)
+    end
+  end)
 
   local function done(name, ...)
     local ran = cluster:pulse(name, ...)
@@ -144,7 +154,7 @@ describe("of a cluster that changes, pulse", function()
       helper.pause(node.process)
       said = helper.pulse(cluster.nodes.a, { "doctor" }).err
       node.process:kill("sigcont")
-    until said ~= "" or attempts == 5
+    until said == "waiting for c\n" or attempts == 5
     assert.equal("waiting for c\n", said)
   end)
 end)

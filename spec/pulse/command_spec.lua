@@ -140,7 +140,7 @@ describe("a command of pulse", function()
 
   it("puts for a time", function()
     assert.equal(0, pulse("put", "carts", "short", "x", "--ttl", "100ms").status)
-    helper.wait_until("its end", 5, function() return pulse("get", "carts", "short").status == 1 end)
+    helper.wait_until("its end", 30, function() return pulse("get", "carts", "short").status == 1 end)
   end)
 
   it("deletes", function()
@@ -167,9 +167,9 @@ describe("a command of pulse", function()
 
   it("counts, appends, takes, and watches it", function()
     local watch = helper.spawn({
-      helper.build .. "/bin/pulse", "--connect", node.socket, "watch", "carts", "n:", "--count", "4", "--timeout", "10",
+      helper.build .. "/bin/pulse", "--connect", node.socket, "watch", "carts", "n:", "--count", "4", "--timeout", "60",
     })
-    helper.wait_until("the watch", 5, function() return watch.err:find("watching carts", 1, true) end)
+    helper.wait_until("the watch", 30, function() return watch.err:find("watching carts", 1, true) end)
     assert.equal("5\n", pulse("incr", "carts", "n:1", "--by", "5").out)
     assert.equal("4\n", pulse("incr", "carts", "n:1", "--by=-1").out)
     assert.equal("3\n", pulse("append", "carts", "n:2", "abc").out)
@@ -184,9 +184,9 @@ describe("a command of pulse", function()
 
   it("publishes, and writes what comes", function()
     local sub = helper.spawn({
-      helper.build .. "/bin/pulse", "--connect", node.socket, "sub", "orders.*", "--count", "2", "--timeout", "10",
+      helper.build .. "/bin/pulse", "--connect", node.socket, "sub", "orders.*", "--count", "2", "--timeout", "60",
     })
-    helper.wait_until("the subscription", 5, function() return sub.err:find("subscribed to orders.*", 1, true) end)
+    helper.wait_until("the subscription", 30, function() return sub.err:find("subscribed to orders.*", 1, true) end)
     assert.equal(0, pulse("pub", "orders.1", "first").status)
     assert.equal(0, pulse("pub", "orders.2", "second").status)
     assert.equal(0, (task.deadline(10, sub.wait_end, sub)))
@@ -196,7 +196,7 @@ describe("a command of pulse", function()
   -- Runs `pulse sub` while `act` publishes.
   local function hear(words, act)
     local sub = helper.spawn({ helper.build .. "/bin/pulse", "--connect", node.socket, "sub", table.unpack(words) })
-    helper.wait_until("the subscription", 5, function() return sub.err:find("subscribed to", 1, true) end)
+    helper.wait_until("the subscription", 30, function() return sub.err:find("subscribed to", 1, true) end)
     act()
     assert.equal(0, (task.deadline(10, sub.wait_end, sub)))
     return sub.out

@@ -14,7 +14,7 @@ describe("completion", function()
     node = helper.start_node(folder)
     helper.pulse(node, { "septum", "create", "carts" })
     sub = helper.spawn({ helper.build .. "/bin/pulse", "--connect", node.socket, "sub", HOSTILE })
-    helper.wait_until("the subscription", 5, function() return sub.err:find("subscribed to", 1, true) end)
+    helper.wait_until("the subscription", 30, function() return sub.err:find("subscribed to", 1, true) end)
     helper.write(folder .. "/here.lua", "return {}")
   end)
 
@@ -92,7 +92,7 @@ describe("completion", function()
     local others = {}
     for i, subject in ipairs { "--file=/etc/passwd", "clear\xc2\x9b2J" } do
       others[i] = helper.spawn({ helper.build .. "/bin/pulse", "--connect", node.socket, "sub", "--", subject })
-      helper.wait_until("the subscription", 5, function() return others[i].err:find("subscribed to", 1, true) end)
+      helper.wait_until("the subscription", 30, function() return others[i].err:find("subscribed to", 1, true) end)
     end
     local offered = helper.run_program({
       helper.build .. "/bin/pulse", "--complete", "--connect", node.socket, "pub", "",

@@ -299,7 +299,7 @@ describe("pulse import", function()
           RPUSH log N; INCR count; HSET h:M fN N; ZADD z N m:M; SADD s:M N; RENAME kN moved:M; SET brief:N 1 PX 1
           XADD events * n N; DEL s:7; SET kind:M 1; DEL kind:M; LPUSH kind:M N; EXPIRE h:M 3600
         ]]):gsub("%f[%w]([kf]?)N%f[%W]", "%1" .. count):gsub(":M", ":" .. count % 10))
-        task.sleep(count < 2500 and "5ms" or "1h")
+        task.sleep(count < 2000 and "5ms" or "250ms") -- There are only 3,000 keys to rename.
       end
     end)
     finally(function()

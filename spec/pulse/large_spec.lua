@@ -4,6 +4,7 @@
 local client = require "pulse.client"
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
+local task <const> = require "mycorrizal.task"
 
 describe("of the largest size, pulse", function()
   local VALUE <const> = ("\0\xffvalue\n"):rep((8 << 20) // 8)
@@ -40,8 +41,10 @@ describe("of the largest size, pulse", function()
   it("lists a hundred thousand subscriptions, by subject", function()
     local connection = assert(client.connect(node.socket))
     local code = "for i = 1, 100000 do _G['s' .. i] = cytoplasm:subscribe(('s.%06d'):format(i), print) end"
-    assert(connection:request({ op = "eval", code = code, conversation = true, limit = 60 }))
-    local rows = json.decode(done("topics", "--json"))
+    assert(connection:request({ op = "eval", code = code, conversation = true, limit = 180 }))
+    local listing = helper.spawn { helper.build .. "/bin/pulse", "--connect", node.socket, "topics", "--json" }
+    assert.equal(0, task.deadline(180, listing.wait_end, listing), listing.err)
+    local rows = json.decode(listing.out)
     connection:close()
     assert.equal(100000, #rows)
     for i, row in ipairs(rows) do assert.equal(("s.%06d"):format(i), row.subject) end

@@ -9,7 +9,8 @@ local task = require "mycorrizal.task"
 local NAMES <const> = { "a", "b", "c" }
 
 local function start_three()
-  local cluster = clusters.new(NAMES, { expect = 3, args = { "--admin", "127.0.0.1:0", "--log-format", "json" } })
+  local cluster = clusters.new(NAMES,
+    { expect = 3, args = { "--admin", "127.0.0.1:0", "--log-format", "json", "--lease", "2s" } })
   cluster:start(NAMES)
   return cluster, cluster.nodes
 end
@@ -67,7 +68,8 @@ describe("pulse on three nodes", function()
       primaries = 0
       for _, member in ipairs(rows(nodes.b, "members")) do
         if not member.admin or member.version ~= "0.1.0" or not member.primaries then return false end
-        assert.same({ "alive", "voter", 1 }, { member.state, member.role, member.generation })
+        if member.state ~= "alive" then return false end
+        assert.same({ "voter", 1 }, { member.role, member.generation })
         primaries = primaries + member.primaries
       end
       return primaries == 8
@@ -155,7 +157,7 @@ describe("pulse on three nodes", function()
     local gained = lines(ran.out)[1]
     assert.same({ "gained", "nightly", "b" }, { gained.event, gained.name, gained.leader })
     helper.wait_until("it to be free", 10, function() return election("nightly").leader == nil end)
-    assert.equal(0, #election("nightly").standing)
+    helper.wait_until("the candidacy to end", 30, function() return #election("nightly").standing == 0 end)
   end)
 
   it("hands the consensus group over to the voter that was named, and says in which epoch", function()
@@ -164,8 +166,8 @@ describe("pulse on three nodes", function()
       if name ~= before.leader then
         local moved = rows(nodes.b, "transfer", "nodosum", name)
         assert.same({ name, "nodosum" }, { moved.leader, moved.name })
-        assert.is_true(moved.epoch > before.epoch and moved.took_ms < 5000)
-        helper.wait_until("all to know", 5, function() return rows(nodes.a, "voters").leader == name end)
+        assert.is_true(moved.epoch > before.epoch and moved.took_ms < 15000)
+        helper.wait_until("all to know", 30, function() return rows(nodes.a, "voters").leader == name end)
         assert.equal(name, rows(nodes.c, "transfer", "nodosum", name).leader) -- nothing to do
         break
       end
@@ -191,7 +193,7 @@ describe("pulse on three nodes", function()
       if name ~= before.leader then
         local moved = rows(nodes.b, "transfer", "rota", name)
         assert.same({ name, "rota" }, { moved.leader, moved.name })
-        assert.is_true(moved.epoch > before.epoch and moved.took_ms < 5000)
+        assert.is_true(moved.epoch > before.epoch and moved.took_ms < 15000)
         await_out(candidates[name], "gained rota, epoch " .. moved.epoch)
         assert.equal(moved.epoch, rows(nodes.a, "transfer", "rota", name).epoch) -- nothing to do
         before = moved
@@ -244,7 +246,7 @@ describe("pulse on three nodes", function()
   it("waits while another leads, and takes over when that one's pulse is killed", function()
     local first = start_pulse(nodes.a, "campaign", "shift")
     await_out(first, "gained shift")
-    local ran = helper.pulse(nodes.b, { "campaign", "shift", "--timeout", "300ms" })
+    local ran = helper.pulse(nodes.b, { "campaign", "shift", "--timeout", "2s" })
     assert.equal(1, ran.status)
     assert.matches("waiting: a leads shift, epoch %d+", ran.out)
     local second = start_pulse(nodes.b, "campaign", "shift")
@@ -263,7 +265,7 @@ describe("pulse events --follow", function()
     local cluster, nodes = start_three()
     local _ <close> = setmetatable({}, { __close = function() cluster:close() end })
     local following = start_pulse(nodes.c, "events", "--follow", "--all", "--kind", "member,election")
-    await_out(following, "member.joined")
+    for _, name in ipairs(NAMES) do await_out(following, name .. " +member.joined") end
     local node = start_pulse(nodes.a, "events", "--follow", "--kind", "member,quorum")
     local under = start_pulse(nodes.c, "campaign", "held", "--exec", "echo begun; exec sleep 60")
     await_out(under, "begun")

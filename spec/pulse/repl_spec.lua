@@ -1,6 +1,5 @@
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
-local task = require "mycorrizal.task"
 local terminals = require "spec.support.terminal"
 
 describe("pulse -e", function()
@@ -194,7 +193,7 @@ describe("what was made in pulse", function()
     hold("lasting", true)
     hold("short")
     assert.equal(0, helper.pulse(node, {}, "mine = assert(nodosum:lock('mine'))\n").status)
-    helper.wait_until("the locks to be free", 5, function() return locked() == '{ "lasting" }\n' end)
+    helper.wait_until("the locks to be free", 30, function() return locked() == '{ "lasting" }\n' end)
   end)
 
   it("ends, whatever it is: handlers, offers, functions, tasks", function()
@@ -221,7 +220,7 @@ describe("what was made in pulse", function()
 
   it("takes no job once its session is over", function()
     assert.equal(0, helper.pulse(node, { "-e", "assert(jobs:work('mails', function() end))" }).status)
-    helper.wait_until("the worker to end", 5, function()
+    helper.wait_until("the worker to end", 30, function()
       return not helper.pulse(node, { "-e", "node:inspect('subscriptions')" }).out:find("_jobs.mails", 1, true)
     end)
     assert.equal("20\n", helper.pulse(node, { "-e", [[
@@ -323,8 +322,8 @@ describe("the conversation", function()
   end)
 
   it("ends what runs at Ctrl-C, and goes on", function()
-    terminal:type_line("while true do end")
-    task.sleep("300ms")
+    terminal:type_line(("io.open('%s/running', 'w'):close() while true do end"):format(folder))
+    helper.wait_until("the loop to start", 30, function() return os.remove(folder .. "/running") end)
     terminal:press("C-c")
     terminal:await("cancelled")
     terminal:type_line("'still ' .. 'here'")

@@ -22,7 +22,7 @@ describe("what others wrote", function()
   it("is one cell of a table, in files too", function()
     assert.equal(0, helper.pulse(node, { "user", "set", "root", "--role", "admin" }).status)
     helper.pulse({ socket = node.admin }, { "get", "carts", HOSTILE })
-    local seen = helper.wait_until("the refusal", 5, function()
+    local seen = helper.wait_until("the refusal", 30, function()
       local out = helper.pulse(node, { "audit", "--refused" }).out
       return out:find("forged", 1, true) and out
     end)

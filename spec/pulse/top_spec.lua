@@ -48,10 +48,11 @@ describe("pulse top", function()
 
   it("begins with the view that was named, and gives the terminal back when it is told to end", function()
     local terminal = terminals.start("term" .. node.pid,
-      ("timeout --foreground 1 %s/bin/pulse --connect %s top hyphae; stty -a; echo left with $?; sleep 60"):format(
-        helper.build, node.socket))
+      ("sh -c 'echo $$ >%s/pid; exec %s/bin/pulse --connect %s top hyphae'; stty -a; echo left with $?; sleep 60")
+        :format(folder, helper.build, node.socket))
     local _ <close> = setmetatable({}, { __close = function() terminal:close() end })
     terminal:await("carts/1")
+    assert(os.execute(("kill $(cat %s/pid)"):format(folder)))
     terminal:await("left with 0")
     assert.matches(" icanon.* echo ", terminal:screen())
   end)

@@ -27,14 +27,16 @@ end
 
 -- Who comes without a credential may do nothing: there were users. A store that does not know them says so.
 local function check_guards(cluster, lacks)
-  local address = assert(cluster:ask("n1", "members"))[1].admin
+  local address = helper.wait_until("an admin address", 30, function()
+    return assert(cluster:ask("n1", "members"))[1].admin
+  end)
   local function ask() return helper.pulse({ socket = address }, { "-e", "6 * 7" }) end
   local is_unsaid = table.concat(lacks, " "):find "users"
   assert.matches(is_unsaid and "without access control settings" or "authentication is required", ask().err, 1, true)
   if not is_unsaid then return end
   assert.matches("restored from a backup without users", cluster:pulse("n1", "doctor").out, 1, true)
   assert.equal(0, cluster:pulse("n2", "user", "open").status)
-  helper.wait_until("the port to be open", 5, function() return ask().out == "42\n" end)
+  helper.wait_until("the port to be open", 30, function() return ask().out == "42\n" end)
 end
 
 for _, version in ipairs(versions()) do

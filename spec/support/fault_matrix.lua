@@ -158,8 +158,10 @@ function M.run(fault)
   helper.wait_until("the metrics endpoint", DETECT_S, function()
     return scrape(cluster, fault.metric.node or observer)
   end, POLL)
-  local shows, value = metric_shows_fault(cluster, fault.metric, observer)
-  assert(not shows, ("%s is %s before the fault"):format(fault.metric.name, value))
+  helper.wait_until(fault.metric.name .. " to show no fault yet", DETECT_S, function()
+    local shows, value = metric_shows_fault(cluster, fault.metric, observer)
+    return not shows, value
+  end, POLL)
 
   fault.inject(cluster)
   local finding = wait_finding(cluster, observer, fault)

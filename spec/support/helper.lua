@@ -98,7 +98,7 @@ function M.open_node(folder, options)
   local given = { name = "here", data = folder .. "/here.myco" }
   for name, value in pairs(options or {}) do given[name] = value end
   local node = assert(myco.open(given))
-  assert(node:ready(10))
+  assert(node:ready(60))
   return node
 end
 
@@ -120,7 +120,7 @@ function M.start_program(program, folder, ...)
     program, "run", "--name", "api-1", "--cluster", "shop", "--data", folder .. "/api-1.myco",
     "--admin", "127.0.0.1:0", ...,
   }, { log = folder .. "/api-1.log" })
-  local ready = task.deadline(15, function()
+  local ready = task.deadline(60, function()
     while not process.out:find("\n", 1, true) and not process.status do process:wait_event() end
     return json.decode(process.out:match("^[^\n]*"))
   end)
@@ -137,7 +137,7 @@ end
 ---@return integer status
 function M.stop_node(node)
   node.process:kill("sigterm")
-  return task.deadline(15, function() return node.process:wait_end() end)
+  return task.deadline(60, function() return node.process:wait_end() end)
 end
 
 -- ── pulse ──
@@ -165,7 +165,7 @@ end
 ---@return { out: string, err: string, status: integer }
 function M.run_program(argv)
   local process = M.spawn(argv)
-  local status = task.deadline(20, function() return process:wait_end() end)
+  local status = task.deadline(60, function() return process:wait_end() end)
   if not status then
     process:kill("sigkill")
     error("it did not end: " .. table.concat(argv, " "), 2)

@@ -30,7 +30,9 @@ function M.start_all(cluster, options)
   for _, name in ipairs(cluster.names) do
     local own <const> = type(options) == "function" and options(name) or options
     local config <const> = ('return { modules = { { "redis", listen = "127.0.0.1:0", %s } } }'):format(own)
-    cluster:spawn(name, { args = { "--config", helper.write(("%s/%s.lua"):format(cluster.folder, name), config) } })
+    local path <const> = helper.write(("%s/%s.lua"):format(cluster.folder, name), config)
+    -- A node hands over its primaries if its event loop repeatedly lags by a quarter of the lease.
+    cluster:spawn(name, { args = { "--config", path, "--lease", "1s" } })
   end
   for _, name in ipairs(cluster.names) do
     cluster:wait_ready(name)

@@ -13,7 +13,7 @@ local count = 0 -- a server for each: one that ends is not asked again
 
 local function tmux(self, ...)
   local process = helper.spawn({ "tmux", "-L", self.server, "-f", "/dev/null", ... })
-  task.deadline(10, process.wait_end, process)
+  task.deadline(30, process.wait_end, process)
   return process.out
 end
 
@@ -38,7 +38,7 @@ end
 ---@param text string
 function Terminal:await(text)
   local seen
-  local ok = pcall(helper.wait_until, text, 10, function()
+  local ok = pcall(helper.wait_until, text, 30, function()
     seen = self:screen()
     return seen:find(text, 1, true)
   end)

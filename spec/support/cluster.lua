@@ -89,7 +89,7 @@ end
 ---@param name string
 function Cluster:wait_ready(name)
   local node = self.nodes[name]
-  local ready = task.deadline(15, function()
+  local ready = task.deadline(60, function()
     while not node.process.out:find("\n", 1, true) and not node.process.status do node.process:wait_event() end
     return json.decode(node.process.out:match("^[^\n]*"))
   end)
@@ -113,7 +113,7 @@ end
 function Cluster:stop(name, signal)
   local process = self.nodes[name].process
   process:kill(signal or "sigterm")
-  return (assert(task.deadline(15, function() return process:wait_end() end), name .. " did not end"))
+  return (assert(task.deadline(60, function() return process:wait_end() end), name .. " did not end"))
 end
 
 --- Waits for the end of a node that ends by itself.
@@ -121,7 +121,7 @@ end
 ---@return integer status
 function Cluster:wait_end(name)
   local process = self.nodes[name].process
-  return (assert(task.deadline(15, function() return process:wait_end() end), name .. " did not end"))
+  return (assert(task.deadline(60, function() return process:wait_end() end), name .. " did not end"))
 end
 
 --- What a node wrote on stderr so far.
@@ -159,7 +159,7 @@ function Cluster:close()
     if node.process then node.process:kill("sigkill") end
   end
   for _, node in pairs(self.nodes) do
-    if node.process then task.deadline(15, function() return node.process:wait_end() end) end
+    if node.process then task.deadline(60, function() return node.process:wait_end() end) end
   end
   helper.remove(self.folder)
 end

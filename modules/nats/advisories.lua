@@ -37,7 +37,8 @@ function M.follow(jetstream)
     local headers <const> = msg.headers or {}
     if not headers["Dead-Stream"] or headers["Dead-Stream"]:find "^_" then return end
     M.publish(jetstream, "CONSUMER.MAX_DELIVERIES", {
-      stream = headers["Dead-Stream"], consumer = headers["Dead-Group"],
+      stream = headers["Dead-Stream"],
+      consumer = jetstream.served:consumer_name(headers["Dead-Stream"], headers["Dead-Group"] or ""),
       stream_seq = tonumber(headers["Dead-Offset"]), deliveries = tonumber(headers["Dead-Attempts"]),
     })
   end, { queue = "nats" }))

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/digest.h"
 #include "base/hash.h"
 #include "base/mem.h"
 
@@ -175,6 +176,19 @@ void nats_consumer_wake(struct nats_consumer *consumer)
     consumer->is_due = true;
 }
 
+const char *nats_group_name(const char *name, char group[NATS_NAME_MAX])
+{
+    uint8_t digest[MYCO_SHA1_SIZE];
+    size_t size = strlen(name), kept = NATS_NAME_MAX - 2 - 2 * sizeof digest;
+    if (size < NATS_NAME_MAX) return memcpy(group, name, size + 1);
+    while (kept && ((uint8_t)name[kept] & 0xc0) == 0x80) kept--; /* Whole UTF-8 characters. */
+    myco_sha1(myco_bytes(name, size), digest);
+    snprintf(group, NATS_NAME_MAX, "%.*s.", (int)kept, name);
+    for (size_t i = 0; i < sizeof digest; i++)
+        snprintf(group + kept + 1 + 2 * i, 3, "%02x", digest[i]);
+    return group;
+}
+
 struct nats_consumer *nats_consumer_open(struct nats_server *server, struct myco_stream *stream,
     const char *stream_name, const char *name, const struct nats_consumer_events *events)
 {
@@ -182,8 +196,9 @@ struct nats_consumer *nats_consumer_open(struct nats_server *server, struct myco
     consumer->server = server;
     consumer->stream = stream;
     consumer->events = *events;
-    snprintf(consumer->address, sizeof consumer->address, "%.127s.%.63s", stream_name, name);
+    snprintf(consumer->address, sizeof consumer->address, "%.127s.%.255s", stream_name, name);
     consumer->name = strrchr(consumer->address, '.') + 1;
+    nats_group_name(name, consumer->group_name);
     myco_list_init(&consumer->receivers);
     uv_timer_init(server->door->loop, &consumer->timer);
     consumer->timer.data = consumer;

@@ -123,8 +123,9 @@ struct nats_consumer {
     struct myco_map allowed; /* The users that `events.may` has accepted, by their hash. */
     uint64_t access_version;
     bool is_due;
-    const char *name;                /* Points into `address`. */
-    char address[3 * NATS_NAME_MAX]; /* STREAM.CONSUMER */
+    const char *name;        /* Points into `address`. */
+    char address[128 + 256]; /* STREAM.CONSUMER */
+    char group_name[NATS_NAME_MAX];
 };
 
 static inline uint64_t nats_ms_of(uint64_t ns)
@@ -150,6 +151,9 @@ static inline size_t nats_delivery_size(const struct myco_msg *msg)
 
 /* ── consumer.c ── */
 
+/* The name of a consumer's group: its own name or, if that is too long, its beginning, a dot and a
+ * digest. No consumer has a dot in its name. */
+const char *nats_group_name(const char *name, char group[NATS_NAME_MAX]);
 struct nats_consumer *nats_consumer_open(struct nats_server *server, struct myco_stream *stream,
     const char *stream_name, const char *name, const struct nats_consumer_events *events);
 /* Waiting pull requests get `status`, unless it is NULL. No event follows. */

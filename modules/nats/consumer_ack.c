@@ -55,11 +55,12 @@ static int submit(const struct nats_consumer *consumer, struct nats_acks *acks)
     struct myco_position highest = {0};
     if (!consumer->stream) return MYCO_ECLOSED;
     if (!acks->is_cumulative)
-        return calls->settle(
-            consumer->stream, consumer->name, 0, acks->items, acks->count, 0, on_committed, acks);
+        return calls->settle(consumer->stream, consumer->group_name, 0, acks->items, acks->count, 0,
+            on_committed, acks);
     for (size_t i = 0; i < acks->count; i++)
         if (acks->items[i].offset > highest.offset) highest.offset = acks->items[i].offset;
-    return calls->settle_through(consumer->stream, consumer->name, &highest, 0, on_committed, acks);
+    return calls->settle_through(
+        consumer->stream, consumer->group_name, &highest, 0, on_committed, acks);
 }
 
 void nats_acks_flush(struct nats_consumer *consumer)

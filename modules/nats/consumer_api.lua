@@ -52,7 +52,7 @@ local function need(request, consumer)
 end
 
 local function noted(request, name)
-  if not fields.is_name(name) then raise "no_consumer" end
+  if not fields.is_consumer_name(name) then raise "no_consumer" end
   return must(request.jetstream.catalog:notes():get(request.source.key .. name))
 end
 
@@ -275,7 +275,8 @@ local function create(request, name, is_durable)
   if asked.stream_name ~= source.name then raise "other_name" end
   local given <const> = asked.config or {}
   name = name or name_in(given)
-  check(fields.is_name(name), "the consumer name must be %s", fields.CONSUMER.name.is)
+  check(fields.is_consumer_name(name), "the consumer name must be %s", fields.CONSUMER.name.is)
+  check(fields.is_name(name) or not unindexed.applies(source.node), "a name of over 63 bytes: upgrade all nodes first")
   local old = noted(request, name)
   if old and (given.durable_name or "") == "" then given.durable_name = old.config.durable_name end
   local config <const> = configs.read(given, name, source)
@@ -366,7 +367,7 @@ end
 --- Opens the consumer here, and passes it a pull request, an acknowledgement or a response to flow control. Further
 --- ones go straight to consumer_request.c.
 function M.forward(request, name)
-  if not fields.is_name(name) then raise "no_consumer" end
+  if not fields.is_consumer_name(name) then raise "no_consumer" end
   local serving <const> = request.jetstream.served:get(request.source, name)
   need(request, serving.consumer)
   serving.handle:request(request.client, request.subject, request.reply, request.data)

@@ -65,6 +65,18 @@ function Served:count(id)
   return count
 end
 
+--- The name of the consumer that has this group.
+---@param stream string
+---@param group string
+---@return string
+function Served:consumer_name(stream, group)
+  if not group:find "%.%x+$" then return group end
+  for _, note in pairs(self.notes) do
+    if note.stream == stream and wire.group_name(note.config.name) == group then return note.config.name end
+  end
+  return group
+end
+
 local function close(self, key, status)
   local serving <const> = self.servings[key]
   self.servings[key] = nil

@@ -25,7 +25,7 @@ local function owner_of(consumer) return tonumber(consumer.made, 16) >> 11 | 1 e
 
 local function forget(stream, name, owner)
   local done <const>, message <const>, code <const> =
-    task.await(core.stream_forget_owned, stream.stream.handle, name, 0, owner, 0)
+    task.await(core.stream_forget_owned, stream.stream.handle, wire.group_name(name), 0, owner, 0)
   if code ~= "ENOTFOUND" and code ~= "ECONFLICT" then must(done, message, code) end
 end
 
@@ -35,7 +35,7 @@ local function join(stream, consumer)
   local is_upgraded <const>, steps <const> = not unindexed.applies(stream.node), {}
   local filters_here <const> = filters[2] and not is_upgraded -- Older nodes support only one filter.
   for i, ns in ipairs(config.backoff or {}) do steps[i] = wire.duration(wire.ms(ns)) end
-  return stream.stream:consume(config.name, {
+  return stream.stream:consume(wire.group_name(config.name), {
     owner = is_upgraded and owner_of(consumer) or nil,
     from = consumer.before + 1, filter = filters[1] and not filters_here and filters or nil,
     latest_at = consumer.latest_at, relayed = is_upgraded and config.ack_policy ~= "none", ack_steps = steps,
@@ -81,6 +81,7 @@ end
 ---@return table? group
 ---@return table part
 function Group.find(stream, name)
+  name = wire.group_name(name)
   local part <const> = stream:look(name)
   for _, group in ipairs(part.groups) do
     if group.name == name then return group, part end
@@ -107,7 +108,7 @@ end
 ---@param consumer nats.consumer
 ---@param offset integer
 function Group.seek(stream, consumer, offset)
-  must(task.await(core.stream_seek, stream.stream.handle, consumer.config.name, 0, offset, 0))
+  must(task.await(core.stream_seek, stream.stream.handle, wire.group_name(consumer.config.name), 0, offset, 0))
 end
 
 --- Deletes the group of a deleted consumer, once the other nodes have stopped serving it.

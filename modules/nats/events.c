@@ -34,7 +34,7 @@ static void on_published(const struct myco_result *result, void *data)
 void nats_event_publish(
     struct nats_server *server, const char *kind, const char *address, struct myco_buf *json)
 {
-    char subject[MYCO_SUBJECT_SIZE_MAX + 1];
+    char subject[MYCO_LONG_SUBJECT_SIZE_MAX + 1];
     snprintf(subject, sizeof subject, "$JS.EVENT.%s.%s", kind, address);
     myco_buf_u8(json, '}');
     door_keep(server->door);

@@ -8,6 +8,7 @@
 #include "http/listeners.h"
 #include "listener/file_limit.h"
 #include "nats/binding.h"
+#include "nats/consumer.h"
 #include "nats/websocket.h"
 #include "stream/subjects.h"
 
@@ -533,6 +534,14 @@ static int message_id(lua_State *L)
     return 1;
 }
 
+/* group_name(name of a consumer) */
+static int group_name(lua_State *L)
+{
+    char group[NATS_NAME_MAX];
+    lua_pushstring(L, nats_group_name(luaL_checkstring(L, 1), group));
+    return 1;
+}
+
 /* overlap(pattern, pattern or subject) */
 static int overlap(lua_State *L)
 {
@@ -549,7 +558,7 @@ int luaopen_nats(lua_State *L)
         {"put", put}, {"bucket", note_bucket}, {"deny", deny}, {"listener", push_listener},
         {"send", send_message}, {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {{"open", open_server}, {"is_subject", is_subject},
-        {"overlap", overlap}, {"message_id", message_id}, {NULL, NULL}};
+        {"overlap", overlap}, {"group_name", group_name}, {"message_id", message_id}, {NULL, NULL}};
     http_listeners_share(L);
     luaL_newmetatable(L, SERVER);
     luaL_setfuncs(L, methods, 0);

@@ -63,24 +63,31 @@ local function are_texts(map)
   return #json.encode(map) <= 16384
 end
 
---- Whether a stream or a consumer may be called so.
 ---@param name any
 ---@return boolean
-function M.is_name(name) return type(name) == "string" and #name <= 63 and name:find '^[^%c%s.*>/\\"]+$' ~= nil end
+function M.is_consumer_name(name)
+  return type(name) == "string" and #name <= 255 and name:find '^[^%c%s.*>/\\"]+$' ~= nil
+end
+
+--- Whether a stream may be called so.
+---@param name any
+---@return boolean
+function M.is_name(name) return M.is_consumer_name(name) and #name <= 63 end
 
 local FLAG <const> = { fits = function(value) return value == true end, is = "true or false" }
 local NAME <const> = { fits = M.is_name, is = 'at most 63 characters, without spaces and any of . * > / \\ "' }
+local CONSUMER_NAME <const> = { fits = M.is_consumer_name, is = 'at most 255 bytes, without spaces or . * > / \\ "' }
 local TEXT <const> = {
   fits = function(value) return type(value) == "string" and #value <= 4096 end, is = "a string of at most 4 KiB",
 }
 local TIME <const> = {
   fits = function(value) return type(value) == "string" and text.read_time(value) end, is = "an RFC 3339 timestamp",
 }
-local SUBJECT <const> = { fits = wire.is_subject, is = "a subject of at most 255 bytes, without wildcards" }
+local SUBJECT <const> = { fits = wire.is_subject, is = "a subject of at most 4,095 bytes, without wildcards" }
 local PATTERN <const> = {
-  fits = function(value) return wire.is_subject(value, true) end, is = "a subject of at most 255 bytes",
+  fits = function(value) return wire.is_subject(value, true) end, is = "a subject of at most 4,095 bytes",
 }
-local PATTERNS <const> = list_of(PATTERN.fits, math.maxinteger, "a list of subjects of at most 255 bytes each")
+local PATTERNS <const> = list_of(PATTERN.fits, math.maxinteger, "a list of subjects of at most 4,095 bytes each")
 local METADATA <const> = { fits = are_texts, is = "a JSON object of at most 16 KiB whose values are all strings" }
 local COUNT <const> = integer(1, math.maxinteger)
 local LIMIT <const> = with_floor(-1, integer(-1, math.maxinteger, -1))
@@ -113,7 +120,7 @@ M.STREAM = {
 }
 
 M.CONSUMER = {
-  name = NAME, durable_name = NAME, description = TEXT, metadata = METADATA,
+  name = CONSUMER_NAME, durable_name = CONSUMER_NAME, description = TEXT, metadata = METADATA,
   deliver_policy = one_of("all", "last", "new", "by_start_sequence", "by_start_time", "last_per_subject"),
   opt_start_seq = COUNT, opt_start_time = TIME, filter_subject = PATTERN, filter_subjects = PATTERNS,
   ack_policy = one_of("none", "explicit", "all"), ack_wait = integer(1, TIMER_MAX, 30 * SECOND),

@@ -92,6 +92,11 @@ function M.is_subject(subject, has_wildcards)
   return type(subject) == "string" and native.load("nats").is_subject(subject, has_wildcards)
 end
 
+--- The name of a consumer's group. It differs from the consumer's name only if that exceeds 63 bytes.
+---@param name string
+---@return string
+function M.group_name(name) return native.load("nats").group_name(name) end
+
 --- The ID by which a stream knows this value of Nats-Msg-Id.
 ---@param value string?
 ---@return string?

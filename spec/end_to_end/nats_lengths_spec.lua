@@ -6,6 +6,7 @@ local helper <const> = require "spec.support.helper"
 
 local PREVIOUS <const> = os.getenv "SPEC_PREVIOUS" or helper.build .. "/bin/mycorrizal-previous"
 local ID <const> = ("i"):rep(3000)
+local CONSUMERS <const> = { ("n"):rep(64), ("n"):rep(255), "n" .. ("é"):rep(127) }
 local STREAMS <const> = { log = "log.", KV_keys = "$KV.keys.", OBJ_files = "$O.files.M." }
 
 local function pad(prefix, size) return prefix .. ("x"):rep(size - #prefix) end
@@ -131,16 +132,52 @@ describe("NATS clients", function()
     end
   end
 
+  local function add_consumer(name)
+    return send("$JS.API.CONSUMER.CREATE.bound." .. name, { stream_name = "bound", config = {
+      durable_name = name, ack_policy = "explicit", max_deliver = 1, ack_wait = 3600 * 1000000000,
+    } })
+  end
+
+  local function settle_next(name, verdict)
+    return both(function(client)
+      local msg <const> = client:fetch("bound", name, 1)[1]
+      assert.equal("", client:request(msg.reply, verdict).headers)
+      return msg.seq
+    end)
+  end
+
+  local function check_consumers()
+    local listener <close>, expected <const> = connect(ports[1]), reference:api("INFO").consumers
+    listener:subscribe "$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.bound.*"
+    flush "a"
+    for _, client in ipairs(clients) do
+      helper.wait_until("all consumers", 60, function() return client:api("INFO").consumers == expected end)
+    end
+    both(function(client) return client:api("CONSUMER.NAMES.bound").consumers end)
+    for _, name in ipairs(CONSUMERS) do
+      assert.equal(1, clients[1]:api("CONSUMER.INFO.bound." .. name).ack_floor.stream_seq)
+      assert.equal(2, settle_next(name, "-NAK"))
+      assert.equal(name, listener:receive().subject:match "[^.]*$")
+      assert.same({}, send("$JS.API.CONSUMER.RESET.bound." .. name, { seq = 1 }))
+      assert.same({}, send("$JS.API.CONSUMER.DELETE.bound." .. name))
+    end
+  end
+
   it("can use the lengths that nats-server accepts", function()
     local bound <const> = pad("bound.", 1000)
     start()
+    for name, prefix in pairs(STREAMS) do fill(name, prefix) end
     check_core(ports[4], ports[4])
     check_core(ports[1], ports[2])
-    for name, prefix in pairs(STREAMS) do fill(name, prefix) end
     create("bound", bound)
     assert.same({ seq = 1 }, send(bound, "", "Nats-Msg-Id: " .. ID))
     assert.equal(10070, send(bound, "", "Nats-Expected-Last-Msg-Id: " .. ID .. "2").error)
     assert.same({ seq = 2 }, send(bound, "", "Nats-Msg-Id: " .. ID .. "2", "Nats-Expected-Last-Msg-Id: " .. ID))
+    assert.is_not_nil(clients[1]:add_consumer("bound", { name = ("n"):rep(256) }).error)
+    for _, name in ipairs(CONSUMERS) do
+      assert.same({}, add_consumer(name))
+      assert.equal(1, settle_next(name, "+ACK"))
+    end
 
     for i, name in ipairs(cluster.names) do
       clients[i]:close()
@@ -152,6 +189,7 @@ describe("NATS clients", function()
     assert.same({ seq = 1, duplicate = true }, send(bound, "", "Nats-Msg-Id: " .. ID))
     both(function(client) return client:api("STREAM.MSG.GET.bound", { seq = 1 }).message.hdrs end)
     for name, prefix in pairs(STREAMS) do compare(name, prefix) end
+    check_consumers()
   end)
 
   it("cannot use long subjects while a member runs an older version", function()

@@ -6,14 +6,13 @@ local record = require "mycorrizal.record"
 local task = require "mycorrizal.task"
 local watch = require "mycorrizal.io.directory_watch"
 
--- Handles that nobody closes for a while.
+local left_open <const> = {}
+
+-- Opens handles that stay open until the test ends.
 local function leave_open()
   local left <const> = watch.new()
   left:add "/tmp"
-  task.start(function()
-    task.sleep(3)
-    left:close()
-  end)
+  left_open[#left_open + 1] = left
 end
 
 -- ── A destination that is right ──
@@ -85,7 +84,7 @@ local function new_destination(wrong)
   end
 
   return {
-    side = side, patience = 1, refused = ',"refused":true', expected = { text = [[Zoë, \"🍄\"]] },
+    side = side, patience = wrong and 1, refused = ',"refused":true', expected = { text = [[Zoë, \"🍄\"]] },
     read = function() return server.rows end,
     away = function() server.is_there = false end,
     back = function() server.is_there = true end,
@@ -156,7 +155,7 @@ local function new_source(wrong)
   end
 
   return {
-    side = side, patience = 1, has = { '"large":7300000000000000123' },
+    side = side, patience = wrong and 1, has = { '"large":7300000000000000123' },
     feed = function(first, last)
       for id = first, last do log[#log + 1] = line_of(id) end
     end,
@@ -180,6 +179,9 @@ end
 
 describe("the checks of connectors", function()
   assert(record.engine())
+  after_each(function()
+    while left_open[1] do table.remove(left_open):close() end
+  end)
   finds("destination", new_destination, {
     ["the position is stored first"] = "the destination survives a crash at any point",
     ["the position is stored after a while"] = "the destination survives a crash at any point",

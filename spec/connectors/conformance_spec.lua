@@ -3,6 +3,7 @@
 package.path = package.path:find("./modules/?.lua", 1, true) and package.path
   or "./modules/?.lua;./modules/?/init.lua;" .. package.path
 
+local clusters = require "spec.support.cluster"
 local conformance = require "mycorrizal.workflow.conformance"
 local file = require "mycorrizal.io.file"
 local helper = require "spec.support.helper"
@@ -176,11 +177,10 @@ end)
 
 -- A place with a server that has one route, and may go away.
 local function served(method, handler, place)
-  local server, address = nil, "127.0.0.1:0"
+  local server, address = nil, "127.0.0.1:" .. clusters.free_ports(1)[1]
   function place.back()
     server = assert(http.serve { listen = address })
     server:route(method, "/orders", handler)
-    address = server.address
   end
   function place.away() server:close() end
   place.back()

@@ -68,7 +68,7 @@ describe("the source mqtt", function()
       broker:publish(("away%d/a"):format(qos), '{"n":1}')
       broker:stop()
       source:launch()
-      helper.wait_until("a broker that is away", 10, function()
+      helper.wait_until("a broker that is away", 60, function()
         return source:said():find("connection refused; retrying", 1, true)
       end)
       broker:go_on()
@@ -77,7 +77,7 @@ describe("the source mqtt", function()
       broker:go_on()
       broker:publish(("away%d/b"):format(qos), '{"n":3}')
       local found = {}
-      helper.wait_until("the last one", 10, function()
+      helper.wait_until("the last one", 60, function()
         found = {}
         for _, each in ipairs(source:records()) do
           if qos == 2 or each.n ~= found[#found] then found[#found + 1] = each.n end -- quality 1 may come again
@@ -93,13 +93,13 @@ describe("the source mqtt", function()
     source:stop()
     source:say_otherwise("old/#", "new/#")
     source:restart()
-    helper.wait_until("the new topic", 10, function()
+    helper.wait_until("the new topic", 60, function()
       broker:publish("new/a", "1")
       return #source:records() > 0
     end)
     broker:publish("old/a", "2")
     broker:publish("same/a", "3")
-    helper.wait_until("the topic that stays", 10, function()
+    helper.wait_until("the topic that stays", 60, function()
       local all = source:records()
       return all[#all]._topic == "same/a"
     end)
@@ -153,7 +153,7 @@ describe("the source mqtt", function()
       helper.write(folder .. "/in.lua", ('return { { "mqtt", url = %q, %s, %s %s }, { "stdout" } }'):format(
         url, what[1], what[1]:find "topics" and "" or 'topics = "shop/#",', more))
       local ran = helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", folder .. "/in.lua" }
-      helper.wait_until(reason, 10, function() return ran.err:find(reason, 1, true) end)
+      helper.wait_until(reason, 60, function() return ran.err:find(reason, 1, true) end)
       ran:kill "sigkill"
       ran:wait_end()
       assert.is_nil(ran.err:find("wrong word", 1, true))

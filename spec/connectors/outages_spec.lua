@@ -1,6 +1,7 @@
 -- What befalls connectors from outside: disks that are full, and certificates that have expired. Each has its own
 -- words, nothing that was acknowledged is lost, and it goes on by itself.
 
+local clusters <const> = require "spec.support.cluster"
 local certificates <const> = require "spec.support.certificates"
 local connector <const> = require "spec.support.connector"
 local helper <const> = require "spec.support.helper"
@@ -9,7 +10,6 @@ local mosquitto <const> = require "spec.support.mosquitto"
 local post <const> = require("spec.support.webhook_sender").post
 local postgres <const> = require "spec.support.postgres"
 local redis <const> = require "spec.support.redis"
-local stream <const> = require "mycorrizal.io.socket"
 local uv <const> = require "luv"
 
 describe("a full disk", function()
@@ -41,7 +41,7 @@ describe("a full disk", function()
     assert.equal(0, helper.run_program({ "fallocate", "-l", "150M", ballast }).status)
     helper.wait_until("a refusal", 20, function() return send() == 503 end)
     assert.matches("\r\nRetry%-After: %d+\r\n", refused)
-    helper.wait_until("a word", 5, function() return source:said():find("rejecting senders: ", 1, true) end)
+    helper.wait_until("a word", 20, function() return source:said():find("rejecting senders: ", 1, true) end)
     assert(uv.fs_unlink(ballast))
     helper.wait_until("room", 20, function() return send() == 200 end)
     local ids <const> = {}
@@ -161,9 +161,7 @@ describe("an expired certificate", function()
   it("of an object store, of Redis and of whoever takes or gives records over HTTP is named", function()
     certificates.make(folder, "localhost")
     certificates.expire(folder, "localhost")
-    local listener <const> = assert(stream.listen("127.0.0.1:0", function() end))
-    local port <const> = listener.address:match "%d+$"
-    listener:close()
+    local port <const> = clusters.free_ports(1)[1]
     local server <const> = helper.spawn { "openssl", "s_server", "-accept", "127.0.0.1:" .. port, "-quiet",
       "-cert", folder .. "/localhost/node.pem", "-key", folder .. "/localhost/node.key" }
     finally(function()

@@ -24,7 +24,7 @@ describe("rows of SQLite", function()
   end)
 
   local function ask(sql)
-    local result = helper.run_program { "sqlite3", folder .. "/shop.db", sql }
+    local result = helper.run_program { "sqlite3", "-cmd", ".timeout 10000", folder .. "/shop.db", sql }
     assert(result.status == 0, result.err)
     return (result.out:gsub("\n$", ""))
   end

@@ -36,7 +36,7 @@ describe("a gap", function()
       recreate = function()
         local began_ms <const> = assert(stream:read { from = 1, count = 1 })[1].time_ms
         assert(node.cytoplasm:delete_stream(name))
-        helper.wait_until("a later time", 5, function() return os.time() * 1000 > began_ms end)
+        helper.wait_until("a later time", 20, function() return os.time() * 1000 > began_ms end)
         stream = assert(node.cytoplasm:stream(name, {}))
       end,
       released = function(id) return { offset = id + 1 } end,

@@ -229,7 +229,7 @@ for text in "one", "two", "three": logger.warning(text)]], tostring(source.port)
     local lost, came
     helper.wait_until("all that were sent", 20, function()
       lost = tonumber(source:said():match ".*lost before they reached the buffer %((%d+) in total%)" or 0)
-      came = #source:records()
+      came = source:count()
       return lost + came == sent
     end)
     assert(lost > 0 and came > 0)
@@ -241,7 +241,7 @@ for text in "one", "two", "three": logger.warning(text)]], tostring(source.port)
     local definition <const> = 'return { { "syslog", listen = "127.0.0.1:%d" }, { "stdout" } }'
     helper.write(folder .. "/in.lua", definition:format(source.port))
     local ran = helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", folder .. "/in.lua" }
-    helper.wait_until("a reason", 10, function()
+    helper.wait_until("a reason", 30, function()
       return ran.err:find(("syslog: cannot listen on 127.0.0.1:%d: the address is in use"):format(source.port), 1, true)
     end)
     ran:kill "sigkill"

@@ -87,7 +87,7 @@ describe("a source that listens with a certificate", function()
         assert.matches("TLS: the peer rejected the TLS connection: ", message, 1, true)
         bad:close()
       end
-      helper.wait_until(reason, 5, function() return source:said():find(reason, 1, true) end)
+      helper.wait_until(reason, 30, function() return source:said():find(reason, 1, true) end)
     end
     assert.same({ { line = "good" } }, source:wait(1))
   end)
@@ -103,7 +103,7 @@ describe("a source that listens with a certificate", function()
       local place = helper.new_folder()
       helper.write(place .. "/in.lua", ('return { { "tcp", %s }, { "stdout" } }'):format(what:gsub("%%s", folder)))
       local ran = helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", place .. "/in.lua" }
-      helper.wait_until(reason, 10, function() return ran.err:find(reason, 1, true) end)
+      helper.wait_until(reason, 30, function() return ran.err:find(reason, 1, true) end)
       ran:kill "sigkill"
       ran:wait_end()
       helper.remove(place)

@@ -114,7 +114,7 @@ describe("the enrolment of daemons", function()
 
   it("rejects a clone while the original is connected, and afterwards", function()
     fleet:start_daemon("original", invite().token)
-    fleet.daemons.original:kill "sigstop"
+    helper.pause(fleet.daemons.original)
     helper.run_program { "cp", "-r", path("original", "myco"), path("clone", "myco") }
     fleet.daemons.original:kill "sigcont"
     local function ticket() return on_daemon("original", 'print(mycel:septum("_daemon"):get("identity").ticket)') end

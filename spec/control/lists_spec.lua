@@ -136,10 +136,20 @@ describe("workflows wherever they run", function()
   end)
 
   it("are told again and again, until then", function()
-    local told = {}
-    for line in fleet:pulse("daemon", "follow", "berlin", "--for", "3s", "--json"):gmatch "[^\n]+" do
-      told[#told + 1] = json.decode(line).workflows[1].records
-    end
-    assert.is_true(told[#told] > told[1])
+    local following = helper.spawn {
+      helper.build .. "/bin/pulse", "--connect", fleet.control.socket, "daemon", "follow", "berlin", "--json",
+    }
+    finally(function()
+      following:kill "sigterm"
+      following:wait_end()
+    end)
+    helper.wait_until("a growing count of records", 30, function()
+      local told = {}
+      for line in following.out:gmatch "([^\n]+)\n" do
+        told[#told + 1] = (json.decode(line).workflows[1] or {}).records
+      end
+      return told[1] and told[#told] > told[1], following.err
+    end)
+    assert.matches('"made"', fleet:pulse("daemon", "follow", "berlin", "--for", "100ms", "--json"))
   end)
 end)

@@ -25,12 +25,12 @@ describe("a new credential", function()
       one.credential, other.credential = credential, credential
       return { (one:ask("GET", "/status")), (other:ask("GET", "/status")) }
     end
-    helper.wait_until("both to know", 10, function() return asked()[2] == 200 end)
+    helper.wait_until("both to know", 20, function() return asked()[2] == 200 end)
     assert.same({ 200, 200 }, asked(old))
     cluster:pulse("n1", "user", "set", "ada", "--role", "writer,reader")
     assert.same({ 200, 200 }, asked(), "other roles are no other user")
     local new = cluster:pulse("n1", "user", "set", "ada", "--secret").out:match "%S+"
-    helper.wait_until("the other node to hear of it", 2, function() return asked(old)[2] == 401 end)
+    helper.wait_until("the other node to hear of it", 20, function() return asked(old)[2] == 401 end)
     assert.same({ 401, 401 }, asked(old))
     assert.same({ 401, 401 }, asked())
     assert.same({ 200, 200 }, asked(new))

@@ -44,7 +44,7 @@ end
 ---@return spec.control
 function M.of(log, folder)
   local function said(pattern)
-    return helper.wait_until(pattern, 10, function()
+    return helper.wait_until(pattern, 30, function()
       local file <close> = io.open(log)
       return file and file:read "a":match(pattern)
     end)

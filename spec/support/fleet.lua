@@ -1,5 +1,6 @@
 -- A control node and daemons as processes of their own, in a folder that goes away with them.
 
+local clusters <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 
@@ -35,7 +36,7 @@ end
 function Fleet:start_control()
   local config = helper.write(self.folder .. "/control.lua",
     ('return { modules = { { "control", listen = "127.0.0.1:%d", %s }, %s } }'):format(
-      self.port or 0, self.options.control or "", self.options.modules or ""))
+      self.port or clusters.free_ports(1)[1], self.options.control or "", self.options.modules or ""))
   self.control = helper.start_node(self.folder, "--config", config)
   self.port = self.port or tonumber(self:says("api-1", "control: listening on http://127.0.0.1:(%d+)"))
 end

@@ -1,5 +1,6 @@
 -- A workflow whose source listens, as a program of its own: what is sent to it must come out as records.
 
+local clusters <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 
@@ -19,7 +20,7 @@ Listening.__index = Listening
 ---@return spec.listening
 function M.start(source, destination)
   local steps <const> = ("return { %s, %s }"):format(source, destination or '{ "file", path = "out.jsonl" }')
-  return setmetatable({ folder = helper.new_folder(), steps = steps }, Listening):restart(0)
+  return setmetatable({ folder = helper.new_folder(), steps = steps }, Listening):restart(clusters.free_ports(1)[1])
 end
 
 --- Another program that does the same, and writes what it hears to `out.jsonl` in a folder.

@@ -70,7 +70,9 @@ function Group.open(catalog, stream, consumer)
     member, message, code = join(stream, consumer)
   end
   local joined <const> = must(member, message, code)
-  local _ <close> = refusal.finally(function(raised) return raised and joined:close() end)
+  local _ <close> = refusal.finally(function(raised)
+    if raised then joined:close() end
+  end)
   check_exists(notes, stream, consumer)
   return joined
 end

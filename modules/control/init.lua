@@ -10,6 +10,7 @@
 local addresses <const> = require "control.ip_address"
 local answer <const> = require "control.handle_call"
 local authorization <const> = require "control.route_authorization"
+local backoff <const> = require "mycorrizal.backoff"
 local calls <const> = require "control.api_calls"
 local command <const> = require "mycorrizal.command"
 local core <const> = require "mycorrizal.core"
@@ -98,13 +99,19 @@ end
 -- Whoever starts the first node of a cluster has nothing to sign in with yet.
 local function greet(node, address, who_asks)
   node:ready("1h")
+  local delays <const> = backoff.new(0.1, 5)
   local token, message = who_asks:first_token()
+  if message then
+    core.note("control", ("cannot store the token for the first sign-in: %s; retrying"):format(message))
+  end
+  while message do
+    task.sleep(delays:next())
+    token, message = who_asks:first_token()
+  end
   if token then
     local page_address = address:sub(1, -#API) -- with its last "/"
     core.note("control", ("no users exist yet: you can sign in once at %s with the token %s"):format(
       page_address, token))
-  elseif message then
-    core.note("control", "cannot store the token for the first sign-in: " .. message)
   end
 end
 

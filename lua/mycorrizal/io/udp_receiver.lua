@@ -115,14 +115,17 @@ function Inbox:lost()
   return 0
 end
 
---- Receives the datagrams that are queued in the kernel, which close() would discard. Takes at most about a second.
+--- Receives the datagrams that are queued in the kernel, which close() would discard. Accepts no new ones.
 function Inbox:drain()
+  -- A connected socket retains its queue but rejects other senders, so draining it needs no time limit.
+  local own <const> = self.handle:getsockname()
+  local limit_ms <const> = own and self.handle:connect(own.ip, own.port) and math.huge or DRAIN_MS
   self.size_max = UNREAD_MAX + 2 * BUFFER_SIZE -- Linux doubles the requested size.
   if self.paused then
     self.paused = false
     receive(self)
   end
-  local until_ms <const>, quiet = loop.now_ms() + DRAIN_MS, 0
+  local until_ms <const>, quiet = loop.now_ms() + limit_ms, 0
   repeat
     self.has_received = false
     task.sleep "1ms"

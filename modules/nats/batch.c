@@ -9,6 +9,7 @@
 #include "base/json.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "nats/fast_publish.h"
 #include "nats/republish.h"
 
 #define COUNTER_PAYLOAD "{\"val\":\"%.*s\"}"
@@ -170,14 +171,20 @@ static void report_success(struct nats_batch *batch, const struct myco_result *r
             republish(batch, message, message->increment ? total : message->msg.data,
                 result->version + i);
     }
-    acknowledge(batch, result->version + batch->count - 1, total);
+    if (batch->step)
+        nats_fast_settle(batch->step, &(struct myco_result){.version = result->version}, 0);
+    else
+        acknowledge(batch, result->version + batch->count - 1, total);
 }
 
 static void report(const struct nats_batch *batch, const struct myco_result *result, int number)
 {
     struct nats_client *client = client_of(batch);
     if (result->status && !batch->reply.size) batch->server->counts.dropped += batch->count;
-    if (client) nats_acknowledge_as(client, batch->reply, batch->stream, result, number);
+    if (batch->step)
+        nats_fast_settle(batch->step, result, number);
+    else if (client)
+        nats_acknowledge_as(client, batch->reply, batch->stream, result, number);
 }
 
 static void on_committed(const struct myco_result *result, void *data)
@@ -208,6 +215,7 @@ void nats_batch_commit(struct nats_batch *batch, const struct nats_publication *
     const struct nats_options *host = &batch->server->options;
     struct myco_err err = {0};
     batch->reply = nats_batch_copy(batch, nats_reply_subject(last));
+    batch->step = last->step;
     batch->references = 1;
     door_keep(batch->server->door);
     if (last->client) nats_begin(last->client, batch->size, !last->msg->reply.size);

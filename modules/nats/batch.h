@@ -6,7 +6,8 @@
 #include "nats/nats.h"
 
 enum { NATS_BATCH_ID_MAX = 64 };
-enum { NATS_TOO_MANY_BATCHES = 10210 }; /* JetStream's number. Its status is 429. */
+/* JetStream's numbers. Their status is 429. */
+enum { NATS_TOO_MANY_BATCHES = 10210, NATS_TOO_MANY_FAST_BATCHES = 10211 };
 
 /* A published message, as jetstream_publish.c has parsed it. Everything is borrowed. */
 struct nats_publication {
@@ -16,7 +17,8 @@ struct nats_publication {
     const struct myco_msg *msg;
     const struct myco_stream_publish_options *options;
     struct myco_slice settings, stored_subject;
-    struct myco_slice headers; /* As NATS writes them. */
+    struct myco_slice headers;   /* As NATS writes them. */
+    struct nats_fast_step *step; /* Its place in a fast batch, or NULL. */
 };
 
 struct nats_batch {
@@ -27,7 +29,8 @@ struct nats_batch {
     size_t size;         /* Of its memory. */
     unsigned references; /* The commit, and each copy that is being republished. */
     struct myco_slice settings, reply;
-    struct myco_list blocks; /* The memory that the slices and messages refer to. */
+    struct nats_fast_step *step; /* Takes the outcome in place of `reply`, or NULL. */
+    struct myco_list blocks;     /* The memory that the slices and messages refer to. */
     char stream[NATS_NAME_MAX], id[NATS_BATCH_ID_MAX + 1];
 };
 
@@ -36,6 +39,8 @@ struct nats_batch {
 /* As nats_acknowledge(). `number` is JetStream's number of the error, or 0 to derive it. */
 void nats_acknowledge_as(struct nats_client *client, struct myco_slice reply, const char *stream,
     const struct myco_result *result, int number);
+/* Writes the JSON member "error" of such a response. */
+void nats_write_error(struct myco_buf *out, const struct myco_result *result, int number);
 
 /* ── batch.c ── */
 

@@ -4,7 +4,6 @@
 local Stream <const> = require "nats.stream"
 local fields <const> = require "nats.request_fields"
 local refusal <const> = require "nats.api_errors"
-local text <const> = require "mycorrizal.text"
 local unindexed <const> = require "nats.unindexed"
 local wire <const> = require "nats.wire"
 
@@ -31,15 +30,9 @@ end
 
 local function size_of(entry) return #entry.subject + #(entry.headers or "") + #entry.data end
 
--- Returns the offset of the first message that is not older than `time`, or nil.
-local function offset_at(source, time)
-  local page <const> = must(source.stream:read { at = math.max(text.read_time(time) or 0, 0), count = 1, bytes = true })
-  return page[1] and page[1].offset
-end
-
 local function offset_before(source, time)
   local last <const> = source:look().last
-  return (offset_at(source, time) or last + 1) - 1
+  return (source:offset_at(time) or last + 1) - 1
 end
 
 -- ── Batches ──
@@ -162,7 +155,7 @@ function M.run(request, ...)
   local status <const> = check(request, query)
   if status then return finish(request, status) end
   if query.multi_last then return get_latest(request, query) end
-  if query.start_time then query.seq = offset_at(request.source, query.start_time) or raise "no_message" end
+  if query.start_time then query.seq = request.source:offset_at(query.start_time) or raise "no_message" end
   if query.batch then return get_range(request, query) end
   send(request, query, request.source:get(query) or raise "no_message")
 end

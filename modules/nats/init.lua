@@ -9,8 +9,8 @@ local lame_duck <const> = require "nats.lame_duck"
 local native <const> = require "mycorrizal.native_module"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
+local version <const> = require "nats.version"
 
-local VERSION <const> = "2.12.0"             -- whose protocol it is: clients ask for features by it
 local PAYLOAD_MAX <const> = 8 * 1024 * 1024 -- of any message here
 local DRAIN_MS <const> = 5000               -- for the requests in flight at the end of lame duck mode
 
@@ -100,9 +100,9 @@ local function info_of(self, endpoint)
   local node <const>, secured <const> = self.node, self.node.access:is_secured()
   local is_safe <const> = self.options.certificate ~= ""
   return {
-    server_id = tostring(node.id), server_name = node.name, version = VERSION, proto = 1,
+    server_id = tostring(node.id), server_name = node.name, version = version.SERVER, proto = 1,
     host = endpoint.host, port = endpoint.port, headers = true, max_payload = self.limits.payload, jetstream = true,
-    auth_required = secured, ldm = self.is_lame_duck,
+    api_lvl = version.API_LEVEL, auth_required = secured, ldm = self.is_lame_duck,
     tls_required = is_safe, tls_verify = self.options.clients ~= "", connect_urls = endpoint.others,
   }
 end

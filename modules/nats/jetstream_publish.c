@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "nats/batch.h"
+#include "nats/fast_publish.h"
 #include "nats/republish.h"
 #include "nats/subject_mapping.h"
 #include "stream/subjects.h"
@@ -39,6 +40,7 @@ struct keeping {
     struct nats_copy *copy; /* To be republished, or NULL. */
     bool expects_id;        /* A conflict is about the last ID, unless `if_next` explains it. */
     uint64_t if_next;
+    struct nats_fast_step *step; /* Takes the outcome in place of `reply`, or NULL. */
     char stream[NATS_NAME_MAX];
     char reply[]; /* "": nobody waits */
 };
@@ -62,18 +64,18 @@ static void put_error(struct myco_buf *out, int code, int number, const char *de
 {
     myco_buf_printf(out, "\"error\":{\"code\":%d,\"err_code\":%d,\"description\":\"", code, number);
     put_text(out, description);
-    myco_buf_printf(out, "\"},\"seq\":0}");
+    put_literal(out, "\"}");
 }
 
-static void put_result(struct myco_buf *out, const struct myco_result *result)
+void nats_write_error(struct myco_buf *out, const struct myco_result *result, int number)
 {
     char wrong[64];
+    if (number) {
+        bool is_busy = number == NATS_TOO_MANY_BATCHES || number == NATS_TOO_MANY_FAST_BATCHES;
+        put_error(out, is_busy ? 429 : 400, number, result->message);
+        return;
+    }
     switch (result->status) {
-    case 0:
-        put_literal(out, "\"seq\":");
-        nats_write_number(out, result->version, result->value.size ? ',' : '}');
-        if (result->value.size) put_literal(out, "\"duplicate\":true}");
-        break;
     case MYCO_ECONFLICT:
         snprintf(
             wrong, sizeof wrong, "wrong last sequence: %llu", (unsigned long long)result->version);
@@ -98,10 +100,14 @@ void nats_acknowledge_as(struct nats_client *client, struct myco_slice reply, co
     put_literal(&json, "{\"stream\":\"");
     put_text(&json, stream);
     put_literal(&json, "\",");
-    if (number)
-        put_error(&json, number == NATS_TOO_MANY_BATCHES ? 429 : 400, number, result->message);
-    else
-        put_result(&json, result);
+    if (result->status) {
+        nats_write_error(&json, result, number);
+        put_literal(&json, ",\"seq\":0}");
+    } else {
+        put_literal(&json, "\"seq\":");
+        nats_write_number(&json, result->version, result->value.size ? ',' : '}');
+        if (result->value.size) put_literal(&json, "\"duplicate\":true}");
+    }
     msg.data = myco_buf_as_slice(&json);
     if (!json.failed) nats_deliver(inbox, &msg, myco_bytes(NULL, 0));
     myco_buf_free(&json);
@@ -131,7 +137,9 @@ static void report(const struct keeping *keeping, const struct myco_result *resu
 {
     struct nats_client *client = client_of(keeping);
     if (result->status && !*keeping->reply) keeping->server->counts.dropped++;
-    if (client)
+    if (keeping->step)
+        nats_fast_settle(keeping->step, result, number);
+    else if (client)
         nats_acknowledge_as(client, myco_str(keeping->reply), keeping->stream, result, number);
 }
 
@@ -312,6 +320,30 @@ static void schedule(struct nats_client *client, struct myco_msg msg, struct myc
     nats_request(client, &msg);
 }
 
+/* If `err` is set, the message is invalid, and only the error is reported. */
+static void store(const struct nats_publication *next, const char *mapped_subject,
+    struct myco_err *err, int number)
+{
+    const struct nats_options *host = &next->server->options;
+    const struct myco_msg *msg = next->msg;
+    struct keeping *keeping =
+        begin(next->server, next->client, next->stream, msg, next->headers.size + msg->data.size);
+    if (has(next->settings, "No-Ack")) *keeping->reply = 0;
+    if (next->settings.size)
+        keeping->copy =
+            nats_copy_new(next->settings, next->stored_subject, next->headers, msg->data);
+    keeping->expects_id = next->options->if_last_id.size && !next->options->if_subject;
+    keeping->if_next = next->options->if_next;
+    keeping->step = next->step;
+    int rc = err->code;
+    if (!rc)
+        rc = host->calls->keep(
+            host->node, msg, mapped_subject, next->options, on_kept, keeping, err);
+    if (!rc) return;
+    report(keeping, &(struct myco_result){.status = rc, .message = err->message}, number);
+    finish(keeping);
+}
+
 void nats_keep(struct nats_server *server, struct nats_client *client, const char *stream,
     const struct myco_msg *given, struct myco_slice headers)
 {
@@ -330,32 +362,23 @@ void nats_keep(struct nats_server *server, struct nats_client *client, const cha
     if (!rc && headers.size) rc = read_conditions(headers, stream, &conditions, &err);
     if (!rc && headers.size) rc = read_subject_conditions(headers, subject, &conditions, &err);
     msg.id = conditions.id;
-    bool is_atomic = has(headers, "Nats-Batch-Id");
-    if (is_atomic || (!rc && has(settings, "Counter"))) {
-        struct nats_publication publication = {
-            server, client, stream, &msg, &conditions.options, settings, subject, headers};
-        if (is_atomic)
-            nats_atomic_publish(&publication, &err, number);
-        else
-            nats_counter_increment(&publication);
+    struct nats_publication publication = {
+        server, client, stream, &msg, &conditions.options, settings, subject, headers, NULL};
+    bool is_fast = nats_is_fast(msg.reply);
+    if (is_fast && !rc && changes_schedule(headers))
+        rc = myco_err(&err, MYCO_EINVAL, "a batch cannot use Nats-Schedule or Nats-Scheduler");
+    if (is_fast && client) publication.step = nats_fast_admit(&publication);
+    if (is_fast && !publication.step) {
         myco_buf_free(&mapped);
         return;
     }
-    if (!rc && client && changes_schedule(headers)) {
-        myco_buf_free(&mapped);
+    if (!is_fast && has(headers, "Nats-Batch-Id"))
+        nats_atomic_publish(&publication, &err, number);
+    else if (!rc && has(settings, "Counter"))
+        nats_counter_increment(&publication);
+    else if (!rc && client && changes_schedule(headers))
         schedule(client, msg, headers);
-        return;
-    }
-    struct keeping *keeping = begin(server, client, stream, &msg, headers.size + msg.data.size);
-    if (has(settings, "No-Ack")) *keeping->reply = 0;
-    if (settings.size) keeping->copy = nats_copy_new(settings, subject, headers, msg.data);
-    keeping->expects_id = conditions.options.if_last_id.size && !conditions.options.if_subject;
-    keeping->if_next = conditions.options.if_next;
-    if (!rc)
-        rc = host->calls->keep(host->node, &msg, (const char *)mapped.data, &conditions.options,
-            on_kept, keeping, &err);
+    else
+        store(&publication, (const char *)mapped.data, &err, number);
     myco_buf_free(&mapped);
-    if (!rc) return;
-    report(keeping, &(struct myco_result){.status = rc, .message = err.message}, number);
-    finish(keeping);
 }

@@ -87,6 +87,8 @@ struct nats_client {
     struct myco_map subscriptions; /* by the hash of its name */
     struct myco_map allowed;       /* by the hash of way and subject */
     struct myco_map batches;       /* Its open atomic batches: see atomic_publish.c. */
+    struct myco_map fast_batches;  /* Its open fast batches: see fast_publish.c. */
+    unsigned fast_steps;           /* The total length of their queues. */
     bool is_connected, is_waiting; /* CONNECT was answered; is being */
     bool is_verbose, wants_headers, wants_no_responders, wants_no_echo;
     bool may_all;
@@ -169,6 +171,8 @@ void nats_deny(
 /* Something of a client that takes its time, and ends. waits: nothing else of it is taken meanwhile. */
 void nats_begin(struct nats_client *client, size_t size, bool waits);
 void nats_done(struct nats_client *client, size_t size);
+/* Makes the client wait until nothing of it is in flight. A call of nats_done() must follow. */
+void nats_await_all(struct nats_client *client);
 /* As nats_begin(), for a message without a reply subject that a stream stores. Until it is done,
  * only further messages on the same subject may follow it. */
 void nats_begin_unanswered(struct nats_client *client, size_t size, struct myco_slice subject);

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "nats/fast_publish.h"
 #include "nats/nats.h"
 
 /* Of all clients. It is below the node's limit of operations, because nobody would see an error. */
@@ -24,6 +25,12 @@ void nats_begin(struct nats_client *client, size_t size, bool waits)
     if (waits) client->wants_all_done = true;
     if (waits || has_begun_enough(client)) client->is_ahead = true;
     if (client->is_ahead) door_hold(&client->door);
+}
+
+void nats_await_all(struct nats_client *client)
+{
+    client->is_ahead = client->wants_all_done = true;
+    door_hold(&client->door);
 }
 
 void nats_begin_unanswered(struct nats_client *client, size_t size, struct myco_slice subject)
@@ -169,6 +176,7 @@ bool nats_put(struct nats_server *server, struct nats_client *client, struct myc
     myco_buf_clear(&server->headers);
     int rc = put->headers.size ? nats_read_headers(&server->headers, put->headers, NULL, &err) : 0;
     msg.headers = myco_buf_as_slice(&server->headers);
+    if (!client && nats_is_fast(msg.reply)) return true; /* The batch ended with its connection. */
     if (!client) msg.reply.size = 0;
     /* Subscribers receive the put, and may respond on its reply subject. */
     if (msg.reply.size && !nats_may(client, true, msg.reply))

@@ -13,7 +13,7 @@ local M <const> = {}
 local SIZE_MAX <const> = 2047
 local FLAGS <const> = {
   allow_msg_ttl = "TTL", allow_msg_schedules = "Schedules", no_ack = "No-Ack", sealed = "Sealed",
-  allow_msg_counter = "Counter", allow_atomic = "Atomic",
+  allow_msg_counter = "Counter", allow_atomic = "Atomic", allow_batched = "Batched",
 }
 
 local function is_function(token) return token:find "^%$%d+$" or token:find "^{{.*}}$" end

@@ -111,7 +111,7 @@ M.STREAM = {
   deny_delete = FLAG, deny_purge = FLAG, allow_direct = FLAG, allow_rollup_hdrs = FLAG,
   allow_msg_ttl = FLAG, subject_delete_marker_ttl = integer(SECOND, math.maxinteger), allow_msg_schedules = FLAG,
   sealed = FLAG, mirror_direct = FLAG, no_ack = FLAG, first_seq = integer(1, 1 << 47),
-  allow_msg_counter = FLAG, allow_atomic = FLAG,
+  allow_msg_counter = FLAG, allow_atomic = FLAG, allow_batched = FLAG,
   persist_mode = { fits = one_of("default", "async").fits, is = "default or async" },
   subject_transform = object { src = PATTERN, dest = TEXT },
   republish = object { src = PATTERN, dest = TEXT, headers_only = FLAG },
@@ -144,7 +144,7 @@ M.CREATE = {
 M.LIST = { offset = integer(1, 1 << 31, 0), subject = PATTERN }
 M.INFO = { offset = COUNT, deleted_details = FLAG, subjects_filter = PATTERN }
 M.PURGE = { seq = COUNT, keep = COUNT, filter = PATTERN }
-M.GET = { seq = COUNT, last_by_subj = TEXT, next_by_subj = PATTERN }
+M.GET = { seq = COUNT, last_by_subj = TEXT, next_by_subj = PATTERN, start_time = TIME }
 M.DIRECT_GET = {
   seq = COUNT, last_by_subj = TEXT, next_by_subj = PATTERN, start_time = TIME, batch = COUNT, max_bytes = COUNT,
   multi_last = PATTERNS, up_to_seq = COUNT, up_to_time = TIME, no_hdr = FLAG,

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "nats/batch.h"
+#include "nats/fast_publish.h"
 
 enum { PINGS_MAX = 2 };
 
@@ -42,6 +43,7 @@ static void on_client_closed(struct door_client *door)
     if (client->server) myco_list_remove(&client->stall.link); /* none: it was refused at once */
     nats_unsubscribe_all(client);
     nats_atomic_disconnect(client);
+    nats_fast_disconnect(client);
     myco_map_free(&client->subscriptions);
     myco_map_free(&client->allowed);
 }

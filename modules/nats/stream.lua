@@ -152,6 +152,14 @@ function Stream:get(query)
   return msg and Stream.entry_of(msg)
 end
 
+--- Returns the offset of the first message that is not older than `time`.
+---@param time string an RFC 3339 timestamp
+---@return integer?
+function Stream:offset_at(time)
+  local page <const> = must(self.stream:read { at = math.max(text.read_time(time) or 0, 0), count = 1, bytes = true })
+  return page[1] and page[1].offset
+end
+
 -- Finds the gaps by halving the range, without reading a message.
 local function list_deleted(self, first, last, deleted)
   if #deleted >= DELETED_MAX then return deleted end

@@ -15,13 +15,13 @@ local loop <const> = require "mycorrizal.io.loop"
 local refusal <const> = require "nats.api_errors"
 local settings <const> = require "nats.publish_settings"
 local unindexed <const> = require "nats.unindexed"
+local version <const> = require "nats.version"
 local wire <const> = require "nats.wire"
 
 local must <const>, raise <const> = refusal.must, refusal.raise
 
 local M <const> = {}
 
-local API_LEVEL <const> = 2 -- Clients check it before they use message TTLs or schedules.
 local LISTED_MAX <const> = 256
 local SUBJECTS_MAX <const> = 100000 -- in one response
 local OURS <const> = { "max_age", "max_msgs", "max_bytes" } -- what one shows that was made by another way
@@ -95,7 +95,9 @@ function M.account(request)
   end
   return {
     memory = 0, storage = bytes, streams = #found, consumers = count,
-    api = { level = API_LEVEL, total = request.jetstream.counts.total, errors = request.jetstream.counts.errors },
+    api = {
+      level = version.API_LEVEL, total = request.jetstream.counts.total, errors = request.jetstream.counts.errors,
+    },
     limits = {
       max_memory = -1, max_storage = -1, max_streams = -1, max_consumers = -1, max_ack_pending = -1,
       memory_max_stream_bytes = -1, storage_max_stream_bytes = -1, max_bytes_required = false,
@@ -295,9 +297,16 @@ function M.drop(request)
 end
 
 local function entry_for(request, query)
+  if query.start_time then
+    if query.seq or query.last_by_subj then raise("bad_request", "start_time excludes seq and last_by_subj") end
+    if not request.source.stream then
+      raise("bad_request", "start_time is not supported in a bucket that is a septum")
+    end
+    query.seq = request.source:offset_at(query.start_time) or raise "no_message"
+  end
   if (query.last_by_subj ~= nil) == ((query.seq or query.next_by_subj) ~= nil) then
     raise("bad_request",
-      "the request must select a message either with last_by_subj, or with seq, next_by_subj or both")
+      "the request must select a message either with last_by_subj, or with seq, start_time or next_by_subj")
   end
   if query.last_by_subj and not wire.is_subject(query.last_by_subj, true) then raise "no_message" end
   return request.source:get(query) or raise "no_message"

@@ -15,6 +15,7 @@ local IRREVERSIBLE <const> = { "sealed", "deny_delete", "deny_purge", "allow_msg
 local NOT_FOR_BUCKETS <const> = { "subject_transform", "allow_msg_schedules" }
 local NOT_FOR_SEPTA <const> = {
   "republish", "subject_delete_marker_ttl", "sealed", "no_ack", "first_seq", "allow_msg_counter", "allow_atomic",
+  "allow_batched",
 }
 local ALWAYS_SHOWN <const> = {
   "sealed", "deny_delete", "deny_purge", "allow_rollup_hdrs", "allow_direct", "mirror_direct", "allow_msg_ttl",

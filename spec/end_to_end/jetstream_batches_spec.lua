@@ -2,6 +2,7 @@
 
 local Client <const> = require "spec.nats.requests"
 local clusters <const> = require "spec.support.cluster"
+local fast <const> = require "spec.nats.fast_batch"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 
@@ -36,18 +37,6 @@ local function repeated(count, message)
   local messages <const> = {}
   for i = 1, count do messages[i] = message end
   return messages
-end
-
-local function get_direct(client, name, query)
-  local found <const> = {}
-  client:send("$JS.API.DIRECT.GET." .. name, query)
-  repeat
-    local msg <const> = client:receive()
-    local seen <const> = { data = msg.data, status = msg.headers:match "^NATS/1.0 ([^\r]+)" }
-    for header, value in msg.headers:gmatch "\n([^:]+): ([^\r]*)" do seen[header] = value end
-    found[#found + 1], seen["Nats-Time-Stamp"] = seen, nil
-  until seen.status or not (query.batch or query.multi_last)
-  return found
 end
 
 describe("JetStream", function()
@@ -236,9 +225,48 @@ describe("JetStream", function()
     assert.equal(8, send_batch(client, 1, repeated(8, large), "1").seq)
   end)
 
+  it("acknowledges fast batches as nats-server does", function()
+    local function run(subject, mode, script)
+      return both({ mode, script }, function(client) return fast.run(client, subject, mode, script) end)
+    end
+    create("fast", {})
+    assert.equal(10205, run("fast.a", "id.2.fail", "start1")[1].error)
+    configure("UPDATE", "fast", { allow_batched = true, max_msg_size = 100 })
+    for _, script in ipairs(fast.SCRIPTS) do run("fast.a", "id.2.fail", script) end
+    for _, mode in ipairs { "id.0.ok", "id.1.ok", "id.70000.fail", "id.2.other", ("x"):rep(65) .. ".2.ok" } do
+      run("fast.a", mode, "start1 add2 commit3")
+    end
+    create("KV_full", { allow_batched = true, max_msgs = 3, discard = "new", max_msgs_per_subject = 9 })
+    run("$KV.full.a", "id.2.fail", fast.script(8))
+    create("tally", { allow_batched = true, allow_msg_counter = true })
+    run("tally.a", "id.2.fail", "start1incr add2incr add3 last4incr")
+    assert.equal("5", send("tally.a", "", "Nats-Incr: 1").val)
+
+    local before <const> = compare_state("fast")[1]
+    assert.equal(1, fast.run(clients[1], "fast.a", "id.2.fail", "start1 add2large last3")[3].count)
+    assert.equal(10208, fast.run(clients[2], "fast.a", "id.2.ok", "start1 last3")[3].error)
+    assert.equal(10071, fast.run(clients[3], "fast.a", "id.2.ok", "start1 add2conflict last3")[3].error)
+    assert.equal(before + 3, clients[1]:api("STREAM.INFO.fast").state.messages)
+
+    create("holes", { allow_batched = true, discard = "new", discard_new_per_subject = true, max_msgs_per_subject = 1 })
+    local final <const> = fast.run(clients[1], "holes.a", "id.2.fail", "start1 add2 last3elsewhere")[3]
+    local is_exact <const> = clients[1]:api("STREAM.INFO.holes").state.messages == 1
+    assert.same(is_exact and { count = 1 } or { error = 10077 }, { count = final.count, error = final.error })
+  end)
+
+  it("limits open fast batches", function()
+    local client <close> = connect(ports[1])
+    create("many", { allow_batched = true })
+    for id = 1, 1001 do fast.send(client, "many.a", id .. ".2.fail", "start1empty") end
+    for _ = 1, 1000 do assert.equal("ack", fast.receive(client).type) end
+    if fast.receive(client).error == 10211 then return end
+    fast.send(client, "many.a", "1.2.fail", "ping1") -- On a slow machine, the oldest batch has expired instead.
+    assert.equal(10208, fast.receive(client).error)
+  end)
+
   it("serves batched direct gets as nats-server does", function()
     local PAST <const>, FUTURE <const>, ALL <const> = "2001-01-01T00:00:00Z", "2200-01-01T00:00:00Z", { "got.*" }
-    local function get(query) return both(query, function(client) return get_direct(client, "got", query) end) end
+    local function get(query) return both(query, function(client) return client:get_direct("got", query) end) end
     create("got", { allow_atomic = true })
     get { multi_last = ALL }
     for key in ("abacbdab"):gmatch "." do send("got." .. key, key, key == "c" and "Colour: red" or nil) end
@@ -254,6 +282,15 @@ describe("JetStream", function()
       { multi_last = ALL, up_to_time = PAST }, { multi_last = ALL, up_to_time = FUTURE }, { multi_last = ALL, seq = 9 },
     } do
       get(query)
+    end
+    for _, query in ipairs { {}, { seq = 1 }, { last_by_subj = "got.a" }, { next_by_subj = "got.c" } } do
+      for _, time in ipairs { PAST, FUTURE } do
+        query.start_time = time
+        both(query, function(client)
+          local response <const> = client:api("STREAM.MSG.GET.got", query)
+          return response.error and response.error.err_code or response.message.seq
+        end)
+      end
     end
     for group = 1, 2 do -- Each group is longer than a page.
       local messages <const> = {}
@@ -272,7 +309,7 @@ describe("JetStream", function()
     for _ = 1, 30 do
       clients[1].talk:send(batch_commands(clients[1], "id", transfer, "1"))
       for i = 2, 3 do
-        local found <const> = get_direct(clients[i], "busy", { multi_last = { "busy.*" } })
+        local found <const> = clients[i]:get_direct("busy", { multi_last = { "busy.*" } })
         assert.equal(3, #found)
         assert.equal(0, json.decode(found[1].data).val + json.decode(found[2].data).val)
       end
@@ -292,6 +329,23 @@ describe("JetStream", function()
       return #peers == 2 and peers[1].current and peers[2].current and ("abc"):find(placed.leader)
     end)
   end
+
+  it("acknowledges only stored messages of a fast batch while the primary is killed", function()
+    finally(stop)
+    local primary <const> = replicate("feed", { allow_batched = true })
+    local client <const> = clients[primary % 3 + 1]
+    local early <const>, late <const> = fast.script(5000):match "(.*)(add4000.*)"
+    fast.send(client, "feed.a", "id.10.fail", early)
+    repeat until fast.receive(client).seq == 1000
+    cluster:stop(cluster.names[primary], "sigkill")
+    local count = 1000
+    for _, response in ipairs(fast.run(client, "feed.a", "id.10.fail", late)) do
+      count = response.count or response.type == "ack" and response.seq or count
+    end
+    helper.wait_until("a new primary", 120, function() return not client:publish("feed.b").error end)
+    local found <const> = client:get_direct("feed", { seq = 1, batch = count })
+    for i = 1, count do assert.equal(tostring(i), found[i].data) end
+  end)
 
   it("counts exactly and splits no batch while the primary is killed", function()
     finally(stop)

@@ -5,7 +5,9 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
+import { startFastIngest } from "@nats-io/jetstream/internal";
 import { Kvm } from "@nats-io/kv";
+import { Objm } from "@nats-io/obj";
 import { connect, headers, nanos } from "@nats-io/transport-node";
 
 const PATIENT = { timeout: 20000 };
@@ -46,6 +48,19 @@ async function fill({ js, streams }, name, count, config = {}) {
 
 /** @type {Record<string, (here: Client, there: Client) => Promise<void>>} */
 const DOES = {
+  async "features of API level 4"(here) {
+    await here.streams.add({ name: "ingest", subjects: ["ingest"], allow_batched: true });
+    const batch = await startFastIngest(here.connection, "ingest", "1", { allowGaps: false }, PATIENT.timeout);
+    for (const number of numbers(2, 99)) await batch.add("ingest", `${number}`);
+    assert.equal((await batch.end()).count, 99);
+    await here.consumers.add("ingest", { durable_name: "reader", ack_policy: "explicit" });
+    assert.equal((await here.consumers.reset("ingest", "reader", 90)).num_pending, 10);
+    const store = await new Objm(here.js).create("ingest", { allowBatched: true });
+    const data = Uint8Array.from(numbers(1, 300000));
+    await store.putBlob({ name: "blob" }, data);
+    assert.deepEqual(await store.getBlob("blob"), data);
+  },
+
   async batches(here, there) {
     const config = { allow_msg_counter: true, allow_atomic: true, allow_direct: true };
     await here.streams.add({ name: "votes", subjects: ["votes.*"], ...config });

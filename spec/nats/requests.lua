@@ -64,6 +64,18 @@ function Client:fetch(stream, consumer, batch, seconds)
   return messages
 end
 
+function Client:get_direct(name, query)
+  local found <const> = {}
+  self:send("$JS.API.DIRECT.GET." .. name, query)
+  repeat
+    local msg <const> = self:receive()
+    local seen <const> = { data = msg.data, status = msg.headers:match "^NATS/1.0 ([^\r]+)" }
+    for header, value in msg.headers:gmatch "\n([^:]+): ([^\r]*)" do seen[header] = value end
+    found[#found + 1], seen["Nats-Time-Stamp"] = seen, nil
+  until seen.status or not (query.batch or query.multi_last)
+  return found
+end
+
 function Client:close() self.talk:close() end
 Client.__close = Client.close
 

@@ -15,11 +15,13 @@ describe("on SIGTERM", function()
   -- The source is paused, so the signal arrives while the data is still in the kernel.
   local function stop_and_count(source)
     source:signal "sigterm"
+    local began_ns <const> = uv.hrtime()
     assert.equal(0, source:stop "sigcont")
+    local stop_s <const> = (uv.hrtime() - began_ns) / 1e9
     assert.is_nil(source:said():find "are lost", source:said())
     local ran <const> = helper.run { "workflow", "run", source.folder .. "/in.lua", "--once" }
     assert.equal(0, ran.status, ran.err)
-    return source:count()
+    return source:count(), stop_s
   end
 
   for name, step in pairs(SOURCES) do
@@ -32,7 +34,7 @@ describe("on SIGTERM", function()
         local connection <close> = connect(source)
         assert(connection:write(("<13>a: message\n"):rep(i == 41 and 30000 or 10)))
       end
-      assert.equal(30401, stop_and_count(source))
+      assert.equal(30401, (stop_and_count(source)))
     end)
   end
 
@@ -42,8 +44,10 @@ describe("on SIGTERM", function()
     sender:connect("127.0.0.1", source.port)
     for _ = 1, 10000 do assert(sender:try_send("<13>a: " .. ("x"):rep(1000), nil, nil)) end
     sender:close()
-    local stored <const> = stop_and_count(source)
-    assert.equal(10000, stored + tonumber(source:said():match ".*%((%d+) in total%)" or 0))
+    local stored <const>, stop_s <const> = stop_and_count(source)
+    local total <const> = stored + tonumber(source:said():match ".*%((%d+) in total%)" or 0)
+    -- A batch that is unconfirmed after two seconds counts as lost, although part of it may have been stored.
+    assert.equal(10000, stop_s < 2 and total or math.min(total, 10000))
   end)
 
   it("a sender that never stops is disconnected, with a warning", function()

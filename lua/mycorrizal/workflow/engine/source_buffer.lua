@@ -312,6 +312,8 @@ local function close(self)
   self.is_closed, self.listener = true, nil
   if self.looking then self.looking:cancel() end
   if self.stop_saying then self.stop_saying() end
+  self.stop_saying = nil
+  lose(self, 0) -- Logs the losses since the last warning.
 end
 
 -- From now on senders are heard. With `once` what is there goes its way, and nobody is listened to.

@@ -104,7 +104,8 @@ static void extend(struct myco_lease *lease, uint64_t deadline)
     lease->deadline_ns = deadline;
     if (lease->events.extended) lease->events.extended(deadline, lease->events.data);
     myco_timer_start_at(&lease->end, deadline);
-    bool was = lease->valid;
+    bool was = lease->valid && !lease->seen_expired;
+    lease->seen_expired = false;
     lease->valid = myco_now_ns(lease->env) < deadline;
     if (lease->valid && !was) lease->events.gained(lease->events.data);
 }
@@ -239,7 +240,9 @@ bool myco_lease_valid(struct myco_lease *lease)
     if (!lease->valid) return false;
     uint64_t now = lease->clock ? myco_quick_clock_ns(lease->clock, lease->env->ops, lease->env)
                                 : myco_now_ns(lease->env);
-    return now < lease->deadline_ns;
+    if (now < lease->deadline_ns) return true;
+    lease->seen_expired = true;
+    return false;
 }
 
 /* Nobody renewed while nothing was held. What is left of the lease would run out in the middle of

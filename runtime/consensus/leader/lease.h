@@ -30,7 +30,7 @@ struct myco_quick_clock;
 struct myco_lease_events {
     void (*send)(uint64_t to, struct myco_buf *payload, void *data); /* MYCO_MESSAGE_LEASE; takes */
     void (*lost)(void *data);   /* this node's lease ran out while it held something */
-    void (*gained)(void *data); /* it is valid (again) */
+    void (*gained)(void *data); /* It is valid again. After a brief gap, no `lost` precedes this. */
     void *data;
     /* It is valid until then; all that was agreed on in a gap before it is applied. 0: it was
      * dropped. May be NULL. */

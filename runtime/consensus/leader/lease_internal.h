@@ -65,6 +65,8 @@ struct myco_lease {
     /* holder */
     bool holding, valid;
     bool graced; /* see was_paused() */
+    /* A caller found the lease expired before it counted as lost, and waits for `gained`. */
+    bool seen_expired;
     uint64_t serial, deadline_ns;
     uint64_t asked;                              /* the leader that the last renewal went to */
     uint64_t waiting_deadline_ns, waiting_index; /* a grant that counts once so much is applied */

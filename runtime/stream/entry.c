@@ -52,17 +52,28 @@ bool myco_entry_read(struct myco_slice bytes, struct myco_entry *entry)
     return known && !in.bad;
 }
 
+struct myco_slice myco_offset_key(uint8_t kind, uint64_t offset, uint8_t key[MYCO_ENTRY_KEY_SIZE])
+{
+    key[0] = kind;
+    for (int i = 0; i < 8; i++) key[1 + i] = (uint8_t)(offset >> (56 - 8 * i));
+    return myco_bytes(key, MYCO_ENTRY_KEY_SIZE);
+}
+
+uint64_t myco_key_offset(uint8_t kind, struct myco_slice key)
+{
+    const uint8_t *bytes = key.data;
+    uint64_t offset = 0;
+    if (key.size != MYCO_ENTRY_KEY_SIZE || bytes[0] != kind) return 0;
+    for (size_t i = 1; i < key.size; i++) offset = offset << 8 | bytes[i];
+    return offset;
+}
+
 void myco_entry_key(uint64_t offset, uint8_t key[MYCO_ENTRY_KEY_SIZE])
 {
-    key[0] = 'm';
-    for (int i = 0; i < 8; i++) key[1 + i] = (uint8_t)(offset >> (56 - 8 * i));
+    myco_offset_key('m', offset, key);
 }
 
 uint64_t myco_entry_offset(struct myco_slice key)
 {
-    const uint8_t *bytes = key.data;
-    uint64_t offset = 0;
-    if (key.size != MYCO_ENTRY_KEY_SIZE || bytes[0] != 'm') return 0;
-    for (int i = 1; i < MYCO_ENTRY_KEY_SIZE; i++) offset = offset << 8 | bytes[i];
-    return offset;
+    return myco_key_offset('m', key);
 }

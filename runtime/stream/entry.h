@@ -23,5 +23,8 @@ bool myco_entry_read(struct myco_slice bytes, struct myco_entry *entry);
 void myco_entry_key(uint64_t offset, uint8_t key[MYCO_ENTRY_KEY_SIZE]);
 /* 0: it is not the key of a message. */
 uint64_t myco_entry_offset(struct myco_slice key);
+/* The same for data about a message, whose key starts with `kind` in place of 'm'. */
+struct myco_slice myco_offset_key(uint8_t kind, uint64_t offset, uint8_t key[MYCO_ENTRY_KEY_SIZE]);
+uint64_t myco_key_offset(uint8_t kind, struct myco_slice key);
 
 #endif

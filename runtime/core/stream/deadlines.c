@@ -21,18 +21,7 @@ struct slot {
 
 static struct myco_slice key_of(uint64_t offset, uint8_t key[MYCO_ENTRY_KEY_SIZE])
 {
-    myco_entry_key(offset, key);
-    key[0] = CORE_DEADLINE_KIND;
-    return myco_bytes(key, MYCO_ENTRY_KEY_SIZE);
-}
-
-static uint64_t offset_of(struct myco_slice key)
-{
-    const uint8_t *bytes = key.data;
-    uint64_t offset = 0;
-    if (key.size != MYCO_ENTRY_KEY_SIZE || bytes[0] != CORE_DEADLINE_KIND) return 0;
-    for (size_t i = 1; i < key.size; i++) offset = offset << 8 | bytes[i];
-    return offset;
+    return myco_offset_key(CORE_DEADLINE_KIND, offset, key);
 }
 
 static uint64_t deadline_after(uint64_t time_ms, uint64_t ttl_ms)
@@ -95,7 +84,7 @@ static void schedule(struct core_deadlines *index, uint64_t offset, uint64_t due
 
 void core_deadline_stored(struct core_part *part, struct myco_slice key, struct myco_slice value)
 {
-    uint64_t offset = offset_of(key);
+    uint64_t offset = myco_key_offset(CORE_DEADLINE_KIND, key);
     if (!offset) return;
     struct myco_reader in = myco_reader(value.data, value.size);
     uint64_t due_ms = myco_read_u64(&in);

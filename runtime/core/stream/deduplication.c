@@ -17,8 +17,7 @@ void core_ids_free(struct core_ids *ids)
 static void drop_first(struct core_ids *ids)
 {
     const struct core_id *id = &ids->ring[ids->head];
-    if ((uintptr_t)myco_map_get(&ids->index, id->hash) / 2 == id->offset)
-        myco_map_del(&ids->index, id->hash);
+    if (core_ids_has(ids, id)) myco_map_del(&ids->index, id->hash);
     ids->head = (ids->head + 1) & (ids->size - 1);
     ids->count--;
 }
@@ -34,16 +33,29 @@ static void resize(struct core_ids *ids, uint32_t size)
     ids->head = 0;
 }
 
+static void push(struct core_ids *ids, const struct core_id *id, bool is_committed)
+{
+    if (ids->count == CORE_IDS_MAX) drop_first(ids);
+    if (ids->count == ids->size) resize(ids, ids->size ? ids->size * 2 : RING_MIN);
+    ids->ring[(ids->head + ids->count++) & (ids->size - 1)] = *id;
+    myco_map_put(&ids->index, id->hash, (void *)(uintptr_t)(id->offset * 2 + is_committed));
+}
+
 void core_ids_add(
     struct core_ids *ids, struct myco_slice id, uint64_t offset, uint64_t time_ms, uint64_t seen_ms)
 {
     if (!id.size || core_ids_find(ids, id) == offset) return;
-    if (ids->count == CORE_IDS_MAX) drop_first(ids);
-    if (ids->count == ids->size) resize(ids, ids->size ? ids->size * 2 : RING_MIN);
-    uint64_t hash = myco_hash(id.data, id.size);
-    ids->ring[(ids->head + ids->count++) & (ids->size - 1)] =
-        (struct core_id){hash, offset, time_ms, seen_ms};
-    myco_map_put(&ids->index, hash, (void *)(uintptr_t)(offset * 2));
+    push(ids, &(struct core_id){myco_hash(id.data, id.size), offset, time_ms, seen_ms}, false);
+}
+
+void core_ids_restore(struct core_ids *ids, const struct core_id *id)
+{
+    push(ids, id, true);
+}
+
+bool core_ids_has(const struct core_ids *ids, const struct core_id *id)
+{
+    return (uintptr_t)myco_map_get(&ids->index, id->hash) / 2 == id->offset;
 }
 
 uint64_t core_ids_find(const struct core_ids *ids, struct myco_slice id)

@@ -60,7 +60,7 @@ void core_part_look(struct core_part *part, const char *only_group, struct myco_
     myco_pack_key_u64(&pack, "last", part->last);
     myco_pack_key_u64(&pack, "messages", part->live.count);
     myco_pack_key_u64(&pack, "trimmed", core_part_trimmed(part));
-    myco_pack_key_u64(&pack, "bytes", myco_table_bytes(myco_hypha_table(part->copy->hypha)));
+    myco_pack_key_u64(&pack, "bytes", core_part_bytes(part));
     myco_pack_key_u64(&pack, "stored", part->stored);
     myco_pack_key_u64(&pack, "segments", part->segment_count);
     myco_pack_key_u64(&pack, "asked", part->asked_count);

@@ -7,6 +7,7 @@
 #include "core/stream/deadlines.h"
 #include "core/stream/indexing.h"
 #include "core/stream/removal.h"
+#include "core/stream/removed_ids.h"
 
 #define CLEANUP_MS 60000 /* Old message IDs and silent group members are dropped this often. */
 
@@ -48,7 +49,7 @@ static bool storage_has_work(
     const struct core_part *part, const struct myco_septum_options *options)
 {
     return part->due || part->tier_due || part->cooling || part->dropping > part->first ||
-           core_release_has_work(part, options) ||
+           core_release_has_work(part, options) || core_removed_ids_have_work(part) ||
            (part->segments_changed && part->segment_count) || part->hot <= core_tier_cold(part) ||
            (!myco_septum_refuses(options) && core_part_over(part, options, 0, 0));
 }

@@ -14,6 +14,7 @@
 #include "core/stream/indexing.h"
 #include "core/stream/rebuild_index.h"
 #include "core/stream/removal.h"
+#include "core/stream/removed_ids.h"
 
 #define DEDUPE_MS     120000
 #define IDS_KNOWN_MIN 4096 /* of the newest messages, whatever their times are */
@@ -191,6 +192,7 @@ void core_part_free(struct core_hypha *copy)
     core_recount_stop(part);
     core_groups_close(part);
     core_ids_free(&part->ids);
+    myco_offsets_free(&part->removed_ids.offsets);
     myco_map_free(&part->undecided);
     core_deadlines_free(part);
     core_index_free(part);
@@ -213,7 +215,7 @@ void core_part_lead(struct core_part *part)
     myco_map_free(&part->undecided);
     part->next = part->last;
     part->evicting = part->dropping = part->cooling = part->deleting = part->cool_at_ms = 0;
-    part->tidy_at_ms = part->tidy_offset = 0;
+    part->tidy_at_ms = part->tidy_offset = part->removed_ids.pruned = 0;
     part->retention = (struct core_retention){0};
     if (part->segment_count) core_tier_untidy(part);
     part->segments_changed = true;
@@ -244,6 +246,10 @@ void core_part_committed(struct core_hypha *copy, const struct myco_write *write
     if (*kind == CORE_DEADLINE_KIND) {
         core_deadline_stored(
             part, write->key, write->op == MYCO_OP_PUT ? write->value : myco_bytes(NULL, 0));
+    } else if (*kind == CORE_REMOVED_ID_KIND) {
+        size_t bytes =
+            myco_table_cost(myco_hypha_table(copy->hypha), write->key.size, write->value.size, 0);
+        core_removed_id_stored(part, write->key, write->op == MYCO_OP_PUT ? bytes : 0);
     } else if (part->recount) {
         core_recount_committed(part, write);
     } else if (offset > part->last && write->op == MYCO_OP_PUT) {
@@ -303,10 +309,16 @@ uint64_t core_part_share(uint64_t whole, const struct myco_septum_options *optio
     return whole / options->hyphae + (whole % options->hyphae != 0);
 }
 
+uint64_t core_part_bytes(const struct core_part *part)
+{
+    uint64_t all = myco_table_bytes(myco_hypha_table(part->copy->hypha));
+    return all > part->removed_ids.bytes ? all - part->removed_ids.bytes : 0;
+}
+
 bool core_part_over(const struct core_part *part, const struct myco_septum_options *options,
     uint64_t dropped, uint64_t dropped_size)
 {
-    uint64_t size = myco_table_bytes(myco_hypha_table(part->copy->hypha)) + part->stored;
+    uint64_t size = core_part_bytes(part) + part->stored;
     uint64_t count = part->live.count - dropped;
     return (options->size_max &&
                size - dropped_size > core_part_share(options->size_max, options)) ||
@@ -332,6 +344,7 @@ void core_part_tick(struct core_hypha *copy)
     core_part_lead(part);
     core_release_run(part, options);
     core_part_retain(part, options);
+    core_removed_ids_prune(part);
     core_tier_run(part, options);
     core_tier_tidy(part);
     core_groups_tick(part);

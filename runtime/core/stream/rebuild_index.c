@@ -7,6 +7,7 @@
 #include "core/serve/table_scan.h"
 #include "core/shards/replicas.h"
 #include "core/stream/deadlines.h"
+#include "core/stream/removed_ids.h"
 #include "store/table_scan.h"
 
 #define STEP_READS 4096 /* Buckets or messages per event-loop iteration. */
@@ -17,6 +18,7 @@ struct core_recount {
     bool walked;
     uint64_t high;
     uint64_t next_id;   /* The next offset whose ID is read, or 0 before that phase. */
+    uint64_t ids_from;  /* The IDs of earlier messages are not needed. */
     uint64_t commits;   /* Since the last step. They add to its budget, so a recount always ends. */
     uint64_t *segments; /* The first offsets of segments. Some may have been deleted since. */
     size_t segment_count;
@@ -47,6 +49,7 @@ static bool note_item(const struct myco_table_item *item, void *data)
 {
     note_key(data, item->key);
     core_deadline_stored(data, item->key, item->value);
+    core_removed_id_stored(data, item->key, myco_table_item_bytes(item));
     return true;
 }
 
@@ -70,6 +73,15 @@ static bool find_message(
     return myco_table_find(table_of(part), myco_bytes(key, sizeof key), item);
 }
 
+/* Merges messages and stored IDs, because IDs are forgotten in the order in which they are added. */
+static uint64_t next_id_offset(const struct core_part *part)
+{
+    uint64_t from = part->recount->next_id, ids_from = part->recount->ids_from;
+    uint64_t live = myco_offsets_next(&part->live, from > ids_from ? from : ids_from);
+    uint64_t removed = myco_offsets_next(&part->removed_ids.offsets, from);
+    return removed && (!live || removed < live) ? removed : live;
+}
+
 /* Each phase returns true once it is complete. */
 
 static bool walk(struct core_part *part, uint64_t budget)
@@ -89,12 +101,15 @@ static bool read_ids(struct core_part *part, uint64_t budget)
     struct myco_entry entry;
     if (!recount->next_id) {
         core_part_set_range(part, myco_offsets_next(&part->live, 1), recount->high);
-        recount->next_id = core_part_ids_from(part);
+        recount->ids_from = core_part_ids_from(part);
+        recount->next_id = 1;
     }
-    MYCO_OFFSETS_EACH (at, &part->live, recount->next_id, UINT64_MAX) {
+    for (uint64_t at; (at = next_id_offset(part));) {
         if (!budget--) return false;
         if (find_message(part, at, &item) && myco_entry_read(item.value, &entry))
             core_part_know(part, at, &entry);
+        else
+            core_removed_id_load(part, at);
         recount->next_id = at + 1;
     }
     return true;

@@ -10,6 +10,7 @@
 #include "core/shards/replicas.h"
 #include "core/stream/deadlines.h"
 #include "core/stream/removal.h"
+#include "core/stream/removed_ids.h"
 
 #define DROPS_MAX     16384 /* messages, each time */
 #define DROPS_AT_ONCE 512
@@ -72,7 +73,7 @@ static uint64_t next_message(const struct core_part *part, uint64_t offset, uint
 /* All below `to`. The last record has the token. */
 static int drop_until(struct core_part *part, uint64_t to, struct core_token *token, bool more)
 {
-    int rc = 0;
+    int rc = core_removed_ids_save(part, &part->live, to - 1);
     for (uint64_t at = part->first; at < to && !rc;) {
         struct dropping *dropping = myco_alloc(sizeof *dropping);
         struct core_token nobody = {0};

@@ -9,6 +9,7 @@
  *     'g' name       the state of a consumer group (stream/consumer_group.h)
  *     't' offset     a segment: messages that lie in the object store (stream/segment.h)
  *     'x' offset     when that message expires (core/stream/deadlines.h)
+ *     'i' offset     the ID of a removed message (core/stream/removed_ids.h)
  *     'p' producer   u64, its mark: the number of its last message here (core/stream/append.c)
  *
  *     partition.c       a partition as numbers
@@ -163,6 +164,11 @@ struct core_part {
         evicting; /* As `dropping`, for messages that appends push over the option `entries`. */
     struct myco_map undecided; /* node → the lowest number of its appends that may be undecided */
     struct core_ids ids;
+    struct core_removed_ids {
+        struct myco_offsets offsets; /* The value of each is its size in the table. */
+        uint64_t bytes;              /* The sum of those sizes. */
+        uint64_t pruned;             /* This primary has logged their deletion up to this offset. */
+    } removed_ids;
     struct core_recount *recount;   /* While it is set, the other fields are incomplete. */
     struct myco_map names;          /* hash → name, owned: the groups that the table has */
     uint64_t dropping;              /* the first that is kept once what was written is committed */
@@ -268,6 +274,8 @@ uint64_t core_part_begin(const struct core_part *part, enum myco_from from, uint
 /* It has more than it may, when so many messages and bytes are not counted. */
 bool core_part_over(const struct core_part *part, const struct myco_septum_options *options,
     uint64_t dropped, uint64_t dropped_size);
+/* The bytes of the table that count as the stream's size: all but the IDs of removed messages. */
+uint64_t core_part_bytes(const struct core_part *part);
 bool core_part_too_old(
     const struct core_part *part, const struct myco_septum_options *options, uint64_t time_ms);
 
@@ -480,6 +488,9 @@ uint64_t core_ids_find(const struct core_ids *ids, struct myco_slice id);
 /* A committed ID identifies duplicates even after its message was removed. */
 void core_ids_commit(struct core_ids *ids, struct myco_slice id, uint64_t offset);
 bool core_ids_committed(const struct core_ids *ids, struct myco_slice id);
+/* Adds a committed ID of which only the hash is known. */
+void core_ids_restore(struct core_ids *ids, const struct core_id *id);
+bool core_ids_has(const struct core_ids *ids, const struct core_id *id);
 /* Those that are older by both: a wall clock that jumps forgets nothing. */
 void core_ids_forget(struct core_ids *ids, uint64_t before_ms, uint64_t seen_before_ms);
 

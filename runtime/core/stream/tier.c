@@ -64,7 +64,7 @@ static uint64_t record_cost(const struct core_part *part, const struct myco_segm
 /* Bytes of what can go to the store: the records of what is there already stay, however many. */
 static uint64_t hot_bytes(const struct core_part *part)
 {
-    uint64_t all = myco_table_bytes(myco_hypha_table(part->copy->hypha));
+    uint64_t all = core_part_bytes(part);
     return all > part->named ? all - part->named : 0;
 }
 

@@ -289,13 +289,11 @@ static void run_round(unsigned round)
     compare(filters[random_below(FILTERS)], random_below(3) ? 0 : world.last);
 }
 
-static void run_seed(uint64_t seed)
+static void start(uint64_t seed)
 {
     struct myco_sim_options options;
-    char spec[128];
     memset(&world, 0, sizeof world);
     world.seed = seed;
-    world.per_subject = seed % 4 < 2 ? 30 : 0; /* Without a limit, the index is built on demand. */
     myco_sim_options_init(&options, seed, CORE_TRIO);
     options.on_start = on_start;
     options.on_crash = core_trio_on_crash;
@@ -304,8 +302,10 @@ static void run_seed(uint64_t seed)
     for (unsigned i = 0; i < CORE_TRIO; i++) myco_sim_start(world.trio.sim, i);
     run_until(core_trio_ready);
     myco_sim_run(world.trio.sim, 3000);
-    snprintf(spec, sizeof spec, "replicas=2 keep=queue %s %s", seed % 2 ? "memory=64KiB" : "",
-        world.per_subject ? "per_subject=30 rollup=yes" : "");
+}
+
+static void create_stream(const char *spec)
+{
     myco_core_stream(any_node(), "events", spec, 0, on_result, NULL);
     await(1);
     world.stream = world.result.version;
@@ -313,6 +313,16 @@ static void run_seed(uint64_t seed)
     core_stream_reach(
         any_node(), world.stream, "workers", &(struct myco_position){0}, 0, on_result, NULL);
     await(1);
+}
+
+static void run_seed(uint64_t seed)
+{
+    char spec[128];
+    start(seed);
+    world.per_subject = seed % 4 < 2 ? 30 : 0; /* Without a limit, the index is built on demand. */
+    snprintf(spec, sizeof spec, "replicas=2 keep=queue %s %s", seed % 2 ? "memory=64KiB" : "",
+        world.per_subject ? "per_subject=30 rollup=yes" : "");
+    create_stream(spec);
 
     for (unsigned round = 0; round < ROUNDS && !world.wrong; round++) run_round(round);
     is_int(world.wrong, 0, "seed %d: the stream agrees with the model", (int)seed);
@@ -328,9 +338,62 @@ static void run_seed(uint64_t seed)
     myco_sim_free(world.trio.sim);
 }
 
+/* ── The IDs of removed messages ── */
+
+#define IDS 200
+
+/* Returns how many of the IDs are answered with the offset of their first message. */
+static unsigned append_ids(void)
+{
+    unsigned same = 0;
+    for (uint64_t i = 1; i <= IDS; i++) {
+        struct core_append request = {.subject = myco_str("c"), .id = myco_bytes(&i, sizeof i)};
+        core_stream_append(any_node(), world.stream, &request, on_result, NULL);
+        await(1);
+        same += world.result.version == i;
+    }
+    return same;
+}
+
+static void trim_all(void)
+{
+    core_stream_trim(
+        any_node(), world.stream, &(struct myco_position){.offset = OFFSETS}, 0, on_result, NULL);
+    await(1);
+    run_until(is_served);
+    world.last = world.primary->part->last;
+}
+
+static void ids_outlast_messages(const char *limit)
+{
+    char spec[128];
+    start(1);
+    snprintf(spec, sizeof spec, "replicas=2 dedupe=90s %s", limit);
+    create_stream(spec);
+    append_ids();
+    trim_all();
+    ok(core_part_bytes(world.primary->part) < 400, "%s: IDs do not count as size", limit);
+    move();
+    is_int(append_ids(), IDS, "IDs are known after a move and a failover");
+    trim_all();
+    crash(true);
+    is_int(append_ids(), IDS, "IDs are known after a restart of all nodes");
+    trim_all();
+    uint64_t bytes = core_part_bytes(world.primary->part);
+    myco_sim_run(world.trio.sim, 160000);
+    run_until(is_served);
+    is_int(myco_table_bytes(myco_hypha_table(world.primary->hypha)), bytes,
+        "an idle stream deletes the IDs after the window");
+    is_int(append_ids(), 0, "the IDs can then be used again");
+    myco_sim_free(world.trio.sim);
+}
+
 int main(void)
 {
     const char *seeds = getenv("STREAM_SEEDS");
     for (uint64_t seed = 1; seed <= (seeds ? strtoull(seeds, NULL, 10) : 4); seed++) run_seed(seed);
+    ids_outlast_messages("per_subject=1");
+    ids_outlast_messages("entries=150");
+    ids_outlast_messages("size=4KiB");
     return plan_done();
 }

@@ -22,12 +22,12 @@ enum {
 
 /* JetStream's numbers. */
 enum {
+    WRONG_LAST = 10071,
     SEALED = 10109,
     ROLLUP_FAILED = 10111,
     MISPLACED_CONDITION = 10164,
     DISABLED = 10174,
     NO_SEQUENCE = 10175,
-    INCOMPLETE = 10176,
     UNSUPPORTED_HEADER = 10177,
     INVALID_ID = 10179,
     TOO_LARGE = 10199,
@@ -140,6 +140,13 @@ static bool has_subject(const struct nats_batch *batch, struct myco_slice subjec
     return false;
 }
 
+/* Whether an expected sequence follows from that of the batch's first message. */
+static bool continues_first(const struct nats_batch *batch, uint64_t if_next)
+{
+    uint64_t first = batch->messages->options->if_next;
+    return first && if_next == first + batch->count;
+}
+
 static int check_message(
     const struct nats_batch *batch, const struct nats_publication *next, struct myco_err *err)
 {
@@ -149,7 +156,8 @@ static int check_message(
         return fail(err, UNSUPPORTED_HEADER,
             "a batch cannot use Nats-Expected-Last-Msg-Id, Nats-Schedule or Nats-Scheduler");
     if (options->if_next && batch->count)
-        return fail(err, MISPLACED_CONDITION,
+        return fail(err,
+            continues_first(batch, options->if_next) ? MISPLACED_CONDITION : WRONG_LAST,
             "only the first message of a batch can have Nats-Expected-Last-Sequence");
     if (options->if_subject && has_subject(batch, myco_str(options->if_subject)))
         return fail(err, MISPLACED_CONDITION,
@@ -221,17 +229,20 @@ static int read_step(const struct nats_publication *next, struct step *step, str
 static int check_step(const struct staging *staging, const struct nats_publication *next,
     const struct step *step, struct myco_err *err)
 {
+    if (nats_requires_newer_api(next->headers))
+        return fail(err, NATS_API_TOO_OLD, "Nats-Required-Api-Level exceeds this node's API level");
     if (step->action == INVALID)
         return fail(err, INVALID_COMMIT, "Nats-Batch-Commit must be '1' or 'eob'");
     if (step->sequence > (uint64_t)MESSAGES_MAX + (step->action == COMMIT))
         return fail(err, TOO_LARGE, "the batch exceeds 1,000 messages: split it");
     if (step->sequence != (staging ? staging->sequence + 1 : 1) ||
         (!staging && step->action == COMMIT))
-        return fail(err, INCOMPLETE,
+        return fail(err, NATS_INCOMPLETE_BATCH,
             "the batch lacks a message, or was idle for 10 s: send all of it again on one "
             "connection");
     if (staging && !is_text(next->settings, staging->batch->settings.data))
-        return fail(err, INCOMPLETE, "the stream was updated during the batch: send it again");
+        return fail(
+            err, NATS_INCOMPLETE_BATCH, "the stream was updated during the batch: send it again");
     if (!staging &&
         (next->client->batches.count >= BATCHES_MAX || next->server->staged_size >= NODE_SIZE_MAX))
         return fail(err, NATS_TOO_MANY_BATCHES,
@@ -250,9 +261,7 @@ static void reject(const struct nats_publication *next, const struct myco_err *e
 static void confirm(const struct nats_publication *next)
 {
     struct myco_msg empty = {.subject = nats_reply_subject(next)};
-    struct nats_subscription *inbox =
-        empty.subject.size ? nats_listener(next->client, empty.subject) : NULL;
-    if (inbox) nats_deliver(inbox, &empty, myco_bytes(NULL, 0));
+    nats_reply(next->client, &empty, myco_bytes(NULL, 0));
 }
 
 void nats_atomic_publish(

@@ -134,9 +134,8 @@ static void republish(struct nats_batch *batch, const struct myco_relay_message 
 static void acknowledge(const struct nats_batch *batch, uint64_t sequence, struct myco_slice total)
 {
     struct nats_client *client = batch->reply.size ? client_of(batch) : NULL;
-    struct nats_subscription *inbox = client ? nats_listener(client, batch->reply) : NULL;
     struct myco_buf json = {0};
-    if (!inbox) return;
+    if (!client) return;
     myco_buf_printf(&json, "{\"stream\":");
     myco_buf_json(&json, batch->stream, strlen(batch->stream));
     myco_buf_printf(&json, ",\"seq\":%" PRIu64, sequence);
@@ -148,7 +147,7 @@ static void acknowledge(const struct nats_batch *batch, uint64_t sequence, struc
     }
     myco_buf_u8(&json, '}');
     struct myco_msg msg = {.subject = batch->reply, .data = myco_buf_as_slice(&json)};
-    if (!json.failed) nats_deliver(inbox, &msg, myco_bytes(NULL, 0));
+    if (!json.failed) nats_reply(client, &msg, myco_bytes(NULL, 0));
     myco_buf_free(&json);
 }
 
@@ -177,9 +176,21 @@ static void report_success(struct nats_batch *batch, const struct myco_result *r
         acknowledge(batch, result->version + batch->count - 1, total);
 }
 
+/* nats-server drops an oversized message, so one within a batch makes that batch incomplete. */
+static bool is_largest_inside(const struct nats_batch *batch)
+{
+    const struct myco_relay_message *first = batch->messages, *last = first + batch->count - 1;
+    for (const struct myco_relay_message *inner = first + 1; inner < last; inner++)
+        if (inner->msg.data.size > first->msg.data.size &&
+            inner->msg.data.size > last->msg.data.size)
+            return true;
+    return false;
+}
+
 static void report(const struct nats_batch *batch, const struct myco_result *result, int number)
 {
     struct nats_client *client = client_of(batch);
+    if (result->status == MYCO_ETOOBIG && is_largest_inside(batch)) number = NATS_INCOMPLETE_BATCH;
     if (result->status && !batch->reply.size) batch->server->counts.dropped += batch->count;
     if (batch->step)
         nats_fast_settle(batch->step, result, number);

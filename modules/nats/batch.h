@@ -8,6 +8,7 @@
 enum { NATS_BATCH_ID_MAX = 64 };
 /* JetStream's numbers. Their status is 429. */
 enum { NATS_TOO_MANY_BATCHES = 10210, NATS_TOO_MANY_FAST_BATCHES = 10211 };
+enum { NATS_INCOMPLETE_BATCH = 10176, NATS_API_TOO_OLD = 10185 };
 
 /* A published message, as jetstream_publish.c has parsed it. Everything is borrowed. */
 struct nats_publication {

@@ -71,6 +71,7 @@ struct nats_receiver {
     uint64_t client;
     struct nats_pull pull;
     uint64_t expiry_ms, heartbeat_due_ms; /* Or NATS_NEVER. */
+    uint64_t sole_at; /* The client's `subscribed` when only one subscription matched, or 0. */
     bool has_received;
     bool is_direct; /* It is in the deliver_group, or is plain if there is no such group. */
     struct myco_sub *copies; /* Or NULL. */
@@ -164,7 +165,8 @@ bool nats_consumer_may(struct nats_consumer *consumer, const struct nats_client 
 
 /* ── consumer_receivers.c ── */
 
-/* Sends a message without a payload. Its headers are the formatted status and any further lines. */
+/* Replies without a payload to the client of `subscription`. The headers are the formatted status
+ * and any further lines. */
 void nats_send_status(struct nats_subscription *subscription, struct myco_slice subject,
     const char *reply, const char *format, ...) __attribute__((format(printf, 4, 5)));
 struct nats_receiver *nats_receiver_add(struct nats_consumer *consumer,
@@ -173,7 +175,7 @@ struct nats_receiver *nats_receiver_add(struct nats_consumer *consumer,
 /* A pull request gets `status`, unless it is NULL. */
 void nats_receiver_end(
     struct nats_consumer *consumer, struct nats_receiver *receiver, const char *status);
-/* Returns NULL if the subscription has ended. */
+/* Returns NULL if the subscription has ended. A pull request lasts while any subscription matches. */
 struct nats_subscription *nats_receiver_subscription(
     const struct nats_consumer *consumer, const struct nats_receiver *receiver);
 bool nats_receiver_has_room(

@@ -22,11 +22,10 @@ static struct nats_client *client_of(const struct nats_acks *acks)
 
 static void confirm(struct nats_client *client, struct myco_slice reply, int status)
 {
-    struct nats_subscription *inbox = client ? nats_listener(client, reply) : NULL;
     if (status)
-        nats_send_status(inbox, reply, NULL, "503");
-    else if (inbox)
-        nats_deliver(inbox, &(struct myco_msg){.subject = reply}, myco_bytes(NULL, 0));
+        nats_send_status(nats_listener(client, reply), reply, NULL, "503");
+    else
+        nats_reply(client, &(struct myco_msg){.subject = reply}, myco_bytes(NULL, 0));
 }
 
 static void finish(struct nats_acks *acks, int status)

@@ -9,6 +9,7 @@ local leases <const> = require "nats.consumer_leases"
 local listing <const> = require "mycorrizal.shard_listing"
 local loop <const> = require "mycorrizal.io.loop"
 local priority <const> = require "nats.consumer_priority"
+local pedantic <const> = require "nats.pedantic"
 local refusal <const> = require "nats.api_errors"
 local task <const> = require "mycorrizal.task"
 local unindexed <const> = require "nats.unindexed"
@@ -280,6 +281,7 @@ local function create(request, name, is_durable)
   local old = noted(request, name)
   if old and (given.durable_name or "") == "" then given.durable_name = old.config.durable_name end
   local config <const> = configs.read(given, name, source)
+  if asked.pedantic then pedantic.check_consumer(given, config, source.config.consumer_limits or {}) end
   check(config.durable_name or not is_durable, "durable_name is missing")
   local new <const> = {
     stream = source.name, config = config, filters = filters_of(source, config), made = new_name(), edition = 0,

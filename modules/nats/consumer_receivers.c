@@ -21,7 +21,7 @@ void nats_send_status(struct nats_subscription *subscription, struct myco_slice 
     vsnprintf(status, sizeof status, format, arguments);
     va_end(arguments);
     snprintf(headers, sizeof headers, "NATS/1.0 %s\r\n\r\n", status);
-    nats_deliver(subscription, &msg, myco_str(headers));
+    nats_reply(subscription->client, &msg, myco_str(headers));
 }
 
 static uint64_t due_after(const struct nats_consumer *consumer, uint64_t interval_ms)
@@ -51,8 +51,12 @@ struct nats_receiver *nats_receiver_add(struct nats_consumer *consumer,
 struct nats_subscription *nats_receiver_subscription(
     const struct nats_consumer *consumer, const struct nats_receiver *receiver)
 {
-    struct door_client *client = door_find(consumer->server->door, receiver->client);
-    return client ? nats_subscription((struct nats_client *)client, myco_str(receiver->sid)) : NULL;
+    struct nats_client *client =
+        (struct nats_client *)door_find(consumer->server->door, receiver->client);
+    struct nats_subscription *own =
+        client ? nats_subscription(client, myco_str(receiver->sid)) : NULL;
+    return own || consumer->config.is_push ? own
+                                           : nats_listener(client, myco_str(receiver->subject));
 }
 
 /* Clients use the remaining counts to size their next request. */
@@ -86,11 +90,23 @@ bool nats_receiver_has_room(
     return subscription && door_unsent(&subscription->client->door) < BACKLOG_MAX;
 }
 
+/* A request with a single subscription needs no further lookup until its client subscribes again. */
+static void deliver(struct nats_receiver *receiver, struct nats_subscription *subscription,
+    const struct myco_msg *msg)
+{
+    struct nats_client *client = subscription->client;
+    uint64_t subscribed = client->subscribed;
+    if (receiver->consumer->config.is_push || receiver->sole_at == subscribed)
+        nats_deliver(subscription, msg, msg->headers);
+    else if (nats_reply_on(client, myco_str(receiver->subject), msg, msg->headers) == 1)
+        receiver->sole_at = subscribed;
+}
+
 void nats_receiver_send(const struct nats_consumer *consumer, struct nats_receiver *receiver,
     const struct myco_msg *msg)
 {
     struct nats_subscription *subscription = nats_receiver_subscription(consumer, receiver);
-    if (subscription) nats_deliver(subscription, msg, msg->headers);
+    if (subscription) deliver(receiver, subscription, msg);
     receiver->has_received = true;
     receiver->heartbeat_due_ms = due_after(consumer, receiver->pull.heartbeat_ms);
 }
@@ -118,6 +134,18 @@ void nats_receivers_prune(struct nats_consumer *consumer)
     }
 }
 
+static void deliver_status(struct nats_receiver *receiver, const char *status)
+{
+    struct nats_subscription *subscription =
+        nats_receiver_subscription(receiver->consumer, receiver);
+    struct myco_buf headers = {0};
+    myco_buf_printf(&headers, "NATS/1.0 %s\r\n\r\n", status);
+    struct myco_msg msg = {
+        .subject = myco_str(receiver->subject), .headers = myco_buf_as_slice(&headers)};
+    if (subscription && !headers.failed) deliver(receiver, subscription, &msg);
+    myco_buf_free(&headers);
+}
+
 static void send_heartbeat(struct nats_consumer *consumer, struct nats_receiver *receiver)
 {
     char stalled[sizeof consumer->address + 64] = "", status[sizeof stalled + 128];
@@ -130,8 +158,7 @@ static void send_heartbeat(struct nats_consumer *consumer, struct nats_receiver 
     if (consumer->config.is_push && !consumer->push.has_group)
         nats_push_status(consumer, NULL, status);
     else if (!consumer->config.is_push || receiver->is_direct)
-        nats_send_status(nats_receiver_subscription(consumer, receiver),
-            myco_str(receiver->subject), NULL, "%s", status);
+        deliver_status(receiver, status);
     receiver->heartbeat_due_ms = due_after(consumer, receiver->pull.heartbeat_ms);
 }
 

@@ -38,8 +38,7 @@ static struct myco_slice take_token(struct myco_slice *text)
 
 static struct nats_subscription *inbox_of(const struct request *request)
 {
-    return request->client && request->reply.size ? nats_listener(request->client, request->reply)
-                                                  : NULL;
+    return nats_listener(request->client, request->reply);
 }
 
 /* ── Pull requests ── */
@@ -167,7 +166,7 @@ static uint64_t key_of(struct myco_slice address)
 bool nats_take_consumer_request(struct nats_client *client, const struct myco_msg *msg)
 {
     struct request request = {.client = client};
-    if (!parse(&request, msg)) return false;
+    if (!parse(&request, msg) || nats_requires_newer_api(msg->headers)) return false;
     request.consumer = myco_map_get(&client->server->consumers, key_of(request.address));
     if (!request.consumer || !take_prefix(&request.address, request.consumer->address) ||
         request.address.size || !nats_consumer_may(request.consumer, client))

@@ -18,6 +18,8 @@ static void end(struct nats_subscription *subscription)
 {
     struct nats_client *client = subscription->client;
     myco_map_del(&client->subscriptions, key_of(myco_str(subscription->sid)));
+    if (client->inboxes)
+        myco_trie_remove(client->inboxes, myco_str(subscription->subject), subscription);
     client->server->options.calls->unsubscribe(subscription->sub, NULL, NULL);
     myco_free(subscription);
 }
@@ -124,20 +126,6 @@ struct nats_subscription *nats_subscription(struct nats_client *client, struct m
     return myco_map_get(&client->subscriptions, key_of(sid));
 }
 
-/* Most clients have one inbox for all their answers. */
-struct nats_subscription *nats_listener(struct nats_client *client, struct myco_slice subject)
-{
-    struct nats_subscription *last = myco_map_get(&client->subscriptions, client->inbox);
-    if (myco_subject_check_lenient(subject, false, NULL)) return NULL;
-    if (last && myco_subject_match(myco_str(last->subject), subject)) return last;
-    MYCO_MAP_EACH (struct nats_subscription, subscription, &client->subscriptions) {
-        if (!myco_subject_match(myco_str(subscription->subject), subject)) continue;
-        client->inbox = key_of(myco_str(subscription->sid));
-        return subscription;
-    }
-    return NULL;
-}
-
 void nats_deny_subscription(struct nats_client *client, struct myco_slice subject)
 {
     nats_error(client, "Permissions Violation for Subscription to \"%.*s\"", (int)subject.size,
@@ -195,6 +183,8 @@ bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struc
         return false;
     }
     myco_map_put(&client->subscriptions, key_of(sid), made);
+    if (client->inboxes) myco_trie_add(client->inboxes, myco_str(made->subject), made);
+    client->subscribed++;
     client->server->events.subscribed(subject, client->server->events.data);
     return true;
 }
@@ -210,6 +200,8 @@ void nats_unsubscribe(struct nats_client *client, struct myco_slice sid, uint64_
 
 void nats_unsubscribe_all(struct nats_client *client)
 {
+    myco_trie_free(client->inboxes);
+    client->inboxes = NULL;
     MYCO_MAP_EACH (struct nats_subscription, subscription, &client->subscriptions)
         end(subscription);
 }

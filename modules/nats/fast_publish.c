@@ -74,9 +74,7 @@ static void respond(const struct nats_fast_step *step, struct myco_buf *json)
     struct nats_client *client = step->batch->client;
     myco_buf_u8(json, '}');
     struct myco_msg msg = {.subject = myco_str(step->reply), .data = myco_buf_as_slice(json)};
-    struct nats_subscription *inbox = client ? nats_listener(client, msg.subject) : NULL;
-    if (inbox && !json->failed && !step->error.failed)
-        nats_deliver(inbox, &msg, myco_bytes(NULL, 0));
+    if (!json->failed && !step->error.failed) nats_reply(client, &msg, myco_bytes(NULL, 0));
     myco_buf_free(json);
 }
 
@@ -286,6 +284,9 @@ static struct fast_batch *batch_for(const struct nats_publication *next, struct 
     if (!read_request(next->msg->reply, request))
         return no_batch(next, INVALID_REPLY,
             "the reply subject must be PREFIX.ID.INTERVAL.GAP_MODE.SEQUENCE.OPERATION.$FI");
+    if (nats_requires_newer_api(next->headers))
+        return no_batch(
+            next, NATS_API_TOO_OLD, "Nats-Required-Api-Level exceeds this node's API level");
     struct myco_slice id = request->id;
     if (id.size > NATS_BATCH_ID_MAX)
         return no_batch(next, INVALID_ID, "a batch ID can have at most 64 bytes");

@@ -78,6 +78,14 @@ int nats_read_headers(
     return myco_headers_write(to, headers, count, err);
 }
 
+bool nats_requires_newer_api(struct myco_slice headers)
+{
+    struct myco_slice value;
+    uint64_t level;
+    return headers.size && nats_header(headers, "Nats-Required-Api-Level", &value) && value.size &&
+           (!nats_read_number(value, &level) || level > NATS_API_LEVEL);
+}
+
 const char *nats_message_id(struct myco_slice value, char id[MYCO_STREAM_TEXT_MAX + 1])
 {
     uint8_t digest[MYCO_SHA1_SIZE];

@@ -1,7 +1,7 @@
 -- JetStream's API over our streams and septa: who may ask what, and who answers it. Any node does.
 --
--- A client's requests are begun in their order, and then go on beside each other. An answer goes to the subscription
--- of that client which hears its reply subject, and to nobody else.
+-- A client's requests are begun in their order, and then go on beside each other. An answer goes to the subscriptions
+-- of that client that match its reply subject, and to nobody else.
 
 local Catalog <const> = require "nats.catalog"
 local Served <const> = require "nats.consumer_registry"
@@ -156,10 +156,7 @@ end
 
 ---@param data string
 ---@param headers string?
-function Request:answer(data, headers)
-  local sid <const> = self.reply ~= "" and self.jetstream.server:listener(self.client, self.reply)
-  if sid then self.jetstream.server:send(self.client, sid, self.reply, nil, headers, data) end
-end
+function Request:answer(data, headers) self.jetstream.server:reply(self.client, self.reply, headers, data) end
 
 local function answer_json(request, answer)
   answer.type = ("io.nats.jetstream.api.v1.%s_response"):format(request.route.type)
@@ -167,7 +164,10 @@ local function answer_json(request, answer)
 end
 
 -- Clients take "no responders" for "not there", and know a 400 as the end of what they asked.
-local STATUSES <const> = { [10037] = "404 Message Not Found", [10014] = "503", [10059] = "503", [10008] = "503" }
+local STATUSES <const> = {
+  [10037] = "404 Message Not Found", [10014] = "503", [10059] = "503", [10008] = "503",
+  [10185] = "412 Required Api Level",
+}
 
 local function refuse(request, refused)
   local self <const>, route <const> = request.jetstream, request.route
@@ -199,6 +199,7 @@ end
 
 local function prepare(request, is_anew)
   local route <const>, catalog <const> = request.route, request.jetstream.catalog
+  if wire.requires_newer_api(request.headers) and request.subject:find "^%$JS%.API%." then refusal.raise "api_level" end
   if not route.right then return end
   request.own, request.system = Catalog.own(request.name)
   local chunks <const> = route.run == streams.purge and streams.purged_chunks(request)

@@ -72,7 +72,8 @@ void nats_write_error(struct myco_buf *out, const struct myco_result *result, in
     char wrong[64];
     if (number) {
         bool is_busy = number == NATS_TOO_MANY_BATCHES || number == NATS_TOO_MANY_FAST_BATCHES;
-        put_error(out, is_busy ? 429 : 400, number, result->message);
+        int code = number == NATS_API_TOO_OLD ? 412 : 400;
+        put_error(out, is_busy ? 429 : code, number, result->message);
         return;
     }
     switch (result->status) {
@@ -94,9 +95,8 @@ void nats_acknowledge_as(struct nats_client *client, struct myco_slice reply, co
     const struct myco_result *result, int number)
 {
     struct myco_msg msg = {.subject = reply};
-    struct nats_subscription *inbox = reply.size ? nats_listener(client, reply) : NULL;
     struct myco_buf json = {0};
-    if (!inbox) return;
+    if (!reply.size) return;
     put_literal(&json, "{\"stream\":\"");
     put_text(&json, stream);
     put_literal(&json, "\",");
@@ -109,7 +109,7 @@ void nats_acknowledge_as(struct nats_client *client, struct myco_slice reply, co
         if (result->value.size) put_literal(&json, "\"duplicate\":true}");
     }
     msg.data = myco_buf_as_slice(&json);
-    if (!json.failed) nats_deliver(inbox, &msg, myco_bytes(NULL, 0));
+    if (!json.failed) nats_reply(client, &msg, myco_bytes(NULL, 0));
     myco_buf_free(&json);
 }
 

@@ -182,10 +182,9 @@ static void on_selected(const struct myco_kept_page *page, void *data)
 {
     struct asked *asked = data;
     struct nats_client *client = client_of(asked);
-    struct nats_subscription *inbox = client ? nats_listener(client, asked->msg.reply) : NULL;
     struct myco_buf *headers = &asked->server->block;
     struct myco_msg msg = {.subject = asked->msg.reply};
-    if (inbox && !page->status) {
+    if (client && !page->status) {
         myco_buf_clear(headers);
         if (page->count) {
             msg.data = page->items->msg.data;
@@ -193,7 +192,7 @@ static void on_selected(const struct myco_kept_page *page, void *data)
         } else {
             myco_buf_printf(headers, "NATS/1.0 404 Message Not Found\r\n\r\n");
         }
-        if (!headers->failed) nats_deliver(inbox, &msg, myco_buf_as_slice(headers));
+        if (!headers->failed) nats_reply(client, &msg, myco_buf_as_slice(headers));
     }
     end(asked, !page->status);
 }
@@ -230,6 +229,7 @@ bool nats_take_key(struct nats_client *client, const struct myco_msg *msg)
     struct myco_slice name, key;
     bool is_put;
     if (client->is_in_line || !read_subject(msg->subject, &is_put, &name, &key)) return false;
+    if (!is_put && nats_requires_newer_api(msg->headers)) return false;
     if (!nats_may_bucket(client, is_put, name)) return false;
     const struct nats_bucket *bucket = myco_map_get(&client->server->buckets, key_of(name));
     if (!bucket || !is_same(myco_str(bucket->name), name)) return false;

@@ -494,23 +494,12 @@ static int push_listener(lua_State *L)
     return 1;
 }
 
-static struct nats_subscription *find_subscription(lua_State *L)
+/* reply(id, subject, headers, data) */
+static int send_reply(lua_State *L)
 {
-    struct nats_client *client = find_client(L);
-    return client ? nats_subscription(client, optional_slice(L, 3)) : NULL;
-}
-
-/* send(id, sid, subject, reply, headers, data): whether the subscription was there */
-static int send_message(lua_State *L)
-{
-    struct nats_subscription *subscription = find_subscription(L);
-    struct myco_msg msg = {.subject = optional_slice(L, 4),
-        .reply = optional_slice(L, 5),
-        .data = optional_slice(L, 7)};
-    struct myco_slice headers = optional_slice(L, 6);
-    lua_pushboolean(L, subscription != NULL);
-    if (subscription) nats_deliver(subscription, &msg, headers);
-    return 1;
+    struct myco_msg msg = {.subject = optional_slice(L, 3), .data = optional_slice(L, 5)};
+    nats_reply(find_client(L), &msg, optional_slice(L, 4));
+    return 0;
 }
 
 static struct myco_slice check_slice(lua_State *L, int index)
@@ -523,6 +512,13 @@ static struct myco_slice check_slice(lua_State *L, int index)
 static int is_subject(lua_State *L)
 {
     lua_pushboolean(L, !myco_subject_check_lenient(check_slice(L, 1), lua_toboolean(L, 2), NULL));
+    return 1;
+}
+
+/* requires_newer_api(headers) */
+static int requires_newer_api(lua_State *L)
+{
+    lua_pushboolean(L, nats_requires_newer_api(check_slice(L, 1)));
     return 1;
 }
 
@@ -556,9 +552,10 @@ int luaopen_nats(lua_State *L)
         {"dismiss", dismiss}, {"counts", push_counts}, {"admit", admit}, {"refuse", refuse},
         {"judge", judge}, {"clients", push_clients}, {"done", done}, {"begun", note_begun},
         {"put", put}, {"bucket", note_bucket}, {"deny", deny}, {"listener", push_listener},
-        {"send", send_message}, {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
+        {"reply", send_reply}, {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {{"open", open_server}, {"is_subject", is_subject},
-        {"overlap", overlap}, {"group_name", group_name}, {"message_id", message_id}, {NULL, NULL}};
+        {"requires_newer_api", requires_newer_api}, {"overlap", overlap},
+        {"group_name", group_name}, {"message_id", message_id}, {NULL, NULL}};
     http_listeners_share(L);
     luaL_newmetatable(L, SERVER);
     luaL_setfuncs(L, methods, 0);

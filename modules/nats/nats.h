@@ -16,6 +16,7 @@
 #include "listener/listener.h"
 
 enum {
+    NATS_API_LEVEL = 4, /* As in version.lua. */
     NATS_LINE_MAX = 4096,
     NATS_NAME_MAX = 64,      /* of a user */
     NATS_SID_MAX = 32,       /* a client's own name for a subscription */
@@ -85,6 +86,8 @@ struct nats_client {
     struct door_client door; /* first */
     struct nats_server *server;
     struct myco_map subscriptions; /* by the hash of its name */
+    struct myco_trie *inboxes;     /* The same by subject, or NULL: see reply.c. */
+    uint64_t subscribed;           /* How many subscriptions it has ever made. */
     struct myco_map allowed;       /* by the hash of way and subject */
     struct myco_map batches;       /* Its open atomic batches: see atomic_publish.c. */
     struct myco_map fast_batches;  /* Its open fast batches: see fast_publish.c. */
@@ -103,7 +106,6 @@ struct nats_client {
     unsigned begun;
     size_t begun_size;
     uint64_t storing; /* The hash of the subject of its unanswered publishes in flight, or 0. */
-    uint64_t inbox;   /* the key of the subscription that was answered last */
     unsigned pings;   /* that it has not answered */
     uint64_t since;   /* of the user */
     char user[NATS_NAME_MAX];
@@ -212,9 +214,8 @@ void nats_write_number(struct myco_buf *out, uint64_t number, uint8_t last);
 /* To this one alone, whatever its subject is. headers: as NATS writes them. It may be gone afterwards. */
 void nats_deliver(
     struct nats_subscription *subscription, const struct myco_msg *msg, struct myco_slice headers);
-/* NULL: it has none by this name; none that hears this subject. */
+/* NULL: it has none by this name. */
 struct nats_subscription *nats_subscription(struct nats_client *client, struct myco_slice sid);
-struct nats_subscription *nats_listener(struct nats_client *client, struct myco_slice subject);
 
 /* false: it heard why not. */
 bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struct myco_slice queue,
@@ -224,6 +225,16 @@ void nats_deny_subscription(struct nats_client *client, struct myco_slice subjec
 void nats_unsubscribe_all(struct nats_client *client);
 /* Rights have changed: what it may not hear any more ends. */
 void nats_judge(struct nats_client *client, bool may_all);
+
+/* ── reply.c ── `client` may be NULL, and the subject may be empty. */
+
+/* Returns one of the client's subscriptions that match the subject, or NULL. */
+struct nats_subscription *nats_listener(struct nats_client *client, struct myco_slice subject);
+/* As nats_deliver(), to the client's subscriptions that match the subject of `msg`. */
+void nats_reply(struct nats_client *client, const struct myco_msg *msg, struct myco_slice headers);
+/* The same for those that match `subject`. Returns their number. */
+size_t nats_reply_on(struct nats_client *client, struct myco_slice subject,
+    const struct myco_msg *msg, struct myco_slice headers);
 
 /* ── slow_subscriber.c ── */
 
@@ -238,6 +249,8 @@ int nats_read_headers(
     struct myco_buf *to, struct myco_slice headers, const char *from, struct myco_err *err);
 /* The first of this name, of headers as NATS writes them; lends. */
 bool nats_header(struct myco_slice headers, const char *name, struct myco_slice *value);
+/* Whether Nats-Required-Api-Level is invalid or above NATS_API_LEVEL. */
+bool nats_requires_newer_api(struct myco_slice headers);
 /* The ID by which a stream knows a Nats-Msg-Id: the value itself, or a digest if it is too long or
  * has a zero byte. */
 const char *nats_message_id(struct myco_slice value, char id[MYCO_STREAM_TEXT_MAX + 1]);

@@ -83,7 +83,7 @@ local function compile_mapping(field, mapping)
     position = position + 1
     if token == "*" or token == ">" then positions[token == ">" and ">" or #positions + 1] = position end
   end
-  if not mapping.dest or not wire.is_subject(without_functions(mapping.dest), true) then
+  if not wire.is_subject(without_functions(mapping.dest), true) then
     raise("stream_config", "%s: dest must be a subject", field)
   end
   for token in mapping.dest:gmatch "[^.]+" do
@@ -103,8 +103,9 @@ function M.compile(config)
   for field, name in pairs(FLAGS) do
     if config[field] then add(name, "yes") end
   end
-  if config.subject_transform then add("Transform", compile_mapping("subject_transform", config.subject_transform)) end
-  if config.republish then add("Republish", compile_mapping("republish", config.republish)) end
+  for field, name in pairs { subject_transform = "Transform", republish = "Republish" } do
+    if config[field] and config[field].dest ~= "" then add(name, compile_mapping(field, config[field])) end
+  end
   if config.republish and config.republish.headers_only then add("Headers-Only", "yes") end
   table.sort(lines)
   local settings <const> = table.concat(lines)

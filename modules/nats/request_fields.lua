@@ -80,6 +80,7 @@ local CONSUMER_NAME <const> = { fits = M.is_consumer_name, is = 'at most 255 byt
 local TEXT <const> = {
   fits = function(value) return type(value) == "string" and #value <= 4096 end, is = "a string of at most 4 KiB",
 }
+local DESTINATION <const> = { fits = TEXT.fits, is = TEXT.is, default = "" }
 local TIME <const> = {
   fits = function(value) return type(value) == "string" and text.read_time(value) end, is = "an RFC 3339 timestamp",
 }
@@ -96,7 +97,7 @@ local THRESHOLD <const> = with_floor(0, integer(1, 1 << 62))
 local TIMER <const> = integer(1, TIMER_MAX)
 
 local function is_percentage(value)
-  return type(value) == "string" and (tonumber(value:match "^(%d+)%%?$") or math.huge) <= 100
+  return type(value) == "string" and math.type(tonumber(value:match "^(%d+)%%?$") or 0.0) == "integer"
 end
 
 local function is_group(name) return type(name) == "string" and #name <= 16 and name:find "^[%w/_=-]+$" end
@@ -111,10 +112,10 @@ M.STREAM = {
   deny_delete = FLAG, deny_purge = FLAG, allow_direct = FLAG, allow_rollup_hdrs = FLAG,
   allow_msg_ttl = FLAG, subject_delete_marker_ttl = integer(SECOND, math.maxinteger), allow_msg_schedules = FLAG,
   sealed = FLAG, mirror_direct = FLAG, no_ack = FLAG, first_seq = integer(1, 1 << 47),
-  allow_msg_counter = FLAG, allow_atomic = FLAG, allow_batched = FLAG,
+  allow_msg_counter = FLAG, allow_atomic = FLAG, allow_batched = FLAG, pedantic = FLAG,
   persist_mode = { fits = one_of("default", "async").fits, is = "default or async" },
-  subject_transform = object { src = PATTERN, dest = TEXT },
-  republish = object { src = PATTERN, dest = TEXT, headers_only = FLAG },
+  subject_transform = object { src = PATTERN, dest = DESTINATION },
+  republish = object { src = PATTERN, dest = DESTINATION, headers_only = FLAG },
   placement = object { cluster = TEXT, tags = list_of(TEXT.fits, 64, "a list of at most 64 strings") },
   consumer_limits = object { inactive_threshold = THRESHOLD, max_ack_pending = integer(-1, math.maxinteger) },
 }
@@ -138,7 +139,7 @@ M.CONSUMER = {
 }
 
 M.CREATE = {
-  stream_name = NAME, action = one_of("either", "create", "update"),
+  stream_name = NAME, action = one_of("either", "create", "update"), pedantic = FLAG,
   config = { fits = function(value) return type(value) == "table" end, is = "an object" },
 }
 M.LIST = { offset = integer(1, 1 << 31, 0), subject = PATTERN }

@@ -12,6 +12,7 @@ local fields <const> = require "nats.request_fields"
 local json <const> = require "mycorrizal.json"
 local listing <const> = require "mycorrizal.shard_listing"
 local loop <const> = require "mycorrizal.io.loop"
+local pedantic <const> = require "nats.pedantic"
 local refusal <const> = require "nats.api_errors"
 local settings <const> = require "nats.publish_settings"
 local unindexed <const> = require "nats.unindexed"
@@ -145,6 +146,8 @@ local function config_of(request)
   if is_bucket(request, config) then check_bucket(request, config) else Stream.check_subjects(config.subjects) end
   limit_default_window(request, config)
   configs.complete(request, config, is_septum(request, config))
+  if config.pedantic then pedantic.check_stream(json.decode(request.data), config) end
+  config.pedantic = nil -- It belongs to the request.
   return config
 end
 

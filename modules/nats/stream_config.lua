@@ -70,11 +70,12 @@ function M.complete(request, config, is_septum)
     config.deny_delete, config.deny_purge = true, true
   end
   local has_settings <const> = not is_septum and settings.compile(config) ~= ""
+    or config.subject_transform or config.republish
   if (has_settings or config.compression ~= "none" or config.persist_mode or config.consumer_limits or config.placement)
     and unindexed.applies(request.jetstream.node) then
     raise("stream_config", "this configuration needs the feature subject_index: upgrade all nodes first")
   end
-  if config.republish then check_republish(request, config) end
+  if config.republish and config.republish.dest ~= "" then check_republish(request, config) end
 end
 
 --- Returns the first field that cannot be updated to its new value.

@@ -97,6 +97,11 @@ end
 ---@return string
 function M.group_name(name) return native.load("nats").group_name(name) end
 
+--- Whether the header Nats-Required-Api-Level is invalid or above this node's level.
+---@param headers string
+---@return boolean
+function M.requires_newer_api(headers) return headers ~= "" and native.load("nats").requires_newer_api(headers) end
+
 --- The ID by which a stream knows this value of Nats-Msg-Id.
 ---@param value string?
 ---@return string?

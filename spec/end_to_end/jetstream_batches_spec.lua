@@ -176,7 +176,8 @@ describe("JetStream", function()
     configure("UPDATE", "log", { allow_atomic = true, allow_rollup_hdrs = true, allow_msg_ttl = true })
     assert.equal(3, batch { a, b, a }.count)
     for _, messages in ipairs {
-      { a, { "log.b", sequence = 3 } }, { { "log.a", sequence = 2 } }, { a, { "log.b", LAST .. 4 } },
+      { a, { "log.b", sequence = 3 } }, { { "log.a", sequence = 2 } }, { a, { "log.b", LAST .. 3 } },
+      { { "log.a", LAST .. 3 }, { "log.b", LAST .. 4 } }, { { "log.a", LAST .. 3 }, { "log.b", LAST .. 3 } },
       { { "log.a", LAST .. 2 }, b }, { a, { "log.b", OF_SUBJECT .. 1 }, a }, { b, { "log.b", OF_SUBJECT .. 2 } },
       { { "log.a", LAST .. 3 }, { "log.b", OF_SUBJECT .. 2 }, { "log.c", OF_SUBJECT .. 0 } },
       repeated(2, { "log.a", "Nats-Msg-Id: 1" }), { a, { "log.b", "Nats-Msg-Id: 1" } },

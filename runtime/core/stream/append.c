@@ -243,6 +243,21 @@ static struct myco_entry entry_of(const struct append *ask, uint32_t index, uint
         index || ask->is_batch ? message->id : ask->id, message->headers, message->data};
 }
 
+/* The bytes that an append adds, less those that it frees. 0 if admission does not need them. */
+static int64_t growth_of(
+    const struct core_part *part, const struct append *ask, const struct myco_write *writes)
+{
+    const struct myco_septum_options *options = core_part_options(part);
+    const struct myco_table *table = myco_hypha_table(part->copy->hypha);
+    int64_t bytes = 0;
+    if (!options->size_max || !myco_septum_refuses(options)) return 0;
+    for (uint32_t i = 0; i < ask->count; i++)
+        bytes += (int64_t)myco_table_cost(table, writes[i].key.size, writes[i].value.size, 0);
+    MYCO_OFFSETS_EACH (at, &ask->replaced, 1, UINT64_MAX)
+        bytes -= (int64_t)core_part_latest_cost(part, at);
+    return bytes;
+}
+
 /* The mark of a producer, behind its messages. */
 static struct myco_write write_of_mark(
     const struct append *ask, const struct mark_key *key, struct myco_buf *value)
@@ -293,6 +308,7 @@ static int append(struct core_part *part, struct core_token *token, const struct
     writes[0].fence_limit = core_fence_limit(part->copy->core, writes[0].fence);
     core_part_place(part, token, ask->producer.size ? ask->upto : part->next);
     if (ask->reply) myco_buf_move(&token->reply->value, ask->reply);
+    int64_t growth = growth_of(part, ask, writes);
     int rc = bytes.failed || mark.failed || head.failed
                  ? MYCO_ENOMEM
                  : core_part_remove(part, &ask->replaced, token, writes, count);
@@ -301,6 +317,7 @@ static int append(struct core_part *part, struct core_token *token, const struct
     myco_buf_free(&head);
     myco_free(adding);
     if (rc) return rc;
+    if (growth) core_part_grow(part, growth);
     if (ask->head) part->evicting = ask->head;
     for (uint32_t i = 0; i < ask->count; i++) {
         struct myco_entry entry = entry_of(ask, i, now_ms);
@@ -409,7 +426,9 @@ static bool is_at_limit(const struct core_part *part, const struct append *ask,
     if (ask->is_batch) count += ask->count - 1;
     if (options->entries_max && count >= core_part_share(options->entries_max, options))
         return true;
-    return core_part_over(part, options, part->live.count, 0) && !frees_space(part, ask);
+    return options->size_max &&
+           core_part_latest_size(part) > core_part_share(options->size_max, options) &&
+           !frees_space(part, ask);
 }
 
 /* Why it has no room; 0: it has. */

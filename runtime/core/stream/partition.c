@@ -52,6 +52,15 @@ bool core_part_latest(const struct core_part *part, uint64_t offset, struct myco
            myco_entry_read(item.value, entry);
 }
 
+size_t core_part_latest_cost(const struct core_part *part, uint64_t offset)
+{
+    uint8_t key[MYCO_ENTRY_KEY_SIZE];
+    struct myco_table_item item;
+    myco_entry_key(offset, key);
+    if (!myco_hypha_latest(part->copy->hypha, myco_bytes(key, sizeof key), &item)) return 0;
+    return myco_table_cost(myco_hypha_table(part->copy->hypha), sizeof key, item.value.size, 0);
+}
+
 enum core_found core_part_find(const struct core_part *part, uint64_t offset,
     struct myco_slice *bytes, struct myco_entry *entry)
 {
@@ -197,6 +206,7 @@ void core_part_free(struct core_hypha *copy)
     core_deadlines_free(part);
     core_index_free(part);
     myco_offsets_free(&part->live);
+    myco_offsets_free(&part->growth.before);
     core_tier_free(part);
     MYCO_MAP_EACH (char, name, &part->names) myco_free(name);
     myco_map_free(&part->names);
@@ -208,8 +218,6 @@ void core_part_free(struct core_hypha *copy)
 void core_part_lead(struct core_part *part)
 {
     uint64_t epoch = myco_hypha_set(part->copy->hypha)->epoch;
-    uint8_t key[MYCO_ENTRY_KEY_SIZE];
-    struct myco_table_item item;
     if (part->epoch == epoch) return;
     part->epoch = epoch;
     myco_map_free(&part->undecided);
@@ -219,8 +227,9 @@ void core_part_lead(struct core_part *part)
     part->retention = (struct core_retention){0};
     if (part->segment_count) core_tier_untidy(part);
     part->segments_changed = true;
-    do myco_entry_key(++part->next, key);
-    while (myco_hypha_latest(part->copy->hypha, myco_bytes(key, sizeof key), &item));
+    myco_offsets_free(&part->growth.before);
+    for (size_t cost; (cost = core_part_latest_cost(part, ++part->next)) != 0;)
+        core_part_grow(part, (int64_t)cost);
     core_groups_close(part);
     core_groups_load(part);
     core_index_reset_pending(part);
@@ -230,6 +239,7 @@ static void appended(struct core_part *part, uint64_t offset, struct myco_slice 
 {
     struct myco_entry entry;
     part->last = offset;
+    if (part->growth.before.count) myco_offsets_remove(&part->growth.before, 1, offset);
     if (!myco_entry_read(value, &entry)) return;
     myco_offsets_add(&part->live, offset, offset, NULL);
     core_part_know(part, offset, &entry);
@@ -313,6 +323,20 @@ uint64_t core_part_bytes(const struct core_part *part)
 {
     uint64_t all = myco_table_bytes(myco_hypha_table(part->copy->hypha));
     return all > part->removed_ids.bytes ? all - part->removed_ids.bytes : 0;
+}
+
+void core_part_grow(struct core_part *part, int64_t bytes)
+{
+    myco_offsets_add(&part->growth.before, part->next, part->next, (void *)part->growth.total);
+    part->growth.total += (uintptr_t)bytes;
+}
+
+uint64_t core_part_latest_size(const struct core_part *part)
+{
+    struct myco_run oldest = myco_offsets_run(&part->growth.before, part->last + 1);
+    int64_t size = (int64_t)(core_part_bytes(part) + part->stored);
+    if (oldest.first) size += (intptr_t)(part->growth.total - (uintptr_t)oldest.value);
+    return size > 0 ? (uint64_t)size : 0;
 }
 
 bool core_part_over(const struct core_part *part, const struct myco_septum_options *options,

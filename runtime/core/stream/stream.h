@@ -142,6 +142,10 @@ struct core_part {
     uint64_t next, epoch; /* what the next message gets, as long as this node leads in `epoch` */
     struct myco_offsets live;     /* The committed messages, in the table or in the object store. */
     struct myco_offsets removing; /* Messages whose removal this primary has put into the log. */
+    struct core_part_growth {
+        uintptr_t total;            /* Bytes that appends added, less those they freed. It wraps. */
+        struct myco_offsets before; /* Uncommitted appends. The value is `total` before each. */
+    } growth;
     struct core_index {
         struct myco_subject_index *subjects; /* NULL unless it is needed. */
         uint64_t cursor;                     /* Where building continues, or 0. */
@@ -250,6 +254,12 @@ bool core_part_has_index_feature(const struct core_part *part);
 uint64_t core_part_trimmed(const struct core_part *part);
 /* Finds a message as the table will have it once the log is committed. */
 bool core_part_latest(const struct core_part *part, uint64_t offset, struct myco_entry *entry);
+/* Records by how many bytes the append at `next` will change the size when it is committed. */
+void core_part_grow(struct core_part *part, int64_t bytes);
+/* The size, including the object store, once the recorded appends are committed. */
+uint64_t core_part_latest_size(const struct core_part *part);
+/* The bytes that a message takes in the table once the log is committed, or 0. */
+size_t core_part_latest_cost(const struct core_part *part, uint64_t offset);
 /* The partition's part of a limit of the whole stream. */
 uint64_t core_part_share(uint64_t whole, const struct myco_septum_options *options);
 /* Counts what the table holds, once; then it is kept. NULL: no stream, or a large table is still

@@ -12,6 +12,7 @@ local unindexed <const> = require "nats.unindexed"
 local wire <const> = require "nats.wire"
 
 local IDLE_MS <const> = 5000 -- A consumer that has no clients here for this long is closed here.
+local HALT_MS <const> = 24 * 3600 * 1000 -- A pause that outlasts a shutdown.
 
 ---@class nats.serving
 ---@field jetstream nats.jetstream
@@ -26,6 +27,7 @@ local IDLE_MS <const> = 5000 -- A consumer that has no clients here for this lon
 ---@field saved_ms number
 ---@field saved_sequence integer
 ---@field is_saving boolean?
+---@field private is_halted boolean?
 ---@field is_coordinating boolean? whether a task of consumer_priority.lua or consumer_leases.lua is running
 ---@field private feed { member: myco.consumer?, changes: nats.changes?, has_failed: boolean? }
 ---@field private was_reader boolean? whether it has got a group that does not know this node's position yet
@@ -132,8 +134,15 @@ end
 
 local function configure(self)
   local config <const> = self.consumer.config
-  self.handle:configure(config, table.concat(config.priority_groups or {}, " "), wire.ms_until(config.pause_until),
+  local pause_ms <const> = self.is_halted and HALT_MS or wire.ms_until(config.pause_until)
+  self.handle:configure(config, table.concat(config.priority_groups or {}, " "), pause_ms,
     math.max(self.source.config.max_msg_size, 0))
+end
+
+--- Ends the deliveries from this node, unless a consumer group keeps track of them.
+function Serving:halt()
+  self.is_halted = not self.consumer.is_group
+  configure(self)
 end
 
 local function set_position(self, sequence, offset)

@@ -4,14 +4,18 @@
 local Expiry <const> = require "nats.consumer_expiry"
 local Group <const> = require "nats.durable_consumer"
 local Serving <const> = require "nats.consumer_delivery"
+local core <const> = require "mycorrizal.core"
 local leases <const> = require "nats.consumer_leases"
 local loop <const> = require "mycorrizal.io.loop"
 local priority <const> = require "nats.consumer_priority"
 local refusal <const> = require "nats.api_errors"
+local task <const> = require "mycorrizal.task"
 local value <const> = require "mycorrizal.value"
 local wire <const> = require "nats.wire"
 
 local finally <const>, must <const> = refusal.finally, refusal.must
+
+local HAND_OVER_MS <const> = 3000 -- The longest time for which saving positions delays a shutdown.
 
 ---@class nats.served
 ---@field private jetstream nats.jetstream
@@ -22,6 +26,7 @@ local finally <const>, must <const> = refusal.finally, refusal.must
 ---@field private unconnected table<string, true> keys of push consumers that could not be looked at
 ---@field private changed table<string, true> keys, while all are being read
 ---@field private is_reading true?
+---@field private is_halted true?
 ---@field private watch myco.watch?
 local Served <const> = {}
 Served.__index = Served
@@ -52,7 +57,10 @@ function Served:peek(key) return self.servings[key] end
 function Served:get(source, name)
   local key <const> = source.key .. name
   local consumer <const> = not self.servings[key] and must(self.jetstream.catalog:notes():get(key))
-  if consumer and not self.servings[key] then self.servings[key] = Serving.new(self.jetstream, source, consumer) end
+  if consumer and not self.servings[key] then
+    self.servings[key] = Serving.new(self.jetstream, source, consumer)
+    if self.is_halted then self.servings[key]:halt() end
+  end
   return self.servings[key] or refusal.raise "no_consumer"
 end
 
@@ -215,6 +223,23 @@ local function look_after(self, key, serving)
   elseif serving:rests() and not (threshold and serving.used_ms > serving.saved_ms) then
     close(self, key)
   end
+end
+
+--- Halts the consumers that have no group and saves their positions, so that the next node repeats nothing.
+function Served:hand_over()
+  local deadline_ms <const> = loop.now_ms() + HAND_OVER_MS
+  self.is_halted = true
+  for _, serving in pairs(self.servings) do serving:halt() end
+  while loop.now_ms() < deadline_ms do
+    local is_saved = true
+    for key, serving in pairs(self.servings) do
+      look_after(self, key, serving)
+      is_saved = is_saved and (serving.consumer.is_group or serving.consumer.sequence == serving.saved_sequence)
+    end
+    if is_saved then return end
+    task.sleep "20ms"
+  end
+  core.note("nats", "could not save the positions of all consumers before the shutdown: they may repeat messages")
 end
 
 --- Ends the pending pulls and the push deliveries of clients that have lost a permission.

@@ -180,7 +180,7 @@ local function enter_lame_duck_mode(self)
   self.server:stop_listening()
   inform(self)
   endpoints.withdraw(self.endpoints)
-  lame_duck.disconnect_clients(self.server, self.limits.lame_duck)
+  lame_duck.disconnect_clients(self.server, self.limits.lame_duck, function() self.jetstream.served:hand_over() end)
 end
 
 -- ── The module ──

@@ -9,8 +9,11 @@ local M <const> = {}
 --- Returns when no client is left. The server must have stopped listening.
 ---@param server any of the module in C
 ---@param duration_ms integer
-function M.disconnect_clients(server, duration_ms)
+---@param hand_over fun() called between the two halves, or earlier if all clients have left
+function M.disconnect_clients(server, duration_ms, hand_over)
   local deadline_ms <const>, total <const> = loop.now_ms() + duration_ms, server:counts().open
+  while loop.now_ms() < deadline_ms - duration_ms / 2 and server:counts().open > 0 do task.sleep "20ms" end
+  hand_over()
   while true do
     local left_ms <const> = deadline_ms - loop.now_ms()
     local spared <const> = left_ms > 0 and math.floor(total * 2 * left_ms / duration_ms) or 0

@@ -112,6 +112,44 @@ describe("JetStream", function()
     assert.equal(2, client:api("STREAM.MSG.GET.search", { last_by_subj = "search.a*>" }).message.seq)
   end)
 
+  local function count_accepted(subject, count)
+    local accepted = 0
+    client.talk:send(client:command(subject, ("x"):rep(1000)):rep(count))
+    for _ = 1, count do
+      local failure <const> = json.decode(client:receive().data).error
+      if failure then assert.equal(10077, failure.err_code) else accepted = accepted + 1 end
+    end
+    return accepted
+  end
+
+  it("counts pipelined messages against max_bytes, and has the same capacity after a purge", function()
+    create("bounded", { discard = "new", max_bytes = 5000 })
+    assert.equal(5, count_accepted("bounded", 50))
+    assert.equal(5, client:api("STREAM.PURGE.bounded").purged)
+    assert.equal(5, count_accepted("bounded", 50))
+  end)
+
+  it("does not count the messages that pipelined ones replace against max_bytes", function()
+    create("latest", { subjects = { "latest.*" }, discard = "new", max_bytes = 5000, max_msgs_per_subject = 1 })
+    for key = 1, 5 do client.talk:send(client:command("latest." .. key, ("x"):rep(1000)):rep(10)) end
+    for seq = 1, 50 do assert.equal(seq, json.decode(client:receive().data).seq) end
+    assert.equal(0, count_accepted("latest.6", 1))
+  end)
+
+  it("repeats nothing to a consumer without acknowledgements after a graceful shutdown", function()
+    create "unacked"
+    assert.equal(3, count_accepted("unacked", 3))
+    client:add_consumer("unacked", { name = "worker", ack_policy = "none", inactive_threshold = 600 * SECOND })
+    for seq = 1, 2 do
+      assert.equal(seq, next_of("unacked").seq)
+      if seq == 1 then client:close() end -- The second time, the node disconnects the client.
+      assert.equal(0, helper.stop_node(node))
+      client:close()
+      start()
+    end
+    assert.equal(3, next_of("unacked").seq)
+  end)
+
   it("gives a resumed watch the deletion markers of a bucket that shares its name with a stream", function()
     create "flags"
     create("KV_flags", { subjects = { "$KV.flags.>" }, max_msgs_per_subject = 1, discard = "new", max_bytes = 300 })

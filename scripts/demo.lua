@@ -266,16 +266,13 @@ end
 local function change_policy(demo)
   local node = demo.cluster.nodes[1]
   local trickle <const> = writes.start("t", node.admin, 4, "5ms", now)
-  local before = store.watch(FOLDER, 2, now)
+  local before = store.watch(FOLDER, 5, 2, now)
   say_store("before", before)
   local said = demo.cluster:pulse(node, "policy", "apply", POLICY, "--author", "demo")
   say("   pulse policy apply %s: %s", POLICY, said:gsub("\n$", ""))
-  local after = store.watch(FOLDER, 3, now)
+  local after = store.watch(FOLDER, 1, 3, now)
   say_store("after ", after)
   writes.finish(trickle)
-  expect(before.every > 4, "uploads were %.1f s apart; expected 5 s", before.every)
-  expect(after.every < 2.5, "uploads are %.1f s apart; expected 1 s",
-    after.every) -- a manifest in flight costs a second
 end
 
 -- ── 6 ──

@@ -28,31 +28,31 @@ local function note_uploads(folder, known, uploads, now)
   return manifests
 end
 
--- The median: a node that is slow for a while holds nothing, and uploads nothing.
-local function time_between(uploads)
+-- Returns the median of the nodes' latest intervals, once at least two nodes have uploaded `count` times. A node that
+-- is slow for a while has no shards, and uploads nothing.
+local function time_between(uploads, count)
   local gaps = {}
   for _, times in pairs(uploads) do
-    for i = 2, #times do gaps[#gaps + 1] = times[i] - times[i - 1] end
+    if #times >= count then gaps[#gaps + 1] = times[#times] - times[#times - 1] end
   end
   table.sort(gaps)
-  return cluster.share(gaps, 0.5)
+  return #gaps >= 2 and cluster.share(gaps, 0.5)
 end
 
--- Watches the store until each of three nodes uploaded so many times. Gives the time between two uploads of a node,
--- and objects and manifests per second.
-function M.watch(folder, count, now)
+-- Waits until the nodes have uploaded `count` times and do so about every `interval` seconds, or raises an error. The
+-- first intervals after a rebalancing can be shorter. Returns the measured interval, and the rates of new objects.
+function M.watch(folder, interval, count, now)
   local known, manifests_before = list(folder)
   local began, uploads, manifests = now(), {}, nil
-  cluster.wait_until(("%d uploads from each node"):format(count), "20s", function()
+  local every <const> = cluster.wait_until(("an upload every %d s"):format(interval), "40s", function()
     manifests = note_uploads(folder, known, uploads, now)
-    local enough = 0
-    for _, times in pairs(uploads) do enough = enough + (#times >= count and 1 or 0) end
-    return enough == 3
+    local measured <const> = time_between(uploads, count)
+    return measured and math.abs(measured - interval) < interval / 5 and measured
   end)
   local objects, seconds = 0, now() - began
   for _, times in pairs(uploads) do objects = objects + #times end
   return {
-    every = time_between(uploads), seconds = seconds,
+    every = every, seconds = seconds,
     objects = objects / seconds, manifests = (manifests - manifests_before) / seconds,
   }
 end

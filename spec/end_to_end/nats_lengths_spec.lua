@@ -99,11 +99,11 @@ describe("NATS clients", function()
     for i, sizes in ipairs(cases) do
       local subject <const>, reply <const> = pad("core.", sizes[1]), sizes[2] and pad(" r.", sizes[2] + 1) or ""
       publisher.talk:send(("PUB %s%s 2\r\nhi\r\n"):format(subject, reply))
-      assert.equal(("MSG %s %d%s 2\r\n"):format(subject, i + 1, reply), subscriber.talk:line())
-      assert.equal("hi\r\n", subscriber.talk:line())
+      assert.equal(("MSG %s %d%s 2\r\n"):format(subject, i + 1, reply), subscriber:line())
+      assert.equal("hi\r\n", subscriber:line())
     end
     publisher.talk:send(("PUB %s 0\r\n\r\n"):format(pad("core.", 4096)))
-    assert.matches("maximum control line exceeded", publisher.talk:line():lower())
+    assert.matches("maximum control line exceeded", publisher:line():lower())
   end
 
   local function fill(name, prefix)

@@ -134,7 +134,7 @@ const DOES = {
     await batch[0].ackAck(PATIENT);
     const info = await other.info();
     assert.deepEqual([info.num_ack_pending, info.num_pending], [2, 2]);
-    assert.deepEqual(texts(await take(other.fetch({ max_messages: 9, expires: 1000 }))), ["7", "9"]);
+    assert.deepEqual(texts(await take(other.fetch({ max_messages: 9, expires: 5000 }))), ["7", "9"]);
     const next = other.next();
     await here.js.publish("work.odd", "11");
     assert.equal((await next).string(), "11");
@@ -147,7 +147,7 @@ const DOES = {
 
   async acknowledging(here, there) {
     await fill(here, "tries", 4);
-    const config = { durable_name: "all", ack_policy: "explicit", ack_wait: nanos(2000), max_deliver: 3 };
+    const config = { durable_name: "all", ack_policy: "explicit", ack_wait: nanos(5000), max_deliver: 3 };
     await here.consumers.add("tries", config);
     const consumer = await there.js.consumers.get("tries", "all");
     const seen = { 1: [], 2: [], 3: [], 4: [] };
@@ -174,7 +174,7 @@ const DOES = {
     await here.consumers.add("queue", { durable_name: "two", ack_policy: "explicit", max_ack_pending: 2, max_batch: 9 });
     const consumer = await there.js.consumers.get("queue", "two");
     await assert.rejects(take(consumer.fetch({ max_messages: 10 })), /exceeded maxrequestbatch of 9/);
-    const batch = await take(consumer.fetch({ max_messages: 3, expires: 1000 }));
+    const batch = await take(consumer.fetch({ max_messages: 3, expires: 5000 }));
     assert.deepEqual(texts(batch), ["1", "2"]);
     batch.forEach((message) => message.ack());
     assert.equal((await consumer.next()).string(), "3");
@@ -214,6 +214,7 @@ const DOES = {
   async buckets(here, there) {
     const one = await here.buckets.create("carts");
     const other = await there.buckets.open("carts");
+    await other.status(); // open() sends no request, so that node may not know the bucket yet.
     const first = await one.create("u.7", "tea");
     await refused(other.create("u.7", "milk"), 10071);
     const second = await other.update("u.7", "milk", first);

@@ -18,9 +18,15 @@ function Client:subscribe(subject)
   self.talk:ask(("SUB %s %d\r\n"):format(subject, self.sid))
 end
 
-function Client:receive()
+-- Answers and skips pings. nats-server sends its first about 2 s after a client connects.
+function Client:line()
   local line <const> = assert(self.talk:line())
-  if line == "PING\r\n" then return self.talk:send "PONG\r\n" and self:receive() end
+  if line == "PING\r\n" then return self.talk:send "PONG\r\n" and self:line() end
+  return line
+end
+
+function Client:receive()
+  local line <const> = self:line()
   local header_size <const> = tonumber(line:match "^HMSG.* (%d+) %d+\r\n") or 0
   local body <const> = self.talk:read("^" .. ("."):rep(assert(tonumber(line:match "(%d+)\r\n"), line) + 2))
   local attempt <const>, seq <const>, pending <const> = line:match " %$JS%.ACK%S+%.(%d+)%.(%d+)%.%d+%.%d+%.(%d+) "

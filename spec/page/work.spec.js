@@ -19,13 +19,14 @@ const line = (order) => `${JSON.stringify(order)}\n`;
 const written = () =>
   cluster
     .read("ledger.jsonl")
-    .trim()
     .split("\n")
+    .slice(0, -1) // The last line is empty or incomplete.
     .map((text) => JSON.parse(text));
 
 before(async () => {
   const connection = (file) => `{ "file", path = "${join(cluster.folder, file)}" }`;
   cluster.write("orders.jsonl", [1, 2, 3].map((id) => line({ id, cents: id * 250 })).join(""));
+  cluster.write("ledger.jsonl", "");
   const connections = `connections = { orders = ${connection("orders.jsonl")}, ledger = ${connection("ledger.jsonl")} }`;
   browser = await openBrowser();
   await cluster.startNodes(["n1", "n2", "n3"], `${connections}, workflows = { published = "connections" }`);

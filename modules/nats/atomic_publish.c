@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "base/hash.h"
 #include "base/json.h"
 #include "base/mem.h"
 #include "nats/batch.h"
@@ -50,17 +49,6 @@ struct step {
     uint64_t sequence;
     enum { ADD, ADD_AND_COMMIT, COMMIT, INVALID } action;
 };
-
-static bool has(struct myco_slice headers, const char *name)
-{
-    struct myco_slice value;
-    return headers.size && nats_header(headers, name, &value);
-}
-
-static bool is_text(struct myco_slice value, const char *text)
-{
-    return value.size == strlen(text) && memcmp(value.data, text, value.size) == 0;
-}
 
 static int fail(struct myco_err *err, int number, const char *reason)
 {
@@ -136,7 +124,7 @@ void nats_atomic_disconnect(struct nats_client *client)
 static bool has_subject(const struct nats_batch *batch, struct myco_slice subject)
 {
     for (size_t i = 0; i < batch->count; i++)
-        if (is_text(subject, batch->messages[i].stored_subject)) return true;
+        if (nats_is_text(subject, batch->messages[i].stored_subject)) return true;
     return false;
 }
 
@@ -151,8 +139,8 @@ static int check_message(
     const struct nats_batch *batch, const struct nats_publication *next, struct myco_err *err)
 {
     const struct myco_stream_publish_options *options = next->options;
-    if (options->if_last_id.size || has(next->headers, "Nats-Schedule") ||
-        has(next->headers, "Nats-Scheduler"))
+    if (options->if_last_id.size || nats_has_header(next->headers, "Nats-Schedule") ||
+        nats_has_header(next->headers, "Nats-Scheduler"))
         return fail(err, UNSUPPORTED_HEADER,
             "a batch cannot use Nats-Expected-Last-Msg-Id, Nats-Schedule or Nats-Scheduler");
     if (options->if_next && batch->count)
@@ -208,9 +196,9 @@ static void mark_end(struct nats_batch *batch, struct myco_err *err)
 static int read_step(const struct nats_publication *next, struct step *step, struct myco_err *err)
 {
     struct myco_slice value;
-    if (has(next->settings, "Sealed"))
+    if (nats_has_header(next->settings, "Sealed"))
         return fail(err, SEALED, "a sealed stream does not accept batches");
-    if (!has(next->settings, "Atomic"))
+    if (!nats_has_header(next->settings, "Atomic"))
         return fail(err, DISABLED, "Nats-Batch-Id requires the stream setting allow_atomic");
     if (!nats_header(next->headers, "Nats-Batch-Id", &step->id) || !step->id.size ||
         step->id.size > NATS_BATCH_ID_MAX || memchr(step->id.data, 0, step->id.size))
@@ -219,9 +207,9 @@ static int read_step(const struct nats_publication *next, struct step *step, str
         !nats_read_number(value, &step->sequence))
         return fail(err, NO_SEQUENCE, "Nats-Batch-Id requires a number in Nats-Batch-Sequence");
     if (nats_header(next->headers, "Nats-Batch-Commit", &value))
-        step->action = is_text(value, "1")     ? ADD_AND_COMMIT
-                       : is_text(value, "eob") ? COMMIT
-                                               : INVALID;
+        step->action = nats_is_text(value, "1")     ? ADD_AND_COMMIT
+                       : nats_is_text(value, "eob") ? COMMIT
+                                                    : INVALID;
     return 0;
 }
 
@@ -240,7 +228,7 @@ static int check_step(const struct staging *staging, const struct nats_publicati
         return fail(err, NATS_INCOMPLETE_BATCH,
             "the batch lacks a message, or was idle for 10 s: send all of it again on one "
             "connection");
-    if (staging && !is_text(next->settings, staging->batch->settings.data))
+    if (staging && !nats_is_text(next->settings, staging->batch->settings.data))
         return fail(
             err, NATS_INCOMPLETE_BATCH, "the stream was updated during the batch: send it again");
     if (!staging &&
@@ -274,8 +262,7 @@ void nats_atomic_publish(
         return;
     }
     int number = read_step(next, &step, &err);
-    uint64_t key =
-        myco_hash(step.id.data, step.id.size) * 31 + myco_hash(next->stream, strlen(next->stream));
+    uint64_t key = nats_batch_key(next->stream, step.id);
     struct staging *staging = myco_map_get(&next->client->batches, key);
     if (!number) number = check_step(staging, next, &step, &err);
     if (number) {

@@ -3,6 +3,9 @@
 #ifndef MYCO_MODULES_NATS_BATCH_H
 #define MYCO_MODULES_NATS_BATCH_H
 
+#include <string.h>
+
+#include "base/hash.h"
 #include "nats/nats.h"
 
 enum { NATS_BATCH_ID_MAX = 64 };
@@ -34,6 +37,23 @@ struct nats_batch {
     struct myco_list blocks;     /* The memory that the slices and messages refer to. */
     char stream[NATS_NAME_MAX], id[NATS_BATCH_ID_MAX + 1];
 };
+
+static inline bool nats_is_text(struct myco_slice value, const char *text)
+{
+    return value.size == strlen(text) && memcmp(value.data, text, value.size) == 0;
+}
+
+static inline bool nats_has_header(struct myco_slice headers, const char *name)
+{
+    struct myco_slice value;
+    return headers.size && nats_header(headers, name, &value);
+}
+
+/* Identifies a batch among the open batches of a client. */
+static inline uint64_t nats_batch_key(const char *stream, struct myco_slice id)
+{
+    return myco_hash(id.data, id.size) * 31 + myco_hash(stream, strlen(stream));
+}
 
 /* ── jetstream_publish.c ── */
 

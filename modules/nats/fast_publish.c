@@ -9,7 +9,6 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/hash.h"
 #include "base/json.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
@@ -219,11 +218,6 @@ void nats_fast_disconnect(struct nats_client *client)
 
 /* ── Admission ── */
 
-static bool is_text(struct myco_slice value, const char *text)
-{
-    return value.size == strlen(text) && memcmp(value.data, text, value.size) == 0;
-}
-
 bool nats_is_fast(struct myco_slice reply)
 {
     return reply.size > 4 && memcmp((const char *)reply.data + reply.size - 4, ".$FI", 4) == 0;
@@ -245,11 +239,11 @@ static bool read_request(struct myco_slice reply, struct request *request)
         !nats_read_number(pop_token(&reply), &request->sequence))
         return false;
     struct myco_slice mode = pop_token(&reply);
-    request->allows_gaps = is_text(mode, "ok");
+    request->allows_gaps = nats_is_text(mode, "ok");
     if (!nats_read_number(pop_token(&reply), &request->interval) || !request->interval)
         request->interval = INTERVAL_DEFAULT;
     request->id = pop_token(&reply);
-    if (!reply.size || !(request->allows_gaps || is_text(mode, "fail"))) return false;
+    if (!reply.size || !(request->allows_gaps || nats_is_text(mode, "fail"))) return false;
     if (request->operation == START) return request->sequence == 1;
     if (request->operation == ADD || request->operation == COMMIT) return request->sequence > 1;
     return request->operation <= PING && request->sequence;
@@ -290,7 +284,7 @@ static struct fast_batch *batch_for(const struct nats_publication *next, struct 
     struct myco_slice id = request->id;
     if (id.size > NATS_BATCH_ID_MAX)
         return no_batch(next, INVALID_ID, "a batch ID can have at most 64 bytes");
-    uint64_t key = myco_hash(id.data, id.size) * 31 + myco_hash(next->stream, strlen(next->stream));
+    uint64_t key = nats_batch_key(next->stream, id);
     struct fast_batch *batch = myco_map_get(&next->client->fast_batches, key);
     if (batch) return batch;
     if (request->sequence > 1 || request->operation == PING)

@@ -174,19 +174,14 @@ struct conditions {
     struct myco_stream_publish_options options;
 };
 
-static bool is_text(struct myco_slice value, const char *text)
-{
-    return value.size == strlen(text) && memcmp(value.data, text, value.size) == 0;
-}
-
 static int read_subject_conditions(struct myco_slice headers, struct myco_slice subject,
     struct conditions *read, struct myco_err *err)
 {
     struct myco_slice value;
     if (nats_header(headers, "Nats-Rollup", &value)) {
-        if (!is_text(value, "sub") && !is_text(value, "all"))
+        if (!nats_is_text(value, "sub") && !nats_is_text(value, "all"))
             return myco_err(err, MYCO_ENOTSUP, "Nats-Rollup must be 'sub' or 'all'");
-        read->options.rollup = is_text(value, "sub") ? MYCO_ROLLUP_SUBJECT : MYCO_ROLLUP_ALL;
+        read->options.rollup = nats_is_text(value, "sub") ? MYCO_ROLLUP_SUBJECT : MYCO_ROLLUP_ALL;
     }
     bool has_subject = nats_header(headers, EXPECTED_LAST "-Subject", &subject);
     if (!nats_header(headers, EXPECTED_LAST, &value))
@@ -204,7 +199,7 @@ static int read_conditions(
     struct myco_slice headers, const char *stream, struct conditions *read, struct myco_err *err)
 {
     struct myco_slice value;
-    if (nats_header(headers, "Nats-Expected-Stream", &value) && !is_text(value, stream))
+    if (nats_header(headers, "Nats-Expected-Stream", &value) && !nats_is_text(value, stream))
         return myco_err(err, MYCO_EEXISTS, "expected stream does not match");
     if (nats_header(headers, "Nats-Expected-Last-Sequence", &value)) {
         if (!nats_read_number(value, &read->options.if_next))
@@ -223,7 +218,7 @@ static bool read_ttl(struct myco_slice value, uint64_t *ttl_ms)
     const char *at = value.data, *end = at + value.size;
     double total_ms = 0;
     *ttl_ms = UINT64_MAX;
-    if (is_text(value, "never")) return true;
+    if (nats_is_text(value, "never")) return true;
     while (at < end) {
         const char *digits = at;
         double number = 0, scale = 1;
@@ -233,11 +228,12 @@ static bool read_ttl(struct myco_slice value, uint64_t *ttl_ms)
                 number += (*at - '0') * (scale /= 10);
         struct myco_slice unit = myco_bytes(at, 0);
         for (; at < end && isalpha((uint8_t)*at); at++) unit.size++;
-        bool is_seconds = is_text(unit, "s") || (!unit.size && digits == value.data && at == end);
-        int unit_ms = is_seconds           ? 1000
-                      : is_text(unit, "m") ? 60000
-                      : is_text(unit, "h") ? 3600000
-                                           : is_text(unit, "ms");
+        bool is_seconds =
+            nats_is_text(unit, "s") || (!unit.size && digits == value.data && at == end);
+        int unit_ms = is_seconds                ? 1000
+                      : nats_is_text(unit, "m") ? 60000
+                      : nats_is_text(unit, "h") ? 3600000
+                                                : nats_is_text(unit, "ms");
         if (unit.data == digits || !unit_ms) return false;
         total_ms += number * unit_ms;
     }
@@ -248,15 +244,9 @@ static bool read_ttl(struct myco_slice value, uint64_t *ttl_ms)
 
 /* ── The stream's settings ── See publish_settings.lua. */
 
-static bool has(struct myco_slice headers, const char *name)
-{
-    struct myco_slice value;
-    return headers.size && nats_header(headers, name, &value);
-}
-
 static bool changes_schedule(struct myco_slice headers)
 {
-    return has(headers, "Nats-Schedule") || has(headers, "Nats-Scheduler");
+    return nats_has_header(headers, "Nats-Schedule") || nats_has_header(headers, "Nats-Scheduler");
 }
 
 static int reject(struct myco_err *err, int number, const char *reason)
@@ -270,18 +260,20 @@ static int check_settings(
     struct myco_slice settings, struct myco_slice headers, uint64_t *ttl_ms, struct myco_err *err)
 {
     struct myco_slice ttl, next;
-    if (has(settings, "Sealed")) return reject(err, SEALED, "invalid operation on sealed stream");
+    if (nats_has_header(settings, "Sealed"))
+        return reject(err, SEALED, "invalid operation on sealed stream");
     bool has_next = headers.size && nats_header(headers, "Nats-Schedule-Next", &next);
-    if (has_next != has(headers, "Nats-Scheduler") || (has_next && !is_text(next, "purge")))
+    if (has_next != nats_has_header(headers, "Nats-Scheduler") ||
+        (has_next && !nats_is_text(next, "purge")))
         return reject(err, SCHEDULER_INVALID,
             "Nats-Scheduler and 'Nats-Schedule-Next: purge' must be used together");
-    if (changes_schedule(headers) && !has(settings, "Schedules"))
+    if (changes_schedule(headers) && !nats_has_header(settings, "Schedules"))
         return reject(
             err, SCHEDULES_DISABLED, "schedules require the stream setting allow_msg_schedules");
     if (!headers.size || !nats_header(headers, "Nats-TTL", &ttl)) return 0;
     if (!read_ttl(ttl, ttl_ms))
         return reject(err, TTL_INVALID, "Nats-TTL must be 'never' or a duration of at least 1s");
-    if (!*ttl_ms || has(settings, "TTL")) return 0;
+    if (!*ttl_ms || nats_has_header(settings, "TTL")) return 0;
     return reject(err, TTL_DISABLED, "per-message TTL is disabled");
 }
 
@@ -328,7 +320,7 @@ static void store(const struct nats_publication *next, const char *mapped_subjec
     const struct myco_msg *msg = next->msg;
     struct keeping *keeping =
         begin(next->server, next->client, next->stream, msg, next->headers.size + msg->data.size);
-    if (has(next->settings, "No-Ack")) *keeping->reply = 0;
+    if (nats_has_header(next->settings, "No-Ack")) *keeping->reply = 0;
     if (next->settings.size)
         keeping->copy =
             nats_copy_new(next->settings, next->stored_subject, next->headers, msg->data);
@@ -372,9 +364,9 @@ void nats_keep(struct nats_server *server, struct nats_client *client, const cha
         myco_buf_free(&mapped);
         return;
     }
-    if (!is_fast && has(headers, "Nats-Batch-Id"))
+    if (!is_fast && nats_has_header(headers, "Nats-Batch-Id"))
         nats_atomic_publish(&publication, &err, number);
-    else if (!rc && has(settings, "Counter"))
+    else if (!rc && nats_has_header(settings, "Counter"))
         nats_counter_increment(&publication);
     else if (!rc && client && changes_schedule(headers))
         schedule(client, msg, headers);

@@ -194,6 +194,11 @@ local function update(request, old, new)
   end)
 end
 
+local function undo_add(request, consumer, notes)
+  local current <const> = noted(request, consumer.config.name)
+  if current and current.made == consumer.made then must(notes:del(request.source.key .. consumer.config.name)) end
+end
+
 -- At once, so that it holds back what it has not got.
 local function add_group(request, consumer, notes)
   local source <const> = request.source
@@ -202,8 +207,7 @@ local function add_group(request, consumer, notes)
     Group.open(request.jetstream.catalog, source, consumer):close()
   end)
   if not refused then return end
-  local current <const> = noted(request, consumer.config.name)
-  if current and current.made == consumer.made then must(notes:del(source.key .. consumer.config.name)) end
+  undo_add(request, consumer, notes)
   error(refused.cause == "ETOOBIG" and refusal.new("consumers",
     "a stream can have at most 4,096 consumers, counting those that are durable or use acknowledgements") or refused)
 end
@@ -219,7 +223,14 @@ end
 --- Gives each consumer of the stream a group, because interest retention keeps messages only for groups.
 ---@param request nats.request
 function M.ensure_groups(request)
-  for _, name in ipairs(M.names_of(request.jetstream.catalog, request.source)) do
+  local names <const> = M.names_of(request.jetstream.catalog, request.source)
+  for _, name in ipairs(names) do
+    local consumer <const> = noted(request, name)
+    if consumer and Group.is_name_taken(request.source, consumer) then
+      raise("stream_config", "retention: delete the consumer %s first, because a consumer group has its name", name)
+    end
+  end
+  for _, name in ipairs(names) do
     local consumer <const> = noted(request, name)
     local refused <const> = consumer and refusal.catch(ensure_group, request, consumer)
     if refused and noted(request, name) then error(refused) end
@@ -248,7 +259,13 @@ local function add(request, consumer)
   if code == "ECONFLICT" then return nil end
   must(done, message, code)
   if consumer.is_group then add_group(request, consumer, notes) end
-  if not consumer.is_group and has_interest_retention(request) then consumer = ensure_group(request, consumer) end
+  if not consumer.is_group and has_interest_retention(request) then
+    if Group.is_name_taken(request.source, consumer) then
+      undo_add(request, consumer, notes)
+      raise("consumer_exists", "a consumer group has this name: choose another")
+    end
+    consumer = ensure_group(request, consumer)
+  end
   advise(request, "CREATED", consumer.config.name)
   return consumer
 end

@@ -127,6 +127,7 @@ static int configure(lua_State *L)
     config->burst_size =
         (double)(number_at(L, 5) ? number_at(L, 5) : consumer->server->options.payload_max);
     config->paused_until_ms = deadline_after(consumer, number_at(L, 4));
+    myco_map_free(&consumer->allowed); /* A consumer that gains a group needs more permissions. */
     nats_consumer_wake(consumer);
     return 0;
 }

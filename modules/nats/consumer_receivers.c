@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "nats/consumer.h"
+#include "stream/subjects.h"
 
 enum { BACKLOG_MAX = 1024 * 1024 }; /* A client with this many unread bytes gets no messages. */
 
@@ -55,8 +56,12 @@ struct nats_subscription *nats_receiver_subscription(
         (struct nats_client *)door_find(consumer->server->door, receiver->client);
     struct nats_subscription *own =
         client ? nats_subscription(client, myco_str(receiver->sid)) : NULL;
-    return own || consumer->config.is_push ? own
-                                           : nats_listener(client, myco_str(receiver->subject));
+    /* The client may have reused the ID for another subject. */
+    if (own && strcmp(own->subject, receiver->subject) == 0) return own;
+    if (consumer->config.is_push) return NULL;
+    struct myco_slice inbox = myco_str(receiver->subject);
+    if (own && myco_subject_match(myco_str(own->subject), inbox)) return own;
+    return nats_listener(client, inbox);
 }
 
 /* Clients use the remaining counts to size their next request. */

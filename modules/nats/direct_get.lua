@@ -13,6 +13,7 @@ local M <const> = {}
 
 local PAGE_MAX <const>, SUBJECTS_MAX <const>, PASSES_MAX <const> = 1024, 1024, 32
 local BYTES_MAX <const> = 64 * 1024 * 1024 -- Of one response.
+local FRAMING_MAX <const> = 64 -- The protocol's bytes around a message, without its subject.
 local NOT_FOUND <const>, NO_RESULTS <const> = "404 Message Not Found", "404 No Results"
 local EXCLUSIVE <const> = {
   { "seq", "start_time" }, { "up_to_seq", "up_to_time" }, { "next_by_subj", "multi_last" }, { "last_by_subj", "seq" },
@@ -22,10 +23,15 @@ local EXCLUSIVE <const> = {
 
 local function finish(request, status, ...) request:answer("", wire.status(status, ...)) end
 
+-- Returns an upper bound of the bytes that the client has to read.
 local function send(request, query, entry, ...)
-  if query.no_hdr and not query.multi_last then return request:answer(entry.data) end
-  request:answer(entry.data, wire.with(entry.headers, "Nats-Stream", request.name, "Nats-Subject", entry.subject,
-    "Nats-Sequence", entry.offset, "Nats-Time-Stamp", wire.time(entry.time_ms), ...))
+  local headers
+  if query.multi_last or not query.no_hdr then
+    headers = wire.with(entry.headers, "Nats-Stream", request.name, "Nats-Subject", entry.subject,
+      "Nats-Sequence", entry.offset, "Nats-Time-Stamp", wire.time(entry.time_ms), ...)
+  end
+  request:answer(entry.data, headers)
+  return FRAMING_MAX + #request.reply + #(headers or "") + #entry.data
 end
 
 local function size_of(entry) return #entry.subject + #(entry.headers or "") + #entry.data end
@@ -41,15 +47,17 @@ local function new_batch(request, query, pending)
   return {
     request = request, query = query, pending = pending, last = 0, messages_left = query.batch or SUBJECTS_MAX,
     bytes_left = math.min(query.max_bytes or BYTES_MAX, BYTES_MAX),
+    backlog_left = request.jetstream.unread_max // 4, -- The last message can exceed this by half of `unread`.
   }
 end
 
 -- Returns whether the batch can take another message.
 local function send_next(batch, entry)
   batch.pending, batch.messages_left = math.max(batch.pending - 1, 0), batch.messages_left - 1
-  send(batch.request, batch.query, entry, "Nats-Num-Pending", batch.pending, "Nats-Last-Sequence", batch.last)
+  batch.backlog_left = batch.backlog_left
+    - send(batch.request, batch.query, entry, "Nats-Num-Pending", batch.pending, "Nats-Last-Sequence", batch.last)
   batch.last, batch.bytes_left = entry.offset, batch.bytes_left - size_of(entry)
-  return batch.messages_left > 0 and batch.bytes_left > 0
+  return batch.messages_left > 0 and batch.bytes_left > 0 and batch.backlog_left > 0
 end
 
 local function end_batch(batch, ...)

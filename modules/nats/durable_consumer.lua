@@ -91,6 +91,16 @@ function Group.find(stream, name)
   return nil, part
 end
 
+--- Whether giving a read-only consumer a group would take over one that JetStream has not created.
+---@param source nats.stream|nats.bucket
+---@param consumer nats.consumer
+---@return boolean
+function Group.is_name_taken(source, consumer)
+  if consumer.is_group then return false end
+  local group <const> = Group.find(source --[[@as nats.stream]], consumer.config.name)
+  return group ~= nil and group.owner == 0
+end
+
 --- How far a consumer has delivered, and what is unacknowledged.
 ---@param source nats.stream|nats.bucket
 ---@param consumer nats.consumer

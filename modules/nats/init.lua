@@ -281,7 +281,7 @@ return {
       on_trouble = function(trouble) core.report("nats: " .. trouble) end,
     }
     if not server then return nil, why, why_code end
-    self.server, self.jetstream = server, JetStream.open(node, server, who_of, options.buckets)
+    self.server, self.jetstream = server, JetStream.open(node, server, who_of, options.buckets, limits.unread)
     local function close()
       if self.monitor then self.monitor:close() end
       self.jetstream:close()

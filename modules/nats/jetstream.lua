@@ -78,6 +78,7 @@ local UNKNOWN <const> = {
 ---@field served nats.served
 ---@field who_of fun(name: string, since: integer): myco.who
 ---@field buckets "auto"|"septum"|"stream" the form of new buckets
+---@field unread_max integer the option `unread`, in bytes
 ---@field counts { total: integer, errors: integer } of management requests, as in nats-server
 ---@field scheduler myco.worker? runs message schedules
 ---@field private lines table<integer, nats.request[]> what waits to be begun, by client
@@ -341,11 +342,12 @@ end
 ---@param server any
 ---@param who_of fun(name: string, since: integer): myco.who
 ---@param buckets "auto"|"septum"|"stream"
+---@param unread_max integer
 ---@return nats.jetstream
-function JetStream.open(node, server, who_of, buckets)
+function JetStream.open(node, server, who_of, buckets, unread_max)
   local self <const> = setmetatable({
     node = node, server = server, who_of = who_of, lines = {}, tasks = {}, counts = { total = 0, errors = 0 },
-    buckets = buckets,
+    buckets = buckets, unread_max = unread_max,
   }, JetStream)
   self.catalog = Catalog.new(node, function(...) note_bucket(self, ...) end)
   self.served = Served.new(self)

@@ -78,6 +78,45 @@ describe("a JetStream consumer", function()
     take("c", 2, 1)
   end)
 
+  it("does not take over a native group when the retention changes to interest", function()
+    local function update()
+      return client:api("STREAM.UPDATE." .. stream, { subjects = { stream .. ".*" }, retention = "interest" })
+    end
+    local function count_groups()
+      return tonumber(helper.pulse(node, { "-e", ("#cytoplasm:stream(%q):look()[1].groups"):format(stream) }).out)
+    end
+    assert.equal(0, helper.pulse(node, { "fetch", stream, "native" }).status)
+    for _, name in ipairs { "first", "native" } do
+      assert.is_nil(client:add_consumer(stream, { name = name, inactive_threshold = HOUR }).error)
+    end
+    assert.matches("delete the consumer native", assert(update().error).description)
+    assert.equal("limits", client:api("STREAM.INFO." .. stream).config.retention)
+    assert.is_true(client:api(("CONSUMER.DELETE.%s.native"):format(stream)).success)
+    assert.equal(1, count_groups())
+    assert.is_nil(update().error)
+    assert.equal(2, count_groups())
+  end)
+
+  it("drops a pull request whose subscription ID is reused for another subject", function()
+    set("c", {})
+    take("c", 1, 1)
+    local other <close> = Client.connect(address)
+    local function waiting() return client:api(("CONSUMER.INFO.%s.c"):format(stream)).num_waiting end
+    other:send(("$JS.API.CONSUMER.MSG.NEXT.%s.c"):format(stream), "1")
+    helper.wait_until("the request waits", 60, function() return waiting() == 1 end)
+    other.talk:ask "UNSUB 1\r\nSUB other 1\r\n"
+    publish()
+    take("c", 2, 1)
+  end)
+
+  it("stops pushing to a subscription ID that is reused for another subject", function()
+    local other <close> = Client.connect(address)
+    set("c", { deliver_subject = other.inbox })
+    assert.equal(1, other:receive().seq)
+    other.talk:ask "UNSUB 1\r\nSUB other 1\r\n"
+    assert.is_nil(client:api(("CONSUMER.INFO.%s.c"):format(stream)).push_bound)
+  end)
+
   it("does not expire while a message is in progress or delayed", function()
     set("held", {})
     set("delayed", {})

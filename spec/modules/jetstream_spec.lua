@@ -2,6 +2,7 @@
 -- word why; a pull that is not ended as clients expect; a watch that misses a deletion; and somebody who gets or
 -- changes what their user may not.
 
+local Client <const> = require "spec.nats.requests"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 local plain <const> = require "spec.nats.plain"
@@ -223,6 +224,31 @@ describe("JetStream", function()
   end)
 end)
 
+describe("a batched direct get", function()
+  it("ends before it exceeds the option unread, and can be continued", function()
+    local folder <const> = helper.new_folder()
+    local node <const>, address = plain.start(folder, 'payload = "4KiB", unread = "8KiB"')
+    finally(function()
+      helper.stop_node(node)
+      helper.remove(folder)
+    end)
+    local client <close> = Client.connect(address)
+    assert.is_nil(client:api("STREAM.CREATE.s", { subjects = { "s.*" }, allow_direct = true }).error)
+    for i = 1, 80 do client:request("s." .. i, tostring(i)) end -- Most of a response is headers.
+    for _, query in ipairs { { seq = 1, batch = 80 }, { seq = 1, multi_last = { "s.*" } } } do
+      while query.seq <= 80 do
+        local found <const> = client:get_direct("s", query)
+        local final <const> = table.remove(found)
+        assert.is_true(#found > 0 and #found < 80)
+        for i, msg in ipairs(found) do assert.equal(query.seq + i - 1, tonumber(msg.data)) end
+        query.seq, query.up_to_seq = query.seq + #found, tonumber(final["Nats-UpTo-Sequence"])
+        assert.same({ "204 EOB", query.seq - 1, 81 - query.seq },
+          { final.status, tonumber(final["Nats-Last-Sequence"]), tonumber(final["Nats-Num-Pending"]) })
+      end
+    end
+  end)
+end)
+
 describe("users of JetStream", function()
   it("may what their rights on streams and septa say, as long as they have them", function()
     local folder <const> = helper.new_folder()
@@ -261,6 +287,16 @@ describe("users of JetStream", function()
     for _, filter in ipairs { "", "$O.o.C.*", "$O.o.C.>", "$O.*.C.b", "$O.o.M.b", "$O.other.C.b" } do
       lacks("cytoplasm:manage:OBJ_o", api(writer, "STREAM.PURGE.OBJ_o", { filter = filter }))
     end
+
+    -- Interest retention gives a read-only consumer a group, which requires the permission to write.
+    local reader <close> = login("eve", "reader")
+    api(root, "STREAM.CREATE.kept")
+    ask(root, "kept", "1")
+    add_consumer(reader, "kept", { name = "r", inactive_threshold = 3600 * 1000000000 })
+    assert.equal("1", (ask(reader, "$JS.API.CONSUMER.MSG.NEXT.kept.r", "2")))
+    assert.is_nil(api(root, "STREAM.UPDATE.kept", { retention = "interest" }).error)
+    assert.equal(0, api(root, "CONSUMER.INFO.kept.r").num_waiting)
+    assert.matches("403 Permissions Violation", (select(2, receive(reader))))
 
     add_consumer(root, "open", { durable_name = "work", ack_policy = "explicit" })
     assert.matches("cytoplasm:write:open", (select(2, ask(ada, "$JS.API.CONSUMER.MSG.NEXT.open.work"))))

@@ -72,6 +72,14 @@ describe("a stream", function()
     assert.equal(1, stream:count())
   end)
 
+  it("evicts nothing for the messages that a batch replaces itself", function()
+    local stream <const> = assert(node.cytoplasm:stream("full", { per_subject = 1, messages = 3 }))
+    for _, subject in ipairs { "a", "b", "c" } do assert(stream:publish(subject, 0)) end
+    fill(stream, 3, function() return "c" end)
+    helper.wait_until("the replaced messages are removed", 60, function() return stream:count() <= 3 end)
+    assert.same({ 1, 2, 3003 }, offsets(stream:select {}))
+  end)
+
   it("applies per_subject to a batch, and checks a subject's last offset", function()
     local stream <const> = assert(node.cytoplasm:stream("latest", { per_subject = 2 }))
     fill(stream, 1, function(n) return n == 1 and "rare" or "busy" end)

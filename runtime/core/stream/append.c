@@ -397,6 +397,7 @@ static int index_messages(
         if (myco_offsets_has(&part->removing, oldest) || myco_offsets_has(&ask->replaced, oldest))
             continue;
         if (options->subject_refuses) return MYCO_ENOSPC;
+        if (oldest >= part->next) myco_offsets_add(&ask->superseded, oldest, oldest, NULL);
         /* A record cannot write a key twice, nor rewrite any number of segments. */
         if (oldest >= part->next || (i && oldest <= core_tier_cold(part)))
             myco_offsets_add(&part->release.review, oldest, oldest, NULL);
@@ -404,6 +405,14 @@ static int index_messages(
             core_removal_add(part, &ask->replaced, oldest);
     }
     return 0;
+}
+
+/* Logs their removal right after the append, so that no other message is evicted for them. If the
+ * log has no capacity, release.c removes them, because they are also up for review. */
+static void remove_superseded(struct core_part *part, const struct append *ask)
+{
+    struct core_token nobody = {0};
+    if (ask->superseded.count) (void)core_part_remove(part, &ask->superseded, &nobody, NULL, 0);
 }
 
 /* A full stream accepts such an append, or nobody could delete a key from a full bucket. */
@@ -464,8 +473,10 @@ static int admit(struct core_part *part, struct append *ask, const struct myco_f
     } else {
         rc = ask->count ? is_full(part, ask, options) : 0;
         uint64_t replaced = ask->replaced.count;
-        if (!rc) ask->head = core_retention_evict(part, options, ask->count, &ask->replaced);
+        uint32_t added = ask->count - (uint32_t)ask->superseded.count;
+        if (!rc) ask->head = core_retention_evict(part, options, added, &ask->replaced);
         if (!rc) rc = append(part, token, ask, fence);
+        if (!rc) remove_superseded(part, ask);
         if (!rc && ask->head)
             MYCO_METRIC_ADD(
                 part->copy->core->env->metrics, STREAM_DROPS, ask->replaced.count - replaced);
@@ -473,6 +484,7 @@ static int admit(struct core_part *part, struct append *ask, const struct myco_f
     /* Unless the messages were appended, this takes them out of the index again. */
     if (core_index_of(part)) myco_subject_index_remove(core_index_of(part), part->next, UINT64_MAX);
     myco_offsets_free(&ask->replaced);
+    myco_offsets_free(&ask->superseded);
     return rc;
 }
 

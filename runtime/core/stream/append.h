@@ -23,7 +23,8 @@ struct append {
     uint64_t if_subject_last, ttl_ms;
     uint64_t head; /* Where the stream begins after the append, or 0 if it evicts nothing. */
     uint8_t rollup;
-    struct myco_offsets replaced; /* The messages that the same record removes. */
+    struct myco_offsets replaced;   /* The messages that the same record removes. */
+    struct myco_offsets superseded; /* The new messages that later ones of the append replace. */
     bool is_batch; /* CORE_VERB_APPEND_BATCH, which also sets the following fields. */
     struct myco_write *deadlines;
     uint32_t deadline_count;

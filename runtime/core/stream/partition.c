@@ -159,7 +159,7 @@ void core_part_know(struct core_part *part, uint64_t offset, const struct myco_e
 }
 
 /* Of messages within the window, and of the newest in any case: nobody knows here how the times in
- * the log relate to what has passed. What is cold has no id that must be known. */
+ * the log relate to what has passed. For offloaded messages, see removed_ids.h. */
 uint64_t core_part_ids_from(const struct core_part *part)
 {
     uint64_t cold = core_tier_cold(part), from = part->hot > cold ? part->hot : cold + 1;
@@ -343,7 +343,7 @@ bool core_part_over(const struct core_part *part, const struct myco_septum_optio
     uint64_t dropped, uint64_t dropped_size)
 {
     uint64_t size = core_part_bytes(part) + part->stored;
-    uint64_t count = part->live.count - dropped;
+    uint64_t count = before(part->live.count, dropped);
     return (options->size_max &&
                size - dropped_size > core_part_share(options->size_max, options)) ||
            (options->entries_max && count > core_part_share(options->entries_max, options));

@@ -91,7 +91,7 @@ int core_part_remove(struct core_part *part, const struct myco_offsets *victims,
     struct record record = {
         .writes = myco_try_alloc((count + victims->count + 1) * sizeof *writes), .count = count};
     int rc = record.writes ? encode(part, victims, &record) : MYCO_ENOMEM;
-    if (!rc) rc = core_removed_ids_save(part, victims, UINT64_MAX);
+    if (!rc) rc = core_removed_ids_save(part, victims, 1, UINT64_MAX);
     if (rc) {
         core_reply_free(token->reply);
     } else {

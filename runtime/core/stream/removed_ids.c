@@ -96,12 +96,13 @@ static void add_id(const struct core_part *part, struct record *record, uint64_t
         .op = MYCO_OP_PUT, .key = key, .value = myco_bytes(value, sizeof *record->values)};
 }
 
-int core_removed_ids_save(struct core_part *part, const struct myco_offsets *victims, uint64_t last)
+int core_removed_ids_save(
+    struct core_part *part, const struct myco_offsets *victims, uint64_t first, uint64_t last)
 {
     if (!part->ids.count || !core_part_has_index_feature(part)) return 0;
     struct record record;
     record.count = 0;
-    MYCO_OFFSETS_EACH (at, victims, 1, last) {
+    MYCO_OFFSETS_EACH (at, victims, first, last) {
         add_id(part, &record, at);
         int rc = record.count == RECORD_WRITES / 2 ? flush(part, &record) : 0;
         if (rc) return rc;

@@ -1,4 +1,4 @@
-/* Stores the IDs of messages that are removed within the deduplication window.
+/* Stores the IDs of messages that are removed or offloaded within the deduplication window.
  *
  * After a restart or a full sync, a replica rebuilds the partition's IDs from its table. So before
  * the primary logs the removal of a message, it logs the message's ID under the key 'i' and its
@@ -11,9 +11,9 @@
 
 #define CORE_REMOVED_ID_KIND 'i'
 
-/* Logs the IDs of the `victims` up to offset `last`. After an error, they must not be removed. */
+/* Logs the IDs of the `victims` in [first, last]. After an error, they must stay in the table. */
 int core_removed_ids_save(
-    struct core_part *part, const struct myco_offsets *victims, uint64_t last);
+    struct core_part *part, const struct myco_offsets *victims, uint64_t first, uint64_t last);
 /* Indexes an entry of the table, if it is an ID. `bytes` is its cost, or 0 if it was deleted. */
 void core_removed_id_stored(struct core_part *part, struct myco_slice key, size_t bytes);
 /* Adds the ID that is stored for `offset`, if any, to the partition's IDs. */

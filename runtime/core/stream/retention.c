@@ -44,14 +44,16 @@ uint64_t core_part_delete(struct core_part *part, uint64_t from, uint64_t to)
     struct core_token nobody = {0};
     struct myco_entry entry;
     if (to - from > DROPS_MAX) to = from + DROPS_MAX;
-    for (; from < to && dropping->count < DROPS_AT_ONCE; from++)
-        if (from + 1 == to || myco_offsets_has(&part->live, from) ||
-            core_part_latest(part, from, &entry))
-            add_drop(dropping, from);
-    int rc =
-        core_give_group(part->copy->core, part->copy, dropping->writes, dropping->count, &nobody);
+    uint64_t at = from;
+    for (; at < to && dropping->count < DROPS_AT_ONCE; at++)
+        if (at + 1 == to || myco_offsets_has(&part->live, at) || core_part_latest(part, at, &entry))
+            add_drop(dropping, at);
+    int rc = core_removed_ids_save(part, &part->live, from, at - 1);
+    if (!rc)
+        rc = core_give_group(
+            part->copy->core, part->copy, dropping->writes, dropping->count, &nobody);
     myco_free(dropping);
-    return rc ? 0 : from;
+    return rc ? 0 : at;
 }
 
 int core_part_begins(struct core_part *part, struct core_token *token,
@@ -73,7 +75,7 @@ static uint64_t next_message(const struct core_part *part, uint64_t offset, uint
 /* All below `to`. The last record has the token. */
 static int drop_until(struct core_part *part, uint64_t to, struct core_token *token, bool more)
 {
-    int rc = core_removed_ids_save(part, &part->live, to - 1);
+    int rc = core_removed_ids_save(part, &part->live, 1, to - 1);
     for (uint64_t at = part->first; at < to && !rc;) {
         struct dropping *dropping = myco_alloc(sizeof *dropping);
         struct core_token nobody = {0};
@@ -159,12 +161,14 @@ int core_part_trim(struct core_part *part, uint64_t to, struct core_token *token
 static uint64_t keep_from(const struct core_part *part, const struct myco_septum_options *options)
 {
     const struct myco_table *table = myco_hypha_table(part->copy->hypha);
-    uint64_t at = part->first, count = 0, size = 0, limit = pass_limit(part);
+    uint64_t at = part->first, size = 0, limit = pass_limit(part);
+    uint64_t count = myco_offsets_count(&part->removing, at, part->last);
     struct myco_entry entry;
     struct myco_slice bytes;
-    for (; at < limit; at = next_message(part, at + 1, limit), count++) {
-        if (core_part_find(part, at, &bytes, &entry) != CORE_FOUND) continue; /* taken out before */
+    for (; at < limit; at = next_message(part, at + 1, limit)) {
         bool full = !myco_septum_refuses(options) && core_part_over(part, options, count, size);
+        count += !myco_offsets_has(&part->removing, at);
+        if (core_part_find(part, at, &bytes, &entry) != CORE_FOUND) continue; /* taken out before */
         if (!full && !core_part_too_old(part, options, entry.time_ms)) break;
         size += myco_table_cost(table, MYCO_ENTRY_KEY_SIZE, bytes.size, 0);
     }

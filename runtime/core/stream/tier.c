@@ -214,13 +214,15 @@ static void stored(int status, const char *message, void *data)
     myco_free(cooling);
 }
 
-/* Messages from `first` on, up to `size` bytes. Those whose ids are still to be known stay. */
+/* Messages from `first` on, up to `size` bytes. Until the cluster can store IDs separately
+ * (removed_ids.h), this stops at the first message whose ID is still needed. */
 static void gather(const struct core_part *part, uint64_t first, size_t size,
     struct myco_segment *segment, struct myco_buf *object)
 {
     uint8_t key[MYCO_ENTRY_KEY_SIZE];
     struct myco_table_item item;
     struct myco_entry entry;
+    bool stores_ids = core_part_has_index_feature(part);
     myco_buf_reserve(object, size + size / 4); /* the last message may pass the size */
     myco_segment_begin(object);
     MYCO_OFFSETS_EACH (at, &part->live, first, part->last) {
@@ -230,7 +232,7 @@ static void gather(const struct core_part *part, uint64_t first, size_t size,
         bool there = myco_hypha_latest(part->copy->hypha, myco_bytes(key, sizeof key), &item) &&
                      myco_entry_read(item.value, &entry);
         if (!there) continue; /* taken out */
-        if (entry.id.size && core_ids_find(&part->ids, entry.id) == at) break;
+        if (!stores_ids && entry.id.size && core_ids_find(&part->ids, entry.id) == at) break;
         myco_segment_append(object, at, item.value);
         if (!segment->first) segment->first = at, segment->first_ms = entry.time_ms;
         segment->last = at;

@@ -345,9 +345,12 @@ static void run_seed(uint64_t seed)
 /* Returns how many of the IDs are answered with the offset of their first message. */
 static unsigned append_ids(void)
 {
+    static const char payload[1024];
     unsigned same = 0;
     for (uint64_t i = 1; i <= IDS; i++) {
-        struct core_append request = {.subject = myco_str("c"), .id = myco_bytes(&i, sizeof i)};
+        struct core_append request = {.subject = myco_str("c"),
+            .id = myco_bytes(&i, sizeof i),
+            .data = myco_bytes(payload, sizeof payload)};
         core_stream_append(any_node(), world.stream, &request, on_result, NULL);
         await(1);
         same += world.result.version == i;
@@ -388,6 +391,21 @@ static void ids_outlast_messages(const char *limit)
     myco_sim_free(world.trio.sim);
 }
 
+static void ids_do_not_delay_offloading(void)
+{
+    start(1);
+    create_stream("replicas=2 dedupe=1h memory=64KiB");
+    is_int(append_ids(), IDS, "a tiered stream accepts three times its memory with IDs");
+    run_until(is_served);
+    ok(core_tier_cold(world.primary->part) > IDS / 2, "most messages are in the object store");
+    world.last = IDS;
+    move();
+    is_int(append_ids(), IDS, "their IDs are known after a move and a failover");
+    crash(true);
+    is_int(append_ids(), IDS, "their IDs are known after a restart of all nodes");
+    myco_sim_free(world.trio.sim);
+}
+
 int main(void)
 {
     const char *seeds = getenv("STREAM_SEEDS");
@@ -395,5 +413,6 @@ int main(void)
     ids_outlast_messages("per_subject=1");
     ids_outlast_messages("entries=150");
     ids_outlast_messages("size=4KiB");
+    ids_do_not_delay_offloading();
     return plan_done();
 }

@@ -18,7 +18,7 @@ local check_publish <const> = known("stream:publish", {
 }, { "timeout" }, {})
 local check_publish_many <const> = known("stream:publish_many", {
   "key", "id", "if_next", "bytes", "fence", "if_subject", "if_subject_last", "rollup",
-}, { "timeout" }, { "headers" })
+}, { "timeout" }, { "headers", "if_last_id", "ttl" })
 local check_message <const> = known("a message of publish_many", {}, {}, { "key", "id", "headers" })
 local check_carry <const> = known("carry", { "upto", "bytes" }, { "timeout" }, {})
 local check_settle <const> = known("settle", { "partition", "after" }, {}, {})

@@ -134,6 +134,8 @@ describe("a call", function()
     ["delayed publish"] = function() node.cytoplasm:publish("s", 1, { delay = 9, headers = { a = "b" } }) end,
     ["stream:publish"] = function() stream:publish("s", 1, { if_absent = true }) end,
     ["item of publish_many"] = function() stream:publish_many { { "s", 1, id = "once" } } end,
+    ["publish_many with an ID condition"] = function() stream:publish_many({ { "s", 1 } }, { if_last_id = "a" }) end,
+    ["publish_many with a TTL"] = function() stream:publish_many({ { "s", 1 } }, { ttl = 1 }) end,
     push = function() node.jobs:push("q", 1, { if_absent = true }) end,
   } do
     it("refuses an option that it cannot honour: " .. name, function()

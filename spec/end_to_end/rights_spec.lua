@@ -92,6 +92,18 @@ describe("who has few rights", function()
     assert.equal(1, cluster:pulse("a", "get", "carts", "count").status) -- they were done
   end)
 
+  it("imports a function library with its permission, but cannot write the libraries as data", function()
+    local source <const> = "#!lua name=lib\nredis.register_function('f', function() end)"
+    local file <const> =
+      helper.write(cluster.folder .. "/lib.rdb", "REDIS0010\xf5" .. ("s1"):pack(source) .. "\xff" .. ("\0"):rep(8))
+    user("lister", { "mycel:read:septa" })
+    user("importer", { "mycel:read:septa", "mycel:write:_redis-functions" })
+    assert.matches("permission denied", as("lister", "import", file).err, 1, true)
+    local ended <const> = as("importer", "import", file)
+    assert.equal(0, ended.status, ended.err)
+    assert.matches("permission denied", as("importer", "put", "_redis-functions", "lib", "x").err, 1, true)
+  end)
+
   it("is told which right an overview takes", function()
     user("narrow", { "mycel:read:carts" })
     for _, words in ipairs { { "top", "--once" }, { "doctor" }, { "nodes" }, { "events" }, { "log" } } do

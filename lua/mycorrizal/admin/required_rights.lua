@@ -9,6 +9,7 @@ local M <const> = {}
 
 -- "system:method ARGUMENT": the name is the value of that argument; "system:method =NAME": it is NAME;
 -- "system:method =GROUP/ARGUMENT": it is GROUP/VALUE, such as workflows/orders; who may do it to the group may, too.
+-- "system:method =GROUP/": the group itself. Unlike =NAME, it names a feature, which may change a sealed septum.
 -- Several, with a comma between them: all of them.
 local COMMANDS <const> = {
   ["nodes"] = "hypha:read =members", ["members"] = "hypha:read =members", ["status"] = "hypha:read =status",
@@ -102,7 +103,7 @@ local REQUESTS <const> = {
   eval = "eval:run", complete = "eval:run", load = "mycel:write septum",
   databases = "mycel:read =septa", import = "mycel:read septum, mycel:write septum",
   keyspaces = "mycel:read =septa", export = "mycel:read septum",
-  import_library = "mycel:write =_redis-functions", export_libraries = "mycel:read =_redis-functions",
+  import_library = "mycel:write =_redis-functions/", export_libraries = "mycel:read =_redis-functions",
 }
 
 -- Whoever may connect may say who they are, and ask another node, which judges them itself.
@@ -138,6 +139,8 @@ local function name_of(how, arguments)
   if group then
     return ("%s/%s"):format(group, workflow_of(arguments[argument])), group
   end
+  local feature <const> = how:match "^=(.+)/$"
+  if feature then return feature, feature end
   local name = how:match("^=(.*)") or how ~= "" and arguments[how] or ""
   return type(name) == "string" and name or ""
 end

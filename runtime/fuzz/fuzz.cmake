@@ -1,5 +1,5 @@
 # One program for each decoder of bytes from outside: myco_fuzz(name LAYERS … [LIBS …] [RUNS N]) builds
-# runtime/fuzz/fuzz_<name>.c, which defines LLVMFuzzerTestOneInput().
+# runtime/fuzz/fuzz_<name>.c, which defines LLVMFuzzerTestOneInput(). MODULE_SOURCES adds files from modules/.
 #   clang (preset "fuzz"): a libFuzzer binary:        build/fuzz/runtime/fuzz_<name> CORPUS-FOLDER
 #   else: the same source with replay.c as its main:  build/debug/runtime/fuzz_<name> FILE…
 # Either runs in CTest as fuzz/<name>, over runtime/fuzz/corpus/<name>/ (when there) and a fixed
@@ -10,7 +10,7 @@ endif()
 set(MYCO_FUZZ_RUNS 20000 CACHE STRING "generated inputs for each fuzz target in a test run")
 
 function(myco_fuzz name)
-  cmake_parse_arguments(ARG "" "RUNS" "LAYERS;LIBS" ${ARGN})
+  cmake_parse_arguments(ARG "" "RUNS" "LAYERS;LIBS;MODULE_SOURCES" ${ARGN})
   if(NOT ARG_RUNS OR ARG_RUNS GREATER MYCO_FUZZ_RUNS)
     set(ARG_RUNS ${MYCO_FUZZ_RUNS})
   endif()
@@ -37,6 +37,10 @@ function(myco_fuzz name)
     set(run fuzz_${name} --runs ${ARG_RUNS} ${seeds})
   endif()
   target_include_directories(fuzz_${name} PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/fuzz)
+  foreach(path ${ARG_MODULE_SOURCES})
+    target_sources(fuzz_${name} PRIVATE ${PROJECT_SOURCE_DIR}/modules/${path})
+    target_include_directories(fuzz_${name} PRIVATE ${PROJECT_SOURCE_DIR}/modules)
+  endforeach()
   foreach(layer ${ARG_LAYERS})
     target_link_libraries(fuzz_${name} PRIVATE myco_${layer})
   endforeach()

@@ -1,20 +1,11 @@
-# What reads bytes in modules/http, modules/nats and the engine of modules/redis.
-myco_fuzz(http LAYERS base)
-myco_fuzz(frames LAYERS record)
-if(TARGET fuzz_http)
-  target_sources(fuzz_http PRIVATE ${PROJECT_SOURCE_DIR}/modules/http/request_head.c ${PROJECT_SOURCE_DIR}/modules/http/request_body.c)
-  target_include_directories(fuzz_http PRIVATE ${PROJECT_SOURCE_DIR}/modules)
-endif()
-if(TARGET fuzz_frames)
-  target_sources(fuzz_frames PRIVATE ${PROJECT_SOURCE_DIR}/modules/http/websocket_frames.c)
-  target_include_directories(fuzz_frames PRIVATE ${PROJECT_SOURCE_DIR}/modules)
-endif()
-myco_fuzz(nats LAYERS node LIBS PkgConfig::MYCO_UV)
-if(TARGET fuzz_nats)
-  target_sources(fuzz_nats PRIVATE ${PROJECT_SOURCE_DIR}/modules/nats/protocol.c
-    ${PROJECT_SOURCE_DIR}/modules/nats/headers.c)
-  target_include_directories(fuzz_nats PRIVATE ${PROJECT_SOURCE_DIR}/modules)
-endif()
+# What reads bytes in modules/http, modules/nats, modules/parquet and the engine of modules/redis.
+myco_fuzz(http LAYERS base MODULE_SOURCES http/request_head.c http/request_body.c)
+myco_fuzz(frames LAYERS record MODULE_SOURCES http/websocket_frames.c)
+myco_fuzz(nats LAYERS node LIBS PkgConfig::MYCO_UV MODULE_SOURCES nats/protocol.c nats/headers.c)
+myco_fuzz(nats_json LAYERS base MODULE_SOURCES nats/flat_json.c)
+myco_fuzz(nats_websocket LAYERS node LIBS PkgConfig::MYCO_UV OpenSSL::Crypto
+  MODULE_SOURCES nats/websocket.c http/request_head.c http/response.c http/websocket_frames.c)
+myco_fuzz(parquet_footer LAYERS base MODULE_SOURCES parquet/footer.c)
 if(MYCO_LUA51_ARCHIVE)
   myco_fuzz(scripts LAYERS core LIBS ${CMAKE_DL_LIBS} RUNS 5000)
   target_compile_definitions(fuzz_scripts PRIVATE ENGINE_PATH="$<TARGET_FILE:myco_module_redis-scripts>")

@@ -265,8 +265,7 @@ return {
     },
     patience = {
       type = "string", default = "60s",
-      doc = "Timeout after which a client is disconnected if its unread replies exceed the `unread` limit and it reads "
-        .. "none of them.",
+      doc = "Timeout after which a client is disconnected if it reads none of its pending replies.",
     },
   },
 

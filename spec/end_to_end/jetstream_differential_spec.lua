@@ -19,7 +19,7 @@ local KINDS <const> = {
   { "KV_flags", { max_msgs_per_subject = 1, discard = "new", allow_rollup_hdrs = true } },
   { "KV_history", { max_msgs_per_subject = 3, discard = "new", allow_rollup_hdrs = true } },
   { "ring", { max_msgs = 6, max_msgs_per_subject = 3, first_seq = 5, allow_msg_ttl = true, compression = "s2" } },
-  { "tight", { max_msgs = 3, max_msgs_per_subject = 1, allow_rollup_hdrs = true } },
+  { "tight", { max_msgs = 3, max_msgs_per_subject = 1 } }, -- No roll-ups: nats-server evicts before it applies them.
   { "counters", { allow_msg_counter = true } },
 }
 

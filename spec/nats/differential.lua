@@ -2,6 +2,7 @@
 -- A "run" holds the clients and the state of the comparison for one stream.
 
 local assert <const> = require "luassert"
+local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 local task <const> = require "mycorrizal.task"
 
@@ -127,6 +128,11 @@ local function change_limit(run)
   delete_workers(run)
   run.config[limit] = roll(run, limit == "max_msgs" and 10 or 4)
   api(run, "STREAM.UPDATE", run.config)
+  for _, client in ipairs(run.clients) do
+    helper.wait_until("the new limit on each node", 60, function()
+      return (client:api("STREAM.INFO." .. run.name).config or {})[limit] == run.config[limit]
+    end)
+  end
   compare_state(run, true)
 end
 

@@ -3,6 +3,7 @@
 
 local databases <const> = require "redis.databases"
 local health <const> = require "redis.health"
+local loop <const> = require "mycorrizal.io.loop"
 local reply <const> = require "redis.reply"
 local task <const> = require "mycorrizal.task"
 
@@ -12,6 +13,7 @@ local PREFIX <const> = "redis-slots-"
 -- A SCAN cursor holds a topology stamp, a shard and that shard's cursor. It has 53 bits, to fit a JavaScript number.
 local STAMP_BITS <const>, SHARD_BITS <const>, CURSOR_BITS <const> = 7, 6, 40
 local TOPOLOGY_INTERVAL <const> = "250ms"
+local DISCOVERY_MS <const> = 5000 -- Services are advertised every 3 s, and looked up every second.
 local OK <const> = reply.text "OK"
 
 local M <const> = { commands = {} }
@@ -48,17 +50,39 @@ end
 
 local function note_doors(self, offers)
   self.doors = { [self.id] = { id = self.id, address = self.advertised } }
+  self.knows_others, self.discovery_ends_ms = false, nil
   for _, offer in ipairs(offers) do
     local id <const> = tonumber(offer.id, 16)
     self.doors[id] = self.doors[id] or { id = id, address = offer.address }
+    if id ~= self.id then self.knows_others = true end
   end
   self.server:doors(self.doors)
+end
+
+local function has_live_peer(node)
+  for _, member in ipairs(node:inspect "members" or {}) do
+    if not member.self and (member.state == "alive" or member.state == "suspect") then return true end
+  end
+  return false
+end
+
+-- Clients replace their seed addresses with the topology, so one that is told of this node alone cannot fail over.
+-- The other listeners are unknown after a start or an outage. The time to find them begins when this node can serve.
+---@param self redis.server
+---@return boolean
+local function is_discovering(self)
+  if self.knows_others then return false end
+  if not self.discovery_ends_ms and has_live_peer(self.node) and health.is_healthy(self) then
+    self.discovery_ends_ms = loop.now_ms() + DISCOVERY_MS
+  end
+  return loop.now_ms() < (self.discovery_ends_ms or 0)
 end
 
 -- Notices shards that move away and back while no client asks this node.
 local function follow_topology(self)
   while true do
     self.server:topology_version()
+    is_discovering(self) -- Starts its time limit, so that later clients of a cluster's only listener do not wait.
     task.sleep(TOPOLOGY_INTERVAL)
   end
 end
@@ -175,7 +199,11 @@ end
 for _, name in ipairs { "slots", "shards", "nodes" } do
   local describe <const> = cluster[name]
   cluster[name] = function(self, client)
-    local problem <const> = health.problem(self)
+    local problem = health.problem(self)
+    while not problem and is_discovering(self) do
+      task.sleep "20ms"
+      problem = self.is_closed and "it is shutting down" or health.problem(self)
+    end
     if problem then return reply.error("CLUSTERDOWN this node cannot serve: " .. problem) end
     self.server:topology_version(client.id)
     return describe(self, client)

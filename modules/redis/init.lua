@@ -32,6 +32,8 @@ local VALUE_MAX <const> = 8 * 1024 * 1024
 ---@field value_max integer
 ---@field events string notify-keyspace-events
 ---@field doors table<integer, redis.door>? only where it speaks as a cluster: of all nodes, by their ids
+---@field knows_others boolean? whether another node is known to have a cluster listener
+---@field discovery_ends_ms number? until when topology commands wait for one
 ---@field id integer? of this node, there
 ---@field advertised string? the address of this one, there
 ---@field timeout_ms integer

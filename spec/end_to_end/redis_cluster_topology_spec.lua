@@ -35,6 +35,21 @@ describe("the Redis Cluster listener", function()
     cluster:close()
   end)
 
+  it("does not report itself as the only node before it has discovered the other listeners", function()
+    cluster = cluster_module.new({ "a", "b", "c" }, { expect = 3 })
+    for _, name in ipairs(cluster.names) do start(name, "60s") end
+    for _, name in ipairs(cluster.names) do
+      assert.matches("connected.*connected", connect(name):ask("cluster", "nodes"))
+    end
+  end)
+
+  it("reports itself as the only node if the other members have no listener", function()
+    cluster = cluster_module.new({ "a", "b" }, { expect = 2 })
+    start("a", "60s")
+    cluster:spawn("b", {})
+    assert.equal(1, select(2, connect("a"):ask("cluster", "nodes"):gsub("connected", "")))
+  end)
+
   it("keeps a script within the shard of its declared keys", function()
     local client <const> = start_alone()
     local script <const> = "return redis.call(unpack(ARGV))"

@@ -1,5 +1,12 @@
 cmake_minimum_required(VERSION 3.25)
-project(mycorrizal VERSION 0.1.0 LANGUAGES C DESCRIPTION
+
+# The public header is the only place that sets the version.
+set(version_header ${CMAKE_CURRENT_SOURCE_DIR}/runtime/include/mycorrizal.h)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${version_header})
+file(STRINGS ${version_header} version REGEX "^#define MYCO_VERSION_(MAJOR|MINOR|PATCH) ")
+list(TRANSFORM version REPLACE ".* " "")
+list(JOIN version . version)
+project(mycorrizal VERSION ${version} LANGUAGES C DESCRIPTION
         "Embeddable clustering library: key-value store, messaging and leader election")
 
 # As a part of another project this is the library alone, unless more is asked for. docs/install.md has the table.

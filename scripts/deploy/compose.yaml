@@ -2,7 +2,7 @@
 name: mycorrizal
 
 x-container: &container
-  image: mycorrizal:0.1.0
+  image: mycorrizal:latest
   pull_policy: never # No registry has this image. Build it from the Containerfile.
   read_only: true
   tmpfs: [/tmp]

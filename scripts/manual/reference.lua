@@ -1,11 +1,21 @@
 -- The main program of scripts/reference: runs each page's generator, and writes or compares the result.
 
+local myco <const> = require "mycorrizal"
 local source <const> = require "scripts.manual.source"
 
+local CHART <const> = "scripts/deploy/chart/Chart.yaml"
 local DIRECTORY <const> = "docs/reference"
 local is_check <const> = ... == "--check"
 
 local problems, expected, entries = {}, {}, 0
+
+---@param path string
+---@param text string
+local function update(path, text)
+  if source.exists(path) and source.read(path) == text then return end
+  if not is_check then return source.write(path, text) end
+  problems[#problems + 1] = path .. ": the file is stale; run scripts/reference"
+end
 
 ---@param name string of the generator, which is also the name of its page
 local function process(name)
@@ -14,10 +24,11 @@ local function process(name)
   local text <const> = page:markdown()
   expected[path], entries = true, entries + page.entries
   for _, problem in ipairs(page.problems) do problems[#problems + 1] = ("%s: %s"):format(path, problem) end
-  if source.exists(path) and source.read(path) == text then return end
-  if not is_check then return source.write(path, text) end
-  problems[#problems + 1] = path .. ": the page is stale; run scripts/reference"
+  update(path, text)
 end
+
+-- Helm cannot read the version from another file.
+update(CHART, (source.read(CHART):gsub("(\n%a*[vV]ersion: )[%d.]+", "%1" .. myco.version)))
 
 local generators <const> = source.find("scripts/manual/pages", "*.lua")
 for _, path in ipairs(generators) do process(path:match("([^/]+)%.lua$")) end

@@ -262,7 +262,7 @@ describe("a command of pulse", function()
     local nowhere = { socket = folder .. "/no.sock" }
     assert.matches("usage: pulse get SEPTUM KEY", helper.pulse(nowhere, { "get", "--help" }).out)
     assert.matches("policy …  .*rollback", helper.pulse(nowhere, { "--help" }).out)
-    assert.equal("pulse 0.1.0\n", helper.pulse(nowhere, { "--version" }).out)
+    assert.equal(("pulse %s\n"):format(require("mycorrizal").version), helper.pulse(nowhere, { "--version" }).out)
   end)
 end)
 

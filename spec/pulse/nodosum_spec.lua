@@ -4,6 +4,7 @@
 local clusters = require "spec.support.cluster"
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
+local myco = require "mycorrizal"
 local task = require "mycorrizal.task"
 
 local NAMES <const> = { "a", "b", "c" }
@@ -67,7 +68,7 @@ describe("pulse on three nodes", function()
     helper.wait_until("all primaries and addresses", 10, function()
       primaries = 0
       for _, member in ipairs(rows(nodes.b, "members")) do
-        if not member.admin or member.version ~= "0.1.0" or not member.primaries then return false end
+        if not member.admin or member.version ~= myco.version or not member.primaries then return false end
         if member.state ~= "alive" then return false end
         assert.same({ "voter", 1 }, { member.role, member.generation })
         primaries = primaries + member.primaries

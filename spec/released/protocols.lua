@@ -67,16 +67,19 @@ function M.read(cluster, name)
   end)
 end
 
---- Checks that a bucket that a NATS client creates after the upgrade is still the septum of its name.
+--- Checks that a bucket that a NATS client creates after the upgrade has the same form as in the release: the septum of
+--- its name in version 0.1.0, and a stream since then.
 ---@param cluster spec.cluster
 ---@param name string a node
-function M.check_new_bucket(cluster, name)
+---@param is_septum boolean
+function M.check_new_bucket(cluster, name, is_septum)
   helper.wait_until("the upgrade to finish", 60, function()
     return cluster:pulse(name, "features").out:find "subject_index%s+true"
   end)
   as_temporary_user(cluster, name, function(_, nats) jetstream_data.add_bucket(nats) end)
-  local got <const> = cluster:pulse(name, "get", "later", "key")
-  assert(got.out:find "^shared", got.err)
+  local got <const> = is_septum and cluster:pulse(name, "get", "later", "key")
+    or cluster:pulse(name, "-e", 'cytoplasm:stream("KV_later"):read({ from = 1 })[1].data')
+  assert(got.out:find '^"?shared', got.err)
 end
 
 return M

@@ -67,7 +67,7 @@ for _, version in ipairs(versions()) do
     local function read(name)
       local found = data.read(cluster, name)
       found.protocols = expected.protocols and protocols.read(cluster, name)
-      if expected.protocols then protocols.check_new_bucket(cluster, name) end
+      if expected.protocols then protocols.check_new_bucket(cluster, name, version == "341ed6f1") end
       return found
     end
 

@@ -75,7 +75,7 @@ install(EXPORT mycorrizal NAMESPACE mycorrizal:: DESTINATION ${MYCO_CMAKE_DIR}
 configure_package_config_file(cmake/mycorrizal-config.cmake.in
   ${PROJECT_BINARY_DIR}/mycorrizal-config.cmake INSTALL_DESTINATION ${MYCO_CMAKE_DIR})
 write_basic_package_version_file(${PROJECT_BINARY_DIR}/mycorrizal-config-version.cmake
-  COMPATIBILITY SameMinorVersion)
+  COMPATIBILITY SameMajorVersion) # A project that asks for 0.1 also builds with every later 0.x.
 install(FILES ${PROJECT_BINARY_DIR}/mycorrizal-config.cmake
   ${PROJECT_BINARY_DIR}/mycorrizal-config-version.cmake DESTINATION ${MYCO_CMAKE_DIR} ${dev})
 

@@ -43,7 +43,7 @@ describe("the tools of the manual", function()
 
   it("report a stale page, and leave it unchanged", function()
     edit("runtime/include/mycorrizal.h", "Major version", "First part of the version")
-    assert_fails(run("scripts/reference", "--check"), "docs/reference/c-api.md: the page is stale")
+    assert_fails(run("scripts/reference", "--check"), "docs/reference/c-api.md: the file is stale")
     assert.is_nil(source.read(tree .. "/docs/reference/c-api.md"):find("First part of the version", 1, true))
   end)
 

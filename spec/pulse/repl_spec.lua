@@ -257,7 +257,8 @@ describe("the conversation", function()
   after_each(function() terminal:close() end)
 
   it("begins by saying who answers, and ends with Ctrl-D", function()
-    terminal:await("pulse v0.1 · shop/api-1 · 1 node · Raft leader: api-1")
+    local version <const> = require("mycorrizal").version:match "^%d+%.%d+"
+    terminal:await(("pulse v%s · shop/api-1 · 1 node · Raft leader: api-1"):format(version))
     terminal:press("C-d")
     terminal:await("left with 0")
   end)

@@ -47,6 +47,22 @@ local function await_out(process, pattern, seconds)
   helper.wait_until(pattern, seconds or 15, function() return process.out:find(pattern) end)
 end
 
+describe("pulse transfer nodosum", function()
+  it("succeeds if the voter lags for longer than an election timeout", function()
+    local cluster, nodes = start_three()
+    finally(function() cluster:close() end)
+    local leader <const> = nodes[rows(nodes.a, "voters").leader]
+    local voter <const> = leader == nodes.a and nodes.b or nodes.a
+    helper.pause(voter.process)
+    ask(leader, "campaign", "missed", "--for", "1ms") -- The voter now lacks a log entry.
+    local transfer <const> = start_pulse(leader, "transfer", "nodosum", voter.name)
+    task.sleep "600ms"
+    voter.process:kill "sigcont"
+    transfer:wait_end()
+    assert.equal(0, transfer.status, transfer.err)
+  end)
+end)
+
 describe("pulse on three nodes", function()
   local cluster, nodes
 

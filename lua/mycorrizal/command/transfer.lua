@@ -6,6 +6,9 @@ local text <const> = require "mycorrizal.text"
 local NODOSUM <const> = "nodosum"
 local ASK_EVERY <const> = "5ms"
 local TIMEOUT <const> = "10s"
+local RENEW_MS <const> = 1000
+-- These errors mean that a transfer or an election is still in progress.
+local IN_TRANSITION <const> = { EBUSY = true, ENOTLEADER = true, EUNAVAILABLE = true }
 
 local function inspect(client, topic)
   local reply, message, code = client:request({ op = "inspect", topic = topic })
@@ -58,12 +61,20 @@ local function begin(context, name, to, limit)
   return found.epoch, context.client:request({ op = "hand_over", name = name, to = to, timeout = limit })
 end
 
--- As the node that was asked sees it.
+-- Waits until the node that was asked sees `to` as the holder. A Raft leader accepts no proposals during a transfer, so
+-- it abandons the transfer if the successor is not up to date within one election timeout. The request is then renewed.
 local function await_holder(context, name, to, before)
+  local requested_ms = context.now_ms()
   while true do
     local found, message, code = election(context.client, name)
     if not found then return nil, message, code end
     if found.leader == to and found.epoch > before then return found end
+    if name == NODOSUM and context.now_ms() - requested_ms >= RENEW_MS then
+      local ok
+      ok, message, code = hand_over_group(context, to)
+      if not ok and not IN_TRANSITION[code] then return nil, message, code end
+      requested_ms = context.now_ms()
+    end
     task.sleep(ASK_EVERY)
   end
 end
@@ -92,7 +103,8 @@ return {
   {
     name = "transfer", summary = "Transfers a leadership to another node, and reports the time taken.",
     doc = [[
-The transfer is not permanent: the election policy may choose another leader when the cluster changes.]],
+The transfer is not permanent: the election policy may choose another leader when the cluster changes.
+If a Raft voter is too slow to take over, the command repeats its request once a second until the timeout.]],
     args = {
       { "name", "Name of the election. To transfer the Raft leadership, pass the name "
         .. "'nodosum'.", names = "elections" },

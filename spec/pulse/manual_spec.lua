@@ -9,6 +9,15 @@ local function read_page(path)
   return text
 end
 
+describe("the list of command files", function()
+  it("leads to every command and alias", function()
+    for _, definition in ipairs(command.all()) do
+      assert.equal(definition, command.find(definition.name), definition.name)
+      assert.equal(definition, command.find(definition.alias or definition.name), definition.alias)
+    end
+  end)
+end)
+
 describe("the man page", function()
   it("of pulse names every command", function()
     local headings, missing = ",", {}

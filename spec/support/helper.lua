@@ -17,16 +17,17 @@ M.build = os.getenv("SPEC_BUILD") or "build/debug"
 ---@param what string for the message
 ---@param seconds number
 ---@param ask fun(): any, any? its second result explains a timeout
----@param interval string? the pause between two calls (default: 10ms)
+---@param interval string? The pause between two calls. By default it grows from 10 to 200 ms as the wait continues,
+---because many calls start a process.
 ---@return any
 function M.wait_until(what, seconds, ask, interval)
-  local detail
+  local started_ms <const>, detail = loop.now_ms(), nil
   local found = task.deadline(seconds, function()
     while true do
       local answer
       answer, detail = ask()
       if answer then return answer end
-      task.sleep(interval or "10ms")
+      task.sleep(interval or ("%dms"):format(math.min(200, 10 + (loop.now_ms() - started_ms) // 5)))
     end
   end)
   if found then return found end

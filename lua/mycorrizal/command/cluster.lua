@@ -1,7 +1,6 @@
 -- Commands about the cluster: nodes, hyphae, status, metrics.
 
 local listing <const> = require "mycorrizal.shard_listing"
-local there <const> = require "mycorrizal.command.workflow_location"
 
 local JSON <const> = require("mycorrizal.command.flags").json
 
@@ -87,7 +86,8 @@ end
 -- Prometheus' text format.
 local function metrics(context, args, flags)
   if flags.daemon then
-    return there.ask_daemon(context, flags.daemon, { what = "metrics", args = args, flags = flags })
+    local location <const> = require "mycorrizal.command.workflow_location" -- It loads the whole workflow engine.
+    return location.ask_daemon(context, flags.daemon, { what = "metrics", args = args, flags = flags })
   end
   local list, message, code = context.node:inspect("metrics")
   if not list then return nil, message, code end

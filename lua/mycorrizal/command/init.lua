@@ -51,80 +51,74 @@ local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
-local FILES <const> = { -- in the order in which they are explained
-  "cluster",
-  "drain",
-  "accept_loss",
-  "members_and_leaders",
-  "campaign_and_lock",
-  "transfer",
-  "lease",
-  "discovery",
-  "septum",
-  "keys",
-  "access",
-  "audit",
-  "key_updates",
-  "commit",
-  "key_inspection",
-  "trace",
-  "watch",
-  "gossip_keys",
-  "load",
-  "import", "export",
-  "pubsub",
-  "scheduling",
-  "failed",
-  "streams",
-  "dlq",
-  "policy",
-  "event_log",
-  "topology",
-  "services",
-  "overview",
-  "config",
-  "backup",
-  "backup_now",
-  "workflow",
-  "workflow_position",
-  "workflow_samples",
-  "workflow_publish",
-  "workflow_definition",
-  "rollout",
-  "daemon",
+-- The files, in the order of the help. The second field has the first words of a file's commands and aliases, unless
+-- that is just the file's name. Loading all files would double the run time of pulse, and take memory in the node.
+local FILES <const> = {
+  { "cluster", "nodes locks hyphae features remove status metrics" },
+  { "drain" },
+  { "accept_loss", "hypha" },
+  { "members_and_leaders", "members leaders voters" },
+  { "campaign_and_lock", "campaign lock" },
+  { "transfer" },
+  { "lease" },
+  { "discovery" },
+  { "septum", "septa septum" },
+  { "keys", "get put del process count scan" },
+  { "access", "revoke user role" },
+  { "audit" },
+  { "key_updates", "incr append touch expire take" },
+  { "commit" },
+  { "key_inspection", "hot why" },
+  { "trace" },
+  { "watch" },
+  { "gossip_keys", "keys" },
+  { "load" },
+  { "import" },
+  { "export" },
+  { "pubsub", "pub sub request req topics" },
+  { "scheduling", "delayed cron jobs" },
+  { "failed" },
+  { "streams", "streams stream consumers lag replay fetch" },
+  { "dlq" },
+  { "policy" },
+  { "event_log", "events log" },
+  { "topology" },
+  { "services" },
+  { "overview", "top doctor" },
+  { "config" },
+  { "backup", "backup restore" },
+  { "backup_now", "backup" },
+  { "workflow" },
+  { "workflow_position", "workflow" },
+  { "workflow_samples", "workflow" },
+  { "workflow_publish", "workflow" },
+  { "workflow_definition", "workflow" },
+  { "rollout", "workflow" },
+  { "daemon", "daemon workflow" },
 }
 
-local is_file, by_name = {}, {}
-for _, file in ipairs(FILES) do is_file[file] = true end
-
--- Most nodes are asked for few of them, and hold only those.
-local function load(file)
-  local found = require("mycorrizal.command." .. file)
-  for _, definition in ipairs(found) do
-    by_name[definition.name] = definition
-    if definition.alias then by_name[definition.alias] = definition end
+local function load(first_word)
+  local definitions <const> = {}
+  for _, file in ipairs(FILES) do
+    if not first_word or (" %s "):format(file[2] or file[1]):find(" " .. first_word .. " ", 1, true) then
+      local found <const> = require("mycorrizal.command." .. file[1])
+      table.move(found, 1, #found, #definitions + 1, definitions)
+    end
   end
-  return found
+  return definitions
 end
 
 --- All commands, in the order in which they are explained.
 ---@return myco.command[]
-function M.all()
-  local definitions = {}
-  for _, file in ipairs(FILES) do
-    for _, definition in ipairs(load(file)) do definitions[#definitions + 1] = definition end
-  end
-  return definitions
-end
+function M.all() return load() end
 
 --- A command by its name.
 ---@param name string
 ---@return myco.command?
 function M.find(name)
-  local file = name:match "^%S*" -- mostly it is called like what it is for
-  if is_file[file] then load(file) end
-  if not by_name[name] then M.all() end
-  return by_name[name]
+  for _, definition in ipairs(load(name:match "^%S*")) do
+    if definition.name == name or definition.alias == name then return definition end
+  end
 end
 
 -- ── Checking ──

@@ -62,6 +62,21 @@ describe("kafka", function()
     assert.equal(1, try("127.0.0.1:" .. require("spec.support.cluster").free_ports(1)[1]).status)
   end)
 
+  it("creates no topic without create = true, although the broker would", function()
+    local folder <const>, topic <const> = helper.new_folder(), new_topic() .. "-mistyped"
+    finally(function() helper.remove(folder) end)
+    local definition <const> = 'return { { "generate", count = 2 }, { "kafka", brokers = %q, topic = %q, %s } }'
+    for _, more in ipairs { "", 'settings = { ["allow.auto.create.topics"] = "true" }' } do
+      local file <const> = helper.write(folder .. "/flow.lua", definition:format(broker.brokers, topic, more))
+      local tried <const> = helper.run { "workflow", "try", file }
+      assert.equal(1, tried.status)
+      assert.matches("does not exist: create it", tried.out .. tried.err, 1, true)
+    end
+    assert.equal("ENOTFOUND", select(3, open { topic = topic, home = topic }))
+    new_topic() -- The controller handles requests in order, so it has now created any topic that was requested before.
+    assert.not_matches(topic, helper.run_program { "kcat", "-b", broker.brokers, "-L" }.out, 1, true)
+  end)
+
   -- Only the check that cuts the connection uses a relay, because the others count this process's handles.
   local function conforms(run_checks, new_place)
     check(run_checks(new_place))
@@ -248,6 +263,21 @@ describe("kafka", function()
     assert.equal('{"id":1}\n{"id":2}\n', go_on())
     broker:send(topic, '{"id":3}\n{"id":4}\n')
     assert.equal('{"id":3}\n{"id":4}\n', broker:read(topic, "-o", "stored", "-X", "group.id=" .. topic))
+  end)
+
+  it("commits a group's offset again if the first attempt fails", function()
+    local topic <const>, relay <close>, warning = new_topic(), broker:relay(), nil
+    broker:send(topic, "1\n2\n")
+    local server <const> = { settings = { ["bootstrap.servers"] = relay.brokers }, patience_ms = 30000 }
+    local group <const> = require("connectors.kafka.group").new(server, topic, function(_, text) warning = text end)
+    relay:cut()
+    group:settle(topic .. "/0", 1)
+    helper.wait_until("the failure", 60, function() return warning end)
+    relay:join()
+    helper.wait_until("the offset", 60, function()
+      return broker:read(topic, "-o", "stored", "-X", "group.id=" .. topic, "-X", "enable.auto.commit=false") == "2\n"
+    end, "500ms")
+    group:close()
   end)
 
   it("begins now, or at a time, and finds new partitions", function()

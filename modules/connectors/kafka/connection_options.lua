@@ -77,6 +77,7 @@ function M.read(options, context)
     ["bootstrap.servers"] = options.brokers, ["client.id"] = "mycorrizal",
     ["security.protocol"] = (options.user and "SASL_" or "") .. (is_secure and "SSL" or "PLAINTEXT"),
     ["reconnect.backoff.max.ms"] = 2000,
+    ["allow.auto.create.topics"] = "false", -- Otherwise a producer creates a topic just by requesting its metadata.
   }
   if is_secure then
     local done, message, code = add_tls(settings, options, context)

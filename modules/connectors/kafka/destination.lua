@@ -119,6 +119,7 @@ M.unchecked = "the permission to write or create topics, or the size limit for m
 function M.would(options, context)
   local server <const>, wrong = read_options(options, context)
   if not server then return nil, wrong end
+  server.settings["allow.auto.create.topics"] = "false" -- A dry run creates nothing, whatever `settings` specifies.
   local client <const>, failure = clients.open(server, true, {})
   if not client then return nil, failure end
   local _ <close> = setmetatable({}, { __close = function() client:close() end })

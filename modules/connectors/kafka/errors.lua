@@ -12,6 +12,7 @@ local REPLACED <const> = {
   "ECONFLICT",
 }
 local BUSY <const> = { "too few replicas of the Kafka partition are available: %s", "EUNAVAILABLE" }
+local NO_COORDINATOR <const> = { "the coordinator on the Kafka broker is not ready: %s", "EUNAVAILABLE" }
 local TOO_LARGE <const> = {
   "the message batch is too large for the topic (%s): set `largest` to at most the topic's max.message.bytes",
   "ERANGE",
@@ -28,6 +29,8 @@ local KNOWN <const> = {
   TOPIC_EXCEPTION = { "invalid topic name: %s", "EINVAL" },
   _FENCED = REPLACED, PRODUCER_FENCED = REPLACED, INVALID_PRODUCER_EPOCH = REPLACED,
   NOT_ENOUGH_REPLICAS = BUSY, NOT_ENOUGH_REPLICAS_AFTER_APPEND = BUSY, MSG_SIZE_TOO_LARGE = TOO_LARGE,
+  NOT_COORDINATOR = NO_COORDINATOR, COORDINATOR_NOT_AVAILABLE = NO_COORDINATOR,
+  COORDINATOR_LOAD_IN_PROGRESS = NO_COORDINATOR, _WAIT_COORD = NO_COORDINATOR,
 }
 
 -- What OpenSSL finds wrong with a certificate (x509_vfy.h); others are about who signed it.

@@ -14,6 +14,9 @@ function(myco_test name)
   endforeach()
   target_link_libraries(test_${name} PRIVATE myco_warnings ${ARG_LIBS})
   myco_test_objects(test_${name} ${ARG_LAYERS})
+  if(MYCO_SANITIZE STREQUAL "thread")
+    target_sources(test_${name} PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/test/tsan_close.c)
+  endif()
   add_test(NAME c/${name} COMMAND test_${name})
   set(seconds 360) # only detects hangs: a sanitizer on a busy machine is several times slower
   if(CMAKE_CROSSCOMPILING_EMULATOR) # twenty times slower
@@ -22,8 +25,15 @@ function(myco_test name)
   set_tests_properties(c/${name} PROPERTIES TIMEOUT ${seconds})
 endfunction()
 
+# Nearly every test links the whole library. mold does that many times faster than the default linker.
+include(CheckLinkerFlag)
+check_linker_flag(C -fuse-ld=mold MYCO_HAVE_MOLD)
+
 # Object libraries do not pass their objects on: collect those of every layer below, once.
 function(myco_test_objects target)
+  if(MYCO_HAVE_MOLD AND target MATCHES "^(test|fuzz)_")
+    target_link_options(${target} PRIVATE -fuse-ld=mold)
+  endif()
   set(todo ${ARGN})
   set(done "")
   while(todo)

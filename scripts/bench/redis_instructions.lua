@@ -17,9 +17,15 @@ local SAMPLES <const>, PIPELINE <const>, KEYS <const> = 3, 16, 1000
 local RENAMES <const> = 200 -- per sample, so that one extra iteration of the node's loop does not matter
 local RENAME_AND_BACK <const> = resp.command { "rename", "large", "new" } .. resp.command { "rename", "new", "large" }
 
+-- Callgrind counts each byte of a `rep movsb` as an instruction. How much realloc() copies depends on the layout of the
+-- heap, and so on timing, which changed the count of LRANGE by half. These settings make glibc use vector instructions.
+local TUNABLES <const> =
+  "GLIBC_TUNABLES=glibc.cpu.x86_rep_movsb_threshold=0x40000000:glibc.cpu.x86_rep_stosb_threshold=0x40000000"
+
 -- Callgrind writes its counters to a new file whenever the node enters the function of LCS, which no workload uses.
 local function callgrind(folder)
   return {
+    "env", TUNABLES,
     "valgrind", "--tool=callgrind", "--callgrind-out-file=" .. folder .. "/counts", "--dump-before=redis_do_lcs",
     "--toggle-collect=run_timers", "--collect-atstart=yes", "--dump-line=no",
   }

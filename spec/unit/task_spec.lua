@@ -190,6 +190,9 @@ describe("a guarded task", function()
   end)
 
   it("survives a long garbage collection where it cannot be paused", function()
+    local heap <const> = {} -- luacheck: ignore 241
+    -- It makes each collection one slow step, instead of thousands of fast ones.
+    for i = 1, 200000 do heap[i] = {} end
     local guarded = run(function()
       string.gsub("x", ".", function()
         local started = os.clock()

@@ -15,7 +15,7 @@ for i = 1, AT_ONCE do -- The notes are random, because the buffer would compress
   NOTES[i] = ("x"):rep(970):gsub(".", function() return string.char(math.random(97, 122)) end)
 end
 
-local server <close> = postgres.start()
+local server <close> = postgres.start "fsync = off"
 server:ask "create table lines (id int primary key, note text)"
 
 local folder <const> = helper.new_folder()

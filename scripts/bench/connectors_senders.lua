@@ -107,7 +107,7 @@ return {
     return listeners('{ "http", listen = "127.0.0.1:PORT" }', NGINX, 1000000, post(10000, input("posts", 100, RECORD)))
   end },
   { "mqtt", "mosquitto_sub", function()
-    local count <const>, broker <const> = 50000, mosquitto.start()
+    local count <const>, broker <const> = 50000, mosquitto.start(mosquitto.UNLIMITED_QUEUE)
     local lines <const> = assert(io.open(input("mqtt", count, RECORD))):read "a"
     local function publish() assert(broker:publish_lines("orders", lines, 1):wait_end() == 0) end
     local name = 0

@@ -67,7 +67,7 @@ local function orders(is_read, time)
 end
 
 local function of_postgres(is_read)
-  local server <const>, csv <const> = postgres.start(), kit.input("orders.csv", COUNT, ROW)
+  local server <const>, csv <const> = postgres.start "fsync = off", kit.input("orders.csv", COUNT, ROW)
   local function psql(sql) return function() return { server.bin .. "/psql", "-Xq", server.url, "-c", sql } end end
   return {
     step = ("{ 'postgres', url = %q, table = 'orders' }"):format(server.url),
@@ -118,7 +118,7 @@ local function of_sqlite(is_read)
 end
 
 local function of_redis()
-  local server <const> = redis.start()
+  local server <const> = redis.start("--appendonly", "yes", "--save", "")
   local commands <const> = kit.input("commands", COUNT, ("rpush orders '%s'\r"):format(RECORD))
   return {
     step = ("{ 'redis', url = %q, list = 'orders' }"):format(server.url),

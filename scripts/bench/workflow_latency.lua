@@ -9,7 +9,7 @@ local task <const> = require "mycorrizal.task"
 
 local RATE <const>, SECONDS <const> = tonumber((...)) or 1000, tonumber((select(2, ...))) or 20
 
-local server <close> = postgres.start()
+local server <close> = postgres.start "fsync = off"
 server:ask "alter system set track_commit_timestamp = on"
 server:kill()
 server:start()

@@ -80,7 +80,7 @@ local plane <const>, api <const>, stop <const> = control.start()
 local token <const> = helper.pulse(plane, { "daemon", "invite" }).out:match "%x+"
 most = math.max(most, measure("a daemon", to_file, "--control", api.api:match "^%a+://[^/]+", "--token", token))
 stop()
-local server <close> = postgres.start()
+local server <close> = postgres.start "fsync = off"
 most = math.max(most, measure("PostgreSQL", function(i)
   return ('"postgres", url = %q, table = "lines%d", create = true'):format(server.url, i)
 end))

@@ -27,7 +27,7 @@ end
 describe("the contract of connectors", function()
   local server
   if postgres.why_not() then return pending(postgres.why_not()) end
-  setup(function() server = postgres.start() end)
+  setup(function() server = postgres.start_logical() end)
   teardown(function() server:stop() end)
 
   local function new_place()

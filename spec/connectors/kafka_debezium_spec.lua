@@ -38,7 +38,7 @@ describe("changes in Kafka topics", function()
 
   it("copy a PostgreSQL database through a topic for each table", function()
     if postgres.why_not() then return pending(postgres.why_not()) end
-    local source <const> = postgres.start()
+    local source <const> = postgres.start_logical()
     finally(function() source:stop() end)
     local copy <const> = source:database "copy"
     source:ask(TABLES)

@@ -107,6 +107,8 @@ describe("the source mqtt", function()
   end)
 
   it("holds to the contract of connectors", function()
+    -- The checks stall the source. With its default settings, the broker would then drop messages.
+    local broker <close> = mosquitto.start(mosquitto.UNLIMITED_QUEUE) -- luacheck: ignore 431
     local line <const> = ('{"id":%%d,"large":7300000000000000123,"text":"%s"}\n'):format(("x"):rep(800))
     local topic, places = nil, 0
     local function new_place()

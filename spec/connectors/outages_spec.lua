@@ -92,7 +92,7 @@ describe("a full disk", function()
   end)
 
   it("is waited for by redis", function()
-    local server <const> = redis.start()
+    local server <const> = redis.start("--appendonly", "yes")
     finally(function() server:stop() end)
     server:kill()
     if not mount(server.folder, "8m") then return pending "a file system of its own needs root" end

@@ -214,7 +214,7 @@ describe("Parquet", function()
 
     it("uses the column types of a database table", function()
       if postgres.why_not() then return pending(postgres.why_not()) end
-      local server <const> = postgres.start()
+      local server <const> = postgres.start_logical()
       finally(function() server:stop() end)
       server:ask [[create table t (id int2 primary key, price numeric(9,2), free numeric, odd numeric(5,0), r float4,
           raw bytea, day date, clock time, local timestamp, instant timestamptz, u uuid, days date[], doc jsonb,

@@ -15,7 +15,7 @@ describe("postgres behind PgBouncer", function()
   local server, folder
   if postgres.why_not() then return pending(postgres.why_not()) end
   setup(function()
-    server = postgres.start()
+    server = postgres.start_logical()
     server:ask [[alter database mycorrizal set bytea_output = escape; alter database mycorrizal set datestyle = german;
       alter database mycorrizal set timezone = 'Asia/Tokyo';
       alter database mycorrizal set standard_conforming_strings = off]]

@@ -18,7 +18,7 @@ end
 
 describe("redis", function()
   local server
-  setup(function() server = redis.start("--appendfsync", "always") end)
+  setup(function() server = redis.start("--appendonly", "yes", "--appendfsync", "always") end)
   teardown(function() server:stop() end)
 
   local number = 0

@@ -13,7 +13,7 @@ describe("tables that are created for a backlog of changes", function()
   local server, maria, source, copies, step
   local count = 0
 
-  setup(function() server, maria = postgres.start(), mysql.start() end)
+  setup(function() server, maria = postgres.start_logical(), mysql.start() end)
   teardown(function()
     server:stop()
     maria:stop()

@@ -14,7 +14,7 @@ describe("created tables", function()
   local server, maria, source, copies
   local count = 0
 
-  setup(function() server, maria = postgres.start(), mysql.start() end)
+  setup(function() server, maria = postgres.start_logical(), mysql.start() end)
   teardown(function()
     server:stop()
     maria:stop()

@@ -24,7 +24,7 @@ describe("the SQL connectors", function()
   end
 
   setup(function()
-    source, maria = postgres.start(), mysql.start()
+    source, maria = postgres.start_logical(), mysql.start()
     copy = source:database "copy"
     databases.postgres = {
       step = ('"postgres", url = %q'):format(copy.url), ask = function(sql) return copy:ask(sql) end,

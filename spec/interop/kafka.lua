@@ -82,7 +82,7 @@ describe("kafka", function()
   local function rows(server, name) return server:ask(("select t::text from %s t order by 1"):format(name)) end
 
   it("applies what Debezium writes, with and without schemas", function()
-    database = postgres.start()
+    database = postgres.start_logical()
     database:ask(TABLES .. ";" .. ROWS .. "; create publication everything for all tables")
     broker:topic "wrapped.public.loose" -- The changes of a table without a key are in order only in one partition.
     connect { debezium("wrapped", "public.*", true), debezium("bare", "public.plain", false) }
@@ -101,7 +101,7 @@ describe("kafka", function()
   end)
 
   it("writes envelopes that Kafka Connect's JsonConverter reads", function()
-    database = postgres.start()
+    database = postgres.start_logical()
     database:ask(TABLES .. ";" .. ROWS)
     local send <const> = broker:workflow(([[return { { "postgres-changes", url = %q, tables = "public.*" }, { "kafka",
       brokers = "BROKERS", topic = "own.{_table}", as = "debezium", create = true } }]]):format(database.url), folder)

@@ -9,7 +9,9 @@ for kind, support in pairs { postgres = postgres, mysql = mysql } do
     local server, folder
 
     if support.why_not() then return pending(support.why_not()) end
-    setup(function() server = kind == "mysql" and mysql.start_with_binlog("mariadb"):fresh() or postgres.start() end)
+    setup(function()
+      server = kind == "mysql" and mysql.start_with_binlog("mariadb"):fresh() or postgres.start_logical()
+    end)
     teardown(function() server:stop() end)
     before_each(function()
       folder = helper.new_folder()

@@ -31,7 +31,7 @@ describe("changes of a database", function()
     local server, destination
 
     if postgres.why_not() then return pending(postgres.why_not()) end
-    setup(function() server = postgres.start() end)
+    setup(function() server = postgres.start_logical() end)
     teardown(function() server:stop() end)
     before_each(function()
       server:ask [[drop schema public cascade; create schema public;

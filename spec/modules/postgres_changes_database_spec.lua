@@ -16,7 +16,7 @@ describe("postgres-changes with a whole database", function()
   local server, source, replica
 
   if postgres.why_not() then return pending(postgres.why_not()) end
-  setup(function() server = postgres.start() end)
+  setup(function() server = postgres.start_logical() end)
   teardown(function() server:stop() end)
   before_each(function() source, replica = sources.new(server), {} end)
   after_each(function()

@@ -13,7 +13,7 @@ describe("postgres-changes after DDL", function()
   local server, source, rows
 
   if postgres.why_not() then return pending(postgres.why_not()) end
-  setup(function() server = postgres.start() end)
+  setup(function() server = postgres.start_logical() end)
   teardown(function() server:stop() end)
   before_each(function() source, rows = sources.new(server), {} end)
   after_each(function() source:close() end)

@@ -9,7 +9,7 @@ describe("a workflow from postgres-changes", function()
   local server, source, copy, folder
   local count = 0
 
-  setup(function() server = postgres.start() end)
+  setup(function() server = postgres.start_logical() end)
   teardown(function() server:stop() end)
   before_each(function()
     count, folder = count + 1, helper.new_folder()

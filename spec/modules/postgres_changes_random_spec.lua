@@ -23,7 +23,7 @@ describe("postgres-changes with random tables and statements", function()
   local server
 
   if postgres.why_not() then return pending(postgres.why_not()) end
-  setup(function() server = postgres.start() end)
+  setup(function() server = postgres.start_logical() end)
   teardown(function() server:stop() end)
 
   for seed = tonumber(FIRST), tonumber(LAST) do

@@ -13,7 +13,7 @@ describe("changes of PostgreSQL", function()
   local server, source, side, context, log
 
   if postgres.why_not() then return pending(postgres.why_not()) end
-  setup(function() server = postgres.start() end)
+  setup(function() server = postgres.start_logical() end)
   teardown(function() server:stop() end)
 
   before_each(function()

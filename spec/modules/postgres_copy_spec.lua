@@ -16,7 +16,7 @@ describe("the first copy of a table", function()
   local server, source
 
   if postgres.why_not() then return pending(postgres.why_not()) end
-  setup(function() server = postgres.start() end)
+  setup(function() server = postgres.start_logical() end)
   teardown(function() server:stop() end)
   before_each(function() source = sources.new(server) end)
   after_each(function() source:close() end)

@@ -36,7 +36,7 @@ end
 describe("PostgreSQL's types", function()
   it("are in another database as they were", function()
     if postgres.why_not() then return pending(postgres.why_not()) end
-    local server <close> = postgres.start()
+    local server <close> = postgres.start_logical()
     local copy = setmetatable({ url = server.url:gsub("mycorrizal$", "copy") }, { __index = server })
     server:ask "create database copy"
     local sql = table_of()

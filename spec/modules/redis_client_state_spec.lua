@@ -23,7 +23,7 @@ describe("a Redis client", function()
     node, address = nodes.start(folder, 'timeout = "30s"')
     -- After a lease has lapsed, an invalidation can arrive late.
     assert.equal(0, helper.pulse(node, { "-e", 'assert(nodosum:set_lease "10s")' }).status)
-    valkey = redis.start_valkey()
+    valkey = redis.start_valkey("--appendonly", "yes") -- WAITAOF needs it.
   end)
 
   teardown(function()

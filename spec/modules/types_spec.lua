@@ -30,7 +30,7 @@ describe("types", function()
 
   if postgres.why_not() then return pending(postgres.why_not()) end
   setup(function()
-    source = postgres.start()
+    source = postgres.start_logical()
     other = source:database("other")
     folder = helper.new_folder()
   end)

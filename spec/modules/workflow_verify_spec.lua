@@ -59,7 +59,7 @@ describe("syncing a database", function()
   local count = 0
 
   if postgres.why_not() or mysql.why_not() then return pending(postgres.why_not() or mysql.why_not()) end
-  setup(function() server, maria = postgres.start(), IS_ALL and mysql.start() end)
+  setup(function() server, maria = postgres.start_logical(), IS_ALL and mysql.start() end)
   teardown(function()
     server:stop()
     if maria then maria:stop() end

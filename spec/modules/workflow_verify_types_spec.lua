@@ -55,7 +55,7 @@ describe("verifying created tables", function()
   local server, maria, folder, file, workflow
 
   if postgres.why_not() or mysql.why_not() then return pending(postgres.why_not() or mysql.why_not()) end
-  setup(function() server, maria = postgres.start(), mysql.start() end)
+  setup(function() server, maria = postgres.start_logical(), mysql.start() end)
   teardown(function()
     server:stop()
     maria:stop()

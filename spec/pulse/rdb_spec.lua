@@ -29,7 +29,7 @@ describe("RDB files", function()
   lazy_setup(function()
     cluster = rdb.start_nodes { "n1" }
     valkey =
-      servers.start_valkey("--enable-debug-command", "yes", "--sanitize-dump-payload", "yes", "--appendonly", "no")
+      servers.start_valkey("--enable-debug-command", "yes", "--sanitize-dump-payload", "yes")
     ours, judge, path = rdb.connect(cluster.nodes.n1.port), rdb.connect(valkey.port), valkey.folder .. "/dump.rdb"
   end)
   lazy_teardown(function()

@@ -65,7 +65,7 @@ end $$]]
 ---@param apart boolean? each has a server of its own
 ---@return spec.twins
 function M.start(apart)
-  local from = postgres.start()
+  local from = postgres.start_logical()
   local self = setmetatable({ from = from, to = apart and postgres.start() or from:database("twin") }, Twins)
   for _, server in ipairs { self.from, self.to } do server:ask(TABLES) end
   self.from:ask(WORK)

@@ -11,19 +11,24 @@ local M <const> = {}
 ---@field tls_url string where ana may read shop/#
 ---@field ca string
 ---@field password_file string
+---@field private settings string
 local Mosquitto <const> = {}
 Mosquitto.__index = Mosquitto
 
-local function call(...)
-  local ran = helper.run_program { "scripts/mqtt-server", ... }
+--- The setting that removes the default limit of 1,000 queued messages per client.
+M.UNLIMITED_QUEUE = "max_queued_messages 0"
+
+local function call(self, ...)
+  local ran = helper.run_program { "env", "MQTT_SETTINGS=" .. self.settings, "scripts/mqtt-server", ... }
   if ran.status ~= 0 then error(ran.err, 3) end
   return ran.out
 end
 
---- Starts one.
+--- Starts a broker with the default settings.
+---@param settings string? Additional lines for mosquitto.conf.
 ---@return spec.mosquitto
-function M.start()
-  local self = setmetatable({ folder = helper.new_folder() }, Mosquitto)
+function M.start(settings)
+  local self = setmetatable({ folder = helper.new_folder(), settings = settings or "" }, Mosquitto)
   self:go_on()
   return self
 end
@@ -31,20 +36,20 @@ end
 --- Starts it again, with what it knew.
 function Mosquitto:go_on()
   local said <const> = {}
-  for name, value in call("start", self.folder):gmatch "([%w_]+)=([^\n]*)" do said[name] = value end
+  for name, value in call(self, "start", self.folder):gmatch "([%w_]+)=([^\n]*)" do said[name] = value end
   self.url, self.port, self.tls_url = said.MQTT_URL, said.MQTT_PORT, said.MQTT_TLS_URL
   self.ca, self.password_file = said.MQTT_CA, said.MQTT_PASSWORD_FILE
 end
 
 --- Ends it; sessions and their messages stay.
-function Mosquitto:stop() call("stop", self.folder) end
+function Mosquitto:stop() call(self, "stop", self.folder) end
 
 --- Publishes by mosquitto_pub; a message each line when there is an input.
 ---@param topic string
 ---@param message string?
 ---@param ... string more arguments
 function Mosquitto:publish(topic, message, ...)
-  call("pub", "-p", self.port, "-q", "2", "-t", topic, "-m", message, ...)
+  call(self, "pub", "-p", self.port, "-q", "2", "-t", topic, "-m", message, ...)
 end
 
 --- The same for each line of a text, on one connection. mosquitto_pub loses some when there are more than 65535.
@@ -57,7 +62,7 @@ function Mosquitto:publish_lines(topic, lines, qos)
     { "scripts/mqtt-server", "pub", "-p", self.port, "-q", tostring(qos), "-t", topic, "-l" }, { input = lines })
 end
 
-function Mosquitto:close() call("remove", self.folder) end
+function Mosquitto:close() call(self, "remove", self.folder) end
 Mosquitto.__close = Mosquitto.close
 
 return M

@@ -89,7 +89,7 @@ end
 ---@return spec.mysql
 function Mysql:fresh(name)
   name = name or self.database
-  local sql = ("drop database if exists %s; create database %s"):format(name, name)
+  local sql = ("drop database if exists %s; create database %s character set utf8mb4"):format(name, name)
   assert(run { "scripts/mysql-server", "ask", self.folder, sql })
   if name == self.database then return self end
   local other = { url = self.url:gsub("/[^/]*$", "/" .. name), database = name, stop = function() end }

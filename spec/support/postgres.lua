@@ -31,12 +31,17 @@ local function server(word, folder, before)
   return process.out
 end
 
---- Starts one. Ends with stop().
+--- Starts a server with the default settings. Call stop() to remove it.
+---@param settings string? Additional lines for postgresql.conf.
 ---@return spec.postgres
-function M.start()
+function M.start(settings)
   local folder = assert(uv.fs_mkdtemp("/tmp/myco-postgres-XXXXXX"))
-  return setmetatable({ folder = folder }, Postgres):start()
+  return setmetatable({ folder = folder }, Postgres):start { "env", "POSTGRES_SETTINGS=" .. (settings or "") }
 end
+
+--- Starts a server whose changes the postgres-changes source can read.
+---@return spec.postgres
+function M.start_logical() return M.start "wal_level = logical" end
 
 --- The same with a small disk, FOLDER/small, which only the server sees. nil: not allowed here.
 ---@param size string "6M"
@@ -46,7 +51,8 @@ function M.start_small(size)
   local folder = assert(uv.fs_mkdtemp("/tmp/myco-postgres-XXXXXX"))
   local mount = ('mkdir %s/small && mount -t tmpfs -o size=%s,mode=777 tmpfs %s/small && exec "$@"'):format(
     folder, size, folder)
-  return setmetatable({ folder = folder }, Postgres):start { "unshare", "--mount", "sh", "-c", mount, "sh" }
+  return setmetatable({ folder = folder }, Postgres)
+    :start { "env", "POSTGRES_SETTINGS=", "unshare", "--mount", "sh", "-c", mount, "sh" }
 end
 
 --- Starts it again, at the same address.

@@ -76,7 +76,7 @@ end
 function Redis:go_on()
   local server <const> = self.server and { self.server } or program "redis-server"
   self.process = helper.spawn(with(server, "--port", self.port, "--bind", "127.0.0.1", "--dir",
-    self.folder, "--appendonly", "yes", "--save", "", table.unpack(self.arguments)))
+    self.folder, table.unpack(self.arguments)))
   helper.wait_until("redis", 60, function() return self:ask("ping") == "PONG" end)
 end
 

@@ -15,7 +15,7 @@ local AT_ONCE <const> = 1000
 return {
   kills = 4,
   run = function(times)
-    local broker <close> = mosquitto.start()
+    local broker <close> = mosquitto.start(mosquitto.UNLIMITED_QUEUE)
     local folder <const>, count, sum = helper.new_folder(), 0, 0
     local file <const> = helper.write(folder .. "/orders.lua", DEFINITION:format(broker.url))
     local function ask(sql) return (helper.run_program({ "sqlite3", folder .. "/shop.db", sql }).out:gsub("\n", "")) end

@@ -68,7 +68,7 @@ end
 return {
   kills = 9, why_not = postgres.why_not,
   run = function(times)
-    local server <close> = postgres.start()
+    local server <close> = postgres.start_logical()
     server:ask(TABLE:gsub("%%%%", "%%"))
     server:ask "create database copy"
     local copy = setmetatable({ url = server.url:gsub("mycorrizal$", "copy") }, { __index = server })

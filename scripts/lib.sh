@@ -24,9 +24,13 @@ build() {
   local preset=$1 log=build/$1/build.log
   shift
   # What was compiled here is not compiled again, not even in a copy of this tree elsewhere.
-  if have ccache; then export CMAKE_C_COMPILER_LAUNCHER=ccache CCACHE_BASEDIR=$top CCACHE_NOHASHDIR=1 CCACHE_SLOPPINESS=locale; fi
+  # In depend mode, ccache does not run the preprocessor a second time on a miss.
+  if have ccache; then
+    export CMAKE_C_COMPILER_LAUNCHER=ccache CCACHE_BASEDIR=$top CCACHE_NOHASHDIR=1 CCACHE_SLOPPINESS=locale CCACHE_DEPEND=1
+  fi
   mkdir -p "build/$preset"
-  if ! { [ -e "build/$preset/build.ninja" ] || cmake --preset "$preset"; } >"$log" 2>&1 ||
+  # shellcheck disable=SC2016 # The inner shell expands its argument.
+  if ! flock "build/$preset" sh -c '[ -e "build/$0/build.ninja" ] || cmake --preset "$0"' "$preset" >"$log" 2>&1 ||
     ! flock "build/$preset" cmake --build --preset "$preset" ${1:+--target "$@"} 2>&1 | ${build_shows:-cat} >>"$log"; then
     grep -E 'error|Error|FAILED|undefined|multiple definition' -A 5 "$log" | cut -c 1-300 | head -60 >&2
     say "$(basename "$self"): build/$preset failed, see $log" >&2
@@ -105,19 +109,6 @@ find_go() {
     micromamba create -q -y -p "$top/build/go" --override-channels -c conda-forge go-nocgo=1.26 >&2 || return 1
   fi
   say "$top/build/go/bin/go"
-}
-
-# Builds VictoriaLogs in build/victorialogs. It is the receiver in the tests of the log destinations.
-victorialogs_version=v1.52.2
-has_victorialogs() { grep -qsxF "$victorialogs_version" "$top/build/victorialogs/.installed"; }
-install_victorialogs() {
-  local go
-  has_victorialogs && return
-  go=$(find_go) || return 1
-  say "building VictoriaLogs, which takes about a minute" >&2
-  CGO_ENABLED=0 GOTOOLCHAIN=auto GOBIN=$top/build/victorialogs "$go" install -ldflags='-s -w' -gcflags=all=-dwarf=false \
-    "github.com/VictoriaMetrics/VictoriaLogs/app/victoria-logs@$victorialogs_version" >&2 || return 1
-  say "$victorialogs_version" >"$top/build/victorialogs/.installed"
 }
 
 is_node_new() { have npm && [ "$(node -p 'process.versions.node.split(".")[0] >= 20' 2>/dev/null)" = true ]; }

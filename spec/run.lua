@@ -33,7 +33,7 @@ end
 table.move(given, 1, #given, #words + 1, words)
 if #pages > 0 then
   require("luv").os_setenv("SPEC_PAGES", table.concat(pages, " "))
-  words[#words + 1] = "spec/docs"
+  words[#words + 1] = "spec/docs/pages_spec.lua"
 elseif not has_path then
   for _, folder in ipairs(FOLDERS) do
     if has_specs(folder) and not without[folder] then words[#words + 1] = folder end

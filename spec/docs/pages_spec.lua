@@ -37,16 +37,11 @@ local helper = require "spec.support.helper"
 local pages = require "spec.support.markdown_page"
 local readers = require "spec.support.manual_reader"
 
-local ELSEWHERE_MAX <const> = 10
-local FRONT <const> = { "README.md", "runtime/README.md", "lua/README.md", "modules/README.md" }
-
 -- The pages named on the command line of scripts/spec, or all pages.
 local function chosen_pages()
   local paths = {}
   for path in (os.getenv("SPEC_PAGES") or ""):gmatch("%S+") do paths[#paths + 1] = path end
-  if #paths > 0 then return paths end
-  paths = pages.find("docs")
-  return table.move(paths, 1, #paths, #FRONT + 1, { table.unpack(FRONT) })
+  return #paths > 0 and paths or pages.all()
 end
 
 -- The blocks of the section that a page begins after.
@@ -81,30 +76,16 @@ local function find_other(block, path)
   end
 end
 
-local prefix, elsewhere = nil, {}
+local prefix
 local why_not = readers.why_not()
 
-setup(function()
-  prefix = helper.new_folder()
-  if not why_not then readers.install(prefix) end
+teardown(function()
+  if prefix then helper.remove(prefix) end
 end)
-
-teardown(function() helper.remove(prefix) end)
 
 for _, path in ipairs(chosen_pages()) do
   local page = pages.read(path)
-  if page.marks.spec then
-    local spec <close> = assert(io.open(page.marks.spec))
-    assert(spec:read("a"):find(path, 1, true), ("%s does not run %s"):format(page.marks.spec, path))
-    page.blocks = {}
-  elseif page.marks.elsewhere then
-    elsewhere[#elsewhere + 1] = ("%s: %s"):format(path, page.marks.elsewhere)
-    page.blocks = {}
-  end
-  for _, block in ipairs(page.blocks) do
-    local why = block.marks.elsewhere
-    if why then elsewhere[#elsewhere + 1] = ("%s:%d: %s"):format(path, block.line, why) end
-  end
+  if page.marks.spec or page.marks.elsewhere then page.blocks = {} end -- elsewhere_spec.lua checks these pages.
 
   describe(path, function()
     local reader
@@ -112,6 +93,10 @@ for _, path in ipairs(chosen_pages()) do
 
     setup(function()
       if why_not or #page.blocks == 0 then return end
+      if not prefix then
+        prefix = helper.new_folder()
+        readers.install(prefix)
+      end
       reader = readers.new(prefix)
       for _, block in ipairs(blocks_before(page)) do
         local message, line = reader:run(block, page)
@@ -138,10 +123,3 @@ for _, path in ipairs(chosen_pages()) do
     end
   end)
 end
-
-describe("what runs elsewhere", function()
-  it(("is %d of all blocks, %d at most"):format(#elsewhere, ELSEWHERE_MAX), function()
-    for _, place in ipairs(elsewhere) do print("# not run here: " .. place) end
-    assert(#elsewhere <= ELSEWHERE_MAX)
-  end)
-end)

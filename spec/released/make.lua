@@ -1,5 +1,5 @@
--- Keeps what this version stores, for all that come after it: mycorrizal lua spec/released/make.lua NAME, by way of
--- scripts/released. Writes spec/released/NAME/ with the archives killed and stopped, and with expected.json.
+-- Keeps what this version stores, for all that come after it: mycorrizal lua spec/released/make.lua DIR, by way of
+-- scripts/released. Fills the directory with the archives killed and stopped, and with expected.json.
 
 package.path = "./?.lua;" .. package.path
 
@@ -11,8 +11,7 @@ local protocols <const> = require "spec.released.protocols"
 
 local NODES <const> = { "n1", "n2", "n3" }
 
-local name <const> = ...
-local folder <const> = assert(name, "no name was given") and "spec/released/" .. name
+local folder <const> = assert((...), "no directory was given")
 
 --- Packs the folders of all nodes, which have ended, and the object store.
 local function pack(cluster, archive)

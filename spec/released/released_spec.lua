@@ -9,9 +9,10 @@ local protocols <const> = require "spec.released.protocols"
 local uv <const> = require "luv"
 
 local NODES <const> = { "n1", "n2", "n3" }
+local FIXTURES <const> = os.getenv "SPEC_RELEASED" or "spec/released"
 
 local function versions()
-  local found, entries = {}, uv.fs_scandir "spec/released"
+  local found, entries = {}, uv.fs_scandir(FIXTURES)
   for name, kind in uv.fs_scandir_next, entries do
     if kind == "directory" then found[#found + 1] = name end
   end
@@ -40,7 +41,7 @@ local function check_guards(cluster, lacks)
 end
 
 for _, version in ipairs(versions()) do
-  local folder <const> = "spec/released/" .. version
+  local folder <const> = FIXTURES .. "/" .. version
 
   describe("released " .. version, function()
     local cluster, expected, lacks

@@ -75,6 +75,13 @@ function M.find(directory)
   return paths
 end
 
+--- Returns the paths of all pages whose examples are tested.
+---@return string[]
+function M.all()
+  local paths <const> = M.find "docs"
+  return table.move(paths, 1, #paths, 5, { "README.md", "runtime/README.md", "lua/README.md", "modules/README.md" })
+end
+
 -- ── What was printed, compared with what the page shows ──
 
 -- What differs from one run to the next, and counts for nothing: both sides get the same word for it.

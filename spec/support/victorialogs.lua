@@ -75,7 +75,7 @@ Server.__close = Server.close
 
 ---@return spec.victorialogs
 function M.start()
-  assert(uv.fs_stat(PROGRAM), "VictoriaLogs is not installed: run scripts/setup")
+  assert(uv.fs_stat(PROGRAM), "VictoriaLogs is not installed: run scripts/setup --all")
   local server <const> = setmetatable(
     { address = "127.0.0.1:" .. clusters.free_ports(1)[1], folder = helper.new_folder() }, Server)
   server:start()

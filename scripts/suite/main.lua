@@ -1,0 +1,126 @@
+-- The main program of scripts/test: selects jobs, runs them, and prints the results.
+
+local GROUPS <const> = require "spec.groups"
+local groups <const> = require "scripts.suite.groups"
+local jobs <const> = require "scripts.suite.jobs"
+local results <const> = require "scripts.suite.results"
+local scheduler <const> = require "scripts.suite.scheduler"
+local shell <const> = require "scripts.suite.shell"
+
+local LOGS <const> = "build/test"
+local FOREGROUND_JOBS_PER_CORE <const> = 2
+
+local function print_groups()
+  print(("%-20s %7s  %s"):format("GROUP", "MINUTES", "CONTENTS"))
+  for _, group in ipairs(GROUPS) do print(("%-20s %7d  %s"):format(group.name, group.minutes, group.about)) end
+end
+
+-- Prints the long groups that fit in the time, given the changed paths on standard input. `used` is the duration of the
+-- default tier on this machine. If that tier was slower than usual, the long groups will be too.
+local function print_choice(seconds, used, seed)
+  local changed <const> = {}
+  for path in io.lines() do changed[#changed + 1] = path end
+  local slowness <const> = math.max(1, used / 60 / GROUPS[1].minutes)
+  print(table.concat(groups.choose({ table.unpack(GROUPS, 2) }, changed, (seconds - used) / 60 / slowness, seed), " "))
+end
+
+--- Returns the jobs that the words name. A section stands for its jobs in the default tier, unless `is_all` is true.
+---@param all suite.test[]
+---@param words string[]
+---@param is_all boolean
+---@return suite.test[]
+local function select_jobs(all, words, is_all)
+  local selected <const>, used <const> = {}, {}
+  for _, job in ipairs(all) do
+    local is_in_tier <const> = is_all or not job.group
+    local is_selected = #words == 0 and is_in_tier
+    for _, word in ipairs(words) do
+      if word == job.name or word == (job.group or "default") or is_in_tier and word == job.section then
+        is_selected, used[word] = true, true
+      end
+    end
+    if is_selected then selected[#selected + 1] = job end
+  end
+  for _, word in ipairs(words) do
+    if not used[word] then error(("'%s' is not a group, a section or a test; see --help"):format(word), 0) end
+  end
+  return selected
+end
+
+---@param selected suite.test[]
+local function set_up(selected)
+  local needed <const> = {}
+  for _, job in ipairs(selected) do needed[job.group or "default"] = true end
+  for _, group in ipairs(GROUPS) do
+    if needed[group.name] and group.setup then shell.lines(("{ %s; } >&2"):format(group.setup)) end
+  end
+end
+
+---@param list suite.job[]
+---@return boolean success
+local function run(list)
+  local sections <const>, total <const> = {}, { passed = 0, failed = 0 }
+  local times <close> = assert(io.open(LOGS .. "/times.txt", "w"))
+  for i, job in ipairs(list) do
+    local name <const> = job.name:gsub("[^%w.-]+", "_"):sub(1, 100)
+    job.log = ("%s/%s/%s.log"):format(LOGS, job.section, job.section == "commands" and i .. "-" .. name or name)
+    if not sections[job.section] then
+      shell.lines(("mkdir -p %s/%s"):format(LOGS, job.section))
+      sections[job.section] = { left = 0, passed = 0, failed = 0, skipped = 0, seconds = 0, cpu_seconds = 0 }
+    end
+    sections[job.section].left = sections[job.section].left + 1
+  end
+
+  local function count(job)
+    if job.status == scheduler.NOT_RUN then return { passed = 0, failed = 0, skipped = 1 } end -- Its build has failed.
+    local log <close> = assert(io.open(job.log))
+    local output <const> = log:read "a"
+    local counts <const> = results.count(job, output)
+    if counts.failed > 0 then
+      print(("FAILED: %s (see %s)\n%s"):format(job.name, job.log, results.excerpt(job, output)))
+    end
+    return counts
+  end
+
+  local started <const> = os.time()
+  local function on_finish(job)
+    local section <const>, counts <const> = sections[job.section], count(job)
+    for name, value in pairs(counts) do section[name] = section[name] + value end
+    total.passed, total.failed = total.passed + counts.passed, total.failed + counts.failed
+    section.seconds, section.cpu_seconds = section.seconds + job.seconds, section.cpu_seconds + job.cpu_seconds
+    times:write(("%7.1f %7.1f %5d %-12s %s\n"):format(
+      job.seconds, job.cpu_seconds, os.time() - started, job.group or "default", job.name)):flush()
+    section.left = section.left - 1
+    if section.left > 0 then return end
+    print(("[%4d s] %s: %d passed, %d failed, %d skipped; its jobs took %.0f s, and %.0f s of CPU time"):format(
+      os.time() - started, job.section, section.passed, section.failed, section.skipped, section.seconds,
+      section.cpu_seconds))
+  end
+
+  local cores <const> = math.tointeger(shell.lines "nproc"[1]) --[[@as integer]]
+  local foreground <const> = math.tointeger(os.getenv "TEST_JOBS") or FOREGROUND_JOBS_PER_CORE * cores
+  print(("test: running %d jobs, with logs in %s"):format(#list, LOGS))
+  local slots <const> = { foreground = foreground, background = cores }
+  if not scheduler.run(list, slots, on_finish) then error("interrupted", 0) end
+  print(("%d passed, %d failed"):format(total.passed, total.failed))
+  return total.failed == 0 and total.passed > 0
+end
+
+local function main(...)
+  local words <const> = { ... }
+  if words[1] == "--list" then return print_groups() or true end
+  if words[1] == "--choose" then
+    return print_choice(tonumber(words[2]), tonumber(words[3]), math.tointeger(words[4])) or true
+  end
+  local is_all <const> = words[1] == "--all" and table.remove(words, 1) ~= nil
+  local all <const> = jobs.list(GROUPS)
+  groups.assign(GROUPS, all)
+  local selected <const> = select_jobs(all, words, is_all)
+  set_up(selected)
+  return run(jobs.with_builds(selected))
+end
+
+io.stdout:setvbuf "line"
+local ok <const>, result <const> = pcall(main, ...)
+if not ok then io.stderr:write("test: ", tostring(result), "\n") end
+os.exit(not ok and 2 or result and 0 or 1)

@@ -1,0 +1,293 @@
+-- The tiers of the test suite. A test runs in the default tier unless a long group lists it. scripts/suite/groups.lua
+-- documents the fields, and `scripts/test --help` the names of tests. To find slow tests, sort build/test/times.txt.
+
+---@type suite.group[]
+return {
+  {
+    name = "default", minutes = 15, about = "What scripts/test runs without arguments, including all builds",
+    covers = "",
+    tests = [[
+      asan:c/table asan:c/hypha_write asan:c/hypha_catchup asan:c/hypha_image asan:c/hypha_edit asan:c/hypha_recover
+      asan:c/journal asan:c/journal_recovery asan:c/container asan:c/log_basics asan:c/log_failover asan:c/lease
+      asan:c/swim asan:c/bus_model asan:c/group asan:c/consumers asan:c/uploads asan:c/chain asan:c/state
+      asan:c/job_control asan:c/replica_moves asan:c/sharding asan:c/net_link asan:fuzz/hypha asan:fuzz/journal
+      asan:fuzz/state asan:fuzz/frame asan:fuzz/stream sim:--seed,7,--nodes,3,--seconds,20,--all-faults,--twice
+      sim:--seed,22,--nodes,5,--seconds,20,--all-faults sim:--seed,5005,--nodes,3,--seconds,20,--disk-faults
+      sim:--seed,9005,--nodes,9,--seconds,20,--topology,cohort-stars sim:--scale,--nodes,64,--seconds,30
+      sim:--seed,3,--nodes,3,--seconds,15,--starved,95,--no-restore
+      sim:--timed,--seed,1,--seeds,4,--kills,15,--all-faults sim:--object,--seed,2,--seeds,3,--seconds,15
+      sim:--stores,--seed,5,--nodes,5 sim:--moves,--seed,1,--seeds,6,--kills,12 sim:--restarts,--seed,30
+      sim:--seed,5,--nodes,5,--seconds,10,--latency,--no-lua
+      sim:--seed,6,--nodes,3,--seconds,15,--reshard,--all-faults docs/first-steps.md docs/c.md docs/lua.md
+      docs/data.md docs/policies.md docs/testing.md]],
+  },
+  {
+    name = "analysis", minutes = 9, about = "The slow static checks: clang-tidy, cppcheck, musl, Lua types and go vet",
+    covers = "runtime/ lua/ modules/ pulse/ scripts/ spec/",
+    tests = "check:tidy check:cppcheck check:musl check:types check:go",
+  },
+  {
+    name = "simulator", minutes = 3, about = "The simulator's other fixed seeds, and a short campaign",
+    covers = "runtime/ spec/seeds.txt scripts/sim-campaign",
+    tests = "sim:*",
+    commands = {
+      { "scripts/sim-campaign -n 1 -s 1", background = true },
+    },
+  },
+  {
+    name = "sanitizers", minutes = 9, about = "The other C tests and fuzzers under AddressSanitizer and UBSan",
+    covers = "runtime/",
+    tests = "asan:*",
+  },
+  {
+    name = "core", minutes = 4, about = "The slow C tests and Lua unit tests",
+    covers = "runtime/ lua/mycorrizal/policy/",
+    tests = [[
+      c/node_full_one c/container_forms c/node_disk c/backup_cost c/hypha_random c/api_open c/subjects c/pace
+      c/route fuzz/handshake fuzz/requests spec/unit/format_detection_spec.lua spec/unit/policy_sizes_spec.lua
+      spec/unit/workflow_history_spec.lua]],
+  },
+  {
+    name = "cluster", minutes = 5,
+    about = "Membership, elections, security and upgrades, with real processes and broken networks",
+    covers = [[
+      runtime/core/ runtime/consensus/ runtime/gossip/ runtime/net/ runtime/node/ runtime/route/ runtime/store/
+      scripts/lab]],
+    tests = [[
+      spec/end_to_end/accept_loss_spec.lua spec/end_to_end/certificates_spec.lua spec/end_to_end/disk_spec.lua
+      spec/end_to_end/escalation_spec.lua spec/end_to_end/key_rotation_spec.lua spec/end_to_end/keys_spec.lua
+      spec/end_to_end/later_spec.lua spec/end_to_end/reload_spec.lua spec/end_to_end/rights_spec.lua
+      spec/end_to_end/scale_in_spec.lua spec/end_to_end/security_spec.lua spec/end_to_end/star_topology_spec.lua
+      spec/end_to_end/steady_spec.lua spec/end_to_end/topology_spec.lua spec/end_to_end/upgrade_spec.lua
+      spec/end_to_end/voters_spec.lua spec/lua_api/discovery_spec.lua spec/modules/script_spec.lua]],
+  },
+  {
+    name = "pulse", minutes = 4, about = "The command-line client, and the faults that pulse doctor must find",
+    covers = "pulse/ lua/mycorrizal/command/ lua/mycorrizal/admin/",
+    tests = [[
+      spec/doctor/backup_spec.lua spec/doctor/keys_spec.lua spec/doctor/leave_spec.lua
+      spec/doctor/manifests_spec.lua spec/doctor/nodes_spec.lua spec/doctor/restart_spec.lua
+      spec/doctor/shards_spec.lua spec/doctor/timing_spec.lua spec/pulse/cluster_spec.lua
+      spec/pulse/command_spec.lua spec/pulse/completion_spec.lua spec/pulse/keys_spec.lua spec/pulse/large_spec.lua
+      spec/pulse/load_spec.lua]],
+  },
+  {
+    name = "backup", minutes = 5, about = "Backups and restores, also against a real S3 server",
+    covers = "runtime/core/backup/ runtime/object/ modules/s3",
+    tests = [[
+      spec/end_to_end/backup_damage_spec.lua spec/end_to_end/backup_history_spec.lua
+      spec/end_to_end/recover_spec.lua spec/end_to_end/recover_backup_spec.lua spec/end_to_end/s3_spec.lua
+      spec/end_to_end/store_identity_spec.lua spec/end_to_end/store_rollback_spec.lua spec/pulse/restore_spec.lua]],
+  },
+  {
+    name = "redis", minutes = 4, about = "The Redis module, compared with Valkey; import and export",
+    covers = "modules/redis/ runtime/core/redis/ lua/mycorrizal/import/",
+    tests = [[
+      spec/end_to_end/redis_spec.lua spec/end_to_end/redis_cluster_topology_spec.lua
+      spec/end_to_end/redis_databases_spec.lua spec/end_to_end/redis_differential_spec.lua
+      spec/end_to_end/redis_frameworks_spec.lua spec/end_to_end/redis_long_spec.lua
+      spec/end_to_end/redis_passive_clients_spec.lua spec/end_to_end/redis_scripts_spec.lua
+      spec/modules/redis_edits_spec.lua spec/modules/redis_hash_expiry_spec.lua spec/modules/redis_long_spec.lua
+      spec/modules/redis_memory_spec.lua spec/modules/redis_strings_spec.lua spec/modules/redis_types_spec.lua
+      spec/pulse/import_spec.lua spec/pulse/rdb_spec.lua spec/pulse/redis_transfer_spec.lua]],
+  },
+  {
+    name = "redis-clients", minutes = 10,
+    about = "Ten Redis clients through node failures, and a long comparison with Valkey",
+    covers = "modules/redis/ spec/interop/redis",
+    commands = {
+      { "scripts/interop redis", tap = true },
+    },
+  },
+  {
+    name = "nats", minutes = 4,
+    about = "The NATS module, compared with nats-server; three clients through node failures",
+    covers = "modules/nats/ runtime/core/stream/ runtime/stream/ spec/interop/nats",
+    setup = "scripts/tools/nats-server install",
+    tests = [[
+      spec/end_to_end/jetstream_spec.lua spec/end_to_end/jetstream_batches_spec.lua
+      spec/end_to_end/jetstream_differential_spec.lua spec/end_to_end/jetstream_requests_spec.lua
+      spec/end_to_end/nats_failover_spec.lua spec/end_to_end/nats_lengths_spec.lua
+      spec/modules/jetstream_consumer_lifetime_spec.lua spec/modules/jetstream_settings_spec.lua
+      spec/modules/nats_spec.lua spec/modules/nats_monitoring_spec.lua]],
+    commands = {
+      { "scripts/interop nats", tap = true },
+    },
+  },
+  {
+    name = "workflows", minutes = 6, about = "Workflows, daemons and every connector through kills",
+    covers = [[
+      lua/mycorrizal/workflow/ lua/mycorrizal/daemon/ lua/mycorrizal/fleet/ modules/daemon/ modules/connectors/
+      spec/support/crash]],
+    setup = "scripts/tools/victorialogs install",
+    tests = [[
+      spec/end_to_end/daemon_health_spec.lua spec/end_to_end/daemon_move_spec.lua
+      spec/end_to_end/daemon_rollout_spec.lua spec/end_to_end/workflow_files_spec.lua
+      spec/end_to_end/workflow_keys_spec.lua spec/end_to_end/workflow_kills_spec.lua
+      spec/end_to_end/workflow_mirror_spec.lua spec/end_to_end/workflow_node_spec.lua
+      spec/modules/added_destination_spec.lua spec/modules/live_spec.lua spec/connectors/conformance_spec.lua
+      spec/connectors/source_buffer_spec.lua spec/connectors/unrepeatable_source_spec.lua]],
+  },
+  {
+    name = "connectors", minutes = 4, about = "The connectors for files, Parquet, HTTP, TCP, syslog, Redis and S3",
+    covers = "modules/connectors/ modules/parquet/ lua/mycorrizal/connector/ runtime/record/",
+    tests = [[
+      spec/connectors/file_identity_spec.lua spec/connectors/file_rotation_spec.lua
+      spec/connectors/http_servers_spec.lua spec/connectors/multiline_spec.lua spec/connectors/outages_spec.lua
+      spec/connectors/output_rotation_spec.lua spec/connectors/parquet_spec.lua
+      spec/connectors/parquet_conformance_spec.lua spec/connectors/s3_quota_spec.lua
+      spec/connectors/slow_servers_spec.lua spec/connectors/syslog_spec.lua spec/connectors/tcp_spec.lua
+      spec/connectors/unreadable_paths_spec.lua]],
+  },
+  {
+    name = "databases", minutes = 5, about = "The PostgreSQL and MySQL connectors",
+    covers = "modules/connectors/postgres modules/connectors/mysql modules/connectors/sql",
+    tests = [[
+      spec/connectors/changes_spec.lua spec/connectors/mysql_spec.lua spec/connectors/mysql_changes_spec.lua
+      spec/connectors/mysql_changes_conformance_spec.lua spec/connectors/mysql_changes_random_spec.lua
+      spec/connectors/sql_create_spec.lua spec/connectors/sql_create_backlog_spec.lua
+      spec/connectors/sql_create_from_mysql_spec.lua spec/connectors/sql_create_values_spec.lua
+      spec/connectors/sql_names_spec.lua spec/connectors/sql_source_end_spec.lua spec/connectors/tables_spec.lua
+      spec/modules/changes_spec.lua spec/modules/postgres_changes_database_spec.lua
+      spec/modules/postgres_changes_ddl_spec.lua spec/modules/postgres_changes_keys_spec.lua
+      spec/modules/postgres_changes_random_spec.lua spec/modules/postgres_changes_safety_spec.lua
+      spec/modules/postgres_copy_spec.lua spec/modules/postgres_types_spec.lua spec/modules/types_spec.lua
+      spec/modules/workflow_verify_spec.lua spec/modules/workflow_verify_types_spec.lua]],
+  },
+  {
+    name = "database-matrix", minutes = 10,
+    about = "The database and Parquet specs with both MySQL engines, every destination and more seeds",
+    covers = "",
+    commands = {
+      { "scripts/interop databases", tap = true },
+    },
+  },
+  {
+    name = "kafka", minutes = 5, about = "The Kafka connector with Debezium, Kafka Connect and a crash of the broker",
+    covers = "modules/connectors/kafka/ scripts/kafka-server",
+    tests = "spec/connectors/kafka_debezium_spec.lua spec/connectors/kafka_gaps_spec.lua",
+    commands = {
+      { "scripts/interop kafka", tap = true },
+    },
+  },
+  {
+    name = "logs", minutes = 3,
+    about = "The log destinations against VictoriaLogs, OpenSearch and the OpenTelemetry collector",
+    covers = "modules/connectors/elasticsearch/ modules/connectors/loki/ modules/connectors/otlp/",
+    setup = "scripts/tools/victorialogs install",
+    tests = "spec/connectors/log_receivers_spec.lua",
+    commands = {
+      { "scripts/interop logs", tap = true },
+    },
+  },
+  {
+    name = "control", minutes = 4, about = "The HTTP API, its OpenAPI document, single sign-on, and the web page",
+    covers = "modules/control/ modules/http/ modules/jose/ spec/page/",
+    tests = [[
+      spec/control/enrolment_spec.lua spec/control/forward_spec.lua spec/control/id_token_spec.lua
+      spec/control/lists_spec.lua spec/control/openapi_spec.lua spec/control/protocol_permissions_spec.lua
+      spec/control/remote_commands_spec.lua spec/control/reverse_proxy_spec.lua spec/control/single_sign_on_spec.lua
+      spec/control/versions_spec.lua spec/control/workflow_permissions_spec.lua spec/page/fleet.spec.js
+      spec/page/frame.spec.js spec/page/many.spec.js spec/page/operations.spec.js spec/page/proxy.spec.js
+      spec/page/screens.spec.js spec/page/text.spec.js spec/page/work.spec.js]],
+  },
+  {
+    name = "manual", minutes = 4, about = "The examples of the other pages of the manual",
+    covers = "docs/ scripts/manual/",
+    tests = "docs/*.md spec/docs/manual_tools_spec.lua",
+  },
+  {
+    name = "kubernetes", minutes = 8, about = "The Helm chart through updates, scaling and failures",
+    covers = "scripts/deploy/chart/ scripts/kubernetes-lab",
+    setup = "scripts/tools/kubernetes install",
+    tests = "spec/end_to_end/kubernetes_spec.lua",
+    commands = {
+      { "scripts/interop kubernetes", tap = true },
+    },
+  },
+  {
+    name = "install", minutes = 7, about = "Every installation method, in a disposable copy of the system",
+    covers = "CMakeLists.txt cmake/ docs/install.md scripts/install-test",
+    tests = "install",
+  },
+  {
+    name = "deploy", minutes = 6, about = "The archive on Debian 12 and 13, and the container image",
+    covers = "scripts/archive scripts/deploy/ spec/deploy/",
+    tests = "spec/deploy/archive_spec.lua",
+    commands = {
+      { "scripts/interop deploy", tap = true, root = true },
+    },
+  },
+  {
+    name = "ports", minutes = 15, about = "Builds with clang and for 64-bit ARM, with a sample of the C tests",
+    covers = "scripts/ports",
+    commands = {
+      { "scripts/ports --short clang" },
+      { "scripts/ports --short arm64" },
+    },
+  },
+  {
+    name = "tools", minutes = 4, about = "A short form of the mutation tests and of the release procedure",
+    covers = "scripts/mutants scripts/released spec/released/",
+    commands = {
+      { "scripts/mutants --named --again base/addr.c" },
+      { "scripts/released --trial" },
+    },
+  },
+  {
+    name = "benchmarks", minutes = 5, about = "A short form of each benchmark of the core; no speed is judged",
+    covers = "scripts/bench/ scripts/soak",
+    setup = "scripts/setup --bench",
+    commands = {
+      { "scripts/bench/backup-cost 2 4 2 2", report = "requests" },
+      { "scripts/bench/batching '' 1" },
+      { "scripts/bench/bus 1" },
+      { "scripts/bench/detection 2", report = "\n{.*}\n$" },
+      { "scripts/bench/elections 100 1 5", report = "\n{.*}\n$" },
+      { "scripts/bench/evaluation 10", report = "\n{.*}\n$" },
+      { "scripts/bench/events 1 5000" },
+      { "scripts/bench/eviction 2000" },
+      { "scripts/bench/failover --kills 2", report = "\n{.*}\n$" },
+      { "scripts/bench/get 1 500" },
+      { "scripts/bench/go -rounds 1 -time 10ms" },
+      { "scripts/bench/idle 1", report = "\nidle_rss_mb: " },
+      { "scripts/bench/jetstream 1", report = "\ncreate%-500 " },
+      { "scripts/bench/journal '' 1" },
+      { "scripts/bench/nats 1 5000", report = "\nrequest, " },
+      { "scripts/bench/redis 1 getset", report = "\n%d+ goals met" },
+      { "scripts/bench/restart 10000 1", report = '"missing":0' },
+      { "scripts/bench/rolling --keys 5000 --kind durable --restart", report = "lost: 0 of 5000 keys, 0 ack" },
+      { "scripts/bench/scale 16", background = true },
+      { "scripts/bench/slow 1 5000" },
+      { "scripts/bench/steady --seconds 2 strings jobs", report = "\nstrings [^\n]* m%a+\njobs [^\n]* m%a+\n" },
+      { "scripts/bench/streams --rounds 1 --one 20 --many 500" },
+      { "scripts/bench/swaps 20" },
+      { "scripts/bench/table 1" },
+      { "scripts/bench/transport 1 500" },
+      { "scripts/bench/turns 4" },
+      { "scripts/bench/writes 1 1", report = "\n{.*}\n$" },
+      { "scripts/soak 10 || [ $? = 3 ]", report = "\nsoak: " },
+    },
+  },
+  {
+    name = "workflow-benchmarks", minutes = 5,
+    about = "A short form of each benchmark of workflows; no speed is judged",
+    covers = "scripts/bench/",
+    setup = "scripts/setup --bench",
+    commands = {
+      { "scripts/bench/backlog 2", report = "\nall %d+ rows are there" },
+      { "scripts/bench/changes 2 5000" },
+      { "KILLS=4 scripts/bench/connector-kills file" },
+      { "ROUNDS=1 scripts/bench/connectors sqlite" },
+      { "scripts/bench/daemons 10 1", report = "\n10 daemons take " },
+      { "scripts/bench/debezium 2000" },
+      { "scripts/bench/duckdb 1 20000" },
+      { "scripts/bench/records 1 20000" },
+      { "scripts/bench/s3 2000 5" },
+      { "scripts/bench/workflow-kills 4 sqlite" },
+      { "scripts/bench/workflow-large 1" },
+      { "scripts/bench/workflow-latency 100 2" },
+      { "scripts/bench/workflow-memory 3", report = "\nmemory_mb: " },
+    },
+  },
+}

@@ -1,0 +1,113 @@
+-- The test runner must never report a failure as a success, or lose a test between the tiers.
+
+local groups <const> = require "scripts.suite.groups"
+local helper <const> = require "spec.support.helper"
+local results <const> = require "scripts.suite.results"
+local shell <const> = require "scripts.suite.shell"
+
+describe("the results of a job", function()
+  local function count(job, output)
+    local counts <const> = results.count(job, output)
+    return ("%d %d %d"):format(counts.passed, counts.failed, counts.skipped)
+  end
+
+  it("are counted in each format", function()
+    assert.equal("2 1 1", count({ format = "tap", status = 1 }, "ok 1\nnot ok 2\nok 3 # SKIP why\nok 4\n"))
+    assert.equal("1 1 0", count({ format = "ctest", status = 8 }, "7: ok 1 - a\n7: not ok 2 - b\n"))
+    assert.equal("1 1 0", count({ format = "go", status = 1 }, "--- PASS: A\n--- FAIL: B\n"))
+    assert.equal("1 0 0", count({ status = 0 }, "not ok is only text here\n"))
+  end)
+
+  it("include a failure if the process fails without reporting one", function()
+    assert.equal("1 1 0", count({ format = "tap", status = 139 }, "ok 1\n"))
+    assert.equal("0 1 0", count({ status = 124 }, ""))
+    assert.equal("0 1 0", count({ format = "tap", status = 1, may_be_empty = true }, ""))
+  end)
+
+  it("include a failure if no test ran", function()
+    assert.equal("0 1 0", count({ format = "tap", status = 0 }, "1..0\n"))
+  end)
+
+  it("accept a benchmark that misses a goal, but not one that ends before its report", function()
+    assert.equal("1 0 0", count({ format = "report", pattern = "p99", status = 1 }, "p99: too slow\n"))
+    assert.equal("0 1 0", count({ format = "report", pattern = "p99", status = 0 }, "cannot start\n"))
+    assert.equal("0 1 0", count({ format = "report", pattern = "p99", status = 134 }, "p99: 1\n"))
+  end)
+end)
+
+describe("the scheduler", function()
+  -- The scheduler runs its own event loop, so it needs its own process.
+  local function run(jobs)
+    local folder <const> = helper.new_folder()
+    finally(function() helper.remove(folder) end)
+    return helper.run_program { "lua5.4", "-e", ([[
+      local jobs = %s
+      for i, job in ipairs(jobs) do job.log, job.needs = %q .. i, { jobs[job.after] } end
+      require("scripts.suite.scheduler").run(jobs, { foreground = 2, background = 1 }, function(job)
+        io.write(job.name, "=", job.status, " ")
+      end)]]):format(jobs, folder .. "/") }.out
+  end
+
+  it("runs a job only after its build has succeeded", function()
+    assert.equal("a=0 b=3 c=-1 ", run [[{ { name = "a", command = "sleep 0.1" },
+      { name = "b", command = "exit 3", after = 1 }, { name = "c", command = "true", after = 2 } }]])
+  end)
+
+  it("stops a job that hangs", function()
+    assert.equal("a=124 ", run [[{ { name = "a", command = "sleep 1000", timeout = 1 } }]])
+  end)
+end)
+
+describe("long groups", function()
+  local function assign(list)
+    local jobs <const> = { { name = "c/a" }, { name = "c/b" }, { name = "go" } }
+    groups.assign(list, jobs)
+    return ("%s %s %s"):format(jobs[1].group, jobs[2].group, jobs[3].group)
+  end
+
+  it("leave unlisted tests in the default tier, and let a name override a pattern", function()
+    assert.equal("nil long nil", assign { { name = "default", tests = "c/a" }, { name = "long", tests = "c/*" } })
+  end)
+
+  it("reject a test that is in two groups, or that does not exist", function()
+    local twice <const> = { { name = "x", tests = "go" }, { name = "y", tests = "go" } }
+    assert.error_matches(function() assign(twice) end, "go twice")
+    assert.error_matches(function() assign { { name = "x", tests = "c/gone" } } end, "no such test")
+  end)
+
+  it("are chosen for CI by the changed files, within the budget, and otherwise in rotation", function()
+    local list <const>, seen <const> = {}, {}
+    for i, name in ipairs { "a", "b", "c", "d" } do list[i] = { name = name, minutes = 5, covers = name .. "/" } end
+    for seed = 1, 3 do
+      local chosen <const> = groups.choose(list, { "a/x.c" }, 14, seed)
+      assert.same({ "a", 2 }, { chosen[1], #chosen })
+      seen[chosen[2]] = true
+      assert.same({ "c" }, groups.choose(list, { "c/x.c" }, 5, seed))
+    end
+    assert.same({ b = true, c = true, d = true }, seen)
+  end)
+end)
+
+describe("every script", function()
+  it("is run by a test, directly or through another script", function()
+    local code = ""
+    local function add(path)
+      for line in io.lines(path) do
+        if not line:find "^%s*#" and not line:find "^%s*%-%-" and not line:find "run scripts/" then
+          code = code .. (line:find("scripts/", 1, true) and line .. "\n" or "")
+        end
+      end
+    end
+    for _, path in ipairs(shell.lines [[find .ci/run scripts/suite spec -name node_modules -prune -o -type f \
+      \( -name '*.lua' -o -name run \) -print]]) do add(path) end
+    -- scripts/setup runs `check` and `install` of each program in scripts/tools/.
+    local unused <const> = shell.lines "find scripts -type f -perm -u+x -not -path 'scripts/tools/*' -not -path '*.d/*'"
+    repeat
+      local before <const> = #unused
+      for i = #unused, 1, -1 do
+        if code:find(unused[i]:gsub("%p", "%%%0") .. "%f[^%w_.-]") then add(table.remove(unused, i)) end
+      end
+    until #unused == before
+    assert.same({}, unused)
+  end)
+end)

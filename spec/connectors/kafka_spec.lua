@@ -175,7 +175,11 @@ describe("kafka", function()
   end)
 
   slow("names the timeout when the broker aborts a slow transaction, and writes the batch again", function()
-    local topic <const>, relay <close> = new_topic(), broker:relay()
+    -- By default, a broker looks for expired transactions only every 10 s.
+    local broker <const> = -- luacheck: ignore 431
+      kafka.start_with "transaction.abort.timed.out.transaction.cleanup.interval.ms=500"
+    finally(function() broker:kill() end)
+    local topic <const>, relay <close> = broker:topic(), broker:relay()
     local destination <const> = assert(open {
       brokers = relay.brokers, topic = topic, home = topic,
       settings = { ["transaction.timeout.ms"] = 2000, ["socket.timeout.ms"] = 2000 },
@@ -274,9 +278,8 @@ describe("kafka", function()
     group:settle(topic .. "/0", 1)
     helper.wait_until("the failure", 60, function() return warning end)
     relay:join()
-    helper.wait_until("the offset", 60, function()
-      return broker:read(topic, "-o", "stored", "-X", "group.id=" .. topic, "-X", "enable.auto.commit=false") == "2\n"
-    end, "500ms")
+    helper.wait_until("the commit", 60, function() return not group.committing end)
+    assert.equal("2\n", broker:read(topic, "-o", "stored", "-X", "group.id=" .. topic))
     group:close()
   end)
 

@@ -15,6 +15,7 @@ local CREATE_TOPICS <const>, DELETE_TOPICS <const>, DELETE_RECORDS <const>, CREA
 ---@class spec.kafka
 ---@field brokers string
 ---@field folder string?
+---@field settings string?
 ---@field env table<string, string> the variables that scripts/kafka-server prints
 local Kafka <const> = {}
 Kafka.__index = Kafka
@@ -39,24 +40,32 @@ end
 ---@return function
 function M.slow(it) return uv.os_getenv "KAFKA_SLOW" and it or function() end end
 
+--- Starts a broker that is not shared. It is removed when the process exits.
+---@param settings string Additional lines for server.properties.
+---@return spec.kafka
+function M.start_with(settings)
+  local folder <const> = assert(uv.fs_mkdtemp "/tmp/myco-kafka-XXXXXX")
+  local self <const> = setmetatable({ folder = folder, env = {}, settings = settings }, Kafka)
+  self:start()
+  return self
+end
+
 --- Returns the shared broker, and starts it on the first call.
 ---@return spec.kafka
 function M.start()
   local others <const> = uv.os_getenv "KAFKA_BROKERS"
   if others then return setmetatable({ brokers = others, env = {} }, Kafka) end
   local registry <const> = debug.getregistry() -- busted empties package.loaded between files.
-  if not registry["spec.kafka"] then
-    local self <const> = setmetatable({ folder = assert(uv.fs_mkdtemp "/tmp/myco-kafka-XXXXXX"), env = {} }, Kafka)
-    self:start()
-    registry["spec.kafka"] = self
-  end
+  registry["spec.kafka"] = registry["spec.kafka"] or M.start_with ""
   return registry["spec.kafka"]
 end
 
 --- Starts the broker again after kill(), at the same addresses.
 function Kafka:start()
-  local printed <const> =
-    run { "env", ("KAFKA_OWNER=%d"):format(uv.os_getpid()), "scripts/kafka-server", "start", self.folder }
+  local printed <const> = run {
+    "env", ("KAFKA_OWNER=%d"):format(uv.os_getpid()), "KAFKA_SETTINGS=" .. self.settings,
+    "scripts/kafka-server", "start", self.folder,
+  }
   for name, value in printed:gmatch "(%S+)=(%S+)" do self.env[name] = value end
   self.brokers = self.env.KAFKA
 end

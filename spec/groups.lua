@@ -27,7 +27,7 @@ return {
     tests = "check:tidy check:cppcheck check:musl check:types check:go",
   },
   {
-    name = "simulator", minutes = 3, about = "The simulator's other fixed seeds, and a short campaign",
+    name = "simulator", minutes = 4, about = "The simulator's other fixed seeds, and a short campaign",
     covers = "runtime/ spec/seeds.txt scripts/sim-campaign",
     tests = "sim:*",
     commands = {
@@ -35,12 +35,21 @@ return {
     },
   },
   {
-    name = "sanitizers", minutes = 9, about = "The other C tests and fuzzers under AddressSanitizer and UBSan",
+    name = "sanitizers", minutes = 6, about = "Most other C tests and fuzzers under AddressSanitizer and UBSan",
     covers = "runtime/",
     tests = "asan:*",
   },
   {
-    name = "core", minutes = 4, about = "The slow C tests and Lua unit tests",
+    name = "sanitizers-slow", minutes = 9, about = "The slowest C tests under AddressSanitizer and UBSan",
+    covers = "runtime/",
+    tests = [[
+      asan:c/backup_cost asan:c/pace asan:c/hypha_random asan:c/container_forms asan:c/backup_repair
+      asan:c/node_disk asan:c/route asan:c/timing asan:c/node_full_one asan:c/segment_deletion asan:c/idle_septa
+      asan:c/long_runs asan:c/hypha_large asan:c/sim_world asan:c/caching asan:c/new_septum asan:c/cluster_id
+      asan:c/swim_faults asan:c/chain_history asan:c/log_sim asan:c/idle_sleep asan:c/backup_moves asan:sim_object]],
+  },
+  {
+    name = "core", minutes = 3, about = "The slow C tests and Lua unit tests",
     covers = "runtime/ lua/mycorrizal/policy/",
     tests = [[
       c/node_full_one c/container_forms c/node_disk c/backup_cost c/hypha_random c/api_open c/subjects c/pace
@@ -48,7 +57,7 @@ return {
       spec/unit/workflow_history_spec.lua]],
   },
   {
-    name = "cluster", minutes = 5,
+    name = "cluster", minutes = 3,
     about = "Membership, elections, security and upgrades, with real processes and broken networks",
     covers = [[
       runtime/core/ runtime/consensus/ runtime/gossip/ runtime/net/ runtime/node/ runtime/route/ runtime/store/
@@ -72,7 +81,7 @@ return {
       spec/pulse/load_spec.lua]],
   },
   {
-    name = "backup", minutes = 5, about = "Backups and restores, also against a real S3 server",
+    name = "backup", minutes = 3, about = "Backups and restores, also against a real S3 server",
     covers = "runtime/core/backup/ runtime/object/ modules/s3",
     tests = [[
       spec/end_to_end/backup_damage_spec.lua spec/end_to_end/backup_history_spec.lua
@@ -80,7 +89,7 @@ return {
       spec/end_to_end/store_identity_spec.lua spec/end_to_end/store_rollback_spec.lua spec/pulse/restore_spec.lua]],
   },
   {
-    name = "redis", minutes = 4, about = "The Redis module, compared with Valkey; import and export",
+    name = "redis", minutes = 3, about = "The Redis module, compared with Valkey; import and export",
     covers = "modules/redis/ runtime/core/redis/ lua/mycorrizal/import/",
     tests = [[
       spec/end_to_end/redis_spec.lua spec/end_to_end/redis_cluster_topology_spec.lua
@@ -92,7 +101,7 @@ return {
       spec/pulse/import_spec.lua spec/pulse/rdb_spec.lua spec/pulse/redis_transfer_spec.lua]],
   },
   {
-    name = "redis-clients", minutes = 10,
+    name = "redis-clients", minutes = 30,
     about = "Ten Redis clients through node failures, and a long comparison with Valkey",
     covers = "modules/redis/ spec/interop/redis",
     commands = {
@@ -115,7 +124,7 @@ return {
     },
   },
   {
-    name = "workflows", minutes = 6, about = "Workflows, daemons and every connector through kills",
+    name = "workflows", minutes = 4, about = "Workflows, daemons and every connector through kills",
     covers = [[
       lua/mycorrizal/workflow/ lua/mycorrizal/daemon/ lua/mycorrizal/fleet/ modules/daemon/ modules/connectors/
       spec/support/crash]],
@@ -129,7 +138,7 @@ return {
       spec/connectors/source_buffer_spec.lua spec/connectors/unrepeatable_source_spec.lua]],
   },
   {
-    name = "connectors", minutes = 4, about = "The connectors for files, Parquet, HTTP, TCP, syslog, Redis and S3",
+    name = "connectors", minutes = 2, about = "The connectors for files, Parquet, HTTP, TCP, syslog, Redis and S3",
     covers = "modules/connectors/ modules/parquet/ lua/mycorrizal/connector/ runtime/record/",
     tests = [[
       spec/connectors/file_identity_spec.lua spec/connectors/file_rotation_spec.lua
@@ -155,7 +164,7 @@ return {
       spec/modules/workflow_verify_spec.lua spec/modules/workflow_verify_types_spec.lua]],
   },
   {
-    name = "database-matrix", minutes = 10,
+    name = "database-matrix", minutes = 20,
     about = "The database and Parquet specs with both MySQL engines, every destination and more seeds",
     covers = "",
     commands = {
@@ -192,7 +201,7 @@ return {
       spec/page/screens.spec.js spec/page/text.spec.js spec/page/work.spec.js]],
   },
   {
-    name = "manual", minutes = 4, about = "The examples of the other pages of the manual",
+    name = "manual", minutes = 3, about = "The examples of the other pages of the manual",
     covers = "docs/ scripts/manual/",
     tests = "docs/*.md spec/docs/manual_tools_spec.lua",
   },
@@ -219,7 +228,7 @@ return {
     },
   },
   {
-    name = "ports", minutes = 15, about = "Builds with clang and for 64-bit ARM, with a sample of the C tests",
+    name = "ports", minutes = 5, about = "Builds with clang and for 64-bit ARM, with a sample of the C tests",
     covers = "scripts/ports",
     commands = {
       { "scripts/ports --short clang" },
@@ -235,7 +244,7 @@ return {
     },
   },
   {
-    name = "benchmarks", minutes = 5, about = "A short form of each benchmark of the core; no speed is judged",
+    name = "benchmarks", minutes = 4, about = "A short form of each benchmark of the core; no speed is judged",
     covers = "scripts/bench/ scripts/soak",
     setup = "scripts/setup --bench",
     commands = {
@@ -270,7 +279,7 @@ return {
     },
   },
   {
-    name = "workflow-benchmarks", minutes = 5,
+    name = "workflow-benchmarks", minutes = 3,
     about = "A short form of each benchmark of workflows; no speed is judged",
     covers = "scripts/bench/",
     setup = "scripts/setup --bench",

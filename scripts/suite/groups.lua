@@ -4,7 +4,7 @@ local M <const> = {}
 
 ---@class suite.group
 ---@field name string
----@field minutes number The duration on two cores, after scripts/test has run.
+---@field minutes number The approximate duration on two cores, after scripts/test has run.
 ---@field about string
 ---@field covers string Path prefixes, separated by white space. CI prefers the group if a file below one has changed.
 ---@field tests string? Names of jobs, separated by white space. `*` matches any characters.

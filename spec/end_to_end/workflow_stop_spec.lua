@@ -35,17 +35,18 @@ describe("a workflow that is told to end", function()
     assert.equal(0, running.status, running.err)
   end
 
-  it("ends while a file is written without pause", function()
-    local command <const> = [[while :; do printf '{"id":1}\n{"id":'; printf '2}\n'; done >%s/in.jsonl]]
-    writer = helper.spawn { "sh", "-c", command:format(folder) }
-    helper.wait_until("the writer", 30, function() return size_of "in.jsonl" > 0 end)
-    for _, once in ipairs { "--once", "--json" } do
-      local before <const> = size_of "out.jsonl"
-      start('{ "file", path = "in.jsonl" }, ' .. OUT, once)
-      helper.wait_until("records", 20, function() return size_of "out.jsonl" > before end)
+  -- With --once, the workflow also ends by itself. A backlog of several seconds ensures that the signal arrives first.
+  for option, backlog in pairs { ["--once"] = 5000000, ["--json"] = 0 } do
+    it("ends while a file is written without pause, with " .. option, function()
+      local command <const> =
+        [[{ yes '{"id":0}' | head -n %d; while :; do printf '{"id":1}\n{"id":'; printf '2}\n'; done; } >%s/in.jsonl]]
+      writer = helper.spawn { "sh", "-c", command:format(backlog, folder) }
+      helper.wait_until("the writer", 30, function() return size_of "in.jsonl" > backlog * #'{"id":0}\n' end)
+      start('{ "file", path = "in.jsonl" }, ' .. OUT, option)
+      helper.wait_until("records", 20, function() return size_of "out.jsonl" > 0 end)
       expect_end()
-    end
-  end)
+    end)
+  end
 
   it("ends while a source has ever more", function()
     start(SOURCE .. ", " .. OUT)

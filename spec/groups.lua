@@ -49,7 +49,7 @@ return {
       asan:c/swim_faults asan:c/chain_history asan:c/log_sim asan:c/idle_sleep asan:c/backup_moves asan:sim_object]],
   },
   {
-    name = "core", minutes = 3, about = "The slow C tests and Lua unit tests",
+    name = "core", minutes = 2, about = "The slow C tests and Lua unit tests",
     covers = "runtime/ lua/mycorrizal/policy/",
     tests = [[
       c/node_full_one c/container_forms c/node_disk c/backup_cost c/hypha_random c/api_open c/subjects c/pace
@@ -109,7 +109,7 @@ return {
     },
   },
   {
-    name = "nats", minutes = 4,
+    name = "nats", minutes = 6,
     about = "The NATS module, compared with nats-server; three clients through node failures",
     covers = "modules/nats/ runtime/core/stream/ runtime/stream/ spec/interop/nats",
     setup = "scripts/tools/nats-server install",
@@ -206,7 +206,7 @@ return {
     tests = "docs/*.md spec/docs/manual_tools_spec.lua",
   },
   {
-    name = "kubernetes", minutes = 8, about = "The Helm chart through updates, scaling and failures",
+    name = "kubernetes", minutes = 10, about = "The Helm chart through updates, scaling and failures",
     covers = "scripts/deploy/chart/ scripts/kubernetes-lab",
     setup = "scripts/tools/kubernetes install",
     tests = "spec/end_to_end/kubernetes_spec.lua",
@@ -220,7 +220,7 @@ return {
     tests = "install",
   },
   {
-    name = "deploy", minutes = 6, about = "The archive on Debian 12 and 13, and the container image",
+    name = "deploy", minutes = 4, about = "The archive on Debian 12 and 13, and the container image",
     covers = "scripts/archive scripts/deploy/ spec/deploy/",
     tests = "spec/deploy/archive_spec.lua",
     commands = {

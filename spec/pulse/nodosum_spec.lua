@@ -56,7 +56,7 @@ describe("pulse transfer nodosum", function()
     helper.pause(voter.process)
     ask(leader, "campaign", "missed", "--for", "1ms") -- The voter now lacks a log entry.
     local transfer <const> = start_pulse(leader, "transfer", "nodosum", voter.name)
-    task.sleep "600ms"
+    task.sleep "600ms" -- The length of the fault: several election timeouts.
     voter.process:kill "sigcont"
     transfer:wait_end()
     assert.equal(0, transfer.status, transfer.err)

@@ -151,6 +151,14 @@
         "messages not yet acknowledged by a consumer group, in this node's primary partitions")    \
     X(STREAM_SEGMENTS, "mycorrizal_stream_segments_total", COUNTER,                                \
         "segments of old stream messages uploaded to the object store")                            \
+    X(STREAM_FILE_BYTES, "mycorrizal_stream_file_bytes", GAUGE,                                    \
+        "bytes of stream segment files on this node")                                              \
+    X(STREAM_FILES_MISSING, "mycorrizal_stream_files_missing", GAUGE,                              \
+        "stream segment files that this node lacks and is trying to fetch")                        \
+    X(STREAM_FILES_LOST, "mycorrizal_stream_files_lost", GAUGE,                                    \
+        "stream segment files that neither this node, its peers nor the object store has")         \
+    X(STREAM_COMPACTIONS, "mycorrizal_stream_compactions_total", COUNTER,                          \
+        "times that this node rewrote sparse or small stream segments")                            \
     X(STREAM_LOADS, "mycorrizal_stream_loads_total", COUNTER,                                      \
         "segments of old stream messages that were read back from the object store")               \
     X(MESSAGES_LOST, "mycorrizal_messages_lost_total", COUNTER,                                    \

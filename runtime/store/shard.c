@@ -442,6 +442,24 @@ struct myco_table *myco_hypha_table(const struct myco_hypha *hypha)
     return __atomic_load_n(&hypha->table, __ATOMIC_ACQUIRE);
 }
 
+void myco_hypha_evict(struct myco_hypha *hypha, struct myco_slice key)
+{
+    myco__images_keep(hypha, key);
+    myco_table_del(hypha->table, key);
+}
+
+void myco_hypha_acknowledge(struct myco_hypha *hypha)
+{
+    if (hypha->role != MYCO__ROLE_BACKUP) return;
+    hypha->ack_owed = true;
+    myco__hypha_settle_later(hypha);
+}
+
+uint64_t myco_hypha_durable_offset(const struct myco_hypha *hypha)
+{
+    return hypha->log.durable;
+}
+
 uint64_t myco_hypha_epoch(const struct myco_hypha *hypha)
 {
     return myco__log_last_epoch(&hypha->log);

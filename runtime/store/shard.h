@@ -160,6 +160,10 @@ struct myco_hypha_effects {
     /* A copy of the table for a member wants to go on: how many bytes of it may be sent now. 0: not
      * now; myco_hypha_copy_on() when it may. NULL: any number. */
     size_t (*copy_room)(void *data);
+    /* Whether this replica lacks files that its table refers to. If so, the primary keeps it out of
+     * the in-sync set. Call myco_hypha_acknowledge() when the result changes. All members must have
+     * the feature `large_data`. May be NULL. */
+    bool (*lacks_files)(void *data);
 };
 
 struct myco_hypha_options {
@@ -303,6 +307,13 @@ bool myco_hypha_sealed(const struct myco_hypha *hypha);
 bool myco_hypha_serving(const struct myco_hypha *hypha);
 bool myco_hypha_sealed_clean(const struct myco_hypha *hypha); /* sealed, and nothing is pending */
 struct myco_table *myco_hypha_table(const struct myco_hypha *hypha);
+/* Deletes an entry from this replica's table only, without a log record. The caller has stored the
+ * entry durably elsewhere. */
+void myco_hypha_evict(struct myco_hypha *hypha, struct myco_slice key);
+/* Makes a replica send its primary a new acknowledgement. */
+void myco_hypha_acknowledge(struct myco_hypha *hypha);
+/* The offset up to which this node's disk has the log. */
+uint64_t myco_hypha_durable_offset(const struct myco_hypha *hypha);
 /* The highest epoch that was committed under `name`; 0: none. */
 uint64_t myco_hypha_fence(const struct myco_hypha *hypha, struct myco_slice name);
 /* Primary: the highest that it was shown, committed or not: lower ones will be refused. */

@@ -59,6 +59,8 @@ static bool send_ack(struct myco_hypha *hypha)
     head(hypha, MYCO__ACK, &payload);
     myco_buf_u64(&payload, hypha->log.last);
     myco_buf_u64(&payload, hypha->log.durable);
+    if (hypha->effects.lacks_files && hypha->effects.lacks_files(hypha->effects.data))
+        myco_buf_u8(&payload, true);
     return send_to(hypha, hypha->leader, &payload);
 }
 

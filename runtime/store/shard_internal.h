@@ -157,6 +157,7 @@ struct myco__member {
     bool proposed; /* for the set, and not answered yet */
     bool blocked;  /* send said EFULL */
     bool start_owed;
+    bool lacks_files; /* as of its last acknowledgement */
     enum myco__stage stage;
     uint64_t session;
     uint64_t sent;               /* offset of the last record sent in this session */

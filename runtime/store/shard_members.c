@@ -160,7 +160,8 @@ static bool propose_shrink(struct myco_hypha *hypha, uint64_t now_ms)
 {
     for (size_t i = 0; i < hypha->member_count; i++) {
         struct myco__member *member = hypha->members[i];
-        if (!member->in_sync || !lags(member, now_ms, myco__hypha_lag_ms(hypha))) continue;
+        bool is_behind = member->lacks_files || lags(member, now_ms, myco__hypha_lag_ms(hypha));
+        if (!member->in_sync || !is_behind) continue;
         propose(hypha, MYCO_PROPOSE_SHRINK, member);
         return true;
     }
@@ -179,7 +180,7 @@ static bool propose_expand(struct myco_hypha *hypha)
     if (!hypha->serving || hypha->set.in_sync_count >= MYCO_COPIES_MAX) return false;
     for (size_t i = 0; i < hypha->member_count; i++) {
         struct myco__member *member = hypha->members[i];
-        if (!member->counted || !has_everything(hypha, member)) continue;
+        if (!member->counted || member->lacks_files || !has_everything(hypha, member)) continue;
         member->proposed = true;
         propose(hypha, MYCO_PROPOSE_EXPAND, member);
         return true;
@@ -193,7 +194,7 @@ void myco__hypha_members_tick(
 {
     if (!member->joining || member->proposed) return;
     bool streams = member->stage == MYCO__STAGE_STREAM && !member->start_owed;
-    if (!streams || lags(member, now_ms, myco__hypha_lag_ms(hypha) / 3))
+    if (!streams || member->lacks_files || lags(member, now_ms, myco__hypha_lag_ms(hypha) / 3))
         member->counted = false;
     else if (member->sent == hypha->log.last)
         member->counted = true;
@@ -210,7 +211,7 @@ bool myco__hypha_members_idle(const struct myco_hypha *hypha)
     for (size_t i = 0; i < hypha->member_count; i++) {
         const struct myco__member *member = hypha->members[i];
         if (member->joining && member->stage == MYCO__STAGE_LOST) continue;
-        if (member->joining && !hypha->proposed) return false;
+        if ((member->joining || member->lacks_files) && !hypha->proposed) return false;
         if (member->stage != MYCO__STAGE_STREAM || member->start_owed) return false;
         if (member->acked < hypha->log.last || member->told < hypha->log.commit) return false;
     }

@@ -244,6 +244,7 @@ static void receive_ack(
     struct myco_hypha *hypha, struct myco__member *member, struct myco_reader *reader)
 {
     uint64_t received = myco_read_u64(reader), durable = myco_read_u64(reader);
+    bool lacks_files = myco_read_left(reader) && myco_read_u8(reader);
     if (!myco_read_done(reader) || durable > received || received > member->sent) {
         myco__hypha_drop(hypha);
         return;
@@ -255,6 +256,7 @@ static void receive_ack(
         member->flight_head = (member->flight_head + 1) % MYCO__WINDOW_MESSAGES;
         member->flight_count--;
     }
+    member->lacks_files = lacks_files;
     bool disk = hypha->options.level == MYCO_LEVEL_DISK;
     myco__hypha_members_acked(hypha, member, disk ? durable : received);
 }

@@ -122,7 +122,9 @@
         "Adds durable queues for write-behind (delayed writes to a database), one shared load "    \
         "per missing cache key, and cache invalidation")                                           \
     X(POLICY_IF, 56, 1, "policy_if",                                                               \
-        "Lets a policy change require a specific current version (compare-and-set)")
+        "Lets a policy change require a specific current version (compare-and-set)")               \
+    X(LARGE_DATA, 28, 1, "large_data",                                                             \
+        "Stores streams in segment files, and transfers shards of any size in bounded memory")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

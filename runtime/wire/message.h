@@ -46,6 +46,7 @@
         "compared")                                                                                \
     X(SHARD_LOAD, 125, DATA, POLICY_TRAITS,                                                        \
         "Reports the size and load of shards, for the placement policy")                           \
+    X(SEGMENT, 27, BULK, LARGE_DATA, "Requests or carries a part of a stream's segment file")      \
     X(PERSIST, 40, CONTROL, NONE,                                                                  \
         "Reports completed backup uploads to the node that coordinates backups, or carries the "   \
         "contents of the backup manifest")                                                         \

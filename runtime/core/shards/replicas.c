@@ -174,8 +174,15 @@ static struct core_hypha *make(struct myco_core *core, uint64_t stream)
         .self = core->identity.id,
         .generation = core->identity.generation,
         .level = (enum myco_level)(stream >> 24 & 0xff)};
-    struct myco_hypha_effects effects = {
-        send, journal, complete, propose, replaced, committed, copy, closed, core_move_room};
+    struct myco_hypha_effects effects = {.send = send,
+        .journal = journal,
+        .complete = complete,
+        .propose = propose,
+        .replaced = replaced,
+        .committed = committed,
+        .data = copy,
+        .closed = closed,
+        .copy_room = core_move_room};
     copy->hypha = myco_hypha_new(&options, &effects);
     myco_map_put(&core->copies->all, stream, copy);
     MYCO_DEBUG(core->env->log, "mycel", "creating a shard replica", "stream=%llx",

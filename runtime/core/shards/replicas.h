@@ -23,6 +23,7 @@ struct core_hypha {
     bool inactive_primary;        /* It was a primary when it was deactivated. */
     uint64_t touched_ms;
     uint64_t reported_keys, reported_lag; /* Its share of the node's metrics. */
+    uint64_t file_bytes;                  /* Of a stream: its segments that belong on the nodes. */
     uint64_t operations;                  /* Reads and writes since the last load report. */
     bool counted_as_primary;              /* It was the primary at the last load report. */
     struct core_expiry expiry;

@@ -115,6 +115,12 @@ void core_moves_changed(struct myco_core *core)
     if (core->copies->moves) core->copies->moves->asked = false;
 }
 
+uint64_t core_moves_rate(struct myco_core *core)
+{
+    if (!core->copies->moves->asked) ask(core->copies->moves);
+    return core->copies->moves->bytes_s;
+}
+
 /* ── which is next ── */
 
 struct rank {

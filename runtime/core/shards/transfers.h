@@ -4,6 +4,7 @@
 #define MYCO_CORE_HYPHA_MOVES_H
 
 #include <stddef.h>
+#include <stdint.h>
 
 struct core_hypha;
 struct myco_core;
@@ -11,6 +12,8 @@ struct myco_core;
 void core_moves_open(struct myco_core *core);
 void core_moves_close(struct myco_core *core);
 void core_moves_changed(struct myco_core *core); /* the policy, or septa */
+/* The bytes per second that the policy `balance` allows for copies. */
+uint64_t core_moves_rate(struct myco_core *core);
 /* The effect copy_room of a hypha. */
 size_t core_move_room(void *copy);
 void core_move_forget(struct core_hypha *copy); /* it needs no slot, or it is gone */

@@ -11,7 +11,7 @@
 #include "stream/consumer_group.h"
 #include "stream/segment.h"
 
-enum { ENTRY, SEGMENT, OBJECT, GROUP, OPTIONS, KINDS };
+enum { ENTRY, SEGMENT, OBJECT, GROUP, OPTIONS, DELTA, KINDS };
 
 #define SPAN 64u
 
@@ -62,11 +62,10 @@ static enum myco_group_look look(uint64_t offset, uint64_t *key, void *data)
     return offset % 5 ? MYCO_GROUP_WANTS : MYCO_GROUP_SKIPS;
 }
 
-static void try_group(struct myco_slice bytes, struct myco_buf *again)
+/* Takes the group. */
+static void use_group(struct myco_group *group, struct myco_buf *again)
 {
-    struct myco_group *group = myco_group_read(bytes, 1000);
     struct myco_group_counts counts;
-    if (!group) return;
     myco_group_count(group, &counts);
     struct myco_group_world world = {counts.floor + SPAN, 2000, look, NULL, NULL};
     struct myco_group_given given;
@@ -88,6 +87,28 @@ static void try_group(struct myco_slice bytes, struct myco_buf *again)
     myco_group_free(group);
 }
 
+static void try_group(struct myco_slice bytes, struct myco_buf *again)
+{
+    struct myco_group *group = myco_group_read(bytes, 1000);
+    if (group) use_group(group, again);
+}
+
+static void write_group(bool relayed, struct myco_buf *out, struct myco_buf *delta);
+
+static void try_delta(struct myco_slice bytes, struct myco_buf *again)
+{
+    struct myco_buf base = {0};
+    write_group(true, &base, NULL);
+    struct myco_group *group = myco_group_read(myco_buf_as_slice(&base), 1000);
+    myco_buf_free(&base);
+    if (myco_group_read_delta(group, bytes)) {
+        myco_group_resume(group, 1000);
+        use_group(group, again);
+    } else {
+        myco_group_free(group);
+    }
+}
+
 static void try_options(struct myco_slice bytes, struct myco_buf *again)
 {
     struct myco_reader in = myco_reader(bytes.data, bytes.size);
@@ -100,7 +121,7 @@ static void try_options(struct myco_slice bytes, struct myco_buf *again)
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
 {
     static void (*const tries[KINDS])(struct myco_slice, struct myco_buf *) = {
-        try_entry, try_segment, try_object, try_group, try_options};
+        try_entry, try_segment, try_object, try_group, try_options, try_delta};
     struct myco_buf again = {0};
     if (!size) return 0;
     tries[*bytes % KINDS](myco_bytes(bytes + 1, size - 1), &again);
@@ -110,7 +131,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
 
 /* ── samples ── one of each kind */
 
-static void write_group(bool relayed, struct myco_buf *out)
+/* `delta` may be NULL. */
+static void write_group(bool relayed, struct myco_buf *out, struct myco_buf *delta)
 {
     struct myco_group *group = myco_group_new(7);
     struct myco_group_world world = {40, 10, look, NULL, NULL};
@@ -121,6 +143,12 @@ static void write_group(bool relayed, struct myco_buf *out)
         if (i % 4 == 0) myco_group_fail(group, 1, given.offset, 5, "no", 10);
     }
     myco_group_write(group, out);
+    if (delta) {
+        myco_group_written(group);
+        myco_group_settle(group, 8);
+        myco_group_take(group, &world, 1, &given);
+        myco_group_write_delta(group, delta);
+    }
     myco_group_free(group);
 }
 
@@ -150,7 +178,8 @@ size_t myco_fuzz_sample(unsigned kind, uint8_t *bytes, size_t size)
     if (kind == ENTRY) myco_buf_bytes(&out, entry.data, entry.size);
     if (kind == SEGMENT) myco_segment_write(&segment, &out);
     if (kind == OBJECT) write_object(myco_buf_as_slice(&entry), &out);
-    if (kind % KINDS == GROUP) write_group(kind >= KINDS, &out);
+    if (kind % KINDS == GROUP) write_group(kind >= KINDS, &out, NULL);
+    if (kind == DELTA) write_group(true, &entry, &out);
     if (kind == OPTIONS) myco_group_options_write(&options, &out);
     size_t written = kind <= KINDS + GROUP && out.size <= size ? out.size : 0;
     memcpy(bytes, out.data, written);

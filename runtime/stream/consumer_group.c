@@ -35,11 +35,18 @@ struct myco__slot *myco__group_slot(struct myco_group *group, uint64_t offset)
     return slot;
 }
 
-static void free_slot(struct myco_group *group, uint64_t offset, struct myco__slot *slot)
+void myco__group_free_slot(struct myco_group *group, uint64_t offset, struct myco__slot *slot)
 {
+    if (group->dead.count) myco_offsets_remove(&group->dead, offset, offset);
     myco_offsets_remove(&group->slots, offset, offset);
     myco_free(slot->reason);
     myco_free(slot);
+}
+
+/* Every change of what myco_group_write() stores about an offset must call this function. */
+static void mark_dirty(struct myco_group *group, uint64_t first, uint64_t last)
+{
+    if (group->has_base) myco_offsets_add(&group->dirty, first, last, NULL);
 }
 
 uint64_t myco__group_top(const struct myco_group *group)
@@ -78,10 +85,13 @@ struct myco_group *myco_group_new(uint64_t floor)
 
 static void forget_messages(struct myco_group *group)
 {
-    MYCO_RUNS_EACH (run, &group->slots, 1) free_slot(group, run.first, run.value);
+    MYCO_RUNS_EACH (run, &group->slots, 1) myco__group_free_slot(group, run.first, run.value);
     myco_offsets_free(&group->slots);
     myco_offsets_free(&group->settled);
     myco_offsets_free(&group->abandoned);
+    myco_offsets_free(&group->dead);
+    myco_offsets_free(&group->dirty);
+    group->has_base = false;
     myco_map_free(&group->keys);
     myco_map_free(&group->tried);
 }
@@ -134,6 +144,7 @@ void myco_group_set(struct myco_group *group, const struct myco_group_options *a
     if (memcmp(&options, &group->options, sizeof options) == 0) return;
     if (options.relayed) apply_options(group, &options);
     group->options = options;
+    group->has_base = false;
     group->changes++;
 }
 
@@ -203,7 +214,7 @@ static void line_leave(struct myco_group *group, struct myco__slot *slot)
     while (next && slot_at(group, next)->state == MYCO__SLOT_SETTLED) {
         struct myco__slot *held = slot_at(group, next);
         uint64_t behind = held->behind;
-        free_slot(group, next, held);
+        myco__group_free_slot(group, next, held);
         next = behind;
     }
     if (next)
@@ -230,12 +241,13 @@ static void settle_slot(struct myco_group *group, uint64_t offset, struct myco__
     slot->state = MYCO__SLOT_SETTLED;
     if (was == MYCO__SLOT_HELD) return;
     if (slot->keyed) line_leave(group, slot);
-    free_slot(group, offset, slot);
+    myco__group_free_slot(group, offset, slot);
 }
 
 /* The range must be above the floor. */
 static void settle(struct myco_group *group, uint64_t first, uint64_t last)
 {
+    mark_dirty(group, first, last);
     MYCO_RUNS_EACH (run, &group->slots, first) {
         if (run.first > last) break;
         settle_slot(group, run.first, run.value);
@@ -254,7 +266,9 @@ static void forget_abandoned(struct myco_group *group, uint64_t first, uint64_t 
 {
     uint64_t before = group->abandoned.count;
     myco_offsets_remove(&group->abandoned, first, last);
-    group->changes += group->abandoned.count != before;
+    if (group->abandoned.count == before) return;
+    mark_dirty(group, first, last);
+    group->changes++;
 }
 
 void myco_group_settle(struct myco_group *group, uint64_t offset)
@@ -272,6 +286,7 @@ bool myco_group_abandon(struct myco_group *group, uint64_t offset)
     if (group->abandoned.run_count >= MYCO_GROUP_SPAN_MAX) return false;
     myco_group_settle(group, offset);
     myco_offsets_add(&group->abandoned, offset, offset, NULL);
+    mark_dirty(group, offset, offset);
     return true;
 }
 
@@ -346,12 +361,20 @@ static uint32_t ack_ms_of(const struct myco_group_options *options, const struct
     return options->ack_steps_ms[slot->attempts < steps ? slot->attempts : steps - 1];
 }
 
-static void await_ack(struct myco_group *group, struct myco__slot *slot, uint64_t now_ms)
+/* The deliveries of a relayed group are part of its stored state. */
+static void delivery_changed(struct myco_group *group, uint64_t offset)
 {
-    const struct myco_group_options *options = &group->options;
+    if (!group->options.relayed) return;
+    mark_dirty(group, offset, offset);
+    group->changes++;
+}
+
+static void await_ack(
+    struct myco_group *group, uint64_t offset, struct myco__slot *slot, uint64_t now_ms)
+{
     group->now_ms = now_ms;
-    due_at(group, slot, now_ms + ack_ms_of(options, slot));
-    group->changes += options->relayed; /* Its deliveries are part of the stored state. */
+    due_at(group, slot, now_ms + ack_ms_of(&group->options, slot));
+    delivery_changed(group, offset);
 }
 
 static bool give(struct myco_group *group, const struct myco_group_world *world, uint64_t member,
@@ -361,7 +384,7 @@ static bool give(struct myco_group *group, const struct myco_group_world *world,
     slot->state = MYCO__SLOT_GIVEN;
     slot->member = member;
     if (slot->suspect) myco_map_put(&group->tried, member, group);
-    await_ack(group, slot, world->now_ms);
+    await_ack(group, offset, slot, world->now_ms);
     given->offset = offset;
     given->attempt = slot->attempts + 1u;
     return true;
@@ -473,6 +496,15 @@ static uint64_t backoff(const struct myco_group *group, uint16_t attempts)
     return wait_ms < group->options.backoff_ms_max ? wait_ms : group->options.backoff_ms_max;
 }
 
+static void mark_dead(
+    struct myco_group *group, uint64_t offset, struct myco__slot *slot, const char *reason)
+{
+    slot->state = MYCO__SLOT_DEAD;
+    slot->reason = myco_strdup(reason);
+    if (strlen(reason) > MYCO_GROUP_REASON_MAX) slot->reason[MYCO_GROUP_REASON_MAX] = 0;
+    myco_offsets_add(&group->dead, offset, offset, NULL);
+}
+
 void myco_group_fail(struct myco_group *group, uint64_t member, uint64_t offset, uint32_t after_ms,
     const char *reason, uint64_t now_ms)
 {
@@ -485,10 +517,9 @@ void myco_group_fail(struct myco_group *group, uint64_t member, uint64_t offset,
     slot->member = 0;
     slot->change = ++group->changes;
     group->failures++;
+    mark_dirty(group, offset, offset);
     if (group->options.attempts_max && slot->attempts >= group->options.attempts_max) {
-        slot->state = MYCO__SLOT_DEAD;
-        slot->reason = myco_strdup(reason);
-        if (strlen(reason) > MYCO_GROUP_REASON_MAX) slot->reason[MYCO_GROUP_REASON_MAX] = 0;
+        mark_dead(group, offset, slot, reason);
         return;
     }
     slot->state = MYCO__SLOT_WAITING;
@@ -512,8 +543,7 @@ static void apply_options(struct myco_group *group, const struct myco_group_opti
                    slot->attempts >= options->attempts_max) {
             if (state == MYCO__SLOT_READY) queue_remove(group, run.first);
             group->pending += state == MYCO__SLOT_NEW;
-            slot->state = MYCO__SLOT_DEAD;
-            slot->reason = myco_strdup(limit_lowered);
+            mark_dead(group, run.first, slot, limit_lowered);
             slot->change = ++group->changes;
         }
     }
@@ -522,7 +552,7 @@ static void apply_options(struct myco_group *group, const struct myco_group_opti
 void myco_group_renew(struct myco_group *group, uint64_t member, uint64_t offset, uint64_t now_ms)
 {
     struct myco__slot *slot = given_to(group, member, offset);
-    if (slot) await_ack(group, slot, now_ms);
+    if (slot) await_ack(group, offset, slot, now_ms);
 }
 
 void myco_group_return(struct myco_group *group, uint64_t member, uint64_t offset)
@@ -534,7 +564,7 @@ void myco_group_return(struct myco_group *group, uint64_t member, uint64_t offse
         queue_restore(group, offset);
     else
         queue_push(group, offset);
-    group->changes += group->options.relayed;
+    delivery_changed(group, offset);
 }
 
 void myco_group_leave(struct myco_group *group, uint64_t member, bool died, uint64_t now_ms)
@@ -574,10 +604,10 @@ uint64_t myco_group_tick(struct myco_group *group, uint64_t now_ms)
 bool myco_group_dead(const struct myco_group *group, uint64_t after, uint64_t *offset,
     uint32_t *attempts, const char **reason)
 {
-    MYCO_RUNS_EACH (run, &group->slots, after + 1) {
-        const struct myco__slot *slot = run.value;
-        if (slot->state != MYCO__SLOT_DEAD || slot->change > group->kept) continue;
-        *offset = run.first;
+    MYCO_OFFSETS_EACH (at, &group->dead, after + 1, UINT64_MAX) {
+        const struct myco__slot *slot = slot_at(group, at);
+        if (slot->change > group->kept) continue;
+        *offset = at;
         *attempts = slot->attempts;
         *reason = slot->reason;
         return true;
@@ -600,6 +630,16 @@ void myco_group_kept(struct myco_group *group, uint64_t changes)
 uint64_t myco_group_kept_changes(const struct myco_group *group)
 {
     return group->kept;
+}
+
+uint64_t myco_group_floor(const struct myco_group *group)
+{
+    return group->floor;
+}
+
+uint32_t myco_group_pending(const struct myco_group *group)
+{
+    return group->pending;
 }
 
 uint64_t myco_group_ahead(const struct myco_group *group, uint64_t last)

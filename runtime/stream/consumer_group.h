@@ -73,6 +73,16 @@ void myco_group_free(struct myco_group *group);
 struct myco_group *myco_group_read(struct myco_slice bytes, uint64_t now_ms);
 void myco_group_write(const struct myco_group *group, struct myco_buf *out);
 
+/* A delta holds what has changed since the last myco_group_written(), so its size does not depend on
+ * the number of open messages. Returns false, and writes nothing, if the whole state is needed. */
+bool myco_group_write_delta(const struct myco_group *group, struct myco_buf *out);
+/* The state or delta that was just encoded is stored. The next delta starts from it. */
+void myco_group_written(struct myco_group *group);
+/* To load a state with deltas, call myco_group_read(), then this function for each delta in order,
+ * and then myco_group_resume(). Returns false if the delta is malformed; free the group then. */
+bool myco_group_read_delta(struct myco_group *group, struct myco_slice bytes);
+void myco_group_resume(struct myco_group *group, uint64_t now_ms);
+
 /* Lets the group read any distance ahead of its floor, which older versions cannot load. */
 void myco_group_unbound(struct myco_group *group);
 
@@ -148,6 +158,10 @@ struct myco_group_counts {
 };
 /* Messages that nobody has looked at yet. */
 uint64_t myco_group_ahead(const struct myco_group *group, uint64_t last);
+uint64_t myco_group_floor(const struct myco_group *group);
+/* The number of messages that are given, waiting, held or dead. */
+uint32_t myco_group_pending(const struct myco_group *group);
+/* Takes time in proportion to the number of open messages. */
 void myco_group_count(const struct myco_group *group, struct myco_group_counts *counts);
 
 #endif

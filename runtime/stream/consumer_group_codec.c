@@ -7,7 +7,12 @@
  * Format 2 is written only if format 1 cannot hold the state. In place of the bits, it has the
  * settled and the abandoned offsets, each as u32 count and u64 first, u64 last of every run. Its
  * slots begin with u64 offset - floor and u32 length, because the deliveries of one batch share an
- * entry. `dead` is an enum stored_state. */
+ * entry. `dead` is an enum stored_state.
+ *
+ * A delta (format 3) replaces everything that is stored about some ranges of offsets:
+ *
+ *     u8 format │ u64 ms since the previous write │ u64 floor │ the ranges
+ *     the settled offsets, the abandoned offsets and the slots in those ranges, as in format 2 */
 #include <string.h>
 
 #include "base/mem.h"
@@ -16,6 +21,7 @@
 
 #define FORMAT        1
 #define FORMAT_SPARSE 2
+#define FORMAT_DELTA  3
 #define MORE_OPTIONS  0x80 /* Set in the byte of the order if further options follow. */
 
 enum option_flag { OPTION_RELAYED = 1, OPTION_START = 2, OPTION_OWNER = 4 };
@@ -98,13 +104,29 @@ static void write_bits(const struct myco_group *group, struct myco_buf *out)
     myco_buf_slice(out, myco_bytes(bits, size));
 }
 
-static void write_runs(const struct myco_offsets *set, struct myco_buf *out)
+/* Fills in a count for which four bytes were written at `at`. */
+static void set_count(struct myco_buf *out, size_t at, uint32_t count)
 {
-    myco_buf_u32(out, set->run_count);
-    MYCO_RUNS_EACH (run, set, 1) {
-        myco_buf_u64(out, run.first);
-        myco_buf_u64(out, run.last);
+    for (unsigned i = 0; i < 4 && !out->failed; i++)
+        out->data[at + i] = (uint8_t)(count >> (8 * i));
+}
+
+/* Writes the members of `set` that are also in `ranges`. */
+static void write_runs(
+    const struct myco_offsets *set, const struct myco_offsets *ranges, struct myco_buf *out)
+{
+    size_t count_at = out->size;
+    uint32_t count = 0;
+    myco_buf_u32(out, 0);
+    MYCO_RUNS_EACH (range, ranges, 1) {
+        MYCO_RUNS_EACH (run, set, range.first) {
+            if (run.first > range.last) break;
+            myco_buf_u64(out, run.first);
+            myco_buf_u64(out, run.last < range.last ? run.last : range.last);
+            count++;
+        }
     }
+    set_count(out, count_at, count);
 }
 
 static enum stored_state stored_state(const struct myco_group *group, const struct myco__slot *slot)
@@ -124,19 +146,23 @@ static void write_slot(
     const struct myco_group *group, const struct myco__slot *slot, struct myco_buf *out)
 {
     enum stored_state state = stored_state(group, slot);
-    bool waits = slot->state == MYCO__SLOT_WAITING || state == STORED_GIVEN;
+    /* A failed message that was loaded is NEW, and retains its delay until the cursor arrives. */
+    bool waits =
+        slot->state == MYCO__SLOT_WAITING || slot->state == MYCO__SLOT_NEW || state == STORED_GIVEN;
     myco_buf_u16(out, slot->attempts);
     myco_buf_u64(out, waits && slot->due_ms > group->now_ms ? slot->due_ms - group->now_ms : 0);
     myco_buf_u8(out, (uint8_t)state);
     myco_buf_str(out, slot->reason ? slot->reason : "");
 }
 
-/* Finds the next stored slot. In format 2, the run includes the identical deliveries after it. */
-static struct myco_run next_stored(const struct myco_group *group, uint64_t offset)
+/* Finds the first stored slot from `offset` to `last`. In a relayed group, the run includes the
+ * identical deliveries after it. */
+static struct myco_run next_stored(const struct myco_group *group, uint64_t offset, uint64_t last)
 {
     struct myco_run stored = {0};
     MYCO_RUNS_EACH (run, &group->slots, offset) {
         const struct myco__slot *first = stored.value, *slot = run.value;
+        if (run.first > last) break;
         if (!first) {
             if (is_stored(group, slot)) stored = run;
             continue;
@@ -150,31 +176,65 @@ static struct myco_run next_stored(const struct myco_group *group, uint64_t offs
     return stored;
 }
 
+static void write_slots(const struct myco_group *group, const struct myco_offsets *ranges,
+    bool sparse, struct myco_buf *out)
+{
+    size_t count_at = out->size;
+    uint32_t count = 0;
+    myco_buf_u32(out, 0);
+    MYCO_RUNS_EACH (range, ranges, 1) {
+        struct myco_run run = {.last = range.first - 1};
+        while ((run = next_stored(group, run.last + 1, range.last)).first) {
+            if (sparse) {
+                myco_buf_u64(out, run.first - group->floor);
+                myco_buf_u32(out, (uint32_t)(run.last + 1 - run.first));
+            } else {
+                myco_buf_u32(out, (uint32_t)(run.first - group->floor));
+            }
+            write_slot(group, run.value, out);
+            count++;
+        }
+    }
+    set_count(out, count_at, count);
+}
+
 void myco_group_write(const struct myco_group *group, struct myco_buf *out)
 {
-    uint32_t count = 0;
+    struct myco_offsets all = {0};
     bool sparse = group->options.relayed || group->abandoned.count ||
                   myco__group_top(group) - group->floor > MYCO_GROUP_SPAN_MAX;
+    myco_offsets_add(&all, 1, MYCO_ENTRY_OFFSET_MAX, NULL);
     myco_buf_u8(out, sparse ? FORMAT_SPARSE : FORMAT);
     myco_group_options_write(&group->options, out);
     myco_buf_u64(out, group->floor);
     if (sparse) {
-        write_runs(&group->settled, out);
-        write_runs(&group->abandoned, out);
+        write_runs(&group->settled, &all, out);
+        write_runs(&group->abandoned, &all, out);
     } else {
         write_bits(group, out);
     }
-    for (struct myco_run run = {0}; (run = next_stored(group, run.last + 1)).first;) count++;
-    myco_buf_u32(out, count);
-    for (struct myco_run run = {0}; (run = next_stored(group, run.last + 1)).first;) {
-        if (sparse) {
-            myco_buf_u64(out, run.first - group->floor);
-            myco_buf_u32(out, (uint32_t)(run.last + 1 - run.first));
-        } else {
-            myco_buf_u32(out, (uint32_t)(run.first - group->floor));
-        }
-        write_slot(group, run.value, out);
-    }
+    write_slots(group, &all, sparse, out);
+    myco_offsets_free(&all);
+}
+
+bool myco_group_write_delta(const struct myco_group *group, struct myco_buf *out)
+{
+    if (!group->has_base) return false;
+    myco_buf_u8(out, FORMAT_DELTA);
+    myco_buf_u64(out, group->now_ms > group->written_ms ? group->now_ms - group->written_ms : 0);
+    myco_buf_u64(out, group->floor);
+    write_runs(&group->dirty, &group->dirty, out);
+    write_runs(&group->settled, &group->dirty, out);
+    write_runs(&group->abandoned, &group->dirty, out);
+    write_slots(group, &group->dirty, true, out);
+    return true;
+}
+
+void myco_group_written(struct myco_group *group)
+{
+    myco_offsets_free(&group->dirty);
+    group->has_base = true;
+    group->written_ms = group->now_ms;
 }
 
 static void read_bits(struct myco_group *group, struct myco_reader *in)
@@ -204,6 +264,7 @@ static bool restore_slot(struct myco_group *group, uint64_t offset, const struct
     struct myco__slot *slot = myco__group_slot(group, offset);
     *slot = *stored;
     slot->reason = slot->state == MYCO__SLOT_DEAD ? myco_strdup(stored->reason) : NULL;
+    if (slot->state == MYCO__SLOT_DEAD) myco_offsets_add(&group->dead, offset, offset, NULL);
     if (slot->state == MYCO__SLOT_GIVEN) group->next_ms = 0;
     group->pending += slot->state != MYCO__SLOT_NEW;
     return true;
@@ -258,4 +319,57 @@ struct myco_group *myco_group_read(struct myco_slice bytes, uint64_t now_ms)
     }
     myco_group_free(group);
     return NULL;
+}
+
+/* The group was just read, so no slot is in the queue or in the line of a key. */
+static void forget_slots(struct myco_group *group, uint64_t first, uint64_t last)
+{
+    MYCO_RUNS_EACH (run, &group->slots, first) {
+        struct myco__slot *slot = run.value;
+        if (run.first > last) break;
+        group->pending -= slot->state != MYCO__SLOT_NEW;
+        myco__group_free_slot(group, run.first, slot);
+    }
+}
+
+bool myco_group_read_delta(struct myco_group *group, struct myco_slice bytes)
+{
+    struct myco_reader in = myco_reader(bytes.data, bytes.size);
+    struct myco_offsets ranges = {0}, settled = {0};
+    uint8_t format = myco_read_u8(&in);
+    uint64_t elapsed_ms = myco_read_u64(&in), floor = myco_read_u64(&in);
+    if (format != FORMAT_DELTA || floor < group->floor || floor > MYCO_ENTRY_OFFSET_MAX ||
+        elapsed_ms > UINT64_MAX / 2 - group->now_ms)
+        return false;
+    group->now_ms += elapsed_ms; /* The delays of all other slots have advanced too. */
+    group->floor = floor;
+    group->cursor = floor + 1;
+    forget_slots(group, 1, floor);
+    myco_offsets_remove(&group->settled, 1, floor);
+    read_runs(&ranges, 0, &in);
+    MYCO_RUNS_EACH (range, &ranges, 1) {
+        forget_slots(group, range.first, range.last);
+        myco_offsets_remove(&group->abandoned, range.first, range.last);
+    }
+    read_runs(&settled, floor, &in);
+    MYCO_RUNS_EACH (run, &settled, 1) {
+        if (myco_offsets_count(&group->slots, run.first, run.last)) in.bad = true;
+        myco_offsets_add(&group->settled, run.first, run.last, NULL);
+    }
+    read_runs(&group->abandoned, 0, &in);
+    for (uint32_t count = myco_read_u32(&in); count > 0 && !in.bad; count--)
+        read_slots(group, true, &in);
+    myco_offsets_free(&ranges);
+    myco_offsets_free(&settled);
+    return myco_read_done(&in);
+}
+
+void myco_group_resume(struct myco_group *group, uint64_t now_ms)
+{
+    MYCO_RUNS_EACH (run, &group->slots, 1) {
+        struct myco__slot *slot = run.value;
+        slot->due_ms = slot->due_ms > group->now_ms ? slot->due_ms - group->now_ms + now_ms : 0;
+    }
+    group->now_ms = now_ms;
+    myco_group_written(group);
 }

@@ -32,6 +32,10 @@ struct myco_group {
     struct myco_offsets slots;     /* The messages in progress. The values are owned slots. */
     struct myco_offsets settled;   /* Above the floor. */
     struct myco_offsets abandoned; /* See myco_group_abandon(). */
+    struct myco_offsets dead;      /* The slots in state DEAD. */
+    struct myco_offsets dirty;     /* Offsets whose stored state may differ since the last write. */
+    bool has_base;                 /* The last write and `dirty` describe the whole state. */
+    uint64_t written_ms;           /* `now_ms` at the last write. */
     uint64_t floor, cursor;
     bool unbounded;
     uint64_t first_ready, last_ready; /* 0: none */
@@ -45,6 +49,8 @@ struct myco_group {
 
 /* Creates the slot if it does not exist. */
 struct myco__slot *myco__group_slot(struct myco_group *group, uint64_t offset);
+/* Only frees the slot. The caller has taken it out of the queue and the line of its key. */
+void myco__group_free_slot(struct myco_group *group, uint64_t offset, struct myco__slot *slot);
 /* The highest offset that is settled or has a slot. */
 uint64_t myco__group_top(const struct myco_group *group);
 bool myco__group_is_settled(const struct myco_group *group, uint64_t offset);

@@ -31,15 +31,6 @@ struct member {
     struct myco_buf given; /* u64 each: the offsets in its answer */
 };
 
-/* 'g' and its name. */
-static struct myco_slice key_of(const char *name, char key[MYCO_STATE_NAME_MAX + 2])
-{
-    size_t size = strlen(name);
-    key[0] = 'g';
-    memcpy(key + 1, name, size + 1);
-    return myco_bytes(key, size + 1);
-}
-
 /* ── life ── */
 
 static void member_free(struct member *member)
@@ -68,13 +59,6 @@ void core_groups_close(struct core_part *part)
     MYCO_LIST_EACH (item, &part->groups) group_free(MYCO_CONTAINER(item, struct core_group, link));
 }
 
-static uint64_t floor_of(const struct core_group *group)
-{
-    struct myco_group_counts counts;
-    myco_group_count(group->machine, &counts);
-    return counts.floor;
-}
-
 static void on_deadline(void *data)
 {
     core_asked_due(data);
@@ -88,10 +72,11 @@ void core_group_expire(struct core_group *group)
     myco_timer_start(&group->timer, due_ms - now < TIMER_MS_MIN ? TIMER_MS_MIN : due_ms - now, 0);
 }
 
-static struct core_group *group_add(
-    struct core_part *part, const char *name, struct myco_group *machine)
+static struct core_group *group_add(struct core_part *part, const char *name,
+    struct myco_group *machine, const struct core_group_store *store)
 {
     struct core_group *group = myco_alloc(sizeof *group);
+    group->store = *store;
     group->part = part;
     group->machine = machine;
     group->asked_ms = myco_now_ms(part->copy->core->env);
@@ -101,7 +86,7 @@ static struct core_group *group_add(
     myco_list_append(&part->groups, &group->link);
     part->group_count++;
     myco_group_trim(machine, part->first - 1);
-    group->floor = floor_of(group);
+    group->floor = myco_group_floor(machine);
     return group;
 }
 
@@ -114,13 +99,13 @@ static struct core_group *find(const struct core_part *part, const char *name)
     return NULL;
 }
 
-static struct core_group *load(struct core_part *part, const char *name)
+static struct core_group *load(
+    struct core_part *part, const char *name, struct core_group_store *store)
 {
-    char key[MYCO_STATE_NAME_MAX + 2];
-    struct myco_table_item item;
-    if (!myco_hypha_latest(part->copy->hypha, key_of(name, key), &item)) return NULL;
-    struct myco_group *machine = myco_group_read(item.value, myco_now_ms(part->copy->core->env));
-    if (machine) return group_add(part, name, machine);
+    struct myco_group *machine;
+    int rc = core_group_store_load(part->copy, name, store, &machine);
+    if (rc == 0) return group_add(part, name, machine, store);
+    if (rc == MYCO_ENOTFOUND) return NULL;
     part->unreadable_group = true;
     MYCO_ERROR(part->copy->core->env->log, "cytoplasm",
         "the state of a consumer group is malformed", "group=%s", name);
@@ -130,11 +115,12 @@ static struct core_group *load(struct core_part *part, const char *name)
 int core_group_open(struct core_part *part, const char *name,
     const struct myco_group_options *options, uint64_t begin, struct core_group **group)
 {
+    struct core_group_store store;
     *group = find(part, name);
-    if (!*group) *group = load(part, name);
+    if (!*group) *group = load(part, name, &store);
     if (!*group && !options) return MYCO_ENOTFOUND;
     if (!*group && part->group_count >= CORE_GROUPS_MAX) return MYCO_ETOOBIG;
-    if (!*group) *group = group_add(part, name, myco_group_new(begin - 1));
+    if (!*group) *group = group_add(part, name, myco_group_new(begin - 1), &store);
     struct myco_group *machine = (*group)->machine;
     if (core_part_has_index_feature(part)) myco_group_unbound(machine);
     if (!options) return 0;
@@ -148,7 +134,7 @@ void core_group_named(struct core_part *part, struct myco_slice key, bool there)
 {
     const char *bytes = key.data;
     uint64_t hash = myco_hash(key.data, key.size);
-    if (key.size < 2 || key.size > MYCO_STATE_NAME_MAX + 1 || *bytes != 'g') return;
+    if (key.size < 2 || key.size > MYCO_STATE_NAME_MAX + 1 || *bytes != CORE_GROUP_KIND) return;
     char *former = myco_map_del(&part->names, hash);
     myco_free(former);
     if (!there) return;
@@ -165,11 +151,8 @@ void core_groups_load(struct core_part *part)
 
 void core_group_forget(struct core_group *group)
 {
-    char key[MYCO_STATE_NAME_MAX + 2];
     struct core_part *part = group->part;
-    struct myco_write write = {.op = MYCO_OP_DEL, .key = key_of(group->name, key)};
-    struct core_token token = {0}; /* nobody waits */
-    if (core_give_token(part->copy->core, part->copy, &write, &token)) return;
+    if (core_group_store_delete(part->copy, group->name, &group->store)) return;
     group_free(group);
     core_release_interest(part, part->first, part->last);
 }
@@ -202,31 +185,24 @@ void core_group_write(struct core_group *group)
 {
     struct myco_group *machine = group->machine;
     struct core_part *part = group->part;
-    char key[MYCO_STATE_NAME_MAX + 2];
     uint64_t changes = myco_group_changes(machine);
     if (group->writing || changes <= myco_group_kept_changes(machine)) return;
     if (part->release.acknowledged.count) return; /* Their removal must be logged first. */
-    struct myco_buf value = {0};
-    myco_group_write(machine, &value);
-    struct myco_write write = {
-        .op = MYCO_OP_PUT, .key = key_of(group->name, key), .value = myco_buf_as_slice(&value)};
-    struct core_token token = {0}; /* nobody waits */
     group->writing = changes;
-    group->floor_writing = floor_of(group);
-    if (value.failed || core_give_token(part->copy->core, part->copy, &write, &token))
+    group->floor_writing = myco_group_floor(machine);
+    if (core_group_store_save(part->copy, group->name, &group->store, machine))
         group->writing = 0; /* again with the next tick */
-    myco_buf_free(&value);
 }
 
 void core_group_committed(struct core_part *part, const struct myco_write *write)
 {
     char name[MYCO_STATE_NAME_MAX + 1] = "";
-    size_t size = write->key.size - 1;
+    struct myco_slice stored = core_group_store_name(write->key);
     core_group_named(part, write->key, write->op == MYCO_OP_PUT);
-    if (size >= sizeof name) return;
-    memcpy(name, (const char *)write->key.data + 1, size);
+    if (write->op != MYCO_OP_PUT || stored.size >= sizeof name) return;
+    memcpy(name, stored.data, stored.size);
     struct core_group *group = find(part, name);
-    if (!group || !group->writing || write->op != MYCO_OP_PUT) return;
+    if (!group || !group->writing) return;
     myco_group_kept(group->machine, group->writing);
     group->floor = group->floor_writing;
     group->writing = 0;

@@ -23,11 +23,7 @@ static uint64_t until(uint64_t due_ms, uint64_t now_ms)
 
 static uint64_t group_delay_ms(const struct core_group *group, uint64_t now_ms)
 {
-    struct myco_group_counts counts;
-    myco_group_count(group->machine, &counts);
-    if (group->writing || group->burying || counts.given || counts.waiting || counts.held ||
-        counts.dead)
-        return 0;
+    if (group->writing || group->burying || myco_group_pending(group->machine)) return 0;
     uint32_t idle_ms = myco_group_options(group->machine)->idle_ms;
     uint64_t delay_ms = myco_list_empty(&group->members) ? UINT64_MAX : CLEANUP_MS;
     return idle_ms ? sooner(delay_ms, until(group->asked_ms + idle_ms, now_ms)) : delay_ms;

@@ -273,7 +273,7 @@ void core_part_committed(struct core_hypha *copy, const struct myco_write *write
         core_tier_due(part);
     } else if (offset > core_tier_cold(part) && write->op == MYCO_OP_DEL) {
         core_part_removed(part, offset, offset);
-    } else if (*kind == 'g') {
+    } else if (*kind == CORE_GROUP_KIND || *kind == CORE_GROUP_DELTA_KIND) {
         core_group_committed(part, write);
     } else if (*kind == 't') {
         core_tier_committed(part, write);

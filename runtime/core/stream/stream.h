@@ -6,7 +6,7 @@
  *     'm' offset     a message (stream/entry.h); offsets are assigned as 1, 2, 3, …
  *     'h'            u64: the first offset that is kept, once something was dropped
  *     'e'            u64: the highest offset that was the newest when its message was deleted
- *     'g' name       the state of a consumer group (stream/consumer_group.h)
+ *     'g', 'c' …     the state of a consumer group (core/stream/group_store.h)
  *     't' offset     a segment: messages that lie in the object store (stream/segment.h)
  *     'x' offset     when that message expires (core/stream/deadlines.h)
  *     'i' offset     the ID of a removed message (core/stream/removed_ids.h)
@@ -36,7 +36,7 @@
 #include "base/hash.h"
 #include "core/internal.h"
 #include "core/serve/serve.h"
-#include "stream/consumer_group.h"
+#include "core/stream/group_store.h"
 #include "stream/entry.h"
 #include "stream/segment.h"
 
@@ -209,6 +209,7 @@ struct core_group {
     uint32_t waiting; /* members that wait for messages */
     struct core_part *part;
     struct myco_group *machine;
+    struct core_group_store store;
     struct myco_timer timer; /* Runs until its next redelivery, if that is near. */
     uint64_t writing;        /* the number of the change that is on its way into the log; 0: none */
     uint64_t floor, floor_writing; /* settled up to there: committed, and in that change */

@@ -1,0 +1,37 @@
+/* Stores the state of a consumer group in its partition's table:
+ *
+ *     'g' name               the base: a whole state (stream/consumer_group_codec.c)
+ *     'c' u32 number, name   the deltas after the base, numbered from 0
+ *
+ * A small state is always written whole. For a large one, each write adds a delta, until the deltas
+ * have cost as much as a new base would. The next write then replaces the base and deletes the
+ * deltas, in one log record. An acknowledgement therefore has a constant amortized cost. */
+#ifndef MYCO_CORE_STREAM_GROUP_STORE_H
+#define MYCO_CORE_STREAM_GROUP_STORE_H
+
+#include "stream/consumer_group.h"
+
+#define CORE_GROUP_KIND       'g'
+#define CORE_GROUP_DELTA_KIND 'c'
+
+struct core_hypha;
+
+/* What the table has of one group once the log is committed. */
+struct core_group_store {
+    size_t base_size;
+    size_t delta_size; /* The sum of all deltas, with their overhead in the table. */
+    uint32_t delta_count;
+};
+
+/* Returns ENOTFOUND or ECORRUPT without a group. Fills in `*store` in any case. */
+int core_group_store_load(struct core_hypha *copy, const char *name, struct core_group_store *store,
+    struct myco_group **group);
+/* These two functions append one record to the log. If they fail, nothing has changed. */
+int core_group_store_save(struct core_hypha *copy, const char *name, struct core_group_store *store,
+    struct myco_group *group);
+int core_group_store_delete(
+    struct core_hypha *copy, const char *name, const struct core_group_store *store);
+/* Returns the group's name in the key of a base or delta, which may be of any length. */
+struct myco_slice core_group_store_name(struct myco_slice key);
+
+#endif

@@ -22,19 +22,18 @@ static bool read_line(const char *path, char *line, int size)
     return found;
 }
 
-/* The lowest of `limit` and the limits of `group` and its ancestors. Truncates `group`. */
-static uint64_t lowest_limit(uint64_t limit, const char *mount, char *group, const char *name)
+/* The lowest of `limit` and the limits of `group` and its ancestors. */
+static uint64_t lowest_limit(uint64_t limit, const char *mount, const char *group, const char *name)
 {
-    for (;;) {
+    for (int length = (int)strlen(group); length >= 0; length--) {
         char path[PATH_MAX], line[32];
-        int size = snprintf(path, sizeof path, "%s%s/%s", mount, group, name);
+        if (group[length] != '/' && group[length] != 0) continue;
+        int size = snprintf(path, sizeof path, "%s%.*s/%s", mount, length, group, name);
         bool found = size < (int)sizeof path && read_line(path, line, sizeof line);
         uint64_t value = found ? strtoull(line, NULL, 10) : 0; /* "max" gives 0 */
         if (value && value < limit) limit = value;
-        char *slash = strrchr(group, '/');
-        if (!slash) return limit;
-        *slash = 0;
     }
+    return limit;
 }
 
 uint64_t myco_memory_cgroup_limit(const char *groups, const char *mount)
@@ -48,10 +47,11 @@ uint64_t myco_memory_cgroup_limit(const char *groups, const char *mount)
     while (fgets(line, sizeof line, file)) {
         line[strcspn(line, "\n")] = 0;
         char *at = strstr(line, v1);
-        if (at)
-            limit = lowest_limit(limit, v1_mount, at + strlen(v1), "memory.limit_in_bytes");
-        else if (strncmp(line, v2, strlen(v2)) == 0)
-            limit = lowest_limit(limit, mount, line + strlen(v2), "memory.max");
+        if (at) limit = lowest_limit(limit, v1_mount, at + strlen(v1), "memory.limit_in_bytes");
+        if (strncmp(line, v2, strlen(v2)) != 0) continue;
+        limit = lowest_limit(limit, mount, line + strlen(v2), "memory.max");
+        /* Above this one, the kernel throttles the process until it misses its leases. */
+        limit = lowest_limit(limit, mount, line + strlen(v2), "memory.high");
     }
     fclose(file);
     return limit;

@@ -11,6 +11,7 @@ struct myco_memory_usage {
 };
 
 /* The lowest memory limit of a process's cgroups (version 1 or 2) and their ancestors, or UINT64_MAX.
+ * In version 2, memory.high counts as well as memory.max.
  * `groups` is the path of its /proc/PID/cgroup, and `mount` that of the cgroup file system. */
 uint64_t myco_memory_cgroup_limit(const char *groups, const char *mount);
 

@@ -43,6 +43,9 @@ static void test_cgroups(void)
     ok(limit_of("5:cpu:/a\n4:memory:/c\n0::/\n") == 3000, "version 1");
     put("a/b/memory.max", "1000\n");
     ok(limit_of("0::/a/b\n") == 1000, "the lowest limit counts");
+    put("a/memory.high", "800\n");
+    ok(limit_of("0::/a/b\n") == 800, "memory.high is a limit, too");
+    unlink("a/memory.high");
     put("memory.max", "500\n");
     ok(limit_of("0::/not/mounted/here\n") == 500, "a container sees its group as the root");
 

@@ -37,3 +37,8 @@ bool myco_hypha_receiving_state(const struct myco_hypha *hypha)
     return hypha->staging != NULL && hypha->taken > 0 &&
            hypha->epoch == myco_hypha_set(hypha)->epoch;
 }
+
+const struct myco_table *myco_hypha_staged(const struct myco_hypha *hypha)
+{
+    return hypha->staging != NULL ? hypha->staging->table : NULL;
+}

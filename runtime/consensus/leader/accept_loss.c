@@ -58,17 +58,26 @@ static int admits_removal(
         record->name);
 }
 
+static int admits_drain(
+    const struct myco_council *council, struct myco_reader *in, struct myco_err *err)
+{
+    uint64_t id = myco_read_u64(in);
+    bool draining = myco_read_u8(in);
+    return draining ? myco__capacity_admits_drain(council, id, err) : 0;
+}
+
 int myco_council_admits(
     const struct myco_council *council, struct myco_slice command, struct myco_err *err)
 {
     struct myco_command_head head;
     struct myco_reader in = myco_reader(command.data, command.size);
     if (!council || !myco_command_peek(command, &head)) return 0;
+    myco_read_bytes(&in, MYCO_COMMAND_HEAD_SIZE);
+    if (head.kind == MYCO_COMMAND_DRAIN) return admits_drain(council, &in, err);
     if (head.kind != MYCO_COMMAND_ACCEPT_LOSS && head.kind != MYCO_COMMAND_REMOVE) return 0;
     if (!myco_rlog_is_established(council->options.log))
         return myco_err(
             err, MYCO_EUNAVAILABLE, "the consensus leader is not ready yet; retry shortly");
-    myco_read_bytes(&in, MYCO_COMMAND_HEAD_SIZE);
     return head.kind == MYCO_COMMAND_REMOVE ? admits_removal(council, &in, err)
                                             : admits_loss(council, &in, err);
 }

@@ -50,7 +50,8 @@ void myco_council_free(struct myco_council *council)
     myco__council_book_free(council);
     myco__council_successors_free(council);
     myco__council_summary_free(council);
-    myco__council_forget_withheld(council);
+    myco__council_forget_pass(council);
+    myco_capacity_free(&council->capacity);
     myco__load_forget(council);
     myco_buf_free(&council->granted);
     myco_free(council->members);

@@ -6,6 +6,7 @@
 #ifndef MYCO_CONSENSUS_COUNCIL_COUNCIL_H
 #define MYCO_CONSENSUS_COUNCIL_COUNCIL_H
 
+#include "consensus/leader/capacity.h"
 #include "consensus/leader/lease.h"
 #include "consensus/raft/log.h"
 #include "consensus/state/state.h"
@@ -101,6 +102,13 @@ struct myco_council_load {
     bool valid;              /* `members` and `complete` are up to date. */
     bool complete;           /* Every available shard was measured. */
 };
+/* A septum whose shards did not all fit where the policy wanted them. The policy is asked again
+ * without the nodes that lack space, and its answer supplies the missing replicas (placement.c). */
+struct myco_council_overflow {
+    uint64_t septum;        /* 0: none */
+    struct myco_map full;   /* The IDs of those nodes. */
+    struct myco_buf wanted; /* For each shard a u8: how many replicas it shall have, or 0. */
+};
 struct myco_council {
     struct myco_council_options options;
     struct myco_timer timer, over; /* over: the lease of one that died ends */
@@ -116,6 +124,9 @@ struct myco_council {
     uint64_t lease_proposed_ms; /* 0: no change of the lease is in flight */
     struct myco_council_summary summary;
     struct myco_council_load load;
+    struct myco_capacity capacity; /* Maintained on every node. */
+    struct myco_council_overflow overflow;
+    bool lacks_space;     /* In the last pass, a replica did not fit where the policy wanted it. */
     uint64_t shard_scans; /* Passes over all shards since the node started. */
     struct myco_map held; /* (node, generation) → struct myco_council_held */
     uint64_t seen_elections, seen_locks, elections_view;
@@ -174,7 +185,7 @@ void myco__council_exclude_draining(struct myco_council *council); /* in this ro
 void myco__council_joined(struct myco_council *council, const struct myco_command_head *join);
 void myco__council_successors_free(struct myco_council *council);
 /* leader/placement.c */
-void myco__council_forget_withheld(struct myco_council *council);
+void myco__council_forget_pass(struct myco_council *council);
 /* Takes. */
 void myco__council_propose(struct myco_council *council, uint8_t kind, struct myco_buf *body);
 /* Asks a policy; false: it gave no answer, and that was said. */

@@ -12,15 +12,23 @@
 #define ROUND_SHARDS 1024 /* A round asks the policy about this many placed shards at most. */
 #define RETRY_MS     5000 /* After the failure of a policy that fails closed. */
 #define INLINE_PAIRS 8192 /* With more shards times members, the policy runs in the background. */
+#define CAPACITY_MS  1000 /* From a change of free space to the pass that it causes. */
 #define MEMBERS_MIN  16   /* A shard costs about as much as this many pairs in any cluster. */
+
+/* Whether the policy is offered this member. */
+static bool is_offered(const struct myco_council *council, const struct myco_council_member *member)
+{
+    return member->stores && !myco_map_get(&council->overflow.full, member->record->id);
+}
 
 static void pack_members(msgpack_packer *pack, const struct myco_council *council, bool measured)
 {
     size_t count = 0;
-    for (size_t i = 0; i < council->member_count; i++) count += council->members[i].stores;
+    for (size_t i = 0; i < council->member_count; i++)
+        count += is_offered(council, &council->members[i]);
     msgpack_pack_array(pack, count);
     for (size_t i = 0; i < council->member_count; i++) {
-        if (!council->members[i].stores) continue;
+        if (!is_offered(council, &council->members[i])) continue;
         const struct myco_member_record *record = council->members[i].record;
         msgpack_pack_map(pack, measured ? 9 : 5);
         if (measured) myco__load_pack_member(pack, council, record->id);
@@ -101,7 +109,7 @@ static uint8_t rendezvous(const struct myco_council *council,
         bool best_alike = true;
         for (size_t i = 0; i < council->member_count; i++) {
             uint64_t id = council->members[i].record->id;
-            bool taken = !council->members[i].stores;
+            bool taken = !is_offered(council, &council->members[i]);
             for (uint8_t t = 0; t < count; t++) taken |= targets[t] == id;
             uint64_t score = myco_hash_mix(myco_hash_mix(septum->id, hypha), id);
             bool alike = is_alike(council, council->members[i].record, targets, count, label);
@@ -186,7 +194,7 @@ static uint64_t input_hash(
     for (uint32_t h = 0; h < septum->options.hyphae; h++)
         for (uint8_t i = 0; i < septum->hyphae[h].target_count; i++)
             hash = myco_hash_mix(hash, septum->hyphae[h].targets[i] + h);
-    return hash | 1;
+    return myco_hash_mix(hash, council->overflow.full.count) | 1;
 }
 
 static bool is_large(const struct myco_council *council, const struct myco_septum_record *septum)
@@ -232,13 +240,132 @@ static void place_again_in(struct myco_council *council, uint64_t delay_ms)
         council->place_again_ms = at_ms;
 }
 
-static bool place_hypha(const struct myco_council *council, const struct myco_septum_record *septum,
-    uint32_t h, const msgpack_object *map, struct myco_buf *body)
+/* ── Free space ── */
+
+/* The targets of one shard, while they are chosen among the nodes that have space for it. */
+struct fitting {
+    struct myco_council *council;
+    struct myco_ledger *ledger;
+    const struct myco_hypha_record *hypha;
+    struct myco_space size;
+    uint64_t targets[MYCO_COPIES_MAX], rejected[2 * MYCO_COPIES_MAX];
+    uint8_t count, wanted, rejected_count;
+};
+
+static bool contains(const uint64_t *ids, uint8_t count, uint64_t id)
+{
+    for (uint8_t i = 0; i < count; i++)
+        if (ids[i] == id) return true;
+    return false;
+}
+
+static bool has_space(const struct fitting *fitting, uint64_t id)
+{
+    const struct myco_hypha_record *hypha = fitting->hypha;
+    if (myco_set_has(&hypha->set, id, 0) || !hypha->set.in_sync_count) return true;
+    return contains(hypha->targets, hypha->target_count, id)
+               ? myco_ledger_confirm(fitting->ledger, id, fitting->size)
+               : myco_ledger_admit(fitting->ledger, id, fitting->size);
+}
+
+/* Adds candidates until there are enough. Skips those that share a target's value of `label`. */
+static void consider(struct fitting *fitting, const uint64_t *ids, uint8_t count, const char *label)
+{
+    const struct myco_council *council = fitting->council;
+    for (uint8_t i = 0; i < count && fitting->count < fitting->wanted; i++) {
+        if (!may_store(council, ids[i]) || contains(fitting->targets, fitting->count, ids[i]) ||
+            contains(fitting->rejected, fitting->rejected_count, ids[i]) ||
+            is_alike(council, myco_state_member(council->options.state, ids[i]), fitting->targets,
+                fitting->count, label))
+            continue;
+        if (has_space(fitting, ids[i]))
+            fitting->targets[fitting->count++] = ids[i];
+        else
+            fitting->rejected[fitting->rejected_count++] = ids[i];
+    }
+}
+
+/* A replica that has nowhere to go stays where it is, even on a node that is being drained. */
+static void keep_holders(struct fitting *fitting)
+{
+    const struct myco_set *set = &fitting->hypha->set;
+    for (uint8_t i = 0; i < set->in_sync_count && fitting->count < fitting->wanted; i++) {
+        uint64_t id = set->in_sync[i].node;
+        if (myco__council_present(fitting->council, id) &&
+            !contains(fitting->targets, fitting->count, id))
+            fitting->targets[fitting->count++] = id;
+    }
+}
+
+static void note_overflow(const struct fitting *fitting, uint32_t h)
+{
+    struct myco_council_overflow *overflow = &fitting->council->overflow;
+    while (overflow->wanted.size <= h && !overflow->wanted.failed)
+        myco_buf_u8(&overflow->wanted, 0);
+    if (h < overflow->wanted.size) overflow->wanted.data[h] = fitting->wanted;
+    for (uint8_t i = 0; i < fitting->rejected_count; i++)
+        myco_map_put(&overflow->full, fitting->rejected[i], overflow); /* any value but NULL */
+}
+
+static void forget_overflow(struct myco_council *council)
+{
+    myco_map_free(&council->overflow.full);
+    myco_buf_free(&council->overflow.wanted);
+    council->overflow = (struct myco_council_overflow){0};
+}
+
+static bool has_offers(const struct myco_council *council)
+{
+    for (size_t i = 0; i < council->member_count; i++)
+        if (is_offered(council, &council->members[i])) return true;
+    return false;
+}
+
+/* Replaces the policy's `targets` that lack space, and returns their new number. Returns 0 to leave
+ * the shard as it is. An answer for an overflow only completes the current targets. */
+static uint8_t fit_targets(struct myco_council *council, struct myco_ledger *ledger,
+    const struct myco_septum_record *septum, uint32_t h, uint64_t *targets, uint8_t count)
+{
+    const struct myco_council_overflow *overflow = &council->overflow;
+    const struct myco_hypha_record *hypha = &septum->hyphae[h];
+    struct fitting fitting = {.council = council,
+        .ledger = ledger,
+        .hypha = hypha,
+        .size = myco_capacity_shard(&council->capacity, septum->id, h),
+        .wanted = count};
+    char label[MYCO_LABELS_MAX + 1];
+    if (overflow->septum) {
+        fitting.wanted = h < overflow->wanted.size ? overflow->wanted.data[h] : 0;
+        consider(&fitting, hypha->targets, hypha->target_count, "");
+    } else {
+        consider(&fitting, targets, count, "");
+        if (!fitting.rejected_count) return count;
+    }
+    const uint64_t *spares = overflow->septum ? targets : hypha->targets;
+    uint8_t spare_count = overflow->septum ? count : hypha->target_count;
+    myco_septum_spread(&septum->options, label, sizeof label);
+    consider(&fitting, spares, spare_count, label);
+    consider(&fitting, spares, spare_count, "");
+    council->lacks_space = true;
+    if (fitting.count < fitting.wanted) note_overflow(&fitting, h);
+    keep_holders(&fitting);
+    bool is_same = fitting.count == hypha->target_count;
+    for (uint8_t i = 0; i < fitting.count; i++)
+        is_same &= contains(hypha->targets, hypha->target_count, targets[i] = fitting.targets[i]);
+    return is_same ? 0 : fitting.count; /* A different order alone would move the primary. */
+}
+
+/* ── A pass over all septa ── */
+
+static bool place_hypha(struct myco_council *council, struct myco_ledger *ledger,
+    const struct myco_septum_record *septum, uint32_t h, const msgpack_object *map,
+    struct myco_buf *body)
 {
     const struct myco_hypha_record *hypha = &septum->hyphae[h];
     uint64_t targets[MYCO_COPIES_MAX] = {0};
     uint8_t count = map ? read_targets(council, &map->via.array.ptr[h], targets) : 0;
     if (!count) count = rendezvous(council, septum, h, targets);
+    count = fit_targets(council, ledger, septum, h, targets, count);
     bool same = count == hypha->target_count &&
                 memcmp(targets, hypha->targets, count * sizeof *targets) == 0;
     bool lost = !hypha->set.primary; /* a cache whose last copy went */
@@ -266,6 +393,7 @@ static struct outcome place_septum(
     struct myco_buf answer = {0};
     struct myco_err err = {0};
     bool has_policy = council->options.policy.ask != NULL;
+    if (council->overflow.septum != septum->id) forget_overflow(council);
     int status = has_policy ? evaluate(council, septum, &answer, &err) : 0;
     if (status == MYCO_EBUSY) return (struct outcome){.is_pending = true};
     msgpack_unpacked doc;
@@ -276,14 +404,18 @@ static struct outcome place_septum(
                                         doc.data.via.array.size == septum->options.hyphae
                                     ? &doc.data
                                     : NULL;
-    uint32_t moved = 0, refused = 0;
+    struct myco_ledger ledger = {.council = council};
+    uint32_t moved = 0, refused = 0, full = council->overflow.full.count;
     bool stays = !answered && will_be_replaced(council), closed = !map && fails_closed(council);
     for (uint32_t h = 0; h < septum->options.hyphae && !closed; h++) {
         if (map && is_empty(&map->via.array.ptr[h]))
             refused++;
         else if (!stays || !septum->hyphae[h].target_count || !septum->hyphae[h].set.primary)
-            moved += place_hypha(council, septum, h, map, body);
+            moved += place_hypha(council, &ledger, septum, h, map, body);
     }
+    myco_ledger_free(&ledger);
+    council->overflow.septum = septum->id;
+    if (council->overflow.full.count == full || !has_offers(council)) forget_overflow(council);
     if (closed) place_again_in(council, RETRY_MS);
     if (council->options.placement && council->options.placement->measure_ms)
         place_again_in(council, council->options.placement->measure_ms);
@@ -327,8 +459,10 @@ static void note_withheld(struct myco_council *council, const struct myco_septum
         myco_free(myco_map_put(&council->withheld, septum->id, myco_memdup(&count, sizeof count)));
 }
 
-void myco__council_forget_withheld(struct myco_council *council)
+void myco__council_forget_pass(struct myco_council *council)
 {
+    forget_overflow(council);
+    council->lacks_space = false;
     MYCO_MAP_EACH (uint32_t, count, &council->withheld) myco_free(count);
     myco_map_free(&council->withheld);
     council->withheld = (struct myco_map){0};
@@ -402,18 +536,30 @@ static void advance_pass(struct myco_council *council, uint32_t septa_placed, ui
         MYCO_METRIC_SET(council->options.env->metrics, PLACEMENT_BLOCKED, council->blocked_shards);
 }
 
+/* Space may have become free, or a replica that is on its way may no longer fit. */
+static void follow_capacity(struct myco_council *council)
+{
+    struct myco_ledger ledger = {.council = council};
+    if (!council->capacity.changed) return;
+    council->capacity.changed = false;
+    if (council->lacks_space || myco_ledger_overdrawn(&ledger))
+        place_again_in(council, CAPACITY_MS);
+    myco_ledger_free(&ledger);
+}
+
 /* One septum a round: its command stays small, and a change of members in between is seen. */
 bool myco__council_place(struct myco_council *council)
 {
     const struct myco_state *state = council->options.state;
     bool early = awaits_members(council);
     uint64_t hash = placement_hash(council);
+    follow_capacity(council);
     bool must_recount = council->blocked_shards && council->septa_placed > state->septum_count;
     if (hash != council->placed_hash || is_due_again(council) || must_recount) {
         council->placed_hash = hash;
         council->place_again_ms = 0;
         advance_pass(council, 0, 0);
-        myco__council_forget_withheld(council);
+        myco__council_forget_pass(council);
     }
     bool all_asked = early || council->septa_placed >= state->septum_count;
     if (all_asked && !council->summary.unplaced) return !early && tell_placed(council);
@@ -434,15 +580,21 @@ bool myco__council_place(struct myco_council *council)
             council->calm_rounds = 0;
             return false;
         }
-        if (!early && s >= council->septa_placed) advance_pass(council, s + 1, outcome.blocked);
+        bool overflows = council->overflow.septum != 0;
+        if (!early && !overflows && s >= council->septa_placed)
+            advance_pass(council, s + 1, outcome.blocked);
         if (outcome.moved) {
             MYCO_INFO(council->options.env->log, "nodosum", "assigning shards to nodes",
                 "septum=%s count=%u", state->septa[s]->name, outcome.moved);
             myco__council_propose(council, MYCO_COMMAND_PLACE, &body);
             return true;
         }
-        note_withheld(council, state->septa[s]);
         myco_buf_free(&body);
+        if (overflows) {
+            council->calm_rounds = 0; /* The next round asks about this septum again. */
+            return false;
+        }
+        note_withheld(council, state->septa[s]);
     }
     return !early && tell_placed(council);
 }

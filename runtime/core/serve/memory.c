@@ -41,6 +41,10 @@
 #define BACKLOG_SCALES_BELOW (UINT64_C(2) << 30) /* Likewise. */
 #define MIB_SHIFT            20
 
+/* By enum core_pressure. */
+static const unsigned start_percents[] = {
+    0, TRACK_PERCENT, EVICT_PERCENT, FULL_PERCENT, CRITICAL_PERCENT};
+
 struct core_peer_pressure {
     enum core_pressure level;
 };
@@ -52,11 +56,10 @@ static uint64_t percent_of(uint64_t whole, unsigned percent)
 
 static enum core_pressure level_of(const struct core_memory *memory)
 {
-    static const unsigned starts[] = {
-        0, TRACK_PERCENT, EVICT_PERCENT, FULL_PERCENT, CRITICAL_PERCENT};
     if (!memory->usage.limit) return CORE_PRESSURE_NONE;
     for (enum core_pressure level = CORE_PRESSURE_CRITICAL; level > CORE_PRESSURE_NONE; level--) {
-        unsigned percent = starts[level] - (level <= memory->pressure ? HYSTERESIS_PERCENT : 0);
+        unsigned percent =
+            start_percents[level] - (level <= memory->pressure ? HYSTERESIS_PERCENT : 0);
         if (memory->usage.used > percent_of(memory->usage.limit, percent)) return level;
     }
     return CORE_PRESSURE_NONE;
@@ -189,6 +192,16 @@ bool core_memory_fits(const struct myco_core *core, uint64_t bytes)
 {
     const struct myco_memory_usage *usage = &core->serve->memory.usage;
     return !usage->limit || usage->used + bytes <= percent_of(usage->limit, EVICT_PERCENT);
+}
+
+uint64_t core_memory_headroom(
+    struct myco_core *core, enum core_pressure level, uint64_t reclaimable)
+{
+    const struct myco_memory_usage *usage = &core->serve->memory.usage;
+    if (!usage->used && core->options.measure_memory) measure(core, false);
+    if (!usage->limit) return UINT64_MAX;
+    uint64_t most = percent_of(usage->limit, start_percents[level]) + reclaimable;
+    return most > usage->used ? most - usage->used : 0;
 }
 
 void core_memory_bound_journal(const struct myco_core *core, struct myco_journal_options *options)

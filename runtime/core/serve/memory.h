@@ -54,6 +54,10 @@ void core_memory_evicted(struct myco_core *core, uint64_t bytes); /* in such a v
 void core_memory_explain(const struct core_hypha *copy, char *message, size_t size);
 /* Whether this much more data would leave the node below the level at which caches evict. */
 bool core_memory_fits(const struct myco_core *core, uint64_t bytes);
+/* The bytes by which usage can grow before the pressure reaches `level`, if `reclaimable` bytes are
+ * freed. UINT64_MAX if the node has no limit. */
+uint64_t core_memory_headroom(
+    struct myco_core *core, enum core_pressure level, uint64_t reclaimable);
 /* Scales the journal's write backlog, and its segments, which recovery reads whole, to a small limit. */
 void core_memory_bound_journal(const struct myco_core *core, struct myco_journal_options *options);
 void core_memory_close(struct myco_core *core);

@@ -4,6 +4,7 @@
 #include "core/internal.h"
 #include "core/member/member.h"
 #include "core/shards/active.h"
+#include "core/shards/capacity.h"
 #include "core/shards/compare.h"
 #include "core/shards/transfers.h"
 
@@ -35,6 +36,7 @@ static void tick(struct myco_core *core)
     core_reserve_offsets(core);
     core_space_tick(core);
     core_load_tick(core);
+    core_capacity_tick(core);
     if (!core->leaving) core_hyphae_hand_over(core, core->member->lag.slow);
 }
 

@@ -48,5 +48,6 @@ void core_load_tick(struct myco_core *core)
 
 void core_load_receive(struct myco_core *core, uint64_t from, struct myco_slice payload)
 {
-    if (core->council) myco_council_take_load(core->council, from, payload);
+    if (core->council && !myco_capacity_take(&core->council->capacity, from, payload))
+        myco_council_take_load(core->council, from, payload);
 }

@@ -13,6 +13,7 @@
 #include "core/serve/memory.h"
 #include "core/serve/serve.h"
 #include "core/shards/active.h"
+#include "core/shards/capacity.h"
 #include "core/shards/compare.h"
 #include "core/shards/transfers.h"
 #include "core/stream/stream.h"
@@ -200,6 +201,7 @@ static void destroy(struct myco_core *core, struct core_hypha *copy)
     MYCO_DEBUG(core->env->log, "mycel", "deleting a shard replica", "stream=%llx offset=%llu",
         (unsigned long long)copy->stream, (unsigned long long)myco_hypha_offset(copy->hypha));
     myco_map_del(&core->copies->all, copy->stream);
+    core->copies->capacity.used = true;
     myco_list_remove(&copy->dirty);
     core_move_forget(copy);
     core_save_forget(copy);
@@ -353,6 +355,7 @@ void core_hyphae_bury(struct myco_core *core)
 {
     MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
         if (myco_state_septum_gone(core->state, copy->septum)) discard(core, copy);
+    if (core->council) myco_capacity_forget_deleted(&core->council->capacity, core->state);
     if (core->events.on_buried) core->events.on_buried(core->events.data);
 }
 
@@ -525,10 +528,12 @@ void core_hyphae_peer_up(struct myco_core *core, uint64_t node, uint64_t generat
         kept |= copy->frozen && copy->frozen <= core->copies->barriers_passed;
     }
     if (kept) send_barrier(core);
+    core_capacity_peer_up(core, node);
 }
 
 void core_hyphae_peer_down(struct myco_core *core, uint64_t node)
 {
+    myco_capacity_forget_node(&core->council->capacity, node);
     MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
         if (myco_hypha_set(copy->hypha)->primary == node) core_gate_close(copy);
         myco_hypha_peer_down(copy->hypha, node);

@@ -2,6 +2,7 @@
 #ifndef MYCO_CORE_HYPHA_COPIES_H
 #define MYCO_CORE_HYPHA_COPIES_H
 
+#include "consensus/leader/capacity.h"
 #include "core/internal.h"
 #include "core/serve/maintenance.h"
 
@@ -70,6 +71,14 @@ struct core_space {
     bool low; /* less than options.disk_reserve is left */
 };
 
+/* capacity.c */
+struct core_capacity {
+    struct myco_space replicas; /* what they took at the last count */
+    uint64_t reported_ms;
+    bool used; /* A replica was active since the last report, so sizes may have changed. */
+    bool lost; /* A peer has missed a report, so the next one is complete. */
+};
+
 struct core_copies {
     struct myco_map all;    /* stream → struct core_hypha */
     struct myco_list dirty; /* those that wait for the journal */
@@ -85,6 +94,7 @@ struct core_copies {
     struct core_compare *compare;
     struct myco_timer hand_over;
     struct core_space space;
+    struct core_capacity capacity;
     bool offering;           /* another node is proposed as primary */
     struct myco_list losses; /* that are about to be accepted */
     uint64_t next_loss;

@@ -1,0 +1,206 @@
+/* Reports this node's free space, and the sizes of the shards that it leads, to all peers. Only
+ * noticeable changes are reported, so an idle cluster sends nothing. */
+#include "core/shards/capacity.h"
+
+#include "core/serve/memory.h"
+#include "core/serve/serve.h"
+#include "core/shards/replicas.h"
+#include "store/shard_load.h"
+
+#define REPORT_MS         500
+#define CHANGE_SHARE      32 /* A change is noticeable if it exceeds this part of the value, */
+#define SIZE_STEP         (UINT64_C(64) << 10) /* and this for a shard */
+#define HEADROOM_STEP     (UINT64_C(1) << 20)  /* or this for a node. */
+#define INDEX_ENTRY_BYTES 20 /* of memory for each key, which the table's size does not count */
+
+/* ── Measuring ── */
+
+static void add_table(
+    struct myco_space *size, const struct core_hypha *copy, const struct myco_table *table)
+{
+    if (!table) return;
+    uint64_t bytes = myco_table_bytes(table);
+    size->memory += bytes + myco_table_count(table) * INDEX_ENTRY_BYTES;
+    if (core_hypha_journals(copy)) size->disk += bytes;
+}
+
+static struct myco_space size_of(const struct core_hypha *copy)
+{
+    struct myco_space size = {.disk = copy->file_bytes};
+    add_table(&size, copy, myco_hypha_table(copy->hypha));
+    add_table(&size, copy, myco_hypha_staged(copy->hypha));
+    return size;
+}
+
+/* Small shards are not reported, so the space that they take is not part of the headroom. */
+static struct myco_space count_replicas(struct myco_core *core)
+{
+    struct myco_space sum = {0};
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+        struct myco_space size = size_of(copy);
+        if (size.memory <= SIZE_STEP && size.disk <= SIZE_STEP) continue;
+        sum.memory += size.memory;
+        sum.disk += size.disk;
+    }
+    return sum;
+}
+
+static struct myco_headroom measure_headroom(struct myco_core *core)
+{
+    struct myco_space replicas = core->copies->capacity.replicas;
+    uint64_t disk = myco_disk_room(core->options.disk), reserve = core->options.disk_reserve;
+    struct myco_headroom headroom = {
+        .soft = {core_memory_headroom(core, CORE_PRESSURE_FULL, replicas.memory), disk},
+        .hard = {core_memory_headroom(core, CORE_PRESSURE_CRITICAL, replicas.memory), disk}};
+    if (disk == UINT64_MAX) return headroom;
+    headroom.hard.disk = disk += replicas.disk;
+    headroom.soft.disk = disk > reserve ? disk - reserve : 0;
+    return headroom;
+}
+
+static bool differs(uint64_t a, uint64_t b, uint64_t step)
+{
+    uint64_t larger = a > b ? a : b, change = a > b ? a - b : b - a;
+    return change > step && change > larger / CHANGE_SHARE;
+}
+
+static bool has_changed(struct myco_space a, struct myco_space b, uint64_t step)
+{
+    return differs(a.memory, b.memory, step) || differs(a.disk, b.disk, step);
+}
+
+/* ── Reporting ── */
+
+/* Appends the sizes that have changed, or with `all` every one that is worth reporting. */
+static void write_sizes(struct myco_core *core, bool all, struct myco_buf *report)
+{
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+        if (myco_hypha_set(copy->hypha)->primary != core->identity.id) continue;
+        struct myco_space known = core_capacity_shard(core, copy->septum, copy->index);
+        struct myco_space size = size_of(copy);
+        if (size.memory && core_limits_evicts(copy)) size.memory = 0;
+        if (has_changed(known, size, SIZE_STEP) || (all && (known.memory || known.disk)))
+            myco_capacity_write_shard(report, copy->septum, copy->index, size);
+    }
+}
+
+static void send_report(struct myco_core *core, uint64_t node, const struct myco_buf *report)
+{
+    struct myco_buf payload = {0};
+    if (!core_peer_has(core, node, MYCO_FEATURE_LARGE_DATA)) return;
+    myco_buf_bytes(&payload, report->data, report->size);
+    if (report->failed || payload.failed ||
+        core->transport->ops->send(
+            core->transport, node, MYCO_LANE_DATA, MYCO_MESSAGE_SHARD_LOAD, &payload) != 0)
+        core->copies->capacity.lost = true;
+    myco_buf_free(&payload);
+}
+
+/* Reports what has changed to all peers, and to this node itself. */
+static void report_changes(struct myco_core *core)
+{
+    struct core_capacity *state = &core->copies->capacity;
+    struct myco_capacity *capacity = &core->council->capacity;
+    struct myco_headroom known = myco_capacity_headroom(capacity, core->identity.id);
+    struct myco_buf report = {0};
+    bool lost = state->lost, scans = state->used || lost;
+    state->reported_ms = myco_now_ms(core->env);
+    state->used = state->lost = false;
+    if (scans) state->replicas = count_replicas(core);
+    struct myco_headroom headroom = measure_headroom(core);
+    myco_capacity_write_head(&report, &headroom);
+    size_t head_size = report.size;
+    if (scans) write_sizes(core, lost, &report);
+    if (lost || report.size > head_size || has_changed(known.soft, headroom.soft, HEADROOM_STEP) ||
+        has_changed(known.hard, headroom.hard, HEADROOM_STEP)) {
+        uint64_t node;
+        myco_capacity_take(capacity, core->identity.id, myco_buf_as_slice(&report));
+        for (uint32_t cursor = 0; myco_map_next(&core->up, &cursor, &node);)
+            send_report(core, node, &report);
+    }
+    myco_buf_free(&report);
+}
+
+void core_capacity_tick(struct myco_core *core)
+{
+    struct core_capacity *state = &core->copies->capacity;
+    state->used |= !myco_list_empty(&core->copies->active);
+    if (myco_now_ms(core->env) - state->reported_ms >= REPORT_MS) report_changes(core);
+}
+
+void core_capacity_peer_up(struct myco_core *core, uint64_t node)
+{
+    core->copies->capacity.replicas = count_replicas(core);
+    struct myco_headroom headroom = measure_headroom(core);
+    struct myco_buf report = {0};
+    myco_capacity_write_head(&report, &headroom);
+    size_t head_size = report.size;
+    write_sizes(core, true, &report);
+    if (report.size > head_size || headroom.hard.memory != UINT64_MAX ||
+        headroom.hard.disk != UINT64_MAX)
+        send_report(core, node, &report);
+    myco_buf_free(&report);
+}
+
+/* ── Checking ── */
+
+struct myco_space core_capacity_shard(struct myco_core *core, uint64_t septum, uint32_t index)
+{
+    return myco_capacity_shard(&core->council->capacity, septum, index);
+}
+
+/* A check must not miss what has happened on this node since its last report. */
+static struct myco_ledger open_ledger(struct myco_core *core)
+{
+    core->copies->capacity.used = true;
+    report_changes(core);
+    return (struct myco_ledger){.council = core->council};
+}
+
+struct myco_space core_capacity_free(struct myco_core *core, uint64_t node)
+{
+    struct myco_ledger ledger = open_ledger(core);
+    struct myco_space available = myco_ledger_available(&ledger, node);
+    myco_ledger_free(&ledger);
+    return available;
+}
+
+int core_capacity_check(
+    struct myco_core *core, uint64_t node, struct myco_space need, struct myco_err *err)
+{
+    struct myco_ledger ledger = open_ledger(core);
+    int rc = myco_ledger_check(&ledger, node, need, err);
+    myco_ledger_free(&ledger);
+    return rc;
+}
+
+/* Snapshots are written one at a time, so only the largest one adds to the peak. */
+static struct myco_space need_of(
+    const struct myco_septum_record *septum, const struct myco_space *sizes, uint64_t node)
+{
+    struct myco_space need = {0};
+    uint64_t snapshot = 0;
+    for (uint32_t h = 0; h < septum->options.hyphae; h++) {
+        for (uint8_t i = 0; i < septum->hyphae[h].target_count; i++) {
+            if (septum->hyphae[h].targets[i] != node) continue;
+            uint64_t extra = myco_space_to_receive(sizes[h]).disk - sizes[h].disk;
+            if (extra > snapshot) snapshot = extra;
+            need.memory += sizes[h].memory;
+            need.disk += sizes[h].disk;
+        }
+    }
+    need.disk += snapshot;
+    return need;
+}
+
+int core_capacity_check_shards(struct myco_core *core, const struct myco_septum_record *septum,
+    const struct myco_space *sizes, struct myco_err *err)
+{
+    struct myco_ledger ledger = open_ledger(core);
+    int rc = 0;
+    MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members)
+        if (rc == 0)
+            rc = myco_ledger_check(&ledger, member->id, need_of(septum, sizes, member->id), err);
+    myco_ledger_free(&ledger);
+    return rc;
+}

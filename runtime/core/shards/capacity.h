@@ -1,0 +1,25 @@
+/* Whether data fits into the memory and onto the disk of a node. These functions work on any node.
+ * What has not been reported (consensus/leader/capacity.h) passes every check. */
+#ifndef MYCO_CORE_SHARDS_CAPACITY_H
+#define MYCO_CORE_SHARDS_CAPACITY_H
+
+#include "consensus/leader/capacity.h"
+#include "core/internal.h"
+
+/* What one replica of the shard takes, to within 3 %. A cache that evicts needs no memory,
+ * because it shrinks to what its nodes can hold. */
+struct myco_space core_capacity_shard(struct myco_core *core, uint64_t septum, uint32_t index);
+/* What the node can take before it rejects writes or reaches its disk reserve, beyond the replicas
+ * that are on their way to it. UINT64_MAX means no known limit. */
+struct myco_space core_capacity_free(struct myco_core *core, uint64_t node);
+/* Returns 0 if `need` is free. Otherwise ENOMEM or ENOSPC, with the numbers and a remedy. */
+int core_capacity_check(
+    struct myco_core *core, uint64_t node, struct myco_space need, struct myco_err *err);
+/* The same for a septum that is placed and empty: each target of shard i must take sizes[i]. */
+int core_capacity_check_shards(struct myco_core *core, const struct myco_septum_record *septum,
+    const struct myco_space *sizes, struct myco_err *err);
+
+void core_capacity_tick(struct myco_core *core);
+void core_capacity_peer_up(struct myco_core *core, uint64_t node);
+
+#endif

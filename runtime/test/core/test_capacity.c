@@ -1,0 +1,244 @@
+/* Nodes with little memory or disk space. Catches: a drain that starts although the data cannot fit,
+ * a replica that is assigned to a node without space or stays assigned to it, a shard that is not
+ * placed on another node instead or when space becomes free, and a replica that loses its node
+ * because its own data was counted twice. */
+#include "consensus/state/policy_docs.h"
+#include "core/shards/capacity.h"
+#include "core/shards/replicas.h"
+#include "core_kit.h"
+
+#define NODES 3
+#define MIB   (UINT64_C(1) << 20)
+#define KEYS  8          /* of 1 MiB each */
+#define BASE  (10 * MIB) /* what a node uses without data */
+#define AMPLE (1000 * MIB)
+#define TIGHT (20 * MIB) /* 5 MiB are free */
+
+static struct myco_sim *sim;
+static struct core_kit nodes[NODES];
+static struct myco_core_events events;
+static uint64_t limits[NODES];
+static unsigned ever_assigned; /* a bit for each host */
+
+struct reply {
+    bool done;
+    int status;
+    char message[256];
+};
+
+static void on_reply(const struct myco_result *result, void *data)
+{
+    struct reply *reply = data;
+    *reply = (struct reply){.done = true, .status = result->status};
+    snprintf(reply->message, sizeof reply->message, "%s", result->message ? result->message : "");
+}
+
+static bool is_done(void *data)
+{
+    return ((struct reply *)data)->done;
+}
+
+static int await_reply(struct reply *reply)
+{
+    if (!myco_sim_run_until(sim, is_done, reply, 30000)) bail_out("no reply");
+    reply->done = false;
+    return reply->status;
+}
+
+static const struct myco_septum_record *septum(void)
+{
+    return myco_state_septum_named(nodes[0].core->state, "s");
+}
+
+static struct core_hypha *replica(unsigned host)
+{
+    struct myco_core *core = nodes[host].core;
+    const struct myco_septum_record *record =
+        core ? myco_state_septum_named(core->state, "s") : NULL;
+    return record ? core_hypha_find(core, record->id, 0) : NULL;
+}
+
+/* The option memory_max tells the hosts apart. */
+static bool measure_memory(uint64_t configured, struct myco_memory_usage *usage)
+{
+    unsigned host = (unsigned)(configured % NODES);
+    const struct core_hypha *copy = replica(host);
+    uint64_t data = copy ? myco_table_bytes(myco_hypha_table(copy->hypha)) : 0;
+    *usage = (struct myco_memory_usage){BASE + data, limits[host], "--memory"};
+    return true;
+}
+
+static void trim_memory(void)
+{
+}
+
+/* Places the shard on the first host that the leader offers. */
+static int ask(
+    int kind, struct myco_slice world, struct myco_buf *answer, struct myco_err *err, void *data)
+{
+    msgpack_packer pack;
+    (void)data;
+    if (kind != MYCO_POLICY_PLACEMENT) return myco_err(err, MYCO_ENOTFOUND, "the built-in rule");
+    unsigned host = 0;
+    for (char name[] = "\xa2n0"; host + 1 < NODES; name[2]++, host++)
+        if (memmem(world.data, world.size, name, 3)) break;
+    myco_pack_init(&pack, answer);
+    msgpack_pack_array(&pack, 1);
+    msgpack_pack_array(&pack, 1);
+    myco_pack_id(&pack, nodes[host].identity.id);
+    return 0;
+}
+
+static void on_start(struct myco_sim *started, unsigned host, void *data)
+{
+    struct myco_addr seed = myco_sim_addr((host + 1) % NODES);
+    struct myco_core_options options = {.cluster = "c",
+        .expect = NODES,
+        .policy = {.ask = ask},
+        .memory_max = NODES * AMPLE + host,
+        .measure_memory = measure_memory,
+        .trim_memory = trim_memory};
+    (void)data;
+    core_kit_start_with(&nodes[host], started, host, options, &events);
+    myco_core_join(nodes[host].core, &seed);
+}
+
+static void on_crash(struct myco_sim *crashed, unsigned host, void *data)
+{
+    (void)data;
+    core_kit_crash(&nodes[host], crashed, host);
+}
+
+static bool all_ready(void *data)
+{
+    (void)data;
+    for (unsigned i = 0; i < NODES; i++)
+        if (!myco_core_ready(nodes[i].core)) return false;
+    return true;
+}
+
+static bool watch(void *data)
+{
+    (void)data;
+    for (unsigned i = 0; i < NODES; i++)
+        if (myco_set_joining(&septum()->hyphae[0].set, nodes[i].identity.id))
+            ever_assigned |= 1u << i;
+    return false;
+}
+
+static void run(uint64_t ms)
+{
+    myco_sim_run_until(sim, watch, NULL, ms);
+}
+
+static bool is_only_on(unsigned host)
+{
+    const struct myco_set *set = &septum()->hyphae[0].set;
+    return set->in_sync_count == 1 && !set->joining_count &&
+           set->primary == nodes[host].identity.id;
+}
+
+/* One shard of 8 MiB on n0. */
+static void begin(uint64_t limit_1, uint64_t limit_2)
+{
+    static const char value[MIB];
+    struct reply reply = {0};
+    struct myco_sim_options options;
+    limits[0] = AMPLE, limits[1] = limit_1, limits[2] = limit_2;
+    ever_assigned = 0;
+    myco_sim_options_init(&options, 7, NODES);
+    options.on_start = on_start;
+    options.on_crash = on_crash;
+    sim = myco_sim_new(&options);
+    for (unsigned i = 0; i < NODES; i++) myco_sim_start(sim, i);
+    if (!myco_sim_run_until(sim, all_ready, NULL, 30000)) bail_out("no cluster");
+    myco_core_septum(
+        nodes[0].core, "s", "kind=durable hyphae=1 replicas=0", 5000, on_reply, &reply);
+    if (await_reply(&reply)) bail_out("no septum");
+    for (char key = 0; key < KEYS; key++) {
+        myco_core_put(nodes[0].core, septum()->id, myco_bytes(&key, 1), myco_bytes(value, MIB),
+            &(struct myco_put_options){.timeout_ms = 5000}, on_reply, &reply);
+        if (await_reply(&reply)) bail_out("no put: %s", reply.message);
+    }
+    run(2000);
+}
+
+static int drain(struct reply *reply)
+{
+    myco_core_drain(nodes[2].core, "n0", false, 5000, on_reply, reply);
+    return await_reply(reply);
+}
+
+static void test_refused_drain(void)
+{
+    struct reply reply = {0};
+    struct myco_err err = {0};
+    begin(TIGHT, TIGHT);
+    struct myco_space size = core_capacity_shard(nodes[1].core, septum()->id, 0);
+    ok(size.memory / MIB == KEYS && size.disk / MIB == KEYS, "every node knows the shard's size");
+    is_int(core_capacity_check(nodes[1].core, nodes[2].identity.id, size, &err), MYCO_ENOMEM,
+        "and that it does not fit on another: %s", err.message);
+    is_int(core_capacity_check_shards(nodes[1].core, septum(), &size, &err), 0,
+        "but once more on its own");
+    is_int(drain(&reply), MYCO_EBUSY, "a drain without enough memory is rejected");
+    ok(strstr(reply.message, "needs 8.0 MiB of memory and has 5.0 MiB free") != NULL, "%s",
+        reply.message);
+
+    limits[1] = AMPLE;
+    myco_sim_disk_options(
+        myco_sim_disk(sim, 1), &(struct myco_sim_disk_options){.size_max = 12 * MIB});
+    run(3000);
+    is_int(drain(&reply), MYCO_EBUSY, "so is one without enough disk space");
+    ok(strstr(reply.message, "n1 needs 16.0 MiB of disk space") != NULL, "%s", reply.message);
+    ok(is_only_on(0) && !ever_assigned, "nothing was moved");
+    myco_sim_free(sim);
+}
+
+static void test_other_node(void)
+{
+    struct reply reply = {0};
+    begin(TIGHT, AMPLE);
+    is_int(drain(&reply), 0, "a drain is accepted if one node has space");
+    run(10000);
+    ok(is_only_on(2), "the shard is on that node, although the policy prefers another");
+    is_int(ever_assigned, 1 << 2, "the node without space was never assigned");
+    limits[1] = AMPLE;
+    run(10000);
+    ok(is_only_on(1), "the shard moves to the preferred node once it has space");
+    myco_sim_free(sim);
+}
+
+static void test_withdrawn(void)
+{
+    struct reply reply = {0};
+    begin(AMPLE, TIGHT);
+    myco_sim_disk_hang(myco_sim_disk(sim, 1), 3000);
+    is_int(drain(&reply), 0, "a drain begins");
+    limits[1] = BASE + MIB;
+    run(10000);
+    is_int(ever_assigned, 1 << 1, "the replica was assigned, and its node ran out of memory");
+    ok(is_only_on(0) && !replica(1), "the replica is withdrawn and deleted");
+    ever_assigned = 0;
+    run(30000);
+    is_int(ever_assigned, 0, "and is not assigned again");
+    myco_sim_free(sim);
+}
+
+static void test_counted_once(void)
+{
+    struct reply reply = {0};
+    begin(26 * MIB, AMPLE); /* 9.5 MiB are free */
+    is_int(drain(&reply), 0, "a shard that barely fits is accepted");
+    run(10000);
+    ok(is_only_on(1) && ever_assigned == 1 << 1, "and is not withdrawn while it arrives");
+    myco_sim_free(sim);
+}
+
+int main(void)
+{
+    test_refused_drain();
+    test_other_node();
+    test_withdrawn();
+    test_counted_once();
+    return plan_done();
+}

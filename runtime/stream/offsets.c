@@ -1,254 +1,445 @@
-/* See offsets.h. The runs are sorted and divided into chunks, so that a change in the middle moves
- * only the runs of one chunk. Each chunk knows its number of offsets, which lets counting skip it.
- * No chunk is empty. */
+/* See offsets.h. A set is a B+tree in which each node is itself a set: either a leaf of packed runs,
+ * or an array of children in ascending order. No child is empty. A packed run is:
+ *
+ *     u8      the flags below, and in the upper 5 bits the lowest bits of the gap before the run
+ *     varint  the other bits of the gap, if LONG_GAP
+ *     varint  last - first, if HAS_LENGTH
+ *     varint  the value, if HAS_VALUE
+ *
+ * The gap of a leaf's first run starts at offset 1, so each leaf can be decoded on its own. */
 #include "stream/offsets.h"
 
 #include <string.h>
 
 #include "base/mem.h"
 
-#define CHUNK_RUNS 128u
+#define LEAF_SIZE    212u /* Lookups decode half of it on average. */
+#define BRANCH_SIZE  32u
+#define RUN_SIZE_MAX 31u
 
-struct myco__chunk {
-    struct myco_run *runs;
-    uint32_t size, capacity;
-    uint64_t count;
+enum { LONG_GAP = 1, HAS_LENGTH = 2, HAS_VALUE = 4, FLAG_BITS = 3, GAP_BITS = 8 - FLAG_BITS };
+
+/* A position in a leaf: `at` follows the bytes of `run`, and precedes those of the next run. */
+struct cursor {
+    const uint8_t *at;
+    struct myco_run run;
 };
 
-/* The position of a run. The end of the set is {chunk_count, 0}. */
-struct position {
-    uint32_t chunk, run;
+/* Either assigns a value to the offsets of `run`, or removes them. */
+struct change {
+    struct myco_run run;
+    bool adds;
 };
 
-static uint64_t length(const struct myco_run *run)
+static uint64_t length(struct myco_run run)
 {
-    return run->last + 1 - run->first;
+    return run.last + 1 - run.first;
 }
 
-static uint64_t last_of(const struct myco__chunk *chunk)
-{
-    return chunk->runs[chunk->size - 1].last;
-}
+/* ── Packed runs ── */
 
-static struct myco_run *run_at(const struct myco_offsets *set, struct position at)
+static uint8_t *put_varint(uint8_t *at, uint64_t number)
 {
-    return at.chunk < set->chunk_count ? &set->chunks[at.chunk].runs[at.run] : NULL;
-}
-
-/* Finds the first run that ends at or after `offset`. */
-static struct position locate(const struct myco_offsets *set, uint64_t offset)
-{
-    struct position at = {0, 0};
-    if (!set->chunk_count || last_of(&set->chunks[set->chunk_count - 1]) < offset)
-        return (struct position){set->chunk_count, 0};
-    for (uint32_t high = set->chunk_count - 1; at.chunk < high;) {
-        uint32_t middle = at.chunk + (high - at.chunk) / 2;
-        if (last_of(&set->chunks[middle]) < offset)
-            at.chunk = middle + 1;
-        else
-            high = middle;
-    }
-    const struct myco__chunk *chunk = &set->chunks[at.chunk];
-    for (uint32_t high = chunk->size - 1; at.run < high;) {
-        uint32_t middle = at.run + (high - at.run) / 2;
-        if (chunk->runs[middle].last < offset)
-            at.run = middle + 1;
-        else
-            high = middle;
-    }
+    for (; number >= 0x80; number >>= 7) *at++ = (uint8_t)(number | 0x80);
+    *at++ = (uint8_t)number;
     return at;
 }
 
-/* Returns the end of the set if `at` is its first position. */
-static struct position preceding(const struct myco_offsets *set, struct position at)
+static inline uint64_t get_varint(const uint8_t **at)
 {
-    if (at.run) return (struct position){at.chunk, at.run - 1};
-    if (!at.chunk) return (struct position){set->chunk_count, 0};
-    return (struct position){at.chunk - 1, set->chunks[at.chunk - 1].size - 1};
-}
-
-/* ── Chunks ── */
-
-static void insert_chunk(struct myco_offsets *set, uint32_t index)
-{
-    set->chunks = myco_realloc(set->chunks, (set->chunk_count + 1) * sizeof *set->chunks);
-    struct myco__chunk *chunk = &set->chunks[index];
-    memmove(chunk + 1, chunk, (set->chunk_count++ - index) * sizeof *chunk);
-    *chunk = (struct myco__chunk){0};
-}
-
-static void erase_chunk(struct myco_offsets *set, uint32_t index)
-{
-    struct myco__chunk *chunk = &set->chunks[index];
-    myco_free(chunk->runs);
-    memmove(chunk, chunk + 1, (--set->chunk_count - index) * sizeof *chunk);
-}
-
-static void chunk_insert(struct myco__chunk *chunk, uint32_t index, struct myco_run run)
-{
-    if (chunk->size == chunk->capacity) {
-        chunk->capacity = chunk->capacity ? chunk->capacity * 2 : 1;
-        chunk->runs = myco_realloc(chunk->runs, chunk->capacity * sizeof run);
+    uint64_t byte = *(*at)++, number = byte & 0x7f;
+    for (unsigned shift = 7; byte >= 0x80; shift += 7) {
+        byte = *(*at)++;
+        number |= (byte & 0x7f) << shift;
     }
-    memmove(&chunk->runs[index + 1], &chunk->runs[index], (chunk->size++ - index) * sizeof run);
-    chunk->runs[index] = run;
-    chunk->count += length(&run);
+    return number;
 }
 
-/* Moves the runs from `index` on to the end of another chunk. */
-static void move_runs(struct myco__chunk *from, uint32_t index, struct myco__chunk *to)
+/* Returns the number of bytes. `previous` is the last offset of the preceding run, or 0. */
+static inline uint8_t pack(uint8_t *out, uint64_t previous, struct myco_run run)
 {
-    for (uint32_t i = index; i < from->size; i++) {
-        chunk_insert(to, to->size, from->runs[i]);
-        from->count -= length(&from->runs[i]);
+    uint64_t gap = run.first - previous - 1;
+    uint8_t *at = out + 1;
+    uint8_t head = (uint8_t)(gap << FLAG_BITS | (gap >> GAP_BITS ? LONG_GAP : 0) |
+                             (run.last > run.first ? HAS_LENGTH : 0) | (run.value ? HAS_VALUE : 0));
+    *out = head;
+    if (head & LONG_GAP) at = put_varint(at, gap >> GAP_BITS);
+    if (head & HAS_LENGTH) at = put_varint(at, run.last - run.first);
+    if (head & HAS_VALUE) at = put_varint(at, (uintptr_t)run.value);
+    return (uint8_t)(at - out);
+}
+
+static inline struct cursor step(struct cursor cursor)
+{
+    const uint8_t *at = cursor.at;
+    unsigned head = *at++;
+    uint64_t first = cursor.run.last + 1 + (head >> FLAG_BITS);
+    if (head & LONG_GAP) first += get_varint(&at) << GAP_BITS;
+    uint64_t last = head & HAS_LENGTH ? first + get_varint(&at) : first;
+    void *value = head & HAS_VALUE ? (void *)(uintptr_t)get_varint(&at) : NULL;
+    return (struct cursor){at, {first, last, value}};
+}
+
+/* Returns the position before the first run that ends at or after `offset`, or else before the last
+ * run. Of the run that precedes this position, only `last` is known. */
+static struct cursor seek(const struct myco_offsets *leaf, uint64_t offset)
+{
+    struct cursor cursor = {.at = leaf->bytes + leaf->size - leaf->tail};
+    cursor.run.last = leaf->last - step(cursor).run.last;
+    if (offset > cursor.run.last) return cursor;
+    cursor = (struct cursor){.at = leaf->bytes};
+    for (struct cursor next; (next = step(cursor)).run.last < offset;) cursor = next;
+    return cursor;
+}
+
+/* ── Leaves ── */
+
+/* Grows in steps that leave nothing unused in the blocks of common allocators. */
+static size_t capacity(size_t size)
+{
+    return size ? (size + 7) / 16 * 16 + 8 : 0;
+}
+
+/* Replaces the bytes from `from` to `to`. The leaf must not become empty. */
+static inline void splice(
+    struct myco_offsets *leaf, size_t from, size_t to, const uint8_t *bytes, size_t size)
+{
+    size_t old_size = leaf->size, new_size = old_size - (to - from) + size;
+    if (capacity(new_size) > capacity(old_size))
+        leaf->bytes = myco_realloc(leaf->bytes, capacity(new_size));
+    if (to < old_size) memmove(leaf->bytes + from + size, leaf->bytes + to, old_size - to);
+    memcpy(leaf->bytes + from, bytes, size);
+    if (capacity(new_size) < capacity(old_size))
+        leaf->bytes = myco_realloc(leaf->bytes, capacity(new_size));
+    leaf->size = (uint16_t)new_size;
+}
+
+/* The run must follow all members. */
+static void append(struct myco_offsets *leaf, struct myco_run run)
+{
+    uint8_t bytes[RUN_SIZE_MAX];
+    size_t from = leaf->size;
+    uint64_t previous = leaf->last;
+    leaf->count += length(run);
+    if (leaf->size && run.first == previous + 1) {
+        struct myco_run tail = step((struct cursor){.at = leaf->bytes + from - leaf->tail}).run;
+        if (tail.value == run.value) {
+            run.first -= length(tail);
+            previous -= tail.last;
+            from -= leaf->tail;
+        }
     }
-    from->size = index;
+    leaf->run_count += from == leaf->size;
+    leaf->last = run.last;
+    leaf->tail = pack(bytes, previous, run);
+    splice(leaf, from, leaf->size, bytes, leaf->tail);
 }
 
-static void merge_if_small(struct myco_offsets *set, uint32_t index)
-{
-    struct myco__chunk *chunk = &set->chunks[index];
-    if (index + 1 >= set->chunk_count || chunk[0].size + chunk[1].size > CHUNK_RUNS / 2) return;
-    move_runs(chunk + 1, 0, chunk);
-    erase_chunk(set, index + 1);
-}
+/* The runs that replace those which a change touches. */
+struct replacement {
+    struct myco_run runs[3];
+    unsigned count;
+};
 
-/* ── Runs ── */
-
-static void insert_run(struct myco_offsets *set, struct position at, struct myco_run run)
+static void push(struct replacement *replacement, struct myco_run run)
 {
-    if (!at.run && at.chunk && set->chunks[at.chunk - 1].size < CHUNK_RUNS) {
-        at.run = set->chunks[--at.chunk].size;
-    } else if (at.chunk == set->chunk_count) {
-        insert_chunk(set, at.chunk);
-    } else if (set->chunks[at.chunk].size == CHUNK_RUNS) {
-        insert_chunk(set, at.chunk + 1);
-        move_runs(&set->chunks[at.chunk], CHUNK_RUNS / 2, &set->chunks[at.chunk + 1]);
-        if (at.run > CHUNK_RUNS / 2) at = (struct position){at.chunk + 1, at.run - CHUNK_RUNS / 2};
-    }
-    chunk_insert(&set->chunks[at.chunk], at.run, run);
-    set->count += length(&run);
-    set->run_count++;
-}
-
-static void resize_run(struct myco_offsets *set, struct position at, uint64_t first, uint64_t last)
-{
-    struct myco_run *run = &set->chunks[at.chunk].runs[at.run];
-    uint64_t growth = last + 1 - first - length(run); /* Wraps around if the run shrinks. */
-    run->first = first;
-    run->last = last;
-    set->chunks[at.chunk].count += growth;
-    set->count += growth;
-}
-
-static void erase_run(struct myco_offsets *set, struct position at)
-{
-    struct myco__chunk *chunk = &set->chunks[at.chunk];
-    struct myco_run *run = &chunk->runs[at.run];
-    chunk->count -= length(run);
-    set->count -= length(run);
-    set->run_count--;
-    memmove(run, run + 1, (--chunk->size - at.run) * sizeof *run);
-    if (chunk->size)
-        merge_if_small(set, at.chunk);
+    struct myco_run *end = replacement->runs + replacement->count;
+    if (replacement->count && end[-1].last + 1 == run.first && end[-1].value == run.value)
+        end[-1].last = run.last;
     else
-        erase_chunk(set, at.chunk);
-    if (at.chunk) merge_if_small(set, at.chunk - 1);
+        replacement->runs[replacement->count++] = run;
+}
+
+static void find_tail(struct myco_offsets *leaf)
+{
+    for (struct cursor cursor = {.at = leaf->bytes}; cursor.at < leaf->bytes + leaf->size;
+         cursor = step(cursor))
+        leaf->tail = (uint8_t)(leaf->bytes + leaf->size - cursor.at);
+}
+
+/* Replaces the runs between two positions, whose members were already subtracted. */
+static void replace(struct myco_offsets *leaf, struct cursor begin, struct cursor end,
+    const struct replacement *replacement)
+{
+    uint8_t bytes[3 * RUN_SIZE_MAX], tail = 0;
+    size_t from = (size_t)(begin.at - leaf->bytes), to = (size_t)(end.at - leaf->bytes), size = 0;
+    uint64_t last = begin.run.last;
+    bool reaches_end = to == leaf->size;
+    for (unsigned i = 0; i < replacement->count; i++) {
+        tail = pack(bytes + size, last, replacement->runs[i]);
+        size += tail;
+        last = replacement->runs[i].last;
+        leaf->count += length(replacement->runs[i]);
+        leaf->run_count++;
+    }
+    if (!leaf->run_count) {
+        myco_offsets_free(leaf);
+        return;
+    }
+    splice(leaf, from, to, bytes, size);
+    if (!reaches_end) return;
+    leaf->last = last;
+    leaf->tail = tail;
+    if (!tail) find_tail(leaf);
+}
+
+/* The run that follows the change is rewritten too, because its gap may differ. */
+static void change_leaf(struct myco_offsets *leaf, const struct change *change)
+{
+    uint64_t first = change->run.first, last = change->run.last;
+    if (first > leaf->last) {
+        if (change->adds) append(leaf, change->run);
+        return;
+    }
+    struct replacement replacement;
+    struct cursor begin = seek(leaf, first - change->adds), end = begin;
+    if (!change->adds && step(begin).run.first > last) return;
+    replacement.count = 0;
+    do {
+        end = step(end);
+        struct myco_run run = end.run;
+        leaf->count -= length(run);
+        leaf->run_count--;
+        if (run.last >= first) run.last = first - 1;
+        if (run.first < first) push(&replacement, run);
+    } while (end.run.last <= last && end.run.last < leaf->last);
+    if (change->adds) push(&replacement, change->run);
+    if (end.run.last > last) {
+        if (end.run.first <= last) end.run.first = last + 1;
+        push(&replacement, end.run);
+    }
+    replace(leaf, begin, end, &replacement);
+}
+
+/* ── Branches ── */
+
+static unsigned size_max(const struct myco_offsets *set)
+{
+    return set->height ? BRANCH_SIZE : LEAF_SIZE;
+}
+
+/* Returns the first child that ends at or after `offset`, or else the last child. */
+static struct myco_offsets *child_at(const struct myco_offsets *branch, uint64_t offset)
+{
+    struct myco_offsets *child = branch->children;
+    if (offset >= branch->last) return child + branch->size - 1;
+    for (unsigned left = branch->size; left > 1; left -= left / 2)
+        if (child[left / 2 - 1].last < offset) child += left / 2;
+    return child;
+}
+
+static const struct myco_offsets *leaf_at(const struct myco_offsets *set, uint64_t offset)
+{
+    while (set->height) set = child_at(set, offset);
+    return set;
+}
+
+static void insert_child(struct myco_offsets *branch, unsigned index, struct myco_offsets child)
+{
+    branch->children = myco_realloc(branch->children, (branch->size + 1u) * sizeof child);
+    memmove(&branch->children[index + 1], &branch->children[index],
+        (branch->size++ - index) * sizeof child);
+    branch->children[index] = child;
+}
+
+static void erase_child(struct myco_offsets *branch, struct myco_offsets *child)
+{
+    myco_free(child->bytes);
+    memmove(child, child + 1, (size_t)(&branch->children[--branch->size] - child) * sizeof *child);
+}
+
+/* Moves the runs or children after the first `keep` to the end of a set of the same height. */
+static void move_tail(struct myco_offsets *from, unsigned keep, struct myco_offsets *to)
+{
+    if (from->height) {
+        for (unsigned i = keep; i < from->size; i++) {
+            struct myco_offsets child = from->children[i];
+            insert_child(to, to->size, child);
+            to->count += child.count;
+            to->run_count += child.run_count;
+            from->count -= child.count;
+            from->run_count -= child.run_count;
+        }
+        to->last = from->last;
+        from->size = (uint16_t)keep;
+        from->last = keep ? from->children[keep - 1].last : 0;
+        return;
+    }
+    struct cursor cursor = {.at = from->bytes};
+    for (unsigned i = 0; i < keep; i++) cursor = step(cursor);
+    struct change cut = {.run = {cursor.run.last + 1, from->last, NULL}};
+    for (unsigned i = keep; i < from->run_count; i++) append(to, (cursor = step(cursor)).run);
+    change_leaf(from, &cut);
+}
+
+/* A child that grows at the end of the whole set stays full, so that appending wastes no space. */
+static void split(struct myco_offsets *branch, struct myco_offsets *child, bool is_append)
+{
+    struct myco_offsets sibling = {.height = child->height};
+    unsigned items = child->height ? child->size : child->run_count;
+    move_tail(child, is_append ? items - 1 : items / 2, &sibling);
+    insert_child(branch, (unsigned)(child - branch->children) + 1, sibling);
+}
+
+static bool merge_if_small(struct myco_offsets *branch, struct myco_offsets *left)
+{
+    if (left[0].size + left[1].size > size_max(left) * 3 / 4) return false;
+    move_tail(left + 1, 0, left);
+    erase_child(branch, left + 1);
+    return true;
+}
+
+/* Applies the change to one leaf. An addition goes to the leaf whose run it may continue. */
+static void change_tree(struct myco_offsets *set, const struct change *change, bool is_append)
+{
+    if (!set->height) {
+        change_leaf(set, change);
+        return;
+    }
+    struct myco_offsets *child = child_at(set, change->run.first - change->adds), before = *child;
+    change_tree(child, change, is_append);
+    set->count += child->count - before.count;
+    set->run_count += child->run_count - before.run_count;
+    if (!child->size) {
+        erase_child(set, child);
+    } else if (child->size > size_max(child)) {
+        split(set, child, is_append);
+    } else if (child->size < before.size) {
+        bool merged = child > set->children && merge_if_small(set, child - 1);
+        if (!merged && child + 1 < set->children + set->size) merge_if_small(set, child);
+    }
+    set->last = set->size ? set->children[set->size - 1].last : 0;
+}
+
+static void change_root(struct myco_offsets *set, const struct change *change)
+{
+    bool is_append = change->run.first > set->last;
+    change_tree(set, change, is_append);
+    if (set->size > size_max(set)) {
+        struct myco_offsets child = *set;
+        set->children = myco_memdup(&child, sizeof child);
+        set->size = 1;
+        set->height++;
+        split(set, set->children, is_append);
+    }
+    while (set->height && set->size == 1) {
+        struct myco_offsets *only = set->children;
+        *set = *only;
+        myco_free(only);
+    }
+}
+
+/* Most changes are appends that need no split. Returns false if the last leaf is nearly full. A long
+ * run can overfill it slightly, which the next change corrects. */
+static bool append_quickly(struct myco_offsets *set, struct myco_run run)
+{
+    struct myco_offsets *leaf = set;
+    while (leaf->height) leaf = &leaf->children[leaf->size - 1];
+    if (leaf->size > LEAF_SIZE - 2) return false;
+    uint32_t runs_before = leaf->run_count;
+    append(leaf, run);
+    for (; set != leaf; set = &set->children[set->size - 1]) {
+        set->count += length(run);
+        set->last = run.last;
+        set->run_count += leaf->run_count - runs_before;
+    }
+    return true;
 }
 
 /* ── Changes ── */
 
 void myco_offsets_free(struct myco_offsets *set)
 {
-    for (uint32_t i = 0; i < set->chunk_count; i++) myco_free(set->chunks[i].runs);
-    myco_free(set->chunks);
+    for (unsigned i = 0; set->height && i < set->size; i++) myco_offsets_free(&set->children[i]);
+    myco_free(set->bytes);
     *set = (struct myco_offsets){0};
 }
 
 void myco_offsets_remove(struct myco_offsets *set, uint64_t first, uint64_t last)
 {
-    while (first <= last) {
-        struct position at = locate(set, first);
-        const struct myco_run *found = run_at(set, at);
-        if (!found || found->first > last) return;
-        struct myco_run run = *found;
-        if (run.last > last) {
-            resize_run(set, at, last + 1, run.last);
-            if (run.first < first)
-                insert_run(set, at, (struct myco_run){run.first, first - 1, run.value});
-        } else if (run.first < first) {
-            resize_run(set, at, run.first, first - 1);
-        } else {
-            erase_run(set, at);
-        }
-        first = run.last + 1;
+    struct change change = {.run = {first ? first : 1, last, NULL}};
+    while (change.run.first <= last && change.run.first <= set->last) {
+        uint64_t reach = leaf_at(set, change.run.first)->last;
+        change_root(set, &change);
+        if (reach >= last) return;
+        change.run.first = reach + 1;
     }
 }
 
 void myco_offsets_add(struct myco_offsets *set, uint64_t first, uint64_t last, void *value)
 {
+    if (!first) first = 1;
     if (first > last) return;
-    myco_offsets_remove(set, first, last);
-    struct position at = locate(set, first), before = preceding(set, at);
-    const struct myco_run *left = run_at(set, before), *right = run_at(set, at);
-    bool joins_right = right && right->first == last + 1 && right->value == value;
-    if (joins_right) last = right->last;
-    if (left && left->last + 1 == first && left->value == value) {
-        resize_run(set, before, left->first, last);
-        if (joins_right) erase_run(set, at);
-    } else if (joins_right) {
-        resize_run(set, at, first, last);
-    } else {
-        insert_run(set, at, (struct myco_run){first, last, value});
+    if (first > set->last && append_quickly(set, (struct myco_run){first, last, value})) return;
+    uint64_t reach = first > set->last ? set->last : leaf_at(set, first - 1)->last;
+    if (reach <= last && reach < set->last) { /* It may overlap or join runs of further leaves. */
+        struct myco_run next = myco_offsets_run(set, last);
+        if (next.last == last && last < set->last) next = myco_offsets_run(set, last + 1);
+        if (next.last > last && next.first <= last + 1 && next.value == value) last = next.last;
+        myco_offsets_remove(set, first, last);
     }
+    change_root(set, &(struct change){{first, last, value}, true});
 }
 
 /* ── Queries ── */
 
+size_t myco_offsets_read(
+    const struct myco_offsets *set, uint64_t offset, struct myco_run *runs, size_t max)
+{
+    if (!set->size || offset > set->last) return 0;
+    const struct myco_offsets *leaf = leaf_at(set, offset);
+    struct cursor cursor = seek(leaf, offset);
+    size_t count = 0;
+    while (count < max && cursor.run.last < leaf->last) runs[count++] = (cursor = step(cursor)).run;
+    if (count && runs->first < offset) runs->first = offset;
+    return count;
+}
+
 struct myco_run myco_offsets_run(const struct myco_offsets *set, uint64_t offset)
 {
-    const struct myco_run *run = run_at(set, locate(set, offset));
-    if (!run) return (struct myco_run){0};
-    return (struct myco_run){run->first > offset ? run->first : offset, run->last, run->value};
+    struct myco_run run = {0};
+    myco_offsets_read(set, offset, &run, 1);
+    return run;
 }
 
 uint64_t myco_offsets_previous(const struct myco_offsets *set, uint64_t offset)
 {
-    struct position at = locate(set, offset);
-    const struct myco_run *run = run_at(set, at);
-    if (run && run->first <= offset) return offset;
-    run = run_at(set, preceding(set, at));
-    return run ? run->last : 0;
+    uint64_t previous = 0;
+    if (offset >= set->last) return set->last;
+    while (set->height) {
+        const struct myco_offsets *child = child_at(set, offset);
+        if (child > set->children) previous = child[-1].last;
+        set = child;
+    }
+    struct cursor cursor = seek(set, offset);
+    if (step(cursor).run.first <= offset) return offset;
+    return cursor.run.last ? cursor.run.last : previous;
 }
 
 uint64_t myco_offsets_at_rank(const struct myco_offsets *set, uint64_t rank)
 {
     if (rank >= set->count) return 0;
-    const struct myco__chunk *chunk = set->chunks;
-    for (; rank >= chunk->count; chunk++) rank -= chunk->count;
-    const struct myco_run *run = chunk->runs;
-    for (; rank >= length(run); run++) rank -= length(run);
-    return run->first + rank;
+    while (set->height)
+        for (set = set->children; rank >= set->count; set++) rank -= set->count;
+    struct cursor cursor = step((struct cursor){.at = set->bytes});
+    for (; rank >= length(cursor.run); cursor = step(cursor)) rank -= length(cursor.run);
+    return cursor.run.first + rank;
+}
+
+/* The number of members at or before `offset`. */
+static uint64_t count_through(const struct myco_offsets *set, uint64_t offset)
+{
+    uint64_t count = 0;
+    if (offset >= set->last) return set->count;
+    while (set->height)
+        for (set = set->children; set->last <= offset; set++) count += set->count;
+    struct cursor cursor = step((struct cursor){.at = set->bytes});
+    for (; cursor.run.last <= offset; cursor = step(cursor)) count += length(cursor.run);
+    return cursor.run.first <= offset ? count + offset + 1 - cursor.run.first : count;
 }
 
 uint64_t myco_offsets_count(const struct myco_offsets *set, uint64_t first, uint64_t last)
 {
-    uint64_t count = 0;
-    if (first > last) return 0;
-    for (struct position at = locate(set, first); at.chunk < set->chunk_count;
-         at.chunk++, at.run = 0) {
-        const struct myco__chunk *chunk = &set->chunks[at.chunk];
-        if (count && last_of(chunk) <= last) { /* Only the first chunk can begin before `first`. */
-            count += chunk->count;
-            continue;
-        }
-        for (; at.run < chunk->size; at.run++) {
-            struct myco_run run = chunk->runs[at.run];
-            if (run.first > last) return count;
-            if (run.first < first) run.first = first;
-            if (run.last > last) run.last = last;
-            count += length(&run);
-        }
-    }
-    return count;
+    if (first > last || first > set->last) return 0;
+    return count_through(set, last) - (first > 1 ? count_through(set, first - 1) : 0);
 }

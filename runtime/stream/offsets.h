@@ -1,5 +1,7 @@
 /* An ordered set of stream offsets, in which each offset can have a value. Consecutive offsets with
- * the same value are stored as one run, so a stream without gaps costs almost no memory.
+ * the same value are stored as one run, so a stream without gaps costs almost no memory. Runs are
+ * packed: a short gap takes one or two bytes, and so does a value that is a small integer. A query,
+ * or a change of one run, takes logarithmic time.
  *
  * Ranges include both ends, and are empty if first > last. Offset 0 is never a member: functions
  * return it for "none". */
@@ -17,9 +19,17 @@ struct myco_run {
 
 /* A zeroed struct is an empty set. */
 struct myco_offsets {
-    struct myco__chunk *chunks;
-    uint32_t chunk_count, run_count;
     uint64_t count;
+    uint64_t last; /* The highest member. */
+    uint32_t run_count;
+    /* The other fields are private. */
+    uint16_t size; /* The number of bytes or children. */
+    uint8_t tail;  /* The number of bytes that the last run takes. */
+    uint8_t height;
+    union {
+        uint8_t *bytes;                /* If the height is 0. */
+        struct myco_offsets *children; /* Otherwise. */
+    };
 };
 
 /* Leaves an empty set. The values are not freed. */
@@ -30,6 +40,10 @@ void myco_offsets_remove(struct myco_offsets *set, uint64_t first, uint64_t last
 
 /* The first run at or after `offset`, cut so that it does not begin earlier. Zeroed if none. */
 struct myco_run myco_offsets_run(const struct myco_offsets *set, uint64_t offset);
+/* Reads up to `max` runs, as repeated calls of myco_offsets_run() would, but faster. Returns their
+ * number, which is 0 only at the end of the set. */
+size_t myco_offsets_read(
+    const struct myco_offsets *set, uint64_t offset, struct myco_run *runs, size_t max);
 /* The highest member at or before `offset`. */
 uint64_t myco_offsets_previous(const struct myco_offsets *set, uint64_t offset);
 /* The member that has `rank` members before it. */

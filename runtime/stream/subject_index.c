@@ -1,4 +1,8 @@
-/* Subjects, their offsets and the views of filters: see subject_index.h. */
+/* Subjects, their offsets and the views of filters: see subject_index.h.
+ *
+ * A view is built in one of two ways. It starts by gathering the offsets of each matching subject.
+ * Those arrive out of order, which is slow. So once gathering is known to cost more than a scan of
+ * the whole index, the view starts again with that scan. */
 #include "stream/subject_index.h"
 
 #include <string.h>
@@ -8,30 +12,51 @@
 #include "base/map.h"
 #include "base/mem.h"
 
-#define STEP_RUNS 32768 /* Scanned for a view in one call. */
-#define VIEWS_MAX 16384
+#define STEP_RUNS   131072 /* Scanned for a view in one call. */
+#define GATHER_COST 16     /* Of gathering a subject or a run, relative to scanning a run. */
+#define BATCH_RUNS  128
+#define VIEWS_MAX   16384
 /* All views together may hold this many runs, plus VIEW_RUNS_FACTOR times those of the index. */
 #define VIEW_RUNS_MIN    (1024u * 1024)
 #define VIEW_RUNS_FACTOR 4u
 /* Each `latest_at` has its own view, which is soon abandoned but slows down every change. So a new
  * view evicts those that have been unused for this long. */
 #define LATEST_IDLE_MS 1000
-#define COMPLETE       UINT64_MAX
+
+enum verdict { UNKNOWN, MATCHES, DIFFERS };
+
+/* The state of an incomplete view. */
+struct build {
+    struct myco_list link;
+    struct view *view;
+    uint64_t
+        cursor; /* The next offset: in the index when scanning, and otherwise in the subject. */
+    /* For gathering: */
+    struct myco_slice pattern, patterns; /* The current one, and those after it. */
+    struct myco_subject_search search;
+    uint32_t subject; /* The ID of the current subject, or 0. */
+    uint64_t cost;    /* Including the candidates that the search has yet to examine. */
+    /* For scanning: */
+    uint8_t *verdicts; /* By subject ID. NULL while gathering. */
+    uint32_t verdict_count;
+};
 
 struct view {
     struct myco_list link; /* The least recently used view is the first. */
     struct myco_offsets offsets;
     struct myco_slice filter;
     uint64_t hash, latest_at, used_ms;
-    uint64_t cursor; /* The scan has covered the offsets below it. */
+    struct build *build; /* NULL once the view is complete. */
 };
 
 struct myco_subject_index {
-    struct myco_offsets offsets;     /* The values are subjects. */
-    struct myco_map subjects, views; /* By hash. */
-    struct myco_list recent_views;
+    struct myco_offsets offsets; /* The values are subject IDs. */
+    struct myco_subject_table subjects;
+    struct myco_map views;          /* By hash. */
+    struct myco_list plain, latest; /* The views without and with `latest_at`. */
+    struct myco_list builds;
     struct myco_trie *patterns; /* The values are views. */
-    uint64_t subject_count;
+    uint64_t view_runs;
 };
 
 static const struct myco_offsets no_offsets;
@@ -41,55 +66,150 @@ static bool equal(struct myco_slice a, struct myco_slice b)
     return a.size == b.size && (!a.size || memcmp(a.data, b.data, a.size) == 0);
 }
 
-/* ── Subjects ── */
-
-static struct myco_indexed_subject *find_subject(
-    const struct myco_subject_index *index, struct myco_slice name)
+static struct myco_indexed_subject *subject_of(const struct myco_subject_index *index, void *value)
 {
-    struct myco_indexed_subject *subject =
-        myco_map_get(&index->subjects, myco_hash(name.data, name.size));
-    while (subject && !equal(subject->name, name)) subject = subject->next;
-    return subject;
-}
-
-static struct myco_indexed_subject *new_subject(
-    struct myco_subject_index *index, struct myco_slice name)
-{
-    struct myco_indexed_subject *subject = myco_alloc(sizeof *subject + name.size);
-    if (name.size) memcpy(subject + 1, name.data, name.size);
-    subject->name = myco_bytes(subject + 1, name.size);
-    subject->next = myco_map_put(&index->subjects, myco_hash(name.data, name.size), subject);
-    index->subject_count++;
-    return subject;
-}
-
-static void free_subject(struct myco_subject_index *index, struct myco_indexed_subject *subject)
-{
-    uint64_t hash = myco_hash(subject->name.data, subject->name.size);
-    struct myco_indexed_subject *head = myco_map_get(&index->subjects, hash), **link = &head;
-    while (*link != subject) link = &(*link)->next;
-    *link = subject->next;
-    if (head)
-        myco_map_put(&index->subjects, hash, head);
-    else
-        myco_map_del(&index->subjects, hash);
-    index->subject_count--;
-    myco_offsets_free(&subject->offsets);
-    myco_free(subject);
+    return value ? index->subjects.by_id[(uintptr_t)value] : NULL;
 }
 
 const struct myco_indexed_subject *myco_subject_index_at(
     const struct myco_subject_index *index, uint64_t offset)
 {
-    return myco_offsets_value(&index->offsets, offset);
+    return subject_of(index, myco_offsets_value(&index->offsets, offset));
 }
 
 uint64_t myco_subject_index_subjects(const struct myco_subject_index *index)
 {
-    return index->subject_count;
+    return index->subjects.count;
 }
 
-/* ── Views ── */
+/* ── Building views ── */
+
+/* The subject's offsets before this one are not part of the view. */
+static uint64_t first_in_view(const struct view *view, const struct myco_indexed_subject *subject)
+{
+    return view->latest_at ? myco_offsets_previous(&subject->offsets, view->latest_at) : 0;
+}
+
+static bool matches(const struct myco_subject_index *index, struct build *build, uintptr_t id)
+{
+    if (id < build->verdict_count && build->verdicts[id]) return build->verdicts[id] == MATCHES;
+    bool is_match = myco_filter_match(build->view->filter, index->subjects.by_id[id]->name);
+    if (id < build->verdict_count) build->verdicts[id] = is_match ? MATCHES : DIFFERS;
+    return is_match;
+}
+
+/* Each step returns its cost, or 0 if the view is complete. */
+static uint64_t scan_step(const struct myco_subject_index *index, struct build *build)
+{
+    struct view *view = build->view;
+    struct myco_run runs[BATCH_RUNS], joined = {1, 0, NULL};
+    size_t count = myco_offsets_read(&index->offsets, build->cursor, runs, BATCH_RUNS);
+    for (size_t i = 0; i < count; i++) {
+        struct myco_run run = runs[i];
+        build->cursor = run.last + 1;
+        if (!matches(index, build, (uintptr_t)run.value)) continue;
+        if (run.first <= view->latest_at)
+            run.first = first_in_view(view, subject_of(index, run.value));
+        if (run.first > run.last) continue;
+        if (run.first != joined.last + 1) {
+            myco_offsets_add(&view->offsets, joined.first, joined.last, NULL);
+            joined.first = run.first;
+        }
+        joined.last = run.last;
+    }
+    myco_offsets_add(&view->offsets, joined.first, joined.last, NULL);
+    return count;
+}
+
+/* Takes the next candidate, and makes it the current subject if it matches. */
+static bool find_subject(struct myco_subject_index *index, struct build *build)
+{
+    const struct myco_indexed_subject *subject =
+        myco_subject_table_next(&index->subjects, &build->search);
+    if (!subject) {
+        if (!myco_filter_next(&build->patterns, &build->pattern)) return false;
+        build->search = myco_subject_table_search(&index->subjects, build->pattern);
+        build->cost += build->search.count * GATHER_COST;
+    } else if (myco_subject_match(build->pattern, subject->name)) {
+        build->subject = subject->id;
+        build->cursor = 0;
+    }
+    return true;
+}
+
+static uint64_t gather_step(struct myco_subject_index *index, struct build *build)
+{
+    if (!build->subject) return find_subject(index, build) ? GATHER_COST : 0;
+    const struct myco_indexed_subject *subject = index->subjects.by_id[build->subject];
+    struct myco_run runs[BATCH_RUNS];
+    uint64_t first = first_in_view(build->view, subject);
+    if (build->cursor < first) build->cursor = first;
+    size_t count = myco_offsets_read(&subject->offsets, build->cursor, runs, BATCH_RUNS);
+    for (size_t i = 0; i < count; i++) {
+        myco_offsets_add(&build->view->offsets, runs[i].first, runs[i].last, NULL);
+        build->cursor = runs[i].last + 1;
+    }
+    if (build->cursor > subject->offsets.last) build->subject = 0;
+    build->cost += count * GATHER_COST;
+    return 1 + count * GATHER_COST;
+}
+
+static void start_scan(const struct myco_subject_index *index, struct build *build)
+{
+    myco_offsets_free(&build->view->offsets);
+    build->cursor = build->subject = 0;
+    build->verdict_count = index->subjects.id_max + 1;
+    build->verdicts = myco_alloc(build->verdict_count);
+}
+
+static void end_build(struct view *view)
+{
+    if (!view->build) return;
+    myco_list_remove(&view->build->link);
+    myco_free(view->build->verdicts);
+    myco_free(view->build);
+    view->build = NULL;
+}
+
+static void build_view(struct myco_subject_index *index, struct view *view)
+{
+    uint64_t scan_cost = (uint64_t)index->offsets.run_count + BATCH_RUNS;
+    index->view_runs -= view->offsets.run_count;
+    for (uint64_t spent = 0, cost; view->build && spent < STEP_RUNS; spent += cost) {
+        struct build *build = view->build;
+        if (!build->verdicts && build->cost > scan_cost) start_scan(index, build);
+        cost = build->verdicts ? scan_step(index, build) : gather_step(index, build);
+        if (!cost) end_build(view);
+    }
+    index->view_runs += view->offsets.run_count;
+}
+
+bool myco_subject_index_build(struct myco_subject_index *index)
+{
+    if (myco_list_empty(&index->builds)) return false;
+    build_view(index, MYCO_CONTAINER(index->builds.next, struct build, link)->view);
+    return true;
+}
+
+/* ── The cache of views ── */
+
+static struct view *new_view(
+    struct myco_subject_index *index, struct myco_slice filter, uint64_t latest_at, uint64_t hash)
+{
+    struct view *view = myco_alloc(sizeof *view + filter.size);
+    struct myco_slice pattern;
+    view->filter = myco_bytes(memcpy(view + 1, filter.data, filter.size), filter.size);
+    view->hash = hash;
+    view->latest_at = latest_at;
+    view->build = myco_alloc(sizeof *view->build);
+    view->build->view = view;
+    view->build->patterns = view->filter;
+    myco_list_init(&view->link);
+    myco_list_append(&index->builds, &view->build->link);
+    myco_map_put(&index->views, hash, view);
+    while (myco_filter_next(&filter, &pattern)) myco_trie_add(index->patterns, pattern, view);
+    return view;
+}
 
 static void free_view(struct myco_subject_index *index, struct view *view)
 {
@@ -98,23 +218,37 @@ static void free_view(struct myco_subject_index *index, struct view *view)
         myco_trie_remove(index->patterns, pattern, view);
     myco_map_del(&index->views, view->hash);
     myco_list_remove(&view->link);
+    end_build(view);
+    index->view_runs -= view->offsets.run_count;
     myco_offsets_free(&view->offsets);
     myco_free(view);
 }
 
-/* Views under construction are spared if possible, or they could evict each other without end. */
-static void evict_views(struct myco_subject_index *index, uint64_t now_ms)
+static void expire_views(
+    struct myco_subject_index *index, struct myco_list *views, uint64_t before_ms)
 {
-    uint64_t runs = 0,
-             runs_max = VIEW_RUNS_MIN + (uint64_t)index->offsets.run_count * VIEW_RUNS_FACTOR;
-    MYCO_MAP_EACH (const struct view, view, &index->views) runs += view->offsets.run_count;
-    MYCO_LIST_EACH (item, &index->recent_views) {
+    MYCO_LIST_EACH (item, views) {
         struct view *view = MYCO_CONTAINER(item, struct view, link);
-        bool abandoned = view->latest_at && view->used_ms + LATEST_IDLE_MS < now_ms;
-        bool too_large = runs > runs_max && view->cursor == COMPLETE;
-        if (!abandoned && !too_large && index->views.count < VIEWS_MAX) continue;
-        runs -= view->offsets.run_count;
+        if (view->used_ms >= before_ms) return;
         free_view(index, view);
+    }
+}
+
+void myco_subject_index_expire(struct myco_subject_index *index, uint64_t before_ms)
+{
+    expire_views(index, &index->plain, before_ms);
+    expire_views(index, &index->latest, before_ms);
+}
+
+/* Incomplete views are spared if possible, or they could evict each other without end. */
+static void evict_views(struct myco_subject_index *index, struct myco_list *views)
+{
+    uint64_t runs_max = VIEW_RUNS_MIN + (uint64_t)index->offsets.run_count * VIEW_RUNS_FACTOR;
+    MYCO_LIST_EACH (item, views) {
+        struct view *view = MYCO_CONTAINER(item, struct view, link);
+        bool too_many = index->views.count >= VIEWS_MAX;
+        if (!too_many && index->view_runs <= runs_max) return;
+        if (too_many || !view->build) free_view(index, view);
     }
 }
 
@@ -123,112 +257,117 @@ static struct view *open_view(
 {
     uint64_t hash = myco_hash_mix(myco_hash(filter.data, filter.size), latest_at);
     struct view *view = myco_map_get(&index->views, hash);
-    struct myco_slice pattern;
-    if (view && view->latest_at == latest_at && equal(view->filter, filter)) {
-        myco_list_remove(&view->link);
-    } else {
+    if (!view || view->latest_at != latest_at || !equal(view->filter, filter)) {
         if (view) free_view(index, view);
-        evict_views(index, now_ms);
-        view = myco_alloc(sizeof *view + filter.size);
-        view->filter = myco_bytes(memcpy(view + 1, filter.data, filter.size), filter.size);
-        view->hash = hash;
-        view->latest_at = latest_at;
-        myco_map_put(&index->views, hash, view);
-        while (myco_filter_next(&filter, &pattern)) myco_trie_add(index->patterns, pattern, view);
+        if (now_ms > LATEST_IDLE_MS) expire_views(index, &index->latest, now_ms - LATEST_IDLE_MS);
+        evict_views(index, &index->plain);
+        evict_views(index, &index->latest);
+        view = new_view(index, filter, latest_at, hash);
     }
-    myco_list_append(&index->recent_views, &view->link);
+    view->used_ms = now_ms;
+    myco_list_remove(&view->link);
+    myco_list_append(latest_at ? &index->latest : &index->plain, &view->link);
     return view;
-}
-
-static void scan_run(struct view *view, struct myco_run run)
-{
-    const struct myco_indexed_subject *subject = run.value;
-    if (!myco_filter_match(view->filter, subject->name)) return;
-    if (run.first <= view->latest_at)
-        run.first = myco_offsets_previous(&subject->offsets, view->latest_at);
-    myco_offsets_add(&view->offsets, run.first, run.last, NULL);
-}
-
-static bool build_view(struct view *view, const struct myco_offsets *candidates)
-{
-    unsigned budget = STEP_RUNS;
-    MYCO_RUNS_EACH (run, candidates, view->cursor) {
-        if (!budget--) return false;
-        scan_run(view, run);
-        view->cursor = run.last + 1;
-    }
-    view->cursor = COMPLETE;
-    return true;
 }
 
 const struct myco_offsets *myco_subject_index_select(
     struct myco_subject_index *index, struct myco_slice filter, uint64_t latest_at, uint64_t now_ms)
 {
-    const struct myco_offsets *candidates = &index->offsets;
-    bool is_subject = filter.size && myco_subject_check_lenient(filter, false, NULL) == 0;
-    if (is_subject) {
-        const struct myco_indexed_subject *subject = find_subject(index, filter);
-        candidates = subject ? &subject->offsets : &no_offsets;
+    if (!latest_at && !filter.size) return &index->offsets;
+    if (!latest_at && myco_subject_check_lenient(filter, false, NULL) == 0) {
+        const struct myco_indexed_subject *subject =
+            myco_subject_table_find(&index->subjects, filter);
+        return subject ? &subject->offsets : &no_offsets;
     }
-    if (!latest_at && (is_subject || !filter.size)) return candidates;
     struct view *view = open_view(index, filter.size ? filter : myco_str(">"), latest_at, now_ms);
-    view->used_ms = now_ms;
-    return build_view(view, candidates) ? &view->offsets : NULL;
-}
-
-void myco_subject_index_expire(struct myco_subject_index *index, uint64_t before_ms)
-{
-    MYCO_LIST_EACH (item, &index->recent_views) {
-        struct view *view = MYCO_CONTAINER(item, struct view, link);
-        if (view->used_ms >= before_ms) return;
-        free_view(index, view);
-    }
+    build_view(index, view);
+    return view->build ? NULL : &view->offsets;
 }
 
 /* ── Changes ── */
 
-static void add_to_view(void *value, void *data)
+/* Offsets that were just added to a subject, or removed from it. */
+struct change {
+    struct myco_subject_index *index;
+    const struct myco_indexed_subject *subject;
+    uint64_t first, last;
+    bool adds;
+};
+
+/* A scan adds the offsets from its cursor on by itself. */
+static void add_to_view(struct view *view, uint64_t offset)
 {
-    struct view *view = value;
-    const uint64_t *offset = data;
-    if (*offset < view->cursor) myco_offsets_add(&view->offsets, *offset, *offset, NULL);
+    const struct build *build = view->build;
+    if (!build || !build->verdicts || offset < build->cursor)
+        myco_offsets_add(&view->offsets, offset, offset, NULL);
 }
 
-static void remove_from_view(void *value, void *data)
+/* The ID of a subject may be reused between two steps of a build. */
+static void change_build(struct build *build, const struct myco_indexed_subject *subject)
+{
+    if (subject->id < build->verdict_count) build->verdicts[subject->id] = UNKNOWN;
+    if (subject->id == build->subject && !subject->offsets.count) build->subject = 0;
+}
+
+static void change_view(void *value, void *data)
 {
     struct view *view = value;
-    const struct myco_run *run = data;
-    const struct myco_indexed_subject *subject = run->value;
-    myco_offsets_remove(&view->offsets, run->first, run->last);
-    if (run->first > view->latest_at) return;
-    uint64_t latest = myco_offsets_previous(&subject->offsets, view->latest_at);
-    if (latest) add_to_view(view, &latest);
+    const struct change *change = data;
+    const struct myco_indexed_subject *subject = change->subject;
+    change->index->view_runs -= view->offsets.run_count;
+    if (view->build) change_build(view->build, subject);
+    if (!change->adds) myco_offsets_remove(&view->offsets, change->first, change->last);
+    if (change->first <= view->latest_at) {
+        uint64_t latest = first_in_view(view, subject);
+        uint64_t older = latest ? myco_offsets_previous(&subject->offsets, latest - 1) : 0;
+        myco_offsets_remove(&view->offsets, older, older);
+        add_to_view(view, latest);
+    } else if (change->adds) {
+        add_to_view(view, change->first);
+    }
+    change->index->view_runs += view->offsets.run_count;
+}
+
+static void change_views(struct change change)
+{
+    if (change.index->views.count)
+        myco_trie_match(change.index->patterns, change.subject->name, change_view, &change);
 }
 
 const struct myco_indexed_subject *myco_subject_index_add(
     struct myco_subject_index *index, uint64_t offset, struct myco_slice name)
 {
-    struct myco_indexed_subject *subject = myco_offsets_value(&index->offsets, offset);
-    if (subject && equal(subject->name, name)) return subject;
-    if (subject) myco_subject_index_remove(index, offset, offset);
-    subject = find_subject(index, name);
-    if (!subject) subject = new_subject(index, name);
-    myco_offsets_add(&index->offsets, offset, offset, subject);
-    myco_offsets_add(&subject->offsets, offset, offset, subject);
-    if (index->views.count) myco_trie_match(index->patterns, name, add_to_view, &offset);
+    const struct myco_indexed_subject *former =
+        offset > index->offsets.last ? NULL : myco_subject_index_at(index, offset);
+    if (former && equal(former->name, name)) return former;
+    if (former) myco_subject_index_remove(index, offset, offset);
+    struct myco_indexed_subject *subject = myco_subject_table_add(&index->subjects, name);
+    myco_offsets_add(&index->offsets, offset, offset, (void *)(uintptr_t)subject->id);
+    myco_offsets_add(&subject->offsets, offset, offset, NULL);
+    change_views((struct change){index, subject, offset, offset, true});
     return subject;
+}
+
+static void remove_run(struct myco_subject_index *index, struct myco_run run)
+{
+    struct myco_indexed_subject *subject = subject_of(index, run.value);
+    myco_offsets_remove(&subject->offsets, run.first, run.last);
+    change_views((struct change){index, subject, run.first, run.last, false});
+    if (!subject->offsets.count) myco_subject_table_remove(&index->subjects, subject);
 }
 
 void myco_subject_index_remove(struct myco_subject_index *index, uint64_t first, uint64_t last)
 {
-    MYCO_RUNS_EACH (run, &index->offsets, first) {
-        struct myco_indexed_subject *subject = run.value;
-        if (run.first > last) break;
-        if (run.last > last) run.last = last;
-        myco_offsets_remove(&subject->offsets, run.first, run.last);
-        if (index->views.count)
-            myco_trie_match(index->patterns, subject->name, remove_from_view, &run);
-        if (!subject->offsets.count) free_subject(index, subject);
+    struct myco_run runs[BATCH_RUNS];
+    for (uint64_t at = first; at <= last;) {
+        size_t max = last - at < BATCH_RUNS ? (size_t)(last - at) + 1 : BATCH_RUNS;
+        size_t count = myco_offsets_read(&index->offsets, at, runs, max);
+        if (!count) break;
+        at = runs[count - 1].last + 1;
+        for (size_t i = 0; i < count && runs[i].first <= last; i++) {
+            if (runs[i].last > last) runs[i].last = last;
+            remove_run(index, runs[i]);
+        }
     }
     myco_offsets_remove(&index->offsets, first, last);
 }
@@ -236,7 +375,9 @@ void myco_subject_index_remove(struct myco_subject_index *index, uint64_t first,
 struct myco_subject_index *myco_subject_index_new(void)
 {
     struct myco_subject_index *index = myco_alloc(sizeof *index);
-    myco_list_init(&index->recent_views);
+    myco_list_init(&index->plain);
+    myco_list_init(&index->latest);
+    myco_list_init(&index->builds);
     index->patterns = myco_trie_new();
     return index;
 }
@@ -244,24 +385,15 @@ struct myco_subject_index *myco_subject_index_new(void)
 bool myco_subject_index_shrink(struct myco_subject_index *index, unsigned count)
 {
     myco_subject_index_expire(index, UINT64_MAX);
-    MYCO_RUNS_EACH (run, &index->offsets, 1) {
-        if (!count--) return false;
-        myco_subject_index_remove(index, run.first, run.last);
-    }
-    return true;
+    myco_offsets_free(&index->offsets);
+    return myco_subject_table_free(&index->subjects, count);
 }
 
 void myco_subject_index_free(struct myco_subject_index *index)
 {
     if (!index) return;
-    myco_subject_index_expire(index, UINT64_MAX);
-    MYCO_MAP_EACH (struct myco_indexed_subject, subject, &index->subjects) {
-        while (subject->next) free_subject(index, subject->next);
-        free_subject(index, subject);
-    }
-    myco_map_free(&index->subjects);
+    myco_subject_index_shrink(index, UINT32_MAX);
     myco_map_free(&index->views);
-    myco_offsets_free(&index->offsets);
     myco_trie_free(index->patterns);
     myco_free(index);
 }

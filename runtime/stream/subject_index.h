@@ -3,23 +3,19 @@
  *
  * Every query is answered with a set of offsets. For a single subject, that is the subject's own
  * set. For any other filter it is a view, which is built on first use and then follows each change.
- * A consumer with a wildcard therefore pays for one scan, not for one scan per fetch. */
+ * Building takes time in proportion to the matching messages, and to the subjects that share the
+ * rarest token of each pattern (subject_table.h). */
 #ifndef MYCO_STREAM_SUBJECT_INDEX_H
 #define MYCO_STREAM_SUBJECT_INDEX_H
 
 #include "stream/filter.h"
-#include "stream/offsets.h"
-
-struct myco_indexed_subject {
-    struct myco_slice name;
-    struct myco_offsets offsets;
-    struct myco_indexed_subject *next; /* With the same hash. */
-};
+#include "stream/subject_table.h"
 
 struct myco_subject_index;
 struct myco_subject_index *myco_subject_index_new(void);
 void myco_subject_index_free(struct myco_subject_index *index);
-/* Frees the views and up to `count` runs of offsets. Returns true if the index is then empty. */
+/* Frees the views and up to `count` subjects. Returns true if the index is then empty. Afterwards,
+ * it can only be shrunk further or freed. */
 bool myco_subject_index_shrink(struct myco_subject_index *index, unsigned count);
 
 /* Replaces the subject that the offset had. Subjects are lent until the next removal. */
@@ -36,6 +32,8 @@ uint64_t myco_subject_index_subjects(const struct myco_subject_index *index);
  * Returns NULL if the view is not complete yet. Each call builds a bounded part of it. */
 const struct myco_offsets *myco_subject_index_select(struct myco_subject_index *index,
     struct myco_slice filter, uint64_t latest_at, uint64_t now_ms);
+/* Builds another part of an incomplete view. Returns false if there is none. */
+bool myco_subject_index_build(struct myco_subject_index *index);
 /* Frees the views that were last used before `before_ms`. */
 void myco_subject_index_expire(struct myco_subject_index *index, uint64_t before_ms);
 

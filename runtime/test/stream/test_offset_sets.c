@@ -1,8 +1,7 @@
-/* Compares offset sets with a plain array under random changes, and checks a view of the subject
- * index that changes while it is being built. */
+/* Compares offset sets with a plain array under random changes. */
 #include "base/hash.h"
+#include "stream/offsets.h"
 #include "stream/segment.h"
-#include "stream/subject_index.h"
 #include "tap.h"
 
 #define SIZE 3000
@@ -16,65 +15,76 @@ static uint64_t random_below(uint64_t limit)
     return myco_hash_mix(++counter, 1) % limit;
 }
 
+/* Position `at` of the model stands for the offsets from first_of(at) to last_of(at). */
+static uint64_t scale;
+
+static uint64_t first_of(uint64_t at)
+{
+    return (at - 1) * scale + 1;
+}
+
+static uint64_t last_of(uint64_t at)
+{
+    return at * scale;
+}
+
 static bool agrees(const struct myco_offsets *set)
 {
     uint64_t count = 0, runs = 0, previous = 0, from = 1 + random_below(SIZE), since = 0;
     for (uint64_t at = 1; at <= SIZE; at++) {
         if (model[at]) {
-            if (myco_offsets_next(set, previous + 1) != at ||
-                myco_offsets_at_rank(set, count++) != at)
+            struct myco_run run = myco_offsets_run(set, previous + 1);
+            if (run.first != first_of(at) || myco_offsets_at_rank(set, count) != first_of(at) ||
+                (run.last == last_of(at)) != (at == SIZE || model[at + 1] != model[at]))
                 return false;
+            count += scale;
             runs += model[at] != model[at - 1];
-            since += at >= from;
-            previous = at;
+            since += at >= from ? scale : 0;
+            previous = last_of(at);
         }
-        if (myco_offsets_value(set, at) != model[at] ||
-            myco_offsets_previous(set, at) != previous ||
-            myco_offsets_count(set, from, at) != since)
+        if (myco_offsets_value(set, last_of(at)) != model[at] ||
+            myco_offsets_previous(set, last_of(at)) != previous ||
+            myco_offsets_count(set, first_of(from), last_of(at)) != since)
             return false;
     }
-    return set->count == count && set->run_count == runs && !myco_offsets_next(set, previous + 1);
+    return set->count == count && set->run_count == runs && set->last == previous &&
+           !myco_offsets_next(set, previous + 1);
 }
 
-static void test_random_changes(void)
+static void test_random_changes(uint64_t offsets_per_position)
 {
     struct myco_offsets set = {0};
-    unsigned wrong = 0, chunks_max = 0;
+    unsigned wrong = 0, height_max = 0;
+    scale = offsets_per_position;
+    memset(model, 0, sizeof model);
     for (unsigned i = 0; i < 40000; i++) {
         uint64_t first = 1 + random_below(SIZE), last = first + random_below(i % 500 ? 2 : 600);
         bool adds = random_below(10) < (i / 5000 % 2 ? 1u : 8u);
         void *value = adds ? &values[random_below(sizeof values)] : NULL;
-        if (last > SIZE) last = SIZE;
+        if (i % 7 == 0) first = last = set.last / scale + (adds || !set.last);
+        if (last > SIZE || i % 9999 == 0) last = SIZE;
         if (adds)
-            myco_offsets_add(&set, first, last, value);
+            myco_offsets_add(&set, first_of(first), last_of(last), value);
         else
-            myco_offsets_remove(&set, first, last);
+            myco_offsets_remove(&set, first_of(first), last_of(last));
         while (first <= last) model[first++] = value;
         if (i % 400 == 0) wrong += !agrees(&set);
-        if (set.chunk_count > chunks_max) chunks_max = set.chunk_count;
+        if (set.height > height_max) height_max = set.height;
     }
-    ok(chunks_max > 8, "the set spans many chunks");
+    ok(height_max > 1, "the tree grows to several levels");
     is_int(wrong, 0, "the set agrees with the model");
-    myco_offsets_free(&set);
+    myco_offsets_remove(&set, 0, UINT64_MAX);
+    ok(!set.count && !set.run_count && !set.last && !set.bytes, "an emptied set holds no memory");
 }
 
-static void test_view_under_construction(void)
+static void test_extremes(void)
 {
-    struct myco_subject_index *index = myco_subject_index_new();
-    struct myco_slice filter = myco_str("a.* *.1");
-    for (uint64_t at = 1; at <= 40000; at++)
-        myco_subject_index_add(index, at, myco_str(at % 2 ? "a.1" : "b.2"));
-    ok(!myco_subject_index_select(index, filter, 0, 1), "a large view takes several steps");
-    myco_subject_index_remove(index, 1, 10);
-    myco_subject_index_remove(index, 39991, 40000);
-    myco_subject_index_add(index, 40001, myco_str("a.2"));
-    const struct myco_offsets *view = myco_subject_index_select(index, filter, 0, 1);
-    ok(view && view->count == 19991, "it includes the changes between the steps");
-    myco_subject_index_add(index, 40001, myco_str("b.2"));
-    is_int(myco_subject_index_select(index, filter, 0, 1)->count, 19990,
-        "an offset can be reassigned");
-    is_int(myco_subject_index_subjects(index), 2, "a subject without messages is forgotten");
-    myco_subject_index_free(index);
+    struct myco_offsets set = {0};
+    myco_offsets_add(&set, UINT64_MAX, UINT64_MAX, (void *)UINTPTR_MAX);
+    ok(myco_offsets_value(&set, UINT64_MAX) == (void *)UINTPTR_MAX, "any gap and value fits");
+    myco_offsets_add(&set, 0, UINT64_MAX, NULL);
+    ok(set.count == UINT64_MAX && set.run_count == 1, "a set can hold every offset but 0");
+    myco_offsets_free(&set);
 }
 
 static void test_segment_with_many_removals(void)
@@ -98,8 +108,9 @@ static void test_segment_with_many_removals(void)
 
 int main(void)
 {
-    test_random_changes();
-    test_view_under_construction();
+    test_random_changes(1);
+    test_random_changes(UINT64_C(1) << 50);
+    test_extremes();
     test_segment_with_many_removals();
     return plan_done();
 }

@@ -1,0 +1,244 @@
+/* See subject_table.h. All lists share one ordered set, in which each list is a range. The list of a
+ * token is a hash, so unrelated tokens can share it, which only adds candidates. */
+#include "stream/subject_table.h"
+
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/mem.h"
+
+#define CELLS_MIN   8u
+#define TOKEN_LISTS (1u << 30) /* Lower lists are numbers of tokens. */
+
+/* What a subject or pattern is listed under. */
+struct listing {
+    uint32_t lists[MYCO_TOKENS_LISTED], list_count; /* Of the tokens that are not wildcards. */
+    uint32_t token_count;
+    bool has_wildcard, has_tail;
+};
+
+static struct listing listing_of(struct myco_slice name)
+{
+    struct listing listing = {0};
+    for (size_t at = 0, size; at < name.size; at += size + 1) {
+        const char *token = (const char *)name.data + at, *dot = memchr(token, '.', name.size - at);
+        size = dot ? (size_t)(dot - token) : name.size - at;
+        listing.token_count++;
+        if (size == 1 && (*token == '*' || *token == '>')) {
+            listing.has_wildcard = true;
+            listing.has_tail = *token == '>';
+        } else if (listing.token_count <= MYCO_TOKENS_LISTED) {
+            uint64_t hash = myco_hash_mix(myco_hash(token, size), listing.token_count);
+            listing.lists[listing.list_count++] = TOKEN_LISTS + (uint32_t)(hash % TOKEN_LISTS);
+        }
+    }
+    return listing;
+}
+
+static uint64_t key_of(uint32_t list, uint32_t id)
+{
+    return (uint64_t)list << 32 | id;
+}
+
+/* The nth of a subject's keys, from 0 to `list_count`. */
+static uint64_t subject_key(const struct listing *listing, uint32_t n, uint32_t id)
+{
+    return key_of(n ? listing->lists[n - 1] : listing->token_count, id);
+}
+
+static void flush(struct myco_subject_table *table, struct myco_run *buffered)
+{
+    if (buffered->first) myco_offsets_add(&table->lists, buffered->first, buffered->last, NULL);
+    *buffered = (struct myco_run){0};
+}
+
+static void flush_all(struct myco_subject_table *table)
+{
+    for (uint32_t i = 0; i <= MYCO_TOKENS_LISTED; i++) flush(table, &table->buffered[i]);
+}
+
+static void list_subject(
+    struct myco_subject_table *table, const struct myco_indexed_subject *subject)
+{
+    struct listing listing = listing_of(subject->name);
+    for (uint32_t i = 0; i <= listing.list_count; i++) {
+        struct myco_run *buffered = &table->buffered[i];
+        uint64_t key = subject_key(&listing, i, subject->id);
+        if (key != buffered->last + 1) flush(table, buffered);
+        if (!buffered->first) buffered->first = key;
+        buffered->last = key;
+    }
+}
+
+static void unlist_subject(
+    struct myco_subject_table *table, const struct myco_indexed_subject *subject)
+{
+    struct listing listing = listing_of(subject->name);
+    flush_all(table);
+    for (uint32_t i = 0; i <= listing.list_count; i++) {
+        uint64_t key = subject_key(&listing, i, subject->id);
+        myco_offsets_remove(&table->lists, key, key);
+    }
+}
+
+/* ── The hash table ── Unlike struct myco_map, it costs one cache miss per message. */
+
+static uint32_t wrap(const struct myco_subject_table *table, uint32_t position)
+{
+    return position & (table->cell_count - 1);
+}
+
+static void insert_cell(struct myco_subject_table *table, struct myco__subject_cell cell)
+{
+    uint32_t at = wrap(table, cell.hash);
+    while (table->cells[at].id) at = wrap(table, at + 1);
+    table->cells[at] = cell;
+}
+
+/* Closes the gap, so that no search ends before it reaches its cell. */
+static void erase_cell(struct myco_subject_table *table, const struct myco_indexed_subject *subject)
+{
+    struct myco__subject_cell *cells = table->cells;
+    uint32_t gap = wrap(table, subject->hash);
+    while (cells[gap].id != subject->id) gap = wrap(table, gap + 1);
+    for (uint32_t at = wrap(table, gap + 1); cells[at].id; at = wrap(table, at + 1)) {
+        if (wrap(table, at - cells[at].hash) < wrap(table, at - gap)) continue;
+        cells[gap] = cells[at];
+        gap = at;
+    }
+    cells[gap].id = 0;
+}
+
+static void grow(struct myco_subject_table *table)
+{
+    struct myco__subject_cell *old = table->cells;
+    uint32_t old_count = table->cell_count;
+    table->cell_count = old_count ? old_count * 2 : CELLS_MIN;
+    table->cells = myco_alloc(table->cell_count * sizeof *old);
+    for (uint32_t i = 0; i < old_count; i++)
+        if (old[i].id) insert_cell(table, old[i]);
+    myco_free(old);
+}
+
+static struct myco_indexed_subject *find(
+    const struct myco_subject_table *table, struct myco_slice name, uint32_t hash)
+{
+    if (!table->count) return NULL;
+    for (uint32_t at = wrap(table, hash); table->cells[at].id; at = wrap(table, at + 1)) {
+        if (table->cells[at].hash != hash) continue;
+        struct myco_indexed_subject *subject = table->by_id[table->cells[at].id];
+        if (subject->name.size == name.size &&
+            (!name.size || memcmp(subject->text, name.data, name.size) == 0))
+            return subject;
+    }
+    return NULL;
+}
+
+/* ── Subjects ── */
+
+struct myco_indexed_subject *myco_subject_table_find(
+    const struct myco_subject_table *table, struct myco_slice name)
+{
+    return find(table, name, (uint32_t)myco_hash(name.data, name.size));
+}
+
+/* Low IDs are preferred, because they take fewer bytes in a set. */
+static uint32_t take_id(struct myco_subject_table *table)
+{
+    uint64_t id = myco_offsets_next(&table->unused_ids, 1);
+    if (id) {
+        myco_offsets_remove(&table->unused_ids, id, id);
+        return (uint32_t)id;
+    }
+    if (++table->id_max >= table->capacity) {
+        table->capacity = table->id_max + table->id_max / 2 + 1;
+        table->by_id = myco_realloc(table->by_id, table->capacity * sizeof(void *));
+    }
+    return table->id_max;
+}
+
+struct myco_indexed_subject *myco_subject_table_add(
+    struct myco_subject_table *table, struct myco_slice name)
+{
+    uint32_t hash = (uint32_t)myco_hash(name.data, name.size);
+    struct myco_indexed_subject *subject = find(table, name, hash);
+    if (subject) return subject;
+    subject = myco_alloc(sizeof *subject + name.size);
+    if (name.size) memcpy(subject->text, name.data, name.size);
+    subject->name = myco_bytes(subject->text, name.size);
+    subject->hash = hash;
+    subject->id = take_id(table);
+    table->by_id[subject->id] = subject;
+    if (++table->count > table->cell_count / 4 * 3) grow(table);
+    insert_cell(table, (struct myco__subject_cell){hash, subject->id});
+    list_subject(table, subject);
+    return subject;
+}
+
+static void free_subject(struct myco_indexed_subject *subject)
+{
+    if (subject) myco_offsets_free(&subject->offsets);
+    myco_free(subject);
+}
+
+void myco_subject_table_remove(
+    struct myco_subject_table *table, struct myco_indexed_subject *subject)
+{
+    erase_cell(table, subject);
+    unlist_subject(table, subject);
+    myco_offsets_add(&table->unused_ids, subject->id, subject->id, NULL);
+    table->by_id[subject->id] = NULL;
+    table->count--;
+    free_subject(subject);
+}
+
+bool myco_subject_table_free(struct myco_subject_table *table, uint32_t count)
+{
+    for (; count && table->id_max; count--) free_subject(table->by_id[table->id_max--]);
+    if (table->id_max) return false;
+    myco_free(table->cells);
+    myco_free(table->by_id);
+    myco_offsets_free(&table->unused_ids);
+    myco_offsets_free(&table->lists);
+    *table = (struct myco_subject_table){0};
+    return true;
+}
+
+/* ── Searching ── */
+
+static struct myco_subject_search search_range(
+    const struct myco_subject_table *table, uint64_t first, uint64_t last)
+{
+    return (struct myco_subject_search){
+        first, last, myco_offsets_count(&table->lists, first, last)};
+}
+
+struct myco_subject_search myco_subject_table_search(
+    struct myco_subject_table *table, struct myco_slice pattern)
+{
+    struct listing listing = listing_of(pattern);
+    flush_all(table);
+    if (!listing.has_wildcard) {
+        const struct myco_indexed_subject *subject = myco_subject_table_find(table, pattern);
+        uint64_t key = key_of(listing.token_count, subject ? subject->id : 0);
+        return search_range(table, key, key);
+    }
+    uint32_t tokens_max = listing.has_tail ? TOKEN_LISTS - 1 : listing.token_count;
+    struct myco_subject_search best =
+        search_range(table, key_of(listing.token_count, 1), key_of(tokens_max, UINT32_MAX));
+    for (uint32_t i = 0; i < listing.list_count; i++) {
+        struct myco_subject_search list =
+            search_range(table, key_of(listing.lists[i], 1), key_of(listing.lists[i], UINT32_MAX));
+        if (list.count < best.count) best = list;
+    }
+    return best;
+}
+
+const struct myco_indexed_subject *myco_subject_table_next(
+    const struct myco_subject_table *table, struct myco_subject_search *search)
+{
+    uint64_t key = myco_offsets_next(&table->lists, search->next);
+    if (!key || key > search->last) return NULL;
+    search->next = key + 1;
+    return table->by_id[(uint32_t)key];
+}

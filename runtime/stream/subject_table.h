@@ -1,0 +1,61 @@
+/* The subjects of a subject index, found by name, by a small number, or by a pattern.
+ *
+ * Each subject is listed under its number of tokens, and under each token at its position. The
+ * candidates for a pattern are the shortest of the lists that apply to it. A search therefore
+ * examines only the subjects that share the pattern's rarest token, wherever the wildcards are. */
+#ifndef MYCO_STREAM_SUBJECT_TABLE_H
+#define MYCO_STREAM_SUBJECT_TABLE_H
+
+#include "mycorrizal.h"
+#include "stream/offsets.h"
+
+#define MYCO_TOKENS_LISTED 16u /* Later tokens do not narrow a search. */
+
+struct myco_indexed_subject {
+    struct myco_slice name;
+    struct myco_offsets offsets;
+    uint32_t id; /* From 1. It is reused after the subject is removed. */
+    uint32_t hash;
+    char text[];
+};
+
+/* A zeroed struct is an empty table. */
+struct myco_subject_table {
+    struct myco__subject_cell {
+        uint32_t hash, id;
+    } * cells; /* A hash table with linear probing. The ID of a free cell is 0. */
+    uint32_t cell_count;
+    struct myco_indexed_subject **by_id; /* The entries of unused IDs are NULL. */
+    uint32_t count, id_max, capacity;
+    struct myco_offsets unused_ids; /* Up to `id_max`. */
+    struct myco_offsets lists;      /* The members are list << 32 | ID. */
+    /* Not yet in `lists`. New subjects tend to share tokens, and then extend these runs. */
+    struct myco_run buffered[1 + MYCO_TOKENS_LISTED];
+};
+
+/* The candidates that a search has yet to examine. It survives changes of the table, but may miss
+ * subjects that are added meanwhile. */
+struct myco_subject_search {
+    uint64_t next, last;
+    uint64_t count; /* Of all candidates, when the search began. */
+};
+
+/* Frees up to `count` subjects. Returns true if the table is then empty, and otherwise leaves it fit
+ * only for another call of this function. */
+bool myco_subject_table_free(struct myco_subject_table *table, uint32_t count);
+/* Returns NULL if the table does not have the subject. */
+struct myco_indexed_subject *myco_subject_table_find(
+    const struct myco_subject_table *table, struct myco_slice name);
+/* Returns the existing subject, or a new one without offsets. */
+struct myco_indexed_subject *myco_subject_table_add(
+    struct myco_subject_table *table, struct myco_slice name);
+void myco_subject_table_remove(
+    struct myco_subject_table *table, struct myco_indexed_subject *subject);
+
+struct myco_subject_search myco_subject_table_search(
+    struct myco_subject_table *table, struct myco_slice pattern);
+/* Takes the next candidate, which need not match the pattern. Returns NULL at the end. */
+const struct myco_indexed_subject *myco_subject_table_next(
+    const struct myco_subject_table *table, struct myco_subject_search *search);
+
+#endif

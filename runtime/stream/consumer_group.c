@@ -26,21 +26,13 @@ static struct myco__slot *slot_at(const struct myco_group *group, uint64_t offse
     return myco_offsets_value(&group->slots, offset);
 }
 
-struct myco__slot *myco__group_slot(struct myco_group *group, uint64_t offset)
+static void set_state(
+    struct myco_group *group, struct myco__slot *slot, uint8_t state, uint64_t due_ms)
 {
-    struct myco__slot *slot = slot_at(group, offset);
-    if (slot) return slot;
-    slot = myco_alloc(sizeof *slot);
-    myco_offsets_add(&group->slots, offset, offset, slot);
-    return slot;
-}
-
-void myco__group_free_slot(struct myco_group *group, uint64_t offset, struct myco__slot *slot)
-{
-    if (group->dead.count) myco_offsets_remove(&group->dead, offset, offset);
-    myco_offsets_remove(&group->slots, offset, offset);
-    myco_free(slot->reason);
-    myco_free(slot);
+    struct myco__slot_status status = slot->is;
+    status.state = state;
+    status.due_ms = due_ms;
+    myco__slot_set(group, slot, status);
 }
 
 /* Every change of what myco_group_write() stores about an offset must call this function. */
@@ -51,10 +43,8 @@ static void mark_dirty(struct myco_group *group, uint64_t first, uint64_t last)
 
 uint64_t myco__group_top(const struct myco_group *group)
 {
-    uint64_t slot = myco_offsets_previous(&group->slots, UINT64_MAX);
-    uint64_t settled =
-        group->settled.count ? myco_offsets_previous(&group->settled, UINT64_MAX) : group->floor;
-    return slot > settled ? slot : settled;
+    uint64_t settled = group->settled.count ? group->settled.last : group->floor;
+    return group->slots.last > settled ? group->slots.last : settled;
 }
 
 bool myco__group_is_settled(const struct myco_group *group, uint64_t offset)
@@ -77,7 +67,7 @@ struct myco_group *myco_group_new(uint64_t floor)
     struct myco_group *group = myco_alloc(sizeof *group);
     group->floor = floor;
     group->cursor = floor + 1;
-    group->next_ms = UINT64_MAX;
+    myco_list_init(&group->ready);
     group->changes = 1; /* that there is one */
     myco_group_set(group, &(struct myco_group_options){0});
     return group;
@@ -85,15 +75,13 @@ struct myco_group *myco_group_new(uint64_t floor)
 
 static void forget_messages(struct myco_group *group)
 {
-    MYCO_RUNS_EACH (run, &group->slots, 1) myco__group_free_slot(group, run.first, run.value);
-    myco_offsets_free(&group->slots);
+    MYCO_RUNS_EACH (run, &group->slots, 1) myco__slot_free(group, run.value);
     myco_offsets_free(&group->settled);
     myco_offsets_free(&group->abandoned);
-    myco_offsets_free(&group->dead);
     myco_offsets_free(&group->dirty);
     group->has_base = false;
     myco_map_free(&group->keys);
-    myco_map_free(&group->tried);
+    myco_map_free(&group->holders);
 }
 
 void myco_group_free(struct myco_group *group)
@@ -107,7 +95,6 @@ void myco_group_seek(struct myco_group *group, uint64_t floor)
     forget_messages(group);
     group->floor = floor;
     group->cursor = floor + 1;
-    group->first_ready = group->last_ready = group->pending = 0;
     group->changes++;
 }
 
@@ -155,102 +142,68 @@ const struct myco_group_options *myco_group_options(const struct myco_group *gro
 
 /* ── the queue of what goes next ── */
 
-static void queue_push(struct myco_group *group, uint64_t offset)
+static struct myco__slot *queued(struct myco_list *link)
 {
-    struct myco__slot *slot = slot_at(group, offset);
-    slot->state = MYCO__SLOT_READY;
-    slot->member = slot->next = 0;
-    if (group->last_ready)
-        slot_at(group, group->last_ready)->next = offset;
-    else
-        group->first_ready = offset;
-    group->last_ready = offset;
+    return MYCO_CONTAINER(link, struct myco__slot, link);
 }
 
-/* Puts a message back where it was taken: at the front, or behind its queued predecessor. */
-static void queue_restore(struct myco_group *group, uint64_t offset)
+static void queue_push(struct myco_group *group, struct myco__slot *slot)
 {
-    struct myco__slot *slot = slot_at(group, offset);
-    struct myco__slot *before = slot_at(group, myco_offsets_previous(&group->slots, offset - 1));
-    uint64_t *link =
-        before && before->state == MYCO__SLOT_READY ? &before->next : &group->first_ready;
-    slot->state = MYCO__SLOT_READY;
-    slot->member = 0;
-    slot->next = *link;
-    *link = offset;
+    set_state(group, slot, MYCO__SLOT_READY, 0);
 }
 
-static void queue_remove(struct myco_group *group, uint64_t offset)
+/* Puts a message back where it was taken: at the end if it is the newest, and otherwise behind its
+ * queued predecessor or at the front. */
+static void queue_restore(struct myco_group *group, struct myco__slot *slot)
 {
-    uint64_t before = 0, at = group->first_ready;
-    while (at && at != offset) before = at, at = slot_at(group, at)->next;
-    if (!at) return;
-    uint64_t next = slot_at(group, at)->next;
-    if (before)
-        slot_at(group, before)->next = next;
-    else
-        group->first_ready = next;
-    if (group->last_ready == offset) group->last_ready = before;
+    bool is_newest =
+        myco_list_empty(&group->ready) || queued(group->ready.prev)->offset < slot->offset;
+    queue_push(group, slot);
+    if (is_newest) return;
+    struct myco__slot *before =
+        slot_at(group, myco_offsets_previous(&group->slots, slot->offset - 1));
+    bool follows = before && before->is.state == MYCO__SLOT_READY;
+    myco_list_remove(&slot->link);
+    myco_list_append(follows ? before->link.next : group->ready.next, &slot->link);
 }
 
 /* ── order ── the first one of a key stands for it; the others are held behind it, in a line */
 
-/* true: nobody is before it. */
-static bool line_join(struct myco_group *group, uint64_t offset, uint64_t key)
+/* Returns true if the slot is the first of its line. */
+static bool line_join(struct myco_group *group, struct myco__slot *slot, uint64_t key)
 {
-    struct myco__slot *slot = slot_at(group, offset);
-    uint64_t last = (uintptr_t)myco_map_put(&group->keys, key, (void *)(uintptr_t)offset);
     slot->keyed = true;
     slot->key = key;
-    slot->behind = 0;
-    if (last) slot_at(group, last)->behind = offset;
-    return !last;
+    slot->ahead = myco_map_put(&group->keys, key, slot);
+    if (slot->ahead) slot->ahead->behind = slot;
+    return !slot->ahead;
 }
 
-/* It is settled, and was the first: the next of its key that is not settled may go. */
-static void line_leave(struct myco_group *group, struct myco__slot *slot)
+static void line_leave(struct myco_group *group, const struct myco__slot *slot)
 {
-    uint64_t next = slot->behind;
-    while (next && slot_at(group, next)->state == MYCO__SLOT_SETTLED) {
-        struct myco__slot *held = slot_at(group, next);
-        uint64_t behind = held->behind;
-        myco__group_free_slot(group, next, held);
-        next = behind;
-    }
-    if (next)
-        queue_push(group, next);
-    else
+    if (slot->ahead) slot->ahead->behind = slot->behind;
+    if (slot->behind) {
+        slot->behind->ahead = slot->ahead;
+        if (!slot->ahead) queue_push(group, slot->behind);
+    } else if (slot->ahead) {
+        myco_map_put(&group->keys, slot->key, slot->ahead);
+    } else {
         myco_map_del(&group->keys, slot->key);
-}
-
-/* Its member does not have it any more. */
-static void untry(struct myco_group *group, const struct myco__slot *slot)
-{
-    if (slot->suspect && slot->state == MYCO__SLOT_GIVEN) myco_map_del(&group->tried, slot->member);
+    }
 }
 
 /* ── settling ── */
-
-static void settle_slot(struct myco_group *group, uint64_t offset, struct myco__slot *slot)
-{
-    uint8_t was = slot->state;
-    if (was == MYCO__SLOT_SETTLED) return;
-    untry(group, slot);
-    if (was == MYCO__SLOT_READY) queue_remove(group, offset);
-    if (was != MYCO__SLOT_NEW) group->pending--;
-    slot->state = MYCO__SLOT_SETTLED;
-    if (was == MYCO__SLOT_HELD) return;
-    if (slot->keyed) line_leave(group, slot);
-    myco__group_free_slot(group, offset, slot);
-}
 
 /* The range must be above the floor. */
 static void settle(struct myco_group *group, uint64_t first, uint64_t last)
 {
     mark_dirty(group, first, last);
-    MYCO_RUNS_EACH (run, &group->slots, first) {
-        if (run.first > last) break;
-        settle_slot(group, run.first, run.value);
+    for (uint64_t at = first; at <= last;) {
+        struct myco__slot *slot = myco_offsets_run(&group->slots, at).value;
+        if (!slot || slot->offset > last) break;
+        at = slot->offset + 1;
+        if (slot->keyed) line_leave(group, slot);
+        myco__slot_free(group, slot);
     }
     if (first > group->floor + 1) {
         myco_offsets_add(&group->settled, first, last, NULL);
@@ -298,9 +251,8 @@ bool myco_group_needs(const struct myco_group *group, uint64_t offset)
 bool myco_group_awaits_ack(const struct myco_group *group, uint64_t offset)
 {
     const struct myco__slot *slot = slot_at(group, offset);
-    if (!slot || slot->state == MYCO__SLOT_SETTLED)
-        return myco_offsets_has(&group->abandoned, offset);
-    return slot->state == MYCO__SLOT_GIVEN || slot->attempts;
+    if (!slot) return myco_offsets_has(&group->abandoned, offset);
+    return slot->is.state == MYCO__SLOT_GIVEN || slot->is.attempts;
 }
 
 void myco_group_settle_delivered(struct myco_group *group, uint64_t last)
@@ -314,7 +266,7 @@ void myco_group_settle_delivered(struct myco_group *group, uint64_t last)
 bool myco_group_has_failed(const struct myco_group *group, uint64_t offset)
 {
     const struct myco__slot *slot = slot_at(group, offset);
-    return slot && slot->attempts;
+    return slot && slot->is.attempts;
 }
 
 void myco_group_removed(struct myco_group *group, uint64_t first, uint64_t last)
@@ -323,17 +275,36 @@ void myco_group_removed(struct myco_group *group, uint64_t first, uint64_t last)
     MYCO_OFFSETS_EACH (at, &group->slots, first, last) myco_group_settle(group, at);
 }
 
-uint64_t myco_group_unsettled(
-    const struct myco_group *group, const struct myco_offsets *set, uint64_t first, uint64_t last)
+void myco_group_reconcile(struct myco_group *group, const struct myco_offsets *live, uint64_t last)
 {
+    MYCO_OFFSETS_EACH (at, &group->slots, 1, last)
+        if (!myco_offsets_has(live, at)) myco_group_settle(group, at);
+}
+
+/* Counts the offsets from `first` to `last` that are in both sets. */
+static uint64_t count_common(
+    const struct myco_offsets *a, const struct myco_offsets *b, uint64_t first, uint64_t last)
+{
+    const struct myco_offsets *simpler = a->run_count < b->run_count ? a : b;
     uint64_t count = 0;
-    if (first <= group->floor) first = group->floor + 1;
-    MYCO_RUNS_EACH (run, &group->settled, first) {
+    MYCO_RUNS_EACH (run, simpler, first) {
         if (run.first > last) break;
-        count += myco_offsets_count(set, first, run.first - 1);
-        first = run.last + 1;
+        count +=
+            myco_offsets_count(simpler == a ? b : a, run.first, run.last < last ? run.last : last);
     }
-    return count + myco_offsets_count(set, first, last);
+    return count;
+}
+
+/* Settled offsets lie at or above the cursor mainly in a group that was just loaded. */
+uint64_t myco_group_unsettled(
+    const struct myco_group *group, const struct myco_offsets *live, uint64_t first, uint64_t last)
+{
+    const struct myco_offsets *settled = &group->settled;
+    uint64_t open =
+        myco_offsets_count(&group->slots, first, last < group->cursor ? last : group->cursor - 1);
+    if (first < group->cursor) first = group->cursor;
+    return open + myco_offsets_count(live, first, last) -
+           count_common(settled, live, first, last < settled->last ? last : settled->last);
 }
 
 uint64_t myco_group_trim(struct myco_group *group, uint64_t floor)
@@ -348,17 +319,11 @@ uint64_t myco_group_trim(struct myco_group *group, uint64_t floor)
 
 /* ── giving ── */
 
-static void due_at(struct myco_group *group, struct myco__slot *slot, uint64_t due_ms)
-{
-    slot->due_ms = due_ms;
-    if (due_ms < group->next_ms) group->next_ms = due_ms;
-}
-
 static uint32_t ack_ms_of(const struct myco_group_options *options, const struct myco__slot *slot)
 {
     unsigned steps = options->ack_step_count;
     if (!steps) return options->ack_ms;
-    return options->ack_steps_ms[slot->attempts < steps ? slot->attempts : steps - 1];
+    return options->ack_steps_ms[slot->is.attempts < steps ? slot->is.attempts : steps - 1];
 }
 
 /* The deliveries of a relayed group are part of its stored state. */
@@ -370,38 +335,36 @@ static void delivery_changed(struct myco_group *group, uint64_t offset)
 }
 
 static void await_ack(
-    struct myco_group *group, uint64_t offset, struct myco__slot *slot, uint64_t now_ms)
+    struct myco_group *group, struct myco__slot *slot, uint64_t member, uint64_t now_ms)
 {
+    struct myco__slot_status status = slot->is;
+    status.state = MYCO__SLOT_GIVEN;
+    status.member = member;
+    status.due_ms = now_ms + ack_ms_of(&group->options, slot);
+    myco__slot_set(group, slot, status);
     group->now_ms = now_ms;
-    due_at(group, slot, now_ms + ack_ms_of(&group->options, slot));
-    delivery_changed(group, offset);
+    delivery_changed(group, slot->offset);
 }
 
-static bool give(struct myco_group *group, const struct myco_group_world *world, uint64_t member,
-    uint64_t offset, struct myco_group_given *given)
+static bool give(struct myco_group *group, struct myco__slot *slot, uint64_t member,
+    struct myco_group_given *given)
 {
-    struct myco__slot *slot = slot_at(group, offset);
-    slot->state = MYCO__SLOT_GIVEN;
-    slot->member = member;
-    if (slot->suspect) myco_map_put(&group->tried, member, group);
-    await_ack(group, offset, slot, world->now_ms);
-    given->offset = offset;
-    given->attempt = slot->attempts + 1u;
+    await_ack(group, slot, member, group->now_ms);
+    given->offset = slot->offset;
+    given->attempt = slot->is.attempts + 1u;
     return true;
 }
 
 static bool give_ready(struct myco_group *group, const struct myco_group_world *world,
     uint64_t member, struct myco_group_given *given)
 {
-    while (group->first_ready) {
-        uint64_t offset = group->first_ready, key;
-        enum myco_group_look what = world->look(offset, &key, world->data);
+    while (!myco_list_empty(&group->ready)) {
+        struct myco__slot *slot = queued(group->ready.next);
+        uint64_t key;
+        enum myco_group_look what = world->look(slot->offset, &key, world->data);
         if (what == MYCO_GROUP_LATER) return false;
-        group->first_ready = slot_at(group, offset)->next;
-        if (!group->first_ready) group->last_ready = 0;
-        if (what == MYCO_GROUP_WANTS) return give(group, world, member, offset, given);
-        slot_at(group, offset)->state = MYCO__SLOT_GIVEN; /* not in the queue any more */
-        settle(group, offset, offset);
+        if (what == MYCO_GROUP_WANTS) return give(group, slot, member, given);
+        settle(group, slot->offset, slot->offset);
     }
     return false;
 }
@@ -431,24 +394,26 @@ static bool pass_over(struct myco_group *group, const struct myco_group_world *w
         group->cursor = settled.last + 1;
     else if (wanted > offset)
         skip(group, in_reach(group, wanted - 1) ? wanted - 1 : group->floor + MYCO_GROUP_SPAN_MAX);
-    else if (slot && slot->state != MYCO__SLOT_NEW)
+    else if (slot && slot->is.state != MYCO__SLOT_NEW)
         group->cursor++;
     return group->cursor > offset;
 }
 
 /* true: it may go now. What a former primary saw fail keeps its time. */
-static bool line_up(struct myco_group *group, uint64_t offset, uint64_t key, uint64_t now_ms)
+static bool line_up(struct myco_group *group, struct myco__slot *slot, uint64_t key)
 {
-    struct myco__slot *slot = myco__group_slot(group, offset);
     uint8_t order = group->options.order;
-    if (order != MYCO_ORDER_NONE && !line_join(group, offset, order == MYCO_ORDER_ALL ? 0 : key)) {
-        slot->state = MYCO__SLOT_HELD;
-        return false;
-    }
-    if (slot->due_ms <= now_ms) return true;
-    slot->state = MYCO__SLOT_WAITING;
-    due_at(group, slot, slot->due_ms);
-    return false;
+    if (order != MYCO_ORDER_NONE && !line_join(group, slot, order == MYCO_ORDER_ALL ? 0 : key))
+        set_state(group, slot, MYCO__SLOT_HELD, 0);
+    else if (slot->is.due_ms > group->now_ms)
+        set_state(group, slot, MYCO__SLOT_WAITING, slot->is.due_ms);
+    return slot->is.state == MYCO__SLOT_NEW;
+}
+
+bool myco_group_is_blocked(const struct myco_group *group, uint64_t member)
+{
+    const struct myco__holder *holder = myco_map_get(&group->holders, member);
+    return holder && holder->has_suspect;
 }
 
 bool myco_group_take(struct myco_group *group, const struct myco_group_world *world,
@@ -456,11 +421,11 @@ bool myco_group_take(struct myco_group *group, const struct myco_group_world *wo
 {
     given->more = false;
     group->now_ms = world->now_ms;
-    if (myco_map_get(&group->tried, member)) return false;
+    if (myco_group_is_blocked(group, member)) return false;
     if (give_ready(group, world, member, given)) return true;
     for (unsigned looks = 0; group->cursor <= world->last; looks++) {
         uint64_t offset = group->cursor, key = 0;
-        if (group->pending >= group->options.pending_max) return false;
+        if (myco_group_pending(group) >= group->options.pending_max) return false;
         if (!in_reach(group, offset)) return false;
         if (looks == LOOKS_MAX) return !(given->more = true);
         if (pass_over(group, world)) continue;
@@ -471,9 +436,8 @@ bool myco_group_take(struct myco_group *group, const struct myco_group_world *wo
             continue;
         }
         group->cursor++;
-        group->pending++;
-        if (line_up(group, offset, key, world->now_ms))
-            return give(group, world, member, offset, given);
+        struct myco__slot *slot = myco__group_slot(group, offset);
+        if (line_up(group, slot, key)) return give(group, slot, member, given);
     }
     return false;
 }
@@ -483,9 +447,9 @@ bool myco_group_take(struct myco_group *group, const struct myco_group_world *wo
 static struct myco__slot *given_to(const struct myco_group *group, uint64_t member, uint64_t offset)
 {
     struct myco__slot *slot = slot_at(group, offset);
-    if (!slot || slot->state != MYCO__SLOT_GIVEN) return NULL;
+    if (!slot || slot->is.state != MYCO__SLOT_GIVEN) return NULL;
     /* A delivery of a former primary has no member. */
-    bool its = !member || !slot->member || slot->member == member;
+    bool its = !member || !slot->is.member || slot->is.member == member;
     return its ? slot : NULL;
 }
 
@@ -496,13 +460,16 @@ static uint64_t backoff(const struct myco_group *group, uint16_t attempts)
     return wait_ms < group->options.backoff_ms_max ? wait_ms : group->options.backoff_ms_max;
 }
 
-static void mark_dead(
-    struct myco_group *group, uint64_t offset, struct myco__slot *slot, const char *reason)
+static void mark_dead(struct myco_group *group, struct myco__slot *slot, const char *reason)
 {
-    slot->state = MYCO__SLOT_DEAD;
+    set_state(group, slot, MYCO__SLOT_DEAD, 0);
     slot->reason = myco_strdup(reason);
     if (strlen(reason) > MYCO_GROUP_REASON_MAX) slot->reason[MYCO_GROUP_REASON_MAX] = 0;
-    myco_offsets_add(&group->dead, offset, offset, NULL);
+}
+
+static bool is_exhausted(const struct myco_group_options *options, const struct myco__slot *slot)
+{
+    return options->attempts_max && slot->is.attempts >= options->attempts_max;
 }
 
 void myco_group_fail(struct myco_group *group, uint64_t member, uint64_t offset, uint32_t after_ms,
@@ -511,20 +478,15 @@ void myco_group_fail(struct myco_group *group, uint64_t member, uint64_t offset,
     struct myco__slot *slot = given_to(group, member, offset);
     group->now_ms = now_ms;
     if (!slot) return;
-    untry(group, slot);
-    slot->suspect = reason == member_died;
-    if (slot->attempts < UINT16_MAX) slot->attempts++;
-    slot->member = 0;
+    struct myco__slot_status status = {.state = MYCO__SLOT_WAITING,
+        .attempts = (uint16_t)(slot->is.attempts + (slot->is.attempts < UINT16_MAX)),
+        .suspect = reason == member_died};
+    status.due_ms = now_ms + (after_ms == UINT32_MAX ? backoff(group, status.attempts) : after_ms);
+    myco__slot_set(group, slot, status);
+    if (is_exhausted(&group->options, slot)) mark_dead(group, slot, reason);
     slot->change = ++group->changes;
     group->failures++;
     mark_dirty(group, offset, offset);
-    if (group->options.attempts_max && slot->attempts >= group->options.attempts_max) {
-        mark_dead(group, offset, slot, reason);
-        return;
-    }
-    slot->state = MYCO__SLOT_WAITING;
-    due_at(
-        group, slot, now_ms + (after_ms == UINT32_MAX ? backoff(group, slot->attempts) : after_ms));
 }
 
 /* Applies the options that are about to replace the group's to the messages in flight. */
@@ -532,18 +494,14 @@ static void apply_options(struct myco_group *group, const struct myco_group_opti
 {
     MYCO_RUNS_EACH (run, &group->slots, 1) {
         struct myco__slot *slot = run.value;
-        uint8_t state = slot->state;
-        bool awaits_retry =
-            state == MYCO__SLOT_NEW || state == MYCO__SLOT_READY || state == MYCO__SLOT_WAITING;
+        uint8_t state = slot->is.state;
         if (state == MYCO__SLOT_GIVEN) {
-            uint64_t extended_ms = slot->due_ms + ack_ms_of(options, slot);
+            uint64_t extended_ms = slot->is.due_ms + ack_ms_of(options, slot);
             uint32_t old_ms = ack_ms_of(&group->options, slot);
-            due_at(group, slot, extended_ms > old_ms ? extended_ms - old_ms : 0);
-        } else if (awaits_retry && options->attempts_max &&
-                   slot->attempts >= options->attempts_max) {
-            if (state == MYCO__SLOT_READY) queue_remove(group, run.first);
-            group->pending += state == MYCO__SLOT_NEW;
-            mark_dead(group, run.first, slot, limit_lowered);
+            set_state(group, slot, state, extended_ms > old_ms ? extended_ms - old_ms : 0);
+        } else if (state != MYCO__SLOT_HELD && state != MYCO__SLOT_DEAD &&
+                   is_exhausted(options, slot)) {
+            mark_dead(group, slot, limit_lowered);
             slot->change = ++group->changes;
         }
     }
@@ -552,53 +510,50 @@ static void apply_options(struct myco_group *group, const struct myco_group_opti
 void myco_group_renew(struct myco_group *group, uint64_t member, uint64_t offset, uint64_t now_ms)
 {
     struct myco__slot *slot = given_to(group, member, offset);
-    if (slot) await_ack(group, offset, slot, now_ms);
+    if (slot) await_ack(group, slot, slot->is.member, now_ms);
 }
 
 void myco_group_return(struct myco_group *group, uint64_t member, uint64_t offset)
 {
     struct myco__slot *slot = given_to(group, member, offset);
     if (!slot) return;
-    untry(group, slot);
-    if (offset < group->last_ready)
-        queue_restore(group, offset);
-    else
-        queue_push(group, offset);
+    queue_restore(group, slot);
     delivery_changed(group, offset);
 }
 
 void myco_group_leave(struct myco_group *group, uint64_t member, bool died, uint64_t now_ms)
 {
-    if (group->options.relayed) return;
-    MYCO_OFFSETS_EACH (at, &group->slots, 1, UINT64_MAX) {
-        if (!given_to(group, member, at)) continue;
+    struct myco_offsets held = {0};
+    if (!group->options.relayed) myco__group_held_by(group, member, &held);
+    MYCO_OFFSETS_EACH (at, &held, 1, UINT64_MAX) {
         if (died)
             myco_group_fail(group, member, at, 0, member_died, now_ms);
         else
             myco_group_return(group, member, at);
     }
+    myco_offsets_free(&held);
+}
+
+static void expire(struct myco_group *group, struct myco__slot *slot)
+{
+    bool relayed = group->options.relayed;
+    if (slot->is.state == MYCO__SLOT_NEW) set_state(group, slot, MYCO__SLOT_NEW, 0);
+    if (slot->is.state == MYCO__SLOT_GIVEN)
+        myco_group_fail(group, 0, slot->offset, relayed ? 0 : UINT32_MAX, no_answer, group->now_ms);
+    /* A relayed group does not wait for the commit, so that no new message overtakes a retry. */
+    if (slot->is.state == MYCO__SLOT_WAITING && slot->is.due_ms <= group->now_ms &&
+        (relayed || slot->change <= group->kept))
+        queue_push(group, slot);
 }
 
 uint64_t myco_group_tick(struct myco_group *group, uint64_t now_ms)
 {
+    struct myco_offsets due = {0};
     group->now_ms = now_ms;
-    if (now_ms < group->next_ms) return group->next_ms;
-    group->next_ms = UINT64_MAX;
-    MYCO_RUNS_EACH (run, &group->slots, 1) {
-        struct myco__slot *slot = run.value;
-        uint64_t at = run.first;
-        if (slot->state == MYCO__SLOT_GIVEN && slot->due_ms <= now_ms)
-            myco_group_fail(
-                group, 0, at, group->options.relayed ? 0 : UINT32_MAX, no_answer, now_ms);
-        bool waits = slot->state == MYCO__SLOT_WAITING;
-        /* A relayed group does not wait for the commit, so that no new message overtakes a retry. */
-        if (waits && slot->due_ms <= now_ms &&
-            (group->options.relayed || slot->change <= group->kept))
-            queue_push(group, at);
-        else if (waits || slot->state == MYCO__SLOT_GIVEN)
-            due_at(group, slot, slot->due_ms);
-    }
-    return group->next_ms;
+    myco__group_due(group, &due);
+    MYCO_OFFSETS_EACH (at, &due, 1, UINT64_MAX) expire(group, slot_at(group, at));
+    myco_offsets_free(&due);
+    return group->timed ? myco_offsets_next(&group->timers, 1) - 1 : UINT64_MAX;
 }
 
 bool myco_group_dead(const struct myco_group *group, uint64_t after, uint64_t *offset,
@@ -608,7 +563,7 @@ bool myco_group_dead(const struct myco_group *group, uint64_t after, uint64_t *o
         const struct myco__slot *slot = slot_at(group, at);
         if (slot->change > group->kept) continue;
         *offset = at;
-        *attempts = slot->attempts;
+        *attempts = slot->is.attempts;
         *reason = slot->reason;
         return true;
     }
@@ -639,7 +594,7 @@ uint64_t myco_group_floor(const struct myco_group *group)
 
 uint32_t myco_group_pending(const struct myco_group *group)
 {
-    return group->pending;
+    return (uint32_t)group->slots.count - group->counts[MYCO__SLOT_NEW];
 }
 
 uint64_t myco_group_ahead(const struct myco_group *group, uint64_t last)
@@ -653,27 +608,33 @@ static uint64_t reached(const struct myco_group *group)
     uint64_t top = myco__group_top(group);
     for (uint64_t at; (at = myco_offsets_previous(&group->slots, top)); top = at - 1) {
         const struct myco__slot *slot = slot_at(group, at);
-        if (slot->state != MYCO__SLOT_READY || slot->attempts) break;
+        if (slot->is.state != MYCO__SLOT_READY || slot->is.attempts) break;
     }
     return top;
+}
+
+/* Of the slots with a timer, this excludes those that are given, and those that are already due. */
+static uint32_t count_delayed(const struct myco_group *group)
+{
+    struct myco_offsets due = {0};
+    uint32_t count = group->timed - group->counts[MYCO__SLOT_GIVEN];
+    myco__group_due(group, &due);
+    MYCO_OFFSETS_EACH (at, &due, 1, UINT64_MAX)
+        count -= slot_at(group, at)->is.state != MYCO__SLOT_GIVEN;
+    myco_offsets_free(&due);
+    return count;
 }
 
 void myco_group_count(const struct myco_group *group, struct myco_group_counts *counts)
 {
     *counts = (struct myco_group_counts){.floor = group->floor,
         .settled = group->settled.count,
+        .given = group->counts[MYCO__SLOT_GIVEN],
+        .waiting = group->counts[MYCO__SLOT_WAITING] + group->counts[MYCO__SLOT_READY],
+        .held = group->counts[MYCO__SLOT_HELD],
+        .dead = group->counts[MYCO__SLOT_DEAD],
+        .delayed = count_delayed(group),
+        .retried = group->retried,
         .reached = reached(group),
         .failures = group->failures};
-    MYCO_RUNS_EACH (run, &group->slots, 1) {
-        const struct myco__slot *slot = run.value;
-        uint8_t state = slot->state;
-        counts->retried +=
-            slot->attempts + (state == MYCO__SLOT_GIVEN) > 1 && state != MYCO__SLOT_SETTLED;
-        counts->given += state == MYCO__SLOT_GIVEN;
-        counts->waiting += state == MYCO__SLOT_WAITING || state == MYCO__SLOT_READY;
-        counts->delayed += (state == MYCO__SLOT_WAITING || state == MYCO__SLOT_NEW) &&
-                           slot->due_ms > group->now_ms;
-        counts->held += state == MYCO__SLOT_HELD;
-        counts->dead += state == MYCO__SLOT_DEAD;
-    }
 }

@@ -101,6 +101,8 @@ struct myco_group_given {
 };
 bool myco_group_take(struct myco_group *group, const struct myco_group_world *world,
     uint64_t member, struct myco_group_given *given);
+/* Whether the member gets nothing more, because it has a message that is delivered alone. */
+bool myco_group_is_blocked(const struct myco_group *group, uint64_t member);
 
 /* It is done with; whoever says so, given or not (a former primary gave it). */
 void myco_group_settle(struct myco_group *group, uint64_t offset);
@@ -117,9 +119,12 @@ void myco_group_settle_delivered(struct myco_group *group, uint64_t last);
 bool myco_group_has_failed(const struct myco_group *group, uint64_t offset);
 /* The stream has removed these messages. */
 void myco_group_removed(struct myco_group *group, uint64_t first, uint64_t last);
-/* Counts the members of `set` from `first` to `last` that are not settled. */
+/* Settles the open messages up to `last` that the stream removed before the group was loaded. */
+void myco_group_reconcile(struct myco_group *group, const struct myco_offsets *live, uint64_t last);
+/* Counts the unsettled messages from `first` to `last`. `live` has all messages of the stream, and
+ * the group must have been told of every removal. */
 uint64_t myco_group_unsettled(
-    const struct myco_group *group, const struct myco_offsets *set, uint64_t first, uint64_t last);
+    const struct myco_group *group, const struct myco_offsets *live, uint64_t first, uint64_t last);
 /* An attempt failed. after_ms UINT32_MAX: by the group's back-off. member 0: whoever has it. */
 void myco_group_fail(struct myco_group *group, uint64_t member, uint64_t offset, uint32_t after_ms,
     const char *reason, uint64_t now_ms);
@@ -161,7 +166,6 @@ uint64_t myco_group_ahead(const struct myco_group *group, uint64_t last);
 uint64_t myco_group_floor(const struct myco_group *group);
 /* The number of messages that are given, waiting, held or dead. */
 uint32_t myco_group_pending(const struct myco_group *group);
-/* Takes time in proportion to the number of open messages. */
 void myco_group_count(const struct myco_group *group, struct myco_group_counts *counts);
 
 #endif

@@ -22,7 +22,8 @@
 #define FORMAT        1
 #define FORMAT_SPARSE 2
 #define FORMAT_DELTA  3
-#define MORE_OPTIONS  0x80 /* Set in the byte of the order if further options follow. */
+#define TIME_MS_MAX   (UINT64_MAX / 4) /* No sum of times overflows. */
+#define MORE_OPTIONS  0x80             /* Set in the byte of the order if further options follow. */
 
 enum option_flag { OPTION_RELAYED = 1, OPTION_START = 2, OPTION_OWNER = 4 };
 enum stored_state { STORED_FAILED, STORED_DEAD, STORED_GIVEN };
@@ -131,15 +132,14 @@ static void write_runs(
 
 static enum stored_state stored_state(const struct myco_group *group, const struct myco__slot *slot)
 {
-    if (slot->state == MYCO__SLOT_GIVEN && group->options.relayed) return STORED_GIVEN;
-    return slot->state == MYCO__SLOT_DEAD ? STORED_DEAD : STORED_FAILED;
+    if (slot->is.state == MYCO__SLOT_GIVEN && group->options.relayed) return STORED_GIVEN;
+    return slot->is.state == MYCO__SLOT_DEAD ? STORED_DEAD : STORED_FAILED;
 }
 
 /* A message that is not stored is delivered again, as a first attempt, when the primary changes. */
 static bool is_stored(const struct myco_group *group, const struct myco__slot *slot)
 {
-    return stored_state(group, slot) == STORED_GIVEN ||
-           (slot->attempts && slot->state != MYCO__SLOT_SETTLED);
+    return stored_state(group, slot) == STORED_GIVEN || slot->is.attempts;
 }
 
 static void write_slot(
@@ -147,10 +147,11 @@ static void write_slot(
 {
     enum stored_state state = stored_state(group, slot);
     /* A failed message that was loaded is NEW, and retains its delay until the cursor arrives. */
-    bool waits =
-        slot->state == MYCO__SLOT_WAITING || slot->state == MYCO__SLOT_NEW || state == STORED_GIVEN;
-    myco_buf_u16(out, slot->attempts);
-    myco_buf_u64(out, waits && slot->due_ms > group->now_ms ? slot->due_ms - group->now_ms : 0);
+    bool waits = slot->is.state == MYCO__SLOT_WAITING || slot->is.state == MYCO__SLOT_NEW ||
+                 state == STORED_GIVEN;
+    myco_buf_u16(out, slot->is.attempts);
+    myco_buf_u64(
+        out, waits && slot->is.due_ms > group->now_ms ? slot->is.due_ms - group->now_ms : 0);
     myco_buf_u8(out, (uint8_t)state);
     myco_buf_str(out, slot->reason ? slot->reason : "");
 }
@@ -168,8 +169,8 @@ static struct myco_run next_stored(const struct myco_group *group, uint64_t offs
             continue;
         }
         if (run.first != stored.last + 1 || stored_state(group, first) != STORED_GIVEN ||
-            slot->state != first->state || slot->attempts != first->attempts ||
-            slot->due_ms != first->due_ms)
+            slot->is.state != first->is.state || slot->is.attempts != first->is.attempts ||
+            slot->is.due_ms != first->is.due_ms)
             break;
         stored.last++;
     }
@@ -256,17 +257,15 @@ static void read_runs(struct myco_offsets *set, uint64_t above, struct myco_read
     }
 }
 
-static bool restore_slot(struct myco_group *group, uint64_t offset, const struct myco__slot *stored)
+static bool restore_slot(
+    struct myco_group *group, uint64_t offset, struct myco__slot_status status, const char *reason)
 {
     if (myco__group_is_settled(group, offset) || myco_offsets_has(&group->slots, offset) ||
         group->slots.count > UINT64_C(2) * MYCO_GROUP_SPAN_MAX)
         return false;
     struct myco__slot *slot = myco__group_slot(group, offset);
-    *slot = *stored;
-    slot->reason = slot->state == MYCO__SLOT_DEAD ? myco_strdup(stored->reason) : NULL;
-    if (slot->state == MYCO__SLOT_DEAD) myco_offsets_add(&group->dead, offset, offset, NULL);
-    if (slot->state == MYCO__SLOT_GIVEN) group->next_ms = 0;
-    group->pending += slot->state != MYCO__SLOT_NEW;
+    myco__slot_set(group, slot, status);
+    if (status.state == MYCO__SLOT_DEAD) slot->reason = myco_strdup(reason);
     return true;
 }
 
@@ -276,7 +275,7 @@ static void read_slots(struct myco_group *group, bool sparse, struct myco_reader
     char reason[MYCO_GROUP_REASON_MAX + 1];
     uint64_t distance = sparse ? myco_read_u64(in) : myco_read_u32(in);
     uint32_t length = sparse ? myco_read_u32(in) : 1;
-    struct myco__slot slot = {.attempts = myco_read_u16(in), .reason = reason};
+    struct myco__slot_status slot = {.attempts = myco_read_u16(in)};
     uint64_t left_ms = myco_read_u64(in);
     uint8_t state = myco_read_u8(in);
     myco_read_str(in, reason, sizeof reason);
@@ -286,10 +285,10 @@ static void read_slots(struct myco_group *group, bool sparse, struct myco_reader
     bool valid =
         state == STORED_GIVEN ? group->options.relayed : slot.attempts && state <= STORED_DEAD;
     if (!valid || distance > (sparse ? MYCO_ENTRY_OFFSET_MAX : MYCO_GROUP_SPAN_MAX) ||
-        length > MYCO_GROUP_SPAN_MAX)
+        length > MYCO_GROUP_SPAN_MAX || left_ms > TIME_MS_MAX)
         in->bad = true;
     for (uint32_t i = 0; i < length && !in->bad; i++)
-        in->bad = !restore_slot(group, group->floor + distance + i, &slot);
+        in->bad = !restore_slot(group, group->floor + distance + i, slot, reason);
 }
 
 struct myco_group *myco_group_read(struct myco_slice bytes, uint64_t now_ms)
@@ -321,14 +320,12 @@ struct myco_group *myco_group_read(struct myco_slice bytes, uint64_t now_ms)
     return NULL;
 }
 
-/* The group was just read, so no slot is in the queue or in the line of a key. */
+/* The group was just read, so no slot is in the line of a key. */
 static void forget_slots(struct myco_group *group, uint64_t first, uint64_t last)
 {
     MYCO_RUNS_EACH (run, &group->slots, first) {
-        struct myco__slot *slot = run.value;
         if (run.first > last) break;
-        group->pending -= slot->state != MYCO__SLOT_NEW;
-        myco__group_free_slot(group, run.first, slot);
+        myco__slot_free(group, run.value);
     }
 }
 
@@ -339,7 +336,7 @@ bool myco_group_read_delta(struct myco_group *group, struct myco_slice bytes)
     uint8_t format = myco_read_u8(&in);
     uint64_t elapsed_ms = myco_read_u64(&in), floor = myco_read_u64(&in);
     if (format != FORMAT_DELTA || floor < group->floor || floor > MYCO_ENTRY_OFFSET_MAX ||
-        elapsed_ms > UINT64_MAX / 2 - group->now_ms)
+        elapsed_ms > TIME_MS_MAX - group->now_ms)
         return false;
     group->now_ms += elapsed_ms; /* The delays of all other slots have advanced too. */
     group->floor = floor;
@@ -368,7 +365,9 @@ void myco_group_resume(struct myco_group *group, uint64_t now_ms)
 {
     MYCO_RUNS_EACH (run, &group->slots, 1) {
         struct myco__slot *slot = run.value;
-        slot->due_ms = slot->due_ms > group->now_ms ? slot->due_ms - group->now_ms + now_ms : 0;
+        struct myco__slot_status status = slot->is;
+        status.due_ms = status.due_ms > group->now_ms ? status.due_ms - group->now_ms + now_ms : 0;
+        myco__slot_set(group, slot, status);
     }
     group->now_ms = now_ms;
     myco_group_written(group);

@@ -1,30 +1,46 @@
-/* What consumer_group.c and consumer_group_codec.c share. */
+/* What the source files of a consumer group share. */
 #ifndef MYCO_STREAM_GROUP_INTERNAL_H
 #define MYCO_STREAM_GROUP_INTERNAL_H
 
+#include "base/list.h"
 #include "base/map.h"
 #include "stream/consumer_group.h"
 
 enum myco__slot_state {
-    MYCO__SLOT_NEW,   /* not looked at, or given back by nobody's fault */
-    MYCO__SLOT_READY, /* in the queue of what goes next */
+    MYCO__SLOT_NEW,   /* The cursor has yet to arrive. */
+    MYCO__SLOT_READY, /* In the queue of what is delivered next. */
     MYCO__SLOT_GIVEN,
-    MYCO__SLOT_WAITING, /* for its next attempt */
-    MYCO__SLOT_HELD,    /* behind another of its key */
+    MYCO__SLOT_WAITING, /* For its next attempt. */
+    MYCO__SLOT_HELD,    /* Behind another message of its key. */
     MYCO__SLOT_DEAD,
-    MYCO__SLOT_SETTLED /* It was held, and remains as a link in the line of its key. */
+    MYCO__SLOT_STATES
+};
+
+/* What a slot is indexed by. Only myco__slot_set() may change it. */
+struct myco__slot_status {
+    uint64_t member; /* If it is GIVEN. A delivery of a former primary has none. */
+    uint64_t due_ms;
+    uint16_t attempts; /* That failed. */
+    uint8_t state;
+    bool suspect; /* The last member that had it disconnected. */
 };
 
 struct myco__slot {
-    uint64_t member, due_ms;
-    uint64_t change;      /* that made it wait, or die */
-    uint64_t key, behind; /* the next of its key; 0: none */
-    uint64_t next;        /* in the queue */
-    char *reason;         /* of the dead; owned */
-    uint16_t attempts;    /* that failed */
-    uint8_t state;
-    bool keyed;   /* stands for its key */
-    bool suspect; /* who had it last went away */
+    struct myco__slot_status is;
+    uint64_t offset;
+    uint64_t change;                   /* That made it wait, or die. */
+    struct myco_list link;             /* In the queue, or among the slots that are due with it. */
+    struct myco_list peers;            /* Among the slots of its member. */
+    struct myco__slot *ahead, *behind; /* In the line of its key. */
+    uint64_t key;
+    bool keyed;
+    char *reason; /* If it is DEAD. Owned. */
+};
+
+/* A member that has messages. */
+struct myco__holder {
+    struct myco_list slots;
+    bool has_suspect;
 };
 
 struct myco_group {
@@ -32,25 +48,39 @@ struct myco_group {
     struct myco_offsets slots;     /* The messages in progress. The values are owned slots. */
     struct myco_offsets settled;   /* Above the floor. */
     struct myco_offsets abandoned; /* See myco_group_abandon(). */
-    struct myco_offsets dead;      /* The slots in state DEAD. */
     struct myco_offsets dirty;     /* Offsets whose stored state may differ since the last write. */
     bool has_base;                 /* The last write and `dirty` describe the whole state. */
     uint64_t written_ms;           /* `now_ms` at the last write. */
-    uint64_t floor, cursor;
+    uint64_t floor, cursor;        /* Below the cursor, each offset is settled or has a slot. */
     bool unbounded;
-    uint64_t first_ready, last_ready; /* 0: none */
-    struct myco_map keys;             /* hash → offset of the last one in line */
-    struct myco_map tried;            /* members that have a suspect */
-    uint64_t next_ms;                 /* nothing is due before; UINT64_MAX: nothing at all */
-    uint64_t now_ms;                  /* when it was asked last */
+    struct myco_map keys; /* hash → the last slot in its line */
+    uint64_t now_ms;      /* As of the last call that had a time. */
     uint64_t changes, kept, failures;
-    uint32_t pending; /* neither new nor settled */
+    /* consumer_group_slots.c derives these from the slots: */
+    struct myco_list ready;
+    struct myco_offsets dead;
+    struct myco_offsets timers; /* The members are due_ms + 1. The values are lists of slots. */
+    struct myco_map holders;    /* By member. */
+    uint32_t counts[MYCO__SLOT_STATES];
+    uint32_t retried, timed; /* `timed` counts the slots in `timers`. */
 };
 
-/* Creates the slot if it does not exist. */
+/* ── consumer_group_slots.c ── */
+
+/* Creates a NEW slot if the offset has none. */
 struct myco__slot *myco__group_slot(struct myco_group *group, uint64_t offset);
-/* Only frees the slot. The caller has taken it out of the queue and the line of its key. */
-void myco__group_free_slot(struct myco_group *group, uint64_t offset, struct myco__slot *slot);
+/* A READY slot joins the end of the queue. */
+void myco__slot_set(
+    struct myco_group *group, struct myco__slot *slot, struct myco__slot_status status);
+/* The caller has taken the slot out of the line of its key. */
+void myco__slot_free(struct myco_group *group, struct myco__slot *slot);
+/* These two add offsets to `found`: of the slots that are due, and of those given to a member. */
+void myco__group_due(const struct myco_group *group, struct myco_offsets *found);
+void myco__group_held_by(
+    const struct myco_group *group, uint64_t member, struct myco_offsets *found);
+
+/* ── consumer_group.c ── */
+
 /* The highest offset that is settled or has a slot. */
 uint64_t myco__group_top(const struct myco_group *group);
 bool myco__group_is_settled(const struct myco_group *group, uint64_t offset);

@@ -86,6 +86,7 @@ static struct core_group *group_add(struct core_part *part, const char *name,
     myco_list_append(&part->groups, &group->link);
     part->group_count++;
     myco_group_trim(machine, part->first - 1);
+    myco_group_reconcile(machine, &part->live, part->last);
     group->floor = myco_group_floor(machine);
     return group;
 }

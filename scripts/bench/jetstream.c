@@ -1,6 +1,8 @@
 /* JetStream load, generated with the NATS C client: see scripts/bench/jetstream.
  *
- *     jetstream URL SERVER_PID [buckets]      with "buckets", only the key-value workloads
+ *     jetstream URL SERVER_PID all|buckets|streams
+ *
+ * "buckets" runs only the key-value workloads, and "streams" only publish and consume.
  *
  * Prints a line per workload: its name, operations per second, and the server's CPU µs for each. */
 #include <nats/nats.h>
@@ -133,7 +135,7 @@ int main(int argc, char **argv)
     natsConnection *connection;
     jsOptions options;
     jsCtx *js;
-    if (argc < 3) fail("usage: jetstream URL SERVER_PID [buckets]");
+    if (argc != 4) fail("usage: jetstream URL SERVER_PID all|buckets|streams");
     if (clock_getcpuclockid((pid_t)strtol(argv[2], NULL, 10), &server_clock))
         fail("there is no process with the server's ID");
     CHECK(natsConnection_ConnectTo(&connection, argv[1]));
@@ -142,13 +144,15 @@ int main(int argc, char **argv)
     options.PublishAsync.StallWait = 10000;
     options.PublishAsync.ErrHandler = on_publish_error;
     CHECK(natsConnection_JetStream(&js, connection, &options));
-    put_and_get(js, 1, "put-history-1", "get-history-1");
-    put_and_get(js, 5, "put-history-5", "get-history-5");
-    if (argc == 3 || strcmp(argv[3], "buckets") != 0) {
+    if (strcmp(argv[3], "streams") != 0) {
+        put_and_get(js, 1, "put-history-1", "get-history-1");
+        put_and_get(js, 5, "put-history-5", "get-history-5");
+    }
+    if (strcmp(argv[3], "buckets") != 0) {
         publish(js);
         consume(js);
-        create_streams(js);
     }
+    if (strcmp(argv[3], "all") == 0) create_streams(js);
     jsCtx_Destroy(js);
     natsConnection_Destroy(connection);
     return 0;

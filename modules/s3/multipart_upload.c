@@ -24,7 +24,7 @@ struct s3_upload {
     struct s3_store *store;
     char *key;
     char hash[MYCO_S3_HASH_SIZE]; /* of all of it */
-    struct myco_buf bytes;
+    struct myco_slice bytes;
     char id[MYCO_S3_TEXT_MAX + 1];
     struct part *parts;
     uint32_t part_count, next, done;
@@ -37,7 +37,6 @@ struct s3_upload {
 
 static void free_upload(struct s3_upload *upload)
 {
-    myco_buf_free(&upload->bytes);
     myco_free(upload->parts);
     myco_free(upload->key);
     myco_free(upload);
@@ -170,8 +169,9 @@ static void send_parts(struct s3_upload *upload)
             .key = upload->key,
             .query = {{"partNumber", number}, {"uploadId", upload->id}},
             .query_count = 2,
-            .body = myco_bytes(
-                upload->bytes.data + offset, size < MYCO_S3_PART_SIZE ? size : MYCO_S3_PART_SIZE)};
+            .body = myco_bytes((const uint8_t *)upload->bytes.data + offset,
+                size < MYCO_S3_PART_SIZE ? size : MYCO_S3_PART_SIZE),
+            .is_lent = true};
         part->call = myco__s3_send(upload->store, &request, on_part, part);
         myco_s3_checksum(myco__s3_hash(part->call), part->checksum);
     }
@@ -199,7 +199,7 @@ struct s3_upload *myco__s3_upload(struct s3_store *store, const char *key, struc
     upload->key = myco_strdup(key);
     upload->cb = cb;
     upload->data = data;
-    myco_buf_bytes(&upload->bytes, bytes.data, bytes.size);
+    upload->bytes = bytes;
     upload->part_count = (uint32_t)((bytes.size + MYCO_S3_PART_SIZE - 1) / MYCO_S3_PART_SIZE);
     upload->parts = myco_alloc(upload->part_count * sizeof(*upload->parts));
     struct s3_request request = {.method = "POST",

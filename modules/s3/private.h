@@ -57,7 +57,7 @@ void myco__s3_full_key(const struct s3_store *store, const char *key, struct myc
 /* A put in parts. */
 struct s3_upload;
 struct s3_upload *myco__s3_upload(struct s3_store *store, const char *key, struct myco_slice bytes,
-    const char *hash, myco_object_cb cb, void *data);  /* copies bytes */
+    const char *hash, myco_object_cb cb, void *data);  /* borrows bytes until it ends */
 void myco__s3_upload_cancel(struct s3_upload *upload); /* no callback */
 
 #endif

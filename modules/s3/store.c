@@ -21,6 +21,7 @@ struct s3_task {
     struct s3_store *store;
     struct s3_call *call;
     struct s3_upload *upload;
+    struct myco_buf body;          /* Of a put. It is lent to `call` or `upload`. */
     struct myco_deferred deferred; /* refused without asking the store */
     int refused;
     bool put, whole, again;
@@ -61,6 +62,7 @@ static void end(struct s3_task *task, int status, const char *message, struct my
 {
     myco_list_remove(&task->link);
     task->store->task_count--;
+    myco_buf_free(&task->body);
     answer(task, status, message, bytes);
     myco_s3_listing_free(&task->listing);
     myco_free(task->key);
@@ -81,6 +83,12 @@ static struct s3_store *store_of(struct myco_object *base)
     return MYCO_CONTAINER(base, struct s3_store, base);
 }
 
+static void refuse(struct s3_task *task, int status)
+{
+    task->refused = status;
+    myco_defer(task->store->base.env, &task->deferred, on_refused, task);
+}
+
 /* `key` NULL: there is none to check. */
 static struct s3_task *new_task(struct myco_object *base, const char *key, void *data)
 {
@@ -90,12 +98,11 @@ static struct s3_task *new_task(struct myco_object *base, const char *key, void 
     task->store = store;
     task->data = data;
     if (key != NULL && !myco_object_key_valid(key))
-        task->refused = MYCO_EINVAL;
+        refuse(task, MYCO_EINVAL);
     else if (store->task_count >= most)
-        task->refused = MYCO_EFULL;
+        refuse(task, MYCO_EFULL);
     myco_list_append(&store->tasks, &task->link);
     store->task_count++;
-    if (task->refused) myco_defer(base->env, &task->deferred, on_refused, task);
     return task;
 }
 
@@ -124,14 +131,17 @@ static void on_uploaded(int status, const char *message, void *data)
     end(task, status, message, NULL);
 }
 
-static void s3_put(struct myco_object *base, const char *key, struct myco_slice bytes, int flags,
+static void s3_put_buf(struct myco_object *base, const char *key, struct myco_buf *body, int flags,
     myco_object_cb cb, void *data)
 {
     struct s3_task *task = new_task(base, key, data);
     char hash[MYCO_S3_HASH_SIZE];
     task->cb = cb;
     task->put = true;
+    myco_buf_move(&task->body, body);
+    if (task->body.failed && !task->refused) refuse(task, MYCO_ENOMEM);
     if (task->refused) return;
+    struct myco_slice bytes = myco_buf_as_slice(&task->body);
     myco_s3_hash(bytes, hash);
     if (bytes.size > MYCO_S3_PART_SIZE && !(flags & MYCO_OBJECT_IF_ABSENT)) {
         task->upload = myco__s3_upload(task->store, key, bytes, hash, on_uploaded, task);
@@ -141,13 +151,22 @@ static void s3_put(struct myco_object *base, const char *key, struct myco_slice 
         .key = key,
         .headers = {{"x-amz-meta-myco-sha256", hash}, {"if-none-match", "*"}},
         .header_count = flags & MYCO_OBJECT_IF_ABSENT ? 2 : 1,
-        .body = bytes};
+        .body = bytes,
+        .is_lent = true};
     if (flags & MYCO_OBJECT_IF_ABSENT && task->store->google) {
         request.dialect = &myco_s3_google;
         request.headers[0].name = "x-goog-meta-myco-sha256";
         request.headers[1] = (struct myco_http_header){"x-goog-if-generation-match", "0"};
     }
     task->call = myco__s3_send(task->store, &request, on_done, task);
+}
+
+static void s3_put(struct myco_object *base, const char *key, struct myco_slice bytes, int flags,
+    myco_object_cb cb, void *data)
+{
+    struct myco_buf copy = {0};
+    myco_buf_bytes(&copy, bytes.data, bytes.size);
+    s3_put_buf(base, key, &copy, flags, cb, data);
 }
 
 static void s3_del(struct myco_object *base, const char *key, myco_object_cb cb, void *data)
@@ -378,6 +397,7 @@ static const struct myco_object_ops s3_ops = {
     .list = s3_list,
     .del = s3_del,
     .close = s3_close,
+    .put_buf = s3_put_buf,
     .del_many = s3_del_many,
 };
 

@@ -25,9 +25,10 @@
 #include "cli/run.h"
 #include "consensus/state/state.h"
 
-#define LIVE_MS  30000 /* a store that was written to so lately has a cluster */
-#define LIST_MAX 50
-#define SEGMENTS "t/" /* old messages of streams */
+#define LIVE_MS    30000 /* a store that was written to so lately has a cluster */
+#define LIST_MAX   50
+#define PIECE_SIZE (4u * 1024 * 1024)
+#define SEGMENTS   "t/" /* old messages of streams */
 /* The first object of a copy, deleted after its manifest is written. No cluster forms from a store
  * that has objects under d/ but no manifest. */
 #define COPYING "d/restored/incomplete"
@@ -244,44 +245,82 @@ static void count_damage(struct backup *backup, int status, const char *message)
     fprintf(stderr, "%s: %s\n", status == MYCO_ENOTFOUND ? "missing" : "damaged", message);
 }
 
-/* Every section of this object has the checksum that the manifest says. */
-static void check_sections(struct backup *backup, const struct myco_manifest *manifest,
-    uint32_t object, const struct myco_buf *bytes)
+struct section_check {
+    const struct myco_manifest_hypha *shard;
+    const struct myco_section *section;
+    uint32_t crc; /* Of the bytes that have been read. */
+};
+
+static size_t find_sections(
+    const struct myco_manifest *manifest, uint32_t object, struct section_check **checks)
 {
+    size_t count = 0;
     for (uint32_t h = 0; h < manifest->hypha_count; h++) {
-        const struct myco_manifest_hypha *hypha = &manifest->hyphae[h];
-        for (uint32_t s = 0; s < hypha->section_count; s++) {
-            const struct myco_section *section = &hypha->sections[s];
-            if (section->object != object) continue;
-            backup->sections++;
-            bool inside = section->at <= bytes->size && section->size <= bytes->size - section->at;
-            if (inside && myco_crc32c(0, bytes->data + section->at, section->size) == section->crc)
-                continue;
-            backup->damaged++;
-            fprintf(stderr,
-                "damaged: object %s, which holds shard %u of the septum (bucket) with ID %llu: "
-                "%s\n",
-                manifest->objects[object].key, hypha->hypha, (unsigned long long)hypha->septum,
-                inside ? "the checksum does not match"
-                       : "the object is too short for the data that the manifest lists");
+        const struct myco_manifest_hypha *shard = &manifest->hyphae[h];
+        for (uint32_t s = 0; s < shard->section_count; s++) {
+            if (shard->sections[s].object != object) continue;
+            *checks = myco_realloc(*checks, (count + 1) * sizeof **checks);
+            (*checks)[count++] = (struct section_check){shard, &shard->sections[s], 0};
         }
     }
+    return count;
+}
+
+static void sum_piece(struct section_check *check, uint64_t at, const struct myco_buf *piece)
+{
+    uint64_t from = check->section->at, to = from + check->section->size;
+    if (from < at) from = at;
+    if (to > at + piece->size) to = at + piece->size;
+    if (from < to) check->crc = myco_crc32c(check->crc, piece->data + (from - at), to - from);
+}
+
+static void judge_section(
+    struct backup *backup, const struct section_check *check, const char *key, uint64_t size)
+{
+    bool is_inside = check->section->at + check->section->size <= size;
+    backup->sections++;
+    if (is_inside && check->crc == check->section->crc) return;
+    backup->damaged++;
+    fprintf(stderr,
+        "damaged: object %s, which holds shard %u of the septum (bucket) with ID %llu: %s\n", key,
+        check->shard->hypha, (unsigned long long)check->shard->septum,
+        is_inside ? "the checksum does not match"
+                  : "the object is too short for the data that the manifest lists");
+}
+
+/* Reads the object in pieces, and reports its damaged sections. `whole` may be NULL. */
+static int read_object(struct backup *backup, const struct myco_manifest *manifest, uint32_t index,
+    struct myco_buf *whole, struct myco_err *err)
+{
+    const struct myco_manifest_object *object = &manifest->objects[index];
+    struct section_check *checks = NULL;
+    size_t count = find_sections(manifest, index, &checks);
+    uint64_t at = 0;
+    int rc = 0;
+    for (bool has_more = true; rc == 0 && has_more;) {
+        struct myco_buf piece = {0};
+        uint64_t size = object->size > PIECE_SIZE ? PIECE_SIZE : 0;
+        rc = backup_get_part(&backup->store, object->key, at, size, &piece, err);
+        for (size_t i = 0; i < count; i++) sum_piece(&checks[i], at, &piece);
+        if (whole) myco_buf_bytes(whole, piece.data, piece.size);
+        at += piece.size;
+        has_more = piece.size == PIECE_SIZE && at < object->size;
+        myco_buf_free(&piece);
+    }
+    for (size_t i = 0; rc == 0 && i < count; i++)
+        judge_section(backup, &checks[i], object->key, at);
+    backup->objects += rc == 0;
+    backup->bytes += at;
+    myco_free(checks);
+    return rc;
 }
 
 static void check_object(
     struct backup *backup, const struct myco_manifest *manifest, uint32_t object)
 {
-    struct myco_buf bytes = {0};
     struct myco_err err = {0};
-    int rc = backup_get(&backup->store, manifest->objects[object].key, &bytes, &err);
-    if (rc) {
-        count_damage(backup, rc, err.message);
-    } else {
-        backup->objects++;
-        backup->bytes += bytes.size;
-        check_sections(backup, manifest, object, &bytes);
-    }
-    myco_buf_free(&bytes);
+    int rc = read_object(backup, manifest, object, NULL, &err);
+    if (rc) count_damage(backup, rc, err.message);
     if (isatty(2))
         fprintf(stderr, "\r%u of %u objects%s", object + 1, manifest->object_count,
             object + 1 == manifest->object_count ? "\n" : "");
@@ -435,13 +474,15 @@ static int copy_object(struct backup *backup, struct backup_store *target,
 {
     struct myco_buf bytes = {0};
     char key[96];
-    int rc = backup_get(&backup->store, manifest->objects[object].key, &bytes, err);
-    if (rc == 0) check_sections(backup, manifest, object, &bytes);
+    if (!myco_buf_reserve(&bytes, manifest->objects[object].size))
+        return myco_err(err, MYCO_ENOMEM,
+            "nothing was restored: not enough memory to copy the %llu bytes of %.100s",
+            (unsigned long long)manifest->objects[object].size, manifest->objects[object].key);
+    int rc = read_object(backup, manifest, object, &bytes, err);
     if (rc == 0 && backup->damaged)
         rc = myco_err(err, MYCO_ECORRUPT, "the backup is damaged: nothing was restored");
     snprintf(key, sizeof key, "d/restored/%llu-%u", (unsigned long long)incarnation, object + 1);
-    if (rc == 0)
-        rc = backup_put(target, key, myco_buf_as_slice(&bytes), MYCO_OBJECT_IF_ABSENT, err);
+    if (rc == 0) rc = backup_put_buf(target, key, &bytes, MYCO_OBJECT_IF_ABSENT, err);
     if (rc == 0) {
         myco_free(manifest->objects[object].key);
         manifest->objects[object].key = myco_strdup(key);

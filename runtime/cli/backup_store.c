@@ -183,6 +183,15 @@ int backup_put(struct backup_store *store, const char *key, struct myco_slice by
     return answer.status ? myco_err_wrap(err, "%s", key) : 0;
 }
 
+int backup_put_buf(struct backup_store *store, const char *key, struct myco_buf *bytes, int flags,
+    struct myco_err *err)
+{
+    struct answer answer = {.err = err};
+    myco_object_put_buf(store->backing.object, key, bytes, flags, on_done, &answer);
+    wait_for(store, &answer);
+    return answer.status ? myco_err_wrap(err, "%s", key) : 0;
+}
+
 int backup_delete(struct backup_store *store, const char *key, struct myco_err *err)
 {
     struct answer answer = {.err = err};

@@ -34,6 +34,9 @@ int backup_get_part(struct backup_store *store, const char *key, uint64_t at, ui
     struct myco_buf *bytes, struct myco_err *err);
 int backup_put(struct backup_store *store, const char *key, struct myco_slice bytes, int flags,
     struct myco_err *err);
+/* Takes the bytes. */
+int backup_put_buf(struct backup_store *store, const char *key, struct myco_buf *bytes, int flags,
+    struct myco_err *err);
 int backup_delete(struct backup_store *store, const char *key, struct myco_err *err);
 /* All below m/ but claims, oldest first; *list is given. Seals are among them. */
 int backup_manifests(

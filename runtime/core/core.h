@@ -42,9 +42,10 @@ struct myco_identity {
 
 struct myco_core_options {
     struct myco_env *env;
-    struct myco_disk *disk;         /* the data folder */
-    struct myco_object *store;      /* NULL: none; taken: the core closes it */
-    uint64_t store_config;          /* A hash of the store's URL and keys, or 0. */
+    struct myco_disk *disk;    /* the data folder */
+    struct myco_object *store; /* NULL: none; taken: the core closes it */
+    uint64_t store_config;     /* A hash of the store's URL and keys, or 0. */
+    uint32_t object_size;      /* For tests: of the backup's objects, at most 3 MiB. 0: 3 MiB. */
     struct myco_policy_port policy; /* ask NULL: the built-in rules */
     const char *name, *cluster, *labels;
     bool embedded;     /* in a program that is more than a node, and may come and go */

@@ -184,7 +184,12 @@ __attribute__((format(printf, 3, 4))) static void fail(
     finish(get, status, message, NULL);
 }
 
-/* Bytes of an object that is not sealed, whole. */
+static void got_plain(int status, const char *message, struct myco_buf *bytes, void *data)
+{
+    finish(data, status, message, status ? NULL : bytes);
+}
+
+/* Bytes of an object that is not sealed: all of them, or any if the keys do not allow that. */
 static void give_plain(struct get *get, struct myco_buf *bytes)
 {
     if (!get->store->keys.plain) {
@@ -226,11 +231,15 @@ static void cut_and_give(struct get *get, struct myco_buf *plain, uint64_t skip)
     finish(get, 0, "", plain);
 }
 
+/* The chunks begin at `at` in `sealed`, which is freed before the callback can make another copy. */
 static void open_and_give(struct get *get, const struct myco_seal_key *key, uint64_t first,
-    struct myco_slice sealed, bool to_end)
+    struct myco_buf *sealed, size_t at, bool to_end)
 {
     struct myco_buf plain = {0};
-    if (open_chunks(get, key, first, sealed, to_end, &plain)) {
+    struct myco_slice chunks = myco_bytes(at ? sealed->data + at : sealed->data, sealed->size - at);
+    bool is_intact = open_chunks(get, key, first, chunks, to_end, &plain);
+    myco_buf_free(sealed);
+    if (is_intact) {
         cut_and_give(get, &plain, get->offset - first * CHUNK_SIZE);
         return;
     }
@@ -252,11 +261,10 @@ static void got_whole(int status, const char *message, struct myco_buf *bytes, v
     }
     const struct myco_seal_key *key = take_head(get, myco_buf_as_slice(bytes));
     if (!key) return;
-    struct myco_slice rest = myco_bytes(bytes->data + HEAD_SIZE, bytes->size - HEAD_SIZE);
-    if (rest.size < MYCO_SEAL_TAG_SIZE)
+    if (bytes->size < HEAD_SIZE + MYCO_SEAL_TAG_SIZE)
         fail(get, MYCO_ECORRUPT, "the object is corrupted: it is truncated");
     else
-        open_and_give(get, key, 0, rest, true);
+        open_and_give(get, key, 0, bytes, HEAD_SIZE, true);
 }
 
 static void got_range(int status, const char *message, struct myco_buf *bytes, void *data)
@@ -267,7 +275,7 @@ static void got_range(int status, const char *message, struct myco_buf *bytes, v
     if (status)
         finish(get, status, message, NULL);
     else if (key)
-        open_and_give(get, key, get->offset / CHUNK_SIZE, myco_buf_as_slice(bytes), false);
+        open_and_give(get, key, get->offset / CHUNK_SIZE, bytes, 0, false);
 }
 
 static void got_head(int status, const char *message, struct myco_buf *bytes, void *data)
@@ -280,7 +288,10 @@ static void got_head(int status, const char *message, struct myco_buf *bytes, vo
         return;
     }
     if (bytes->size < HEAD_SIZE || !myco_object_is_sealed(myco_buf_as_slice(bytes), &id)) {
-        inner->ops->get(inner, get->key, 0, 0, got_whole, get);
+        if (get->store->keys.plain)
+            inner->ops->get(inner, get->key, get->offset, get->size, got_plain, get);
+        else
+            give_plain(get, bytes);
         return;
     }
     memcpy(get->head, bytes->data, HEAD_SIZE);

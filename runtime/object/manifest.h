@@ -2,7 +2,7 @@
  * that hold it. Keys: `cluster/<incarnation>` (decimal) claims an incarnation;
  * `m/<epoch>/<sequence>` (16 hex digits each) is a manifest, or a claim (sequence 0) or a seal (see
  * chain.h); `d/<node>/<generation>-<counter>` is data: sections of many hyphae of one node in one
- * object. */
+ * object, or one part of a large snapshot or range of records. */
 #ifndef MYCO_OBJECT_MANIFEST_H
 #define MYCO_OBJECT_MANIFEST_H
 
@@ -16,6 +16,14 @@ struct myco_section {
     uint32_t crc; /* CRC32C of the section */
     uint64_t epoch, from, to;
 };
+
+/* A snapshot or a range of records that spans several objects has one section for each. The first
+ * has the whole range. The others have no records of their own, and continue its bytes. */
+static inline bool myco_section_is_continuation(const struct myco_section *section)
+{
+    return !section->snapshot && section->from == section->to;
+}
+
 struct myco_manifest_hypha {
     uint64_t septum; /* id */
     uint32_t hypha;

@@ -119,6 +119,8 @@ static int open_core(struct sim_node *node, struct myco_err *err)
         .disk = disk,
         .store = node->store,
         .store_config = node->store ? 1 + node->other_store : 0,
+        /* Small objects make the simulator's shards span several, and their backlogs spill. */
+        .object_size = world->options.seed % 4 ? 48u << 2 * (world->options.seed % 4) : 0,
         .name = name,
         .cluster = "sim",
         .labels = labels,

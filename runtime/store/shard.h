@@ -212,19 +212,32 @@ int myco_hypha_restore_some(
     struct myco_hypha *hypha, uint64_t offset, size_t size, bool *whole, struct myco_err *err);
 /* What was restored lies on this node's disk, if its level has a journal. */
 bool myco_hypha_restored(const struct myco_hypha *hypha);
-/* For uploads: records after `from` up to the commit into `out`; MYCO_ENOTFOUND when they are not
- * in memory any more: then take the table as a whole (from = 0, `snapshot`). Returns the offset it
- * goes up to in *to. */
+
+/* The first byte of an exported section. An export can be split into sections at any byte. Each
+ * section then starts with the export's kind and these flags. */
+enum {
+    MYCO_EXPORT_STATE = 1,
+    MYCO_EXPORT_RECORDS = 2,
+    MYCO_EXPORT_FOLLOWS = 0x40, /* It continues the previous section. */
+    MYCO_EXPORT_MORE = 0x80,    /* The next section continues it. */
+};
+/* Appends about `size` bytes of the committed records after *offset, and advances *offset.
+ * ENOTFOUND if they are no longer in memory. */
+int myco_hypha_export_records(
+    const struct myco_hypha *hypha, uint64_t *offset, size_t size, struct myco_buf *out);
+/* The committed state. Like the records, it lacks the first byte of a section. */
+struct myco_image *myco_hypha_export_begin(struct myco_hypha *hypha);
+/* Appends one whole section: the state, or else the records after `from`. *to receives its end. */
 int myco_hypha_export(
     struct myco_hypha *hypha, uint64_t from, bool snapshot, struct myco_buf *out, uint64_t *to);
-/* The table as a whole, a bit at a time: read until it is whole. */
-struct myco_image *myco_hypha_export_begin(struct myco_hypha *hypha, struct myco_buf *out);
-/* The opposite: applies an exported part to the table; only between new and the first configure. */
+/* Applies the next section. This is allowed only before the first configure. */
 int myco_hypha_import(struct myco_hypha *hypha, struct myco_slice bytes, struct myco_err *err);
-/* The same of one part in steps: from *at on (0 first), about `size` bytes each time, until *at is
- * the size of the part. After an error it begins anew. */
-int myco_hypha_import_some(struct myco_hypha *hypha, struct myco_slice bytes, size_t *at,
-    size_t size, struct myco_err *err);
+/* The same for consecutive pieces of a section. *kind is 0 for the first piece, and is kept for the
+ * following ones. After an error, call myco_hypha_import_reset(). */
+int myco_hypha_import_some(struct myco_hypha *hypha, uint8_t *kind, struct myco_slice piece,
+    bool is_last, struct myco_err *err);
+/* Empties a shard that has not been configured yet. It has no effect on any other shard. */
+void myco_hypha_import_reset(struct myco_hypha *hypha);
 
 /* The last committed record: what it had as epoch, and its offset. */
 void myco_hypha_position(const struct myco_hypha *hypha, uint64_t *epoch, uint64_t *offset);

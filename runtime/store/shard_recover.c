@@ -11,14 +11,13 @@
  * RESET (u8 first │ bytes of a state, which counts from its last piece on). Applied is what some
  * record says was committed when it was made; the rest is the tail, for the next primary to judge.
  *
- * An exported part: u8 kind │ either a state without tail, or slices, each a record. */
+ * An exported section: u8 kind and flags (shard.h) │ bytes of a state without tail, or of slices,
+ * each a record. While records are imported, `restore_part` holds an incomplete one. */
 #include "store/shard_internal.h"
 
 #include "base/err.h"
 #include "base/hash.h"
 #include "store/table_lookup.h"
-
-enum { PART_STATE = 1, PART_RECORDS = 2 };
 
 /* Everything read from the disk is durable. */
 static void all_durable(struct myco__log *log)
@@ -44,6 +43,8 @@ struct myco_image *myco_hypha_save_begin(struct myco_hypha *hypha, struct myco_b
 {
     if (hypha->staging != NULL) return NULL; /* what it has so far lies in the journal */
     if (hypha->applying.partial) return NULL;
+    /* The snapshot would release the first pieces of the state that is being journaled. */
+    if (hypha->restoring != NULL) return NULL;
     myco_buf_u64(out, 0);
     return myco__image_new(hypha, true);
 }
@@ -212,29 +213,32 @@ int myco_hypha_load_record(struct myco_hypha *hypha, uint64_t offset, uint8_t ki
 
 /* ── The object store ──────────────────────────────────────────────────────────────────────── */
 
-struct myco_image *myco_hypha_export_begin(struct myco_hypha *hypha, struct myco_buf *out)
+struct myco_image *myco_hypha_export_begin(struct myco_hypha *hypha)
 {
-    myco_buf_u8(out, PART_STATE);
     return myco__image_new(hypha, false);
+}
+
+int myco_hypha_export_records(
+    const struct myco_hypha *hypha, uint64_t *offset, size_t size, struct myco_buf *out)
+{
+    const struct myco__log *log = &hypha->log;
+    size_t before = out->size, index = myco__log_after(log, *offset);
+    if (*offset < log->base) return MYCO_ENOTFOUND;
+    for (; index < log->applied_count && out->size - before < size; index++) {
+        const struct myco__record *record = myco__log_at(log, index);
+        myco_buf_slice(out, myco_bytes(record->bytes, record->size));
+        *offset = record->offset;
+    }
+    return out->failed ? MYCO_ENOMEM : 0;
 }
 
 int myco_hypha_export(
     struct myco_hypha *hypha, uint64_t from, bool snapshot, struct myco_buf *out, uint64_t *to)
 {
-    const struct myco__log *log = &hypha->log;
-    *to = log->applied;
-    if (snapshot) {
-        myco_buf_u8(out, PART_STATE);
-        myco__state_write(hypha, false, out);
-        return out->failed ? MYCO_ENOMEM : 0;
-    }
-    if (from < log->base) return MYCO_ENOTFOUND;
-    if (from > log->applied) *to = from;
-    myco_buf_u8(out, PART_RECORDS);
-    for (size_t i = myco__log_after(log, from); i < log->applied_count; i++) {
-        const struct myco__record *record = myco__log_at(log, i);
-        myco_buf_slice(out, myco_bytes(record->bytes, record->size));
-    }
+    *to = snapshot ? hypha->log.applied : from;
+    myco_buf_u8(out, snapshot ? MYCO_EXPORT_STATE : MYCO_EXPORT_RECORDS);
+    if (!snapshot) return myco_hypha_export_records(hypha, to, SIZE_MAX, out);
+    myco__state_write(hypha, false, out);
     return out->failed ? MYCO_ENOMEM : 0;
 }
 
@@ -243,9 +247,9 @@ static int import_record(struct myco_hypha *hypha, struct myco_slice bytes, stru
     struct myco__log *log = &hypha->log;
     struct myco__record *record;
     int rc = myco__hypha_record_read(bytes, &record);
-    if (rc != 0)
-        return myco_err(err, rc == MYCO_ENOMEM ? rc : MYCO_ECORRUPT,
-            "cannot load a record from the backup: out of memory");
+    if (rc == MYCO_ENOMEM)
+        return myco_err(err, rc, "cannot load a record from the backup: out of memory");
+    if (rc != 0) return myco_err(err, MYCO_ECORRUPT, "a record in the backup is corrupted");
     bool known = record->offset <= log->applied ||
                  (record->more && myco__log_epoch_at(log, record->offset) == record->epoch);
     if (known || !myco__hypha_record_follows(log, record)) {
@@ -270,65 +274,87 @@ static void stop_restoring(struct myco_hypha *hypha)
     hypha->restoring = NULL;
 }
 
-/* Of a whole state: it replaces what is there once it is read to its end. */
+/* The state replaces the table when it is complete. */
 static int import_state(
-    struct myco_hypha *hypha, struct myco_slice part, size_t *at, size_t size, struct myco_err *err)
+    struct myco_hypha *hypha, struct myco_slice bytes, bool ends, struct myco_err *err)
 {
-    size_t left = part.size - *at;
-    struct myco_slice bytes = myco_bytes((const char *)part.data + *at, left < size ? left : size);
+    struct myco__staging *staging = hypha->staging;
     bool whole = false;
-    if (*at == 1) {
-        drop_staging(hypha);
-        hypha->staging = myco__staging_new(hypha);
-    }
-    if (hypha->staging == NULL)
+    if (staging == NULL)
         return myco_err(
-            err, MYCO_EINVAL, "the beginning of a shard's snapshot is missing from the backup");
-    int rc = myco__staging_feed(hypha->staging, bytes, &whole);
-    *at += bytes.size;
-    if (rc == 0 && whole != (*at == part.size)) rc = MYCO_ECORRUPT;
+            err, MYCO_ECORRUPT, "the beginning of a shard's snapshot is missing from the backup");
+    int rc = myco__staging_feed(staging, bytes, &whole);
+    if (rc == 0 && whole != ends) rc = MYCO_ECORRUPT;
     if (rc != 0) {
         drop_staging(hypha);
         if (rc == MYCO_ENOMEM)
             return myco_err(err, rc, "cannot load a snapshot from the backup: out of memory");
         return myco_err(err, MYCO_ECORRUPT, "a shard's snapshot in the backup is corrupted");
     }
-    struct myco__staging *staging = hypha->staging;
     if (!whole) return 0;
     hypha->staging = NULL;
     myco__staging_install(hypha, staging);
     return 0;
 }
 
-int myco_hypha_import_some(
-    struct myco_hypha *hypha, struct myco_slice part, size_t *at, size_t size, struct myco_err *err)
+static int import_records(
+    struct myco_hypha *hypha, struct myco_slice bytes, bool ends, struct myco_err *err)
 {
-    if (started(hypha))
-        return myco_err(err, MYCO_EINVAL, "cannot import a backup into a running shard");
-    uint8_t kind = part.size > 0 ? *(const uint8_t *)part.data : UINT8_MAX;
-    if (kind != PART_STATE && kind != PART_RECORDS)
-        return myco_err(err, MYCO_ECORRUPT, "a section of the backup has an unknown kind");
-    if (*at == 0) {
-        stop_restoring(hypha); /* it begins anew */
-        *at = 1;
-    }
-    if (kind == PART_STATE) return import_state(hypha, part, at, size, err);
-    struct myco_reader reader = myco_reader((const char *)part.data + *at, part.size - *at);
-    size_t before = *at;
-    while (*at < part.size && *at - before < size) {
+    struct myco_buf *rest = &hypha->restore_part;
+    size_t at = 0;
+    myco_buf_bytes(rest, bytes.data, bytes.size);
+    if (rest->failed)
+        return myco_err(err, MYCO_ENOMEM, "cannot load a record from the backup: out of memory");
+    while (at < rest->size) {
+        struct myco_reader reader = myco_reader(rest->data + at, rest->size - at);
         struct myco_slice record = myco_read_slice(&reader);
-        if (reader.bad) return myco_err(err, MYCO_ECORRUPT, "a section of the backup is truncated");
+        if (reader.bad) break;
         int rc = import_record(hypha, record, err);
         if (rc != 0) return rc;
-        *at = part.size - myco_read_left(&reader);
+        at = rest->size - myco_read_left(&reader);
     }
+    myco_buf_drop_front(rest, at);
+    if (!ends) return 0;
+    if (rest->size) return myco_err(err, MYCO_ECORRUPT, "a section of the backup is truncated");
+    myco_buf_free(rest);
     return 0;
+}
+
+int myco_hypha_import_some(struct myco_hypha *hypha, uint8_t *kind, struct myco_slice piece,
+    bool is_last, struct myco_err *err)
+{
+    struct myco_reader reader = myco_reader(piece.data, piece.size);
+    bool is_first = *kind == 0;
+    if (started(hypha))
+        return myco_err(err, MYCO_EINVAL, "cannot import a backup into a running shard");
+    if (is_first) *kind = myco_read_u8(&reader);
+    int type = *kind & ~(MYCO_EXPORT_FOLLOWS | MYCO_EXPORT_MORE);
+    if (type != MYCO_EXPORT_STATE && type != MYCO_EXPORT_RECORDS)
+        return myco_err(err, MYCO_ECORRUPT, "a section of the backup has an unknown kind");
+    if (is_first && !(*kind & MYCO_EXPORT_FOLLOWS)) {
+        stop_restoring(hypha);
+        drop_staging(hypha);
+        if (type == MYCO_EXPORT_STATE) hypha->staging = myco__staging_new(hypha);
+    }
+    struct myco_slice bytes = myco_read_bytes(&reader, myco_read_left(&reader));
+    bool ends = is_last && !(*kind & MYCO_EXPORT_MORE);
+    return type == MYCO_EXPORT_STATE ? import_state(hypha, bytes, ends, err)
+                                     : import_records(hypha, bytes, ends, err);
 }
 
 int myco_hypha_import(struct myco_hypha *hypha, struct myco_slice bytes, struct myco_err *err)
 {
-    size_t at = 0;
-    return myco_hypha_import_some(hypha, bytes, &at, SIZE_MAX, err);
+    uint8_t kind = 0;
+    return myco_hypha_import_some(hypha, &kind, bytes, true, err);
+}
+
+void myco_hypha_import_reset(struct myco_hypha *hypha)
+{
+    if (started(hypha)) return;
+    stop_restoring(hypha);
+    drop_staging(hypha);
+    hypha->log.time_ms = hypha->kept_ms = 0; /* They may come from a corrupted record. */
+    myco__staging_install(hypha, myco__staging_new(hypha));
 }
 
 /* The journal gets the whole state, as a member's does; it may take some of it now and the rest
@@ -373,6 +399,8 @@ static int check_restore(const struct myco_hypha *hypha, uint64_t offset, struct
     if (offset > MYCO__OFFSET_MAX)
         return myco_err(
             err, MYCO_EINVAL, "cannot restore a shard: the log offset in the backup is too large");
+    if (!started(hypha) && (hypha->staging != NULL || hypha->restore_part.size > 0))
+        return myco_err(err, MYCO_ECORRUPT, "the end of a shard's data is missing from the backup");
     if (!started(hypha)) return 0;
     bool alone = hypha->role == MYCO__ROLE_PRIMARY && hypha->member_count == 0;
     if (!alone)

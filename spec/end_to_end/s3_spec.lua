@@ -141,7 +141,7 @@ describe("persistence to S3", function()
     s3.counts = {}
     s3.fault = function(head) return #(head:match("\r\nContent%-Length: (%d+)") or "") == 7 and "trickle" or nil end
     local node = start("trickle", nil, "&timeout=3s&attempts=1")
-    local value = helper.write(folder .. "/value", ("x"):rep(7 << 20))
+    local value = helper.write(folder .. "/value", ("x"):rep(3000000)) -- It fits into one object.
     assert.equal(0, helper.pulse(node, { "septum", "create", "things", "--kind", "durable", "--hyphae", "1" }).status)
     assert.equal(0, helper.pulse(node, { "put", "things", "k", "--file", value }).status)
     wait_persisted(node)

@@ -87,7 +87,7 @@ local function serve(self, client)
   local began = uv.now()
   local head, body = read_request(from, function(head)
     fault = fault or self.fault(head) or false
-    if fault == "trickle" then task.sleep("600ms") end
+    if fault == "trickle" then task.sleep("1400ms") end
   end)
   if not head then return end
   if fault == nil then fault = self.fault(head) end

@@ -3,6 +3,7 @@
 #include "core/backup/backup.h"
 #include "core/backup/maintenance.h"
 #include "core/backup/moves.h"
+#include "core/backup/outbox.h"
 #include "core/shards/compare.h"
 #include "object/chain.h"
 
@@ -11,10 +12,12 @@
 
 #include "base/hash.h"
 
-#define TICK_MS    50
-#define BACKOFF_MS 1000
-#define RESEND_MS  1000
-#define SOON_MS    1 /* writes that commit together share an upload */
+#define TICK_MS   50
+#define RESEND_MS 1000
+#define SOON_MS   1 /* writes that commit together share an upload */
+#define FLUSH_MS  3000
+#define CHUNKS_PER_OBJECT                                                                          \
+    12 /* A chunk then has the size of the log that a shard keeps in memory. */
 
 uint64_t persist_hypha_key(uint64_t septum, uint32_t hypha)
 {
@@ -65,7 +68,15 @@ bool persist_vouch_read(struct myco_reader *in, struct persist_vouch *vouch)
         section->section.crc = myco_read_u32(in);
     }
     if (myco_read_left(in)) vouch->patience_ms = myco_read_u16(in);
+    if (myco_read_left(in))
+        for (uint32_t i = 0; i < count; i++) vouch->sections[i].part = myco_read_u64(in);
     return myco_read_done(in);
+}
+
+void persist_vouch_add(struct persist_vouch *vouch, const struct persist_section *section)
+{
+    vouch->sections = myco_realloc(vouch->sections, (vouch->count + 1) * sizeof *vouch->sections);
+    vouch->sections[vouch->count++] = *section;
 }
 
 void persist_vouch_free(struct persist_vouch *vouch)
@@ -116,6 +127,14 @@ uint64_t persist_leader_of(const struct core_persist *persist)
 
 /* ── uploading ── */
 
+static void write_parts(struct myco_buf *out, const struct persist_vouch *vouch)
+{
+    bool has_parts = false;
+    for (uint32_t i = 0; i < vouch->count; i++) has_parts |= vouch->sections[i].part != 0;
+    for (uint32_t i = 0; has_parts && i < vouch->count; i++)
+        myco_buf_u64(out, vouch->sections[i].part);
+}
+
 static void send_vouch(struct core_persist *persist)
 {
     uint64_t leader = persist_leader_of(persist);
@@ -124,8 +143,10 @@ static void send_vouch(struct core_persist *persist)
     if (!leader || !core_store_usable(persist->core)) return;
     myco_buf_u8(&out, PERSIST_VOUCH);
     persist_vouch_write(&out, &persist->vouch);
-    if (myco_state_feature(persist->core->state, MYCO_FEATURE_BACKUP_HISTORY))
+    if (myco_state_feature(persist->core->state, MYCO_FEATURE_BACKUP_HISTORY) ||
+        myco_state_feature(persist->core->state, MYCO_FEATURE_LARGE_DATA))
         myco_buf_u16(&out, persist->vouch.patience_ms);
+    write_parts(&out, &persist->vouch);
     persist_send(persist, leader, &out);
 }
 
@@ -135,29 +156,79 @@ static void forget_runs(struct core_persist *persist)
     MYCO_MAP_EACH (struct persist_uploaded, known, &persist->uploaded) known->run_sections = 0;
 }
 
-static void uploaded(int status, const char *message, void *data)
+/* Counts the section towards the shard's next snapshot, and towards its run of small sections. */
+static void count_section(struct persist_uploaded *known, const struct persist_section *added)
 {
-    struct core_persist *persist = data;
-    struct myco_core *core = persist->core;
-    persist->uploading = false;
-    if (status == MYCO_ECANCELED) return; /* closing */
-    if (status) {
-        persist_failed(persist, "an upload to the object store failed; retrying", message);
-        persist->backoff_until_ms = myco_now_ms(core->env) + BACKOFF_MS;
-        for (uint32_t i = 0; i < persist->plan_count; i++)
-            persist->plans[i].due_ms = persist->backoff_until_ms;
-        persist_vouch_free(&persist->vouch);
-        forget_runs(persist);
-        persist_gather_free(persist); /* The pass starts again, to include what failed. */
-        persist->flushing_last = false;
+    const struct myco_section *section = &added->section;
+    bool appends = !section->snapshot && !added->replaces;
+    if (section->snapshot) known->appended = 0;
+    if (appends) known->appended += section->size;
+    if (appends && !known->run_sections) known->run_from = section->from, known->run_bytes = 0;
+    bool is_short = !added->part && section->size < PERSIST_SMALL_SIZE / 4;
+    known->run_sections = appends && is_short ? known->run_sections + 1 : 0;
+    known->run_bytes += section->size;
+}
+
+/* Whether the leader can still accept an export. One that it refuses would take the others in the
+ * same report with it. A snapshot may have overtaken records since they were exported. */
+static bool fit_section(struct core_persist *persist, struct persist_section *added)
+{
+    struct myco_section *section = &added->section;
+    const struct core_hypha *copy =
+        persist_primary_copy(persist, added->septum, added->hypha, section->epoch);
+    if (!copy) return false;
+    const struct persist_uploaded *known = persist_uploaded_of(persist, copy);
+    if (!section->snapshot && (!persist_can_append(copy, known) || section->from > known->to)) {
+        persist_plans_hurry(persist, added->septum);
+        return false;
+    }
+    if (!section->snapshot && !added->replaces) {
+        if (section->to <= known->to) return false;
+        section->from = known->to;
+    }
+    persist->vouch.rewrites |= section->to <= known->to;
+    return true;
+}
+
+static void fit_sections(struct core_persist *persist)
+{
+    struct persist_vouch *vouch = &persist->vouch;
+    struct persist_section head = {0};
+    uint32_t kept = 0;
+    bool fits = false;
+    for (uint32_t i = 0; i < vouch->count; i++) {
+        struct persist_section *added = &vouch->sections[i];
+        if (!myco_section_is_continuation(&added->section)) {
+            fits = fit_section(persist, added);
+            head = *added;
+        }
+        if (!fits) continue;
+        head.section.size = added->section.size;
+        count_section(
+            myco_map_get(&persist->uploaded, persist_hypha_key(head.septum, head.hypha)), &head);
+        vouch->sections[kept++] = *added;
+    }
+    vouch->count = kept;
+}
+
+void persist_report_uploads(struct core_persist *persist)
+{
+    struct persist_vouch *vouch = &persist->vouch;
+    persist_parts_collect(persist);
+    fit_sections(persist);
+    if (!vouch->count) {
+        persist_vouch_free(vouch);
         return;
     }
-    MYCO_METRIC_ADD(core->env->metrics, STORE_PUTS, 1);
-    persist_succeeded(persist);
-    core_store_wrote(core, false);
-    persist_note_latency(persist, persist->uploading_since_ms);
+    struct persist_section *first = &vouch->sections[0];
+    if (first->part) { /* No shared object is left, so the first part identifies the report. */
+        persist_object_key(persist->core, first->part, vouch->key);
+        vouch->size = first->section.size;
+        first->part = 0;
+    }
+    vouch->serial = ++persist->upkeep->serial;
     persist->vouched = true;
-    persist->vouched_since_ms = myco_now_ms(core->env);
+    persist->vouched_since_ms = myco_now_ms(persist->core->env);
     send_vouch(persist);
 }
 
@@ -168,20 +239,13 @@ uint64_t core_persist_key_base(const struct myco_core *core)
 
 static void upload(struct core_persist *persist)
 {
-    struct myco_core *core = persist->core;
     struct persist_gather *gather = &persist->gather;
     persist->vouch = gather->vouch;
     gather->vouch = (struct persist_vouch){0};
-    persist->vouch.serial = ++persist->counter;
     persist->vouch.size = gather->bytes.size;
-    persist->uploading = true;
-    persist->uploading_since_ms = myco_now_ms(core->env);
-    persist->vouched = false;
-    snprintf(persist->vouch.key, sizeof persist->vouch.key, "d/%016llx/%llu-%llu",
-        (unsigned long long)core->identity.id, (unsigned long long)core->identity.generation,
-        (unsigned long long)core_persist_key_base(core) + persist->counter);
-    persist->store->ops->put(persist->store, persist->vouch.key, myco_buf_as_slice(&gather->bytes),
-        0, uploaded, persist);
+    myco_buf_move(&persist->batch.bytes, &gather->bytes);
+    uint64_t number = persist_put_start(persist, &persist->batch);
+    persist_object_key(persist->core, number, persist->vouch.key);
 }
 
 static void ask_leader(struct core_persist *persist)
@@ -240,36 +304,53 @@ static void forget_vouch(struct core_persist *persist)
     persist->vouched = false;
 }
 
+static bool is_flushed(struct core_persist *persist)
+{
+    MYCO_MAP_EACH (struct core_hypha, copy, &persist->core->copies->all) {
+        const struct persist_uploaded *known =
+            myco_map_get(&persist->uploaded, persist_hypha_key(copy->septum, copy->index));
+        if (known && known->flush_to && myco_hypha_serving(copy->hypha) &&
+            (known->to < known->flush_to || persist_has_diverged(copy, known)))
+            return false;
+    }
+    return true;
+}
+
 static void settle(struct core_persist *persist)
 {
     if (persist->vouched && persist->vouch.count && in_manifest(persist)) {
         for (uint32_t i = 0; i < persist->vouch.count; i++)
             persist_caught_up(persist, &persist->vouch.sections[i]);
         forget_vouch(persist);
-        if (persist->held_count || persist->flushed || persist->gather.plan) persist_soon(persist);
+        persist_soon(persist);
     }
-    bool done = persist->flushing_last && !persist->vouch.count;
-    if (!persist->flushed || !(done || myco_now_ms(persist->core->env) >= persist->flush_until_ms))
+    if (!persist->flushed ||
+        (myco_now_ms(persist->core->env) < persist->flush_until_ms && !is_flushed(persist)))
         return;
     void (*flushed)(void *) = persist->flushed;
     persist->flushed = NULL;
     flushed(persist->flushed_data);
 }
 
+/* One report is on its way to the manifest at a time. Parts are uploaded meanwhile. */
 static void upload_due(struct core_persist *persist)
 {
-    if (persist->uploading || persist->vouch.count || !persist->known_epoch ||
-        myco_now_ms(persist->core->env) < persist->backoff_until_ms ||
+    persist_outboxes_pace(persist);
+    if (myco_now_ms(persist->core->env) < persist->backoff_until_ms ||
         !core_store_usable(persist->core))
         return;
+    persist_puts_retry(persist);
+    if (persist_parts_work(persist)) persist_soon(persist);
+    if (persist->vouch.count || !persist->known_epoch) return;
+    persist_orphans_report(persist);
     if (!persist_gather_some(persist)) {
         persist_soon(persist);
         return;
     }
-    persist->flushing_last = persist->gather.flushes && persist->gather.all;
-    if (persist->gather.vouch.count) upload(persist);
+    bool has_batch = persist->gather.vouch.count > 0;
+    if (has_batch) upload(persist);
     persist_gather_next(persist);
-    settle(persist);
+    if (!has_batch) persist_report_uploads(persist);
 }
 
 static void look_soon(void *data)
@@ -298,12 +379,13 @@ static void tick(void *data)
     persist_verify_tick(persist);
     persist_loads_tick(persist);
     persist_moves_tick(persist);
+    persist_outboxes_tick(persist);
     const struct myco_election_record *election = myco_state_election(core->state, "mycel");
     if (!election || election->epoch != persist->known_epoch)
         ask_leader(persist); /* a new leader: what does it hold? */
     if (persist->vouched && now - persist->vouch_at_ms >= RESEND_MS) send_vouch(persist);
-    settle(persist);
     upload_due(persist);
+    settle(persist);
 }
 
 /* ── what the leader says ── */
@@ -357,6 +439,8 @@ void core_persist_receive(struct myco_core *core, uint64_t from, struct myco_sli
         take_list(persist, from, &in);
     } else if (kind == PERSIST_UNNAMED) {
         persist_leader_unnamed(persist, &in);
+    } else if (kind == PERSIST_SETTLED) {
+        persist_orphans_receive(persist, from, &in);
     } else if (kind == PERSIST_ASK) {
         /* What is not committed to the store yet, is told when it is. */
         if (!persist->dirty && !persist->writing) persist_leader_tell(persist, from);
@@ -377,6 +461,11 @@ void core_persist_open(struct myco_core *core)
     persist->plans_stale = true;
     persist->upkeep = myco_alloc(sizeof *persist->upkeep);
     myco_list_init(&persist->upkeep->requests);
+    persist->object_size =
+        core->options.object_size ? core->options.object_size : PERSIST_OBJECT_SIZE;
+    persist->spool = persist_spool_new(core->env, core->options.disk, core->options.disk_reserve,
+        persist->object_size / CHUNKS_PER_OBJECT);
+    myco_list_init(&persist->exports);
     myco_list_init(&persist->loads);
     myco_list_init(&persist->held);
     myco_timer_init(&persist->tick, core->env, tick, persist);
@@ -418,6 +507,9 @@ void core_persist_close(struct myco_core *core)
     struct core_persist *persist = core->persist;
     stop(persist);
     persist_loads_close(persist);
+    persist_outboxes_close(persist);
+    persist_spool_close(persist->spool);
+    persist_put_abandon(&persist->batch);
     persist_gather_free(persist);
     persist_vouch_free(&persist->vouch);
     MYCO_MAP_EACH (struct persist_uploaded, known, &persist->uploaded) myco_free(known);
@@ -443,8 +535,13 @@ void core_persist_flush(struct myco_core *core, void (*done)(void *data), void *
     }
     persist->flushed = done;
     persist->flushed_data = data;
-    persist->flush_until_ms = myco_now_ms(core->env) + 3000;
-    persist->flushing_last = persist->gather.flushes = false;
+    persist->flush_until_ms = myco_now_ms(core->env) + FLUSH_MS;
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+        const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
+        if (!septum || septum->options.kind != MYCO_SEPTUM_DURABLE) continue;
+        persist_uploaded_of(persist, copy)->flush_to =
+            myco_hypha_serving(copy->hypha) ? myco_hypha_committed(copy->hypha) : 0;
+    }
     persist->backoff_until_ms = 0;
     tick(persist);
 }

@@ -9,12 +9,15 @@
  *
  *     VOUCH     u64 serial, str key, u64 size, u32 n,
  *               n × (septum, hypha, snapshot, epoch, from, to, at, size, crc), and with the feature
- *               "backup_history" u16: how many ms the leader may wait for other uploads
+ *               "backup_history" u16: how many ms the leader may wait for other uploads. If some
+ *               sections are objects of their own (feature "large_data"), n × u64 follow: the
+ *               counter in the key of that object, or 0 for a section of the object `key`.
  *     REFUSED   u64 serial: the leader does not take it; ask what the manifest holds
  *     UPLOADED  u64 epoch, u32 n, n × (u64 septum, u32 hypha, u64 to, u32 sections), then what
  *               upload_rounds.c and rewrite.c add
  *     ASK       what does the manifest hold?
  *     UNNAMED   u32 n, n × str key: segments of streams that may be deleted
+ *     SETTLED   u64 generation, u64 counter: the sender will not report objects with a lower one
  *
  * on_demand.c and moves.c describe the other kinds. */
 #ifndef MYCO_CORE_PERSIST_PERSIST_H
@@ -68,11 +71,22 @@ bool core_object_hold(struct core_hypha *copy, uint64_t token, uint64_t offset);
 /* Whether acknowledgements of this copy wait for a store that works. A new primary would fail them. */
 bool core_object_awaited(const struct core_hypha *copy);
 
-enum { PERSIST_VOUCH = 1, PERSIST_REFUSED, PERSIST_UPLOADED, PERSIST_ASK, PERSIST_UNNAMED };
+enum {
+    PERSIST_VOUCH = 1,
+    PERSIST_REFUSED,
+    PERSIST_UPLOADED,
+    PERSIST_ASK,
+    PERSIST_UNNAMED,
+    PERSIST_SETTLED
+};
 enum { PERSIST_BACKUP = 16, PERSIST_OUTCOME, PERSIST_FLUSH, PERSIST_OFFSETS, PERSIST_VERIFY };
 enum { PERSIST_TARGET_ASK = 32, PERSIST_TARGET_OFFSET };
 
 #define PERSIST_STEPS_MAX 8
+#define PERSIST_KEY_SIZE  96
+#define PERSIST_PARTS_MAX 2
+/* A node holds a shared object and its parts, each twice while it is sent, and the spool's 8 MiB. */
+#define PERSIST_OBJECT_SIZE (3u * 1024 * 1024)
 
 /* The answer of the persistence policy for a septum. */
 struct persist_plan {
@@ -96,11 +110,13 @@ struct persist_section {
     uint64_t septum;
     uint32_t hypha;
     struct myco_section section; /* object is not used */
+    uint64_t part; /* The counter in the key of its own object. 0: it is in the vouch's object. */
+    bool replaces; /* Not sent: its records replace the stored sections after `from`. */
 };
 
 struct persist_vouch {
     uint64_t serial;
-    char key[96];
+    char key[PERSIST_KEY_SIZE];
     uint64_t size;
     struct persist_section *sections;
     uint32_t count;
@@ -120,6 +136,8 @@ struct persist_uploaded {
     uint32_t run_sections;
     enum { PERSIST_REWRITE_NO, PERSIST_REWRITE_IF_CHEAP, PERSIST_REWRITE_REQUIRED } rewrite;
     uint64_t rewrite_from; /* See rewrite.c. */
+    uint64_t uncopied;     /* About how much memory the records after the backlog take. */
+    uint64_t flush_to;     /* The offset that the last flush waited for. */
 };
 
 /* Vouched for while a manifest was being written: merged into the next one. One of each node. */
@@ -133,17 +151,27 @@ struct persist_queued {
 /* The next object, as far as it is written. */
 struct persist_gather {
     bool busy;
-    bool flushes, all; /* it was begun for a flush; nothing was left for the next one */
-    uint32_t plan;     /* the septum that is being looked at, and its hypha */
+    bool all;      /* Nothing was left for the next object. */
+    uint32_t plan; /* the septum that is being looked at, and its hypha */
     uint64_t septum;
     uint32_t hypha;
     uint64_t retain_ms;   /* Of all septa in the object. */
     uint64_t patience_ms; /* Of the septum that is being looked at. */
     struct myco_buf bytes;
     struct persist_vouch vouch;
-    struct myco_image *image;    /* of a table whose section is not whole yet */
-    struct myco_section section; /* that one; its crc up to `summed` */
-    size_t summed;
+    struct persist_export *export; /* The one that is being copied, or NULL. */
+    size_t export_at;              /* Where its section begins. */
+    uint32_t crc;                  /* Of that section so far. */
+};
+
+/* A data object on its way to the store (upload_put.c). */
+struct persist_put {
+    struct core_persist *persist;
+    struct persist_export *export; /* Of a part, unless it was abandoned. */
+    struct myco_buf bytes;
+    uint64_t number; /* The counter in its key. 0 until it is sent, and after it is stored. */
+    uint64_t sent_ms;
+    bool is_in_flight;
 };
 
 struct core_persist {
@@ -157,7 +185,14 @@ struct core_persist {
     struct persist_vouch
         vouch; /* uploaded or being uploaded, and not in the manifest yet; count 0: none */
     struct persist_gather gather;
-    bool uploading, vouched;
+    size_t object_size;
+    struct persist_spool *spool;
+    struct myco_map outboxes;              /* persist_hypha_key() → struct persist_outbox */
+    struct myco_list exports;              /* struct persist_export, oldest first */
+    struct persist_export *large_snapshot; /* The one that began last, or NULL. */
+    struct persist_put batch, parts[PERSIST_PARTS_MAX];
+    bool is_snapshots_turn, vouched;
+    uint64_t settled, settled_epoch, settled_at_ms; /* The last SETTLED message. */
     uint64_t vouched_since_ms, vouch_at_ms, counter, backoff_until_ms, ask_at_ms;
     uint64_t known_epoch;     /* of the mycel leader whose list we have */
     struct myco_map uploaded; /* septum << 32 | hypha → struct persist_uploaded */
@@ -168,7 +203,7 @@ struct core_persist {
     char failure[160];
     bool away_told;
     uint64_t measure_at_ms;
-    uint64_t uploading_since_ms, latency_ms, leader_latency_ms;
+    uint64_t latency_ms, leader_latency_ms;
     uint64_t clock_offset_ms; /* Added to this node's clock, modulo 2^64, it gives the leader's. */
     bool leader_rewrites;     /* The leader accepts sections that replace others. */
     struct persist_upkeep *upkeep;
@@ -184,6 +219,9 @@ struct core_persist {
     /* loader */
     struct myco_list loads;       /* struct persist_load */
     struct myco_deferred loading; /* some of their work */
+    unsigned pieces;              /* That all loads have requested and not yet imported. */
+    uint64_t window_size;         /* Bytes that loads have journaled since `window_sequence`. */
+    uint64_t window_sequence, awaited_sequence; /* Of the journal: see load_shard.c. */
     bool manifest_asked;
     bool looking_for_segments; /* of the deleted stream `looked_deleted` */
     uint64_t looked_deleted;
@@ -191,7 +229,6 @@ struct core_persist {
     void (*flushed)(void *data);
     void *flushed_data;
     uint64_t flush_until_ms;
-    bool flushing_last; /* with what is under way, the store has all that it was to get */
     struct myco_chain *buried[8];
     uint32_t buried_count;
     struct myco_deferred bury;
@@ -200,6 +237,7 @@ struct core_persist {
 void persist_vouch_write(struct myco_buf *out, const struct persist_vouch *vouch);
 /* Sections are given. */
 bool persist_vouch_read(struct myco_reader *in, struct persist_vouch *vouch);
+void persist_vouch_add(struct persist_vouch *vouch, const struct persist_section *section);
 void persist_vouch_free(struct persist_vouch *vouch);
 /* To this node too. */
 void persist_send(struct core_persist *persist, uint64_t to, struct myco_buf *payload);
@@ -209,7 +247,19 @@ uint64_t persist_hypha_key(uint64_t septum, uint32_t hypha);
 
 void persist_soon(struct core_persist *persist); /* looks for what is due on the next turn */
 
+/* Reports the sections of persist->vouch that still apply, and the large exports that are stored. */
+void persist_report_uploads(struct core_persist *persist);
+
+/* backup/upload_put.c */
+void persist_object_key(const struct myco_core *core, uint64_t number, char key[PERSIST_KEY_SIZE]);
+/* Uploads put->bytes under a new key until that succeeds. Returns the counter in the key. */
+uint64_t persist_put_start(struct core_persist *persist, struct persist_put *put);
+void persist_put_abandon(struct persist_put *put);
+void persist_puts_retry(struct core_persist *persist);
+
 /* backup/upload_batch.c */
+/* The export is being freed. The pass moves on to the next shard if it was copying that export. */
+void persist_gather_forget(struct core_persist *persist, const struct persist_export *export);
 /* Frees the gathered object. The next one continues with the shard at which this one was full. */
 void persist_gather_next(struct core_persist *persist);
 bool persist_gather_some(struct core_persist *persist); /* in this turn; true: that was all */
@@ -219,6 +269,7 @@ void persist_gather_free(struct core_persist *persist);
 void persist_plans_make(struct core_persist *persist);
 void persist_plans_hurry(struct core_persist *persist, uint64_t septum); /* 0: all septa. */
 void persist_plans_free(struct core_persist *persist);
+struct persist_plan *persist_plan_of(struct core_persist *persist, uint64_t septum); /* Or NULL. */
 bool persist_plan_due(struct core_persist *persist, struct persist_plan *plan);
 void persist_plan_done(struct core_persist *persist, struct persist_plan *plan); /* when next */
 
@@ -245,6 +296,10 @@ void persist_leader_tell(struct core_persist *persist, uint64_t to); /* 0: all *
 void persist_leader_stop(struct core_persist *persist);
 
 /* backup/orphans.c */
+/* Sends SETTLED if it has changed. Call it only while persist->vouch is empty. */
+void persist_orphans_report(struct core_persist *persist);
+void persist_orphans_receive(struct core_persist *persist, uint64_t from, struct myco_reader *in);
+void persist_orphans_stop(struct core_persist *persist);
 /* Given the leader's listing of "d/". Returns how many more listings it started. */
 unsigned persist_orphans_collect(
     struct core_persist *persist, const struct myco_object_info *infos, size_t count);

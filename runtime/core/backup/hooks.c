@@ -2,6 +2,7 @@
 #include "core/subsystem.h"
 
 #include "core/backup/maintenance.h"
+#include "core/backup/outbox.h"
 #include "core/shards/active.h"
 
 /* A new leader's manifest may hold less than the previous leader reported. */
@@ -19,8 +20,8 @@ static bool rests(struct myco_core *core)
     const struct core_persist *persist = core->persist;
     return !persist || !persist->store ||
            (myco_list_empty(&persist->held) && myco_list_empty(&persist->loads) &&
-               !persist->uploading && !persist->vouched && !persist->plans_stale &&
-               !persist->gather.busy && !persist->upkeep->defer_until_ms &&
+               !persist->vouch.count && myco_list_empty(&persist->exports) &&
+               !persist->plans_stale && !persist->gather.busy && !persist->upkeep->defer_until_ms &&
                !persist->upkeep->request_count && !persist->upkeep->job.stage);
 }
 
@@ -64,5 +65,6 @@ const struct core_room core_persist_room = {.open = open_room,
     .septum = septum_changed,
     .policy = policy_changed,
     .guards = core_persist_defined,
+    .committed = persist_outbox_committed,
     .stop = stop_room,
     .free = core_store_free};

@@ -1,6 +1,10 @@
-/* Loading: a hypha that has no copy any more comes back from the object store, before anybody of it
- * is served. Sections are asked for one after the other; each is checked and taken in a little in
- * each turn of the loop, and so goes the whole into the journal: others are served meanwhile. */
+/* Loads a shard that has no replica from the object store, before it serves requests.
+ *
+ * Sections are downloaded in pieces, a few of them ahead, and imported a little in each turn of the
+ * event loop. A section that is one piece is verified before it is imported, so a failure repeats
+ * only that piece. Earlier releases wrote larger sections, whose checksums are known only at their
+ * last piece. A mismatch there empties the shard, and the load starts again. At the end, the whole
+ * state is written to the journal at the pace of the disk. */
 #include <stdio.h>
 #include <string.h>
 
@@ -12,8 +16,10 @@
 #include "core/shards/replicas.h"
 #include "env/time_slice.h"
 
-#define AT_ONCE  4
-#define AGAIN_MS 500
+#define PIECE_SIZE  (4u * 1024 * 1024)
+#define PIECES_MAX  4              /* Of all loads on a node. */
+#define WINDOW_SIZE (1024u * 1024) /* Two of these wait in the journal's memory at most. */
+#define AGAIN_MS    500
 
 /* A section of the shard, and the key of the object that holds it. */
 struct part {
@@ -21,15 +27,25 @@ struct part {
     char *key;
 };
 
+/* A range of a section that has been requested from the store. */
+struct piece {
+    struct myco_list link;
+    struct core_persist *persist;
+    struct persist_load *load; /* NULL if the load no longer wants it. */
+    uint32_t part;
+    uint64_t at, size; /* Within the section. */
+    bool has_arrived;
+    struct myco_buf bytes;
+    size_t summed, taken;
+};
+
 struct persist_load {
     struct myco_list link;
     struct core_persist *persist;
     uint64_t stream, epoch; /* of the copy; the set's epoch that this load is for */
     uint64_t septum;
-    uint32_t hypha, section;
-    bool busy;     /* asked the store, has work here, or waits for the disk */
-    bool works;    /* the second */
-    bool restored; /* the third */
+    uint32_t hypha;
+    bool restored; /* The journal has the whole state, which may not be durable yet. */
     uint64_t again_ms;
     /* The manifest to load from. After an accepted loss it is the newest one (epoch 0), which must
      * be read after the load began. */
@@ -37,14 +53,17 @@ struct persist_load {
     bool awaits_manifest, has_parts;
     struct part *parts;
     uint32_t part_count;
-    char failure[160]; /* Why the last attempt failed, or empty. */
-    /* a section that came */
-    struct myco_buf bytes;
-    size_t summed, taken;
-    uint32_t crc;
+    char failure[160];    /* Why the last attempt failed, or empty. */
+    uint32_t failed_part; /* The failure counts until this part has been imported. */
+    struct myco_list pieces;
+    uint32_t next_part; /* Where the next request begins. */
+    uint64_t next_at;
+    uint32_t crc; /* Of the section that is being imported, so far. */
+    uint8_t kind;
 };
 
 static void step_all(struct core_persist *persist);
+static void work(void *data);
 
 static struct core_hypha *copy_of(struct persist_load *load)
 {
@@ -52,28 +71,60 @@ static struct core_hypha *copy_of(struct persist_load *load)
     return copy && copy->loading_epoch == load->epoch ? copy : NULL;
 }
 
+static struct piece *first_piece(const struct persist_load *load)
+{
+    if (myco_list_empty(&load->pieces)) return NULL;
+    return MYCO_CONTAINER(load->pieces.next, struct piece, link);
+}
+
+/* A piece that has not arrived is freed when it does. */
+static void drop_piece(struct piece *piece)
+{
+    myco_list_remove(&piece->link);
+    piece->load = NULL;
+    if (!piece->has_arrived) return;
+    piece->persist->pieces--;
+    myco_buf_free(&piece->bytes);
+    myco_free(piece);
+}
+
+/* Drops `first` and the pieces after it, so that they are requested again. */
+static void rewind_to(struct persist_load *load, struct piece *first)
+{
+    load->next_part = first->part;
+    load->next_at = first->at;
+    for (bool is_done = false; !is_done;) {
+        struct piece *last = MYCO_CONTAINER(load->pieces.prev, struct piece, link);
+        is_done = last == first;
+        drop_piece(last);
+    }
+}
+
+/* Frees everything that the load has downloaded or imported. */
+static void restart(struct persist_load *load)
+{
+    struct core_hypha *copy = copy_of(load);
+    if (first_piece(load)) rewind_to(load, first_piece(load));
+    load->next_part = 0;
+    load->next_at = 0;
+    if (copy) myco_hypha_import_reset(copy->hypha);
+}
+
 static void forget_parts(struct persist_load *load)
 {
     for (uint32_t i = 0; i < load->part_count; i++) myco_free(load->parts[i].key);
     myco_free(load->parts);
     load->parts = NULL;
-    load->part_count = load->section = 0;
+    load->part_count = 0;
     load->has_parts = false;
 }
 
 static void free_load(struct persist_load *load)
 {
     myco_list_remove(&load->link);
+    if (first_piece(load)) rewind_to(load, first_piece(load));
     forget_parts(load);
-    myco_buf_free(&load->bytes);
     myco_free(load);
-}
-
-static void end(struct persist_load *load)
-{
-    struct core_persist *persist = load->persist;
-    free_load(load);
-    step_all(persist);
 }
 
 static void fail(struct persist_load *load, const char *what, const char *message)
@@ -86,8 +137,6 @@ static void fail(struct persist_load *load, const char *what, const char *messag
             load->hypha, what, message);
     myco_text_copy(load->failure, sizeof load->failure, message);
     load->again_ms = myco_now_ms(core->env) + AGAIN_MS;
-    load->busy = load->works = false;
-    myco_buf_free(&load->bytes);
 }
 
 /* Compared with the set as it is now: when that changes meanwhile, it is said again. */
@@ -102,30 +151,32 @@ static void say_loaded(struct core_hypha *copy)
     myco_commands_submit(core->commands, MYCO_COMMAND_SETS, &body, 30000, NULL, NULL);
 }
 
-/* Or one whose copy went while it waited for the disk: it would keep others waiting for ever. */
-static struct persist_load *first_restored(struct core_persist *persist)
+/* Ends the loads that are durable. Those whose copy was deleted can wait for a tick. */
+static void end_loads(struct core_persist *persist, bool is_tick)
 {
     MYCO_LIST_EACH (item, &persist->loads) {
         struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
+        if (!load->restored && !is_tick) continue;
         struct core_hypha *copy = copy_of(load);
-        if (load->restored && (!copy || myco_hypha_restored(copy->hypha))) return load;
-    }
-    return NULL;
-}
-
-/* Durable here: says so, and the set may serve. */
-void core_persist_durable(struct core_persist *persist)
-{
-    struct persist_load *load;
-    while ((load = first_restored(persist))) {
-        struct core_hypha *copy = copy_of(load);
+        if (copy && !(load->restored && myco_hypha_restored(copy->hypha))) continue;
         if (copy) {
             copy->loading_epoch = 0;
             copy->loaded_epoch = load->epoch;
             say_loaded(copy);
         }
-        end(load);
+        free_load(load);
     }
+}
+
+static void work_soon(struct core_persist *persist)
+{
+    if (!myco_list_empty(&persist->loads))
+        myco_defer(persist->core->env, &persist->loading, work, persist);
+}
+
+void core_persist_durable(struct core_persist *persist)
+{
+    work_soon(persist);
 }
 
 /* Offsets of this incarnation start far above any that a lost one can have used, also those that no
@@ -140,119 +191,171 @@ static uint64_t restored_offset(const struct persist_load *load)
     return after > floor ? after : floor;
 }
 
-/* ── the work of this node ── */
+/* ── Importing ── */
 
-static void step(struct persist_load *load);
+/* The journal would accept far more than a load may use. So each window of its records is written
+ * while the next one is filled. */
+static bool waits_for_journal(const struct core_persist *persist)
+{
+    const struct myco_journal *journal = persist->core->journal;
+    return journal && myco_journal_durable(journal) < persist->awaited_sequence;
+}
 
 static void restore_some(struct persist_load *load, struct core_hypha *copy)
 {
+    struct core_persist *persist = load->persist;
     struct myco_err err = {0};
-    uint64_t offset = restored_offset(load);
-    bool whole;
-    if (myco_hypha_restore_some(copy->hypha, offset, MYCO_TURN_SIZE, &whole, &err)) {
+    if (myco_hypha_restore_some(
+            copy->hypha, restored_offset(load), MYCO_TURN_SIZE, &load->restored, &err)) {
         fail(load, "restore", err.message);
         return;
     }
-    load->works = !whole;
-    load->restored = whole;
+    load->failure[0] = '\0';
+    persist->window_size += MYCO_TURN_SIZE;
+    if (persist->window_size < WINDOW_SIZE) return;
+    persist->window_size = 0;
+    persist->awaited_sequence = persist->window_sequence;
+    persist->window_sequence = copy->last_sequence;
 }
 
-/* The checksum first: what is damaged leaves the hypha as it was. */
-static void take_some(struct persist_load *load, struct core_hypha *copy)
+static size_t at_most(size_t size, size_t limit)
 {
-    const struct myco_section *section = &load->parts[load->section].section;
-    struct myco_slice bytes = myco_buf_as_slice(&load->bytes);
+    return size < limit ? size : limit;
+}
+
+static void import_some(struct persist_load *load, struct core_hypha *copy, struct piece *piece)
+{
+    const struct myco_section *section = &load->parts[piece->part].section;
+    bool ends_section = piece->at + piece->size == section->size;
     struct myco_err err = {0};
-    if (load->summed < bytes.size) {
-        size_t left = bytes.size - load->summed;
-        if (left > MYCO_TURN_SIZE) left = MYCO_TURN_SIZE;
-        load->crc = myco_crc32c(load->crc, load->bytes.data + load->summed, left);
-        load->summed += left;
-    } else if (bytes.size != section->size || load->crc != section->crc) {
+    if (piece->at == 0 && piece->summed == 0) load->crc = load->kind = 0;
+    if (piece->summed < piece->size) {
+        size_t size = at_most(piece->size - piece->summed, MYCO_TURN_SIZE);
+        load->crc = myco_crc32c(load->crc, piece->bytes.data + piece->summed, size);
+        piece->summed += size;
+        return;
+    }
+    if (ends_section && load->crc != section->crc) {
+        load->failed_part = piece->part;
         fail(load, "section", "the object is corrupted: its checksum does not match the manifest");
-    } else if (myco_hypha_import_some(copy->hypha, bytes, &load->taken, MYCO_TURN_PIECE, &err)) {
+        if (piece->at == 0)
+            rewind_to(load, piece);
+        else
+            restart(load);
+        return;
+    }
+    struct myco_slice bytes = myco_bytes(
+        piece->bytes.data + piece->taken, at_most(piece->size - piece->taken, MYCO_TURN_PIECE));
+    piece->taken += bytes.size;
+    bool is_taken = piece->taken == piece->size;
+    if (myco_hypha_import_some(copy->hypha, &load->kind, bytes, is_taken && ends_section, &err)) {
+        load->failed_part = piece->part;
         fail(load, "import", err.message);
-    } else if (load->taken == bytes.size) {
-        myco_buf_free(&load->bytes);
-        load->section++;
-        load->failure[0] = '\0';
-        load->works = false;
-        step(load);
+        restart(load);
+    } else if (is_taken) {
+        if (ends_section && piece->part >= load->failed_part) load->failure[0] = '\0';
+        drop_piece(piece);
     }
 }
 
-static struct persist_load *first_that_works(struct core_persist *persist)
+static bool has_work(struct persist_load *load, uint64_t now_ms)
 {
-    MYCO_LIST_EACH (item, &persist->loads) {
-        struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
-        if (load->works) return load;
-    }
-    return NULL;
+    const struct piece *piece = first_piece(load);
+    if (piece) return piece->has_arrived && copy_of(load);
+    return load->has_parts && load->next_part == load->part_count && !load->restored &&
+           now_ms >= load->again_ms && !waits_for_journal(load->persist) && copy_of(load);
 }
+
+/* Works until the turn is over, which it reports by returning false, or the load has to wait. */
+static bool work_on(struct persist_load *load, uint64_t began_ns, size_t *done)
+{
+    struct myco_env *env = load->persist->core->env;
+    for (; has_work(load, myco_now_ms(env)); *done += MYCO_TURN_PIECE) {
+        if (myco_turn_over(env, began_ns, *done)) return false;
+        if (first_piece(load))
+            import_some(load, copy_of(load), first_piece(load));
+        else
+            restore_some(load, copy_of(load));
+    }
+    return true;
+}
+
+static void request_pieces(struct core_persist *persist);
 
 static void work(void *data)
 {
     struct core_persist *persist = data;
     struct myco_env *env = persist->core->env;
-    struct persist_load *load;
     uint64_t began_ns = myco_now_ns(env);
-    for (size_t done = 0; !myco_turn_over(env, began_ns, done); done += MYCO_TURN_PIECE) {
-        load = first_that_works(persist);
-        struct core_hypha *copy = load ? copy_of(load) : NULL;
-        if (!load) break;
-        if (!copy)
-            end(load);
-        else if (load->bytes.size)
-            take_some(load, copy);
-        else
-            restore_some(load, copy);
-    }
-    core_persist_durable(persist); /* a cache has no journal to wait for */
-    if (first_that_works(persist)) myco_defer(env, &persist->loading, work, persist);
+    size_t done = 0;
+    bool is_idle = true;
+    MYCO_LIST_EACH (item, &persist->loads)
+        if (is_idle)
+            is_idle = work_on(MYCO_CONTAINER(item, struct persist_load, link), began_ns, &done);
+    if (!is_idle) work_soon(persist);
+    end_loads(persist, false);
+    request_pieces(persist);
 }
 
-static void begin_work(struct persist_load *load)
+/* ── Downloading ── */
+
+static void fail_piece(struct piece *piece, int status, const char *message)
 {
-    load->works = true;
-    myco_defer(load->persist->core->env, &load->persist->loading, work, load->persist);
+    struct persist_load *load = piece->load;
+    char failure[sizeof load->failure];
+    snprintf(failure, sizeof failure, "%.60s: %.90s", load->parts[piece->part].key,
+        status ? message : "the object is too short for the data that the manifest lists");
+    load->failed_part = piece->part;
+    fail(load, "section", failure);
+    rewind_to(load, piece);
+    if (status != MYCO_ENOTFOUND || load->source.epoch) return;
+    restart(load); /* The newest manifest has probably changed. */
+    forget_parts(load);
 }
 
-/* ── what the store is asked for ── */
-
-static void got_section(int status, const char *message, struct myco_buf *bytes, void *data)
+static void on_piece(int status, const char *message, struct myco_buf *bytes, void *data)
 {
-    struct persist_load *load = data;
-    if (status == MYCO_ECANCELED) return;
-    if (!copy_of(load)) {
-        end(load);
-    } else if (status || !bytes->size) {
-        char failure[sizeof load->failure];
-        snprintf(failure, sizeof failure, "%.60s: %.90s", load->parts[load->section].key,
-            status ? message : "the object is too short for the data that the manifest lists");
-        fail(load, "section", failure);
-        if (status == MYCO_ENOTFOUND && !load->source.epoch) forget_parts(load);
-    } else {
-        myco_buf_move(&load->bytes, bytes);
-        load->summed = load->taken = load->crc = 0;
-        begin_work(load);
-    }
+    struct piece *piece = data;
+    struct core_persist *persist = piece->persist;
+    piece->has_arrived = true;
+    if (!piece->load || status == MYCO_ECANCELED)
+        drop_piece(piece);
+    else if (status || bytes->size != piece->size)
+        fail_piece(piece, status, message);
+    else
+        myco_buf_move(&piece->bytes, bytes);
+    if (status != MYCO_ECANCELED) work_soon(persist);
 }
 
-static void step(struct persist_load *load)
+static void request_piece(struct persist_load *load)
 {
     struct core_persist *persist = load->persist;
-    if (!copy_of(load)) {
-        end(load);
-        return;
-    }
-    load->busy = true;
-    if (load->section >= load->part_count) {
-        begin_work(load);
-        return;
-    }
-    const struct part *part = &load->parts[load->section];
+    const struct part *part = &load->parts[load->next_part];
+    struct piece *piece = myco_alloc(sizeof *piece);
+    uint64_t left = part->section.size - load->next_at;
+    *piece = (struct piece){.persist = persist,
+        .load = load,
+        .part = load->next_part,
+        .at = load->next_at,
+        .size = left < PIECE_SIZE ? left : PIECE_SIZE};
+    myco_list_append(&load->pieces, &piece->link);
+    persist->pieces++;
+    load->next_part += piece->size == left;
+    load->next_at = piece->size == left ? 0 : load->next_at + piece->size;
     persist->store->ops->get(
-        persist->store, part->key, part->section.at, part->section.size, got_section, load);
+        persist->store, part->key, part->section.at + piece->at, piece->size, on_piece, piece);
+}
+
+static void request_pieces(struct core_persist *persist)
+{
+    uint64_t now_ms = myco_now_ms(persist->core->env);
+    MYCO_LIST_EACH (item, &persist->loads) {
+        struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
+        if (persist->pieces >= PIECES_MAX) return;
+        while (load->next_part < load->part_count && now_ms >= load->again_ms &&
+               persist->pieces < PIECES_MAX && copy_of(load))
+            request_piece(load);
+    }
 }
 
 static void take_parts(struct persist_load *load, const struct myco_manifest *manifest)
@@ -320,20 +423,8 @@ static void read_manifest(struct core_persist *persist, uint64_t now)
 
 static void step_all(struct core_persist *persist)
 {
-    uint64_t now = myco_now_ms(persist->core->env);
-    read_manifest(persist, now);
-    uint32_t busy = 0;
-    MYCO_LIST_EACH (item, &persist->loads)
-        busy += MYCO_CONTAINER(item, struct persist_load, link)->busy;
-    for (struct myco_list *item = persist->loads.next; item != &persist->loads && busy < AT_ONCE;
-         item = item->next) {
-        struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
-        bool there = copy_of(load) != NULL;
-        if (load->busy || (there && (!load->has_parts || now < load->again_ms))) continue;
-        busy++;
-        step(load);
-        if (!there) return; /* it ended, and the others were looked at */
-    }
+    read_manifest(persist, myco_now_ms(persist->core->env));
+    work_soon(persist);
 }
 
 static struct myco_septum_source source_of(
@@ -369,7 +460,9 @@ void core_persist_load(struct myco_core *core, struct core_hypha *copy)
         .septum = copy->septum,
         .hypha = copy->index,
         .source = source_of(core->state, septum, copy->index)};
+    myco_list_init(&load->pieces);
     myco_list_append(&persist->loads, &load->link);
+    restart(load); /* The journal may have the result of an earlier attempt. */
     step_all(persist);
 }
 
@@ -409,7 +502,7 @@ const char *persist_loading_septum(const struct myco_core *core)
 
 void persist_loads_tick(struct core_persist *persist)
 {
-    core_persist_durable(persist);
+    end_loads(persist, true);
     step_all(persist);
     MYCO_METRIC_SET(persist->core->env->metrics, STORE_LOADS_FAILING, count_failing(persist));
 }

@@ -68,9 +68,10 @@ struct persist_verify {
 
 struct persist_reseal {
     struct core_persist *persist;
-    struct myco_buf keys; /* Strings. */
+    struct myco_buf keys; /* Each is a string, followed by the size of its object. */
     size_t at;
     unsigned waiting;
+    uint64_t waiting_size;
     bool is_running;
     uint64_t rewritten, unreadable;
     struct myco_err err;
@@ -104,6 +105,8 @@ struct persist_upkeep {
         accepted_losses;     /* Objects found damaged; losses that a full backup covers. */
     char damage[200];        /* The last finding. */
     uint64_t segments_at_ms; /* When to look for segments of deleted streams. */
+    struct myco_map settled; /* Node → struct settled (orphans.c). */
+    uint64_t newest_ms, newest_seen_ms; /* The newest data object's time, and when it was listed. */
     struct persist_job job;
     struct persist_reseal reseal;
     /* Every node's. */

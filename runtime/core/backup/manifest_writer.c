@@ -1,5 +1,6 @@
 /* The leader of `mycel` and the manifest: takes the chain over, checks what primaries vouch for,
  * writes, tells. */
+#include <stdio.h>
 #include <string.h>
 
 #include "core/backup/maintenance.h"
@@ -37,6 +38,14 @@ bool persist_may_shorten(const struct core_persist *persist, uint64_t septum)
 
 /* ── telling ── */
 
+static uint32_t count_exports(const struct myco_manifest_hypha *hypha)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < hypha->section_count; i++)
+        count += !myco_section_is_continuation(&hypha->sections[i]);
+    return count;
+}
+
 void persist_leader_tell(struct core_persist *persist, uint64_t to)
 {
     if (!persist->took_over) return;
@@ -49,7 +58,7 @@ void persist_leader_tell(struct core_persist *persist, uint64_t to)
         myco_buf_u64(&out, manifest->hyphae[i].septum);
         myco_buf_u32(&out, manifest->hyphae[i].hypha);
         myco_buf_u64(&out, held_to(&manifest->hyphae[i]));
-        myco_buf_u32(&out, manifest->hyphae[i].section_count);
+        myco_buf_u32(&out, count_exports(&manifest->hyphae[i]));
     }
     persist_rounds_write(persist, &out);
     if (to) {
@@ -70,6 +79,22 @@ static uint32_t sections_up_to(const struct myco_manifest_hypha *hypha, uint64_t
     return count;
 }
 
+/* Whether this is a snapshot that the primary's own later records have overtaken on the way to the
+ * store. It replaces only the sections that it covers. */
+static bool is_overtaken(
+    const struct myco_manifest_hypha *hypha, const struct myco_section *section)
+{
+    return section->snapshot && held_to(hypha) >= section->to &&
+           section->epoch == persist_stored_epoch(hypha) &&
+           (!hypha->sections[0].snapshot || hypha->sections[0].to <= section->to);
+}
+
+static bool continues(const struct persist_section *section, const struct persist_section *before)
+{
+    return section->septum == before->septum && section->hypha == before->hypha &&
+           section->section.to == before->section.to;
+}
+
 static bool acceptable(
     struct core_persist *persist, uint64_t from, const struct persist_section *section)
 {
@@ -84,36 +109,50 @@ static bool acceptable(
     if (section->section.snapshot && section->section.epoch > persist_stored_epoch(hypha) &&
         held_to(hypha) && persist_may_shorten(persist, section->septum))
         return true;
+    if (is_overtaken(hypha, &section->section)) return true;
     if (section->section.to < held_to(hypha) + !is_wanted) return false;
     if (section->section.snapshot || section->section.from == held_to(hypha)) return true;
     return sections_up_to(hypha, section->section.from) > 0;
 }
 
-static uint32_t add_object(struct myco_manifest *manifest, const struct persist_vouch *vouch)
+static uint32_t add_object(struct myco_manifest *manifest, const char *key, uint64_t size)
 {
     manifest->objects =
         myco_realloc(manifest->objects, (manifest->object_count + 1) * sizeof *manifest->objects);
     manifest->objects[manifest->object_count] =
-        (struct myco_manifest_object){myco_strdup(vouch->key), vouch->size};
+        (struct myco_manifest_object){myco_strdup(key), size};
     return manifest->object_count++;
 }
 
-static void add_section(
-    struct myco_manifest *manifest, const struct persist_section *section, uint32_t object)
+/* The key of a part differs from that of its report only in the counter. */
+static void part_key(const struct persist_vouch *vouch, uint64_t part, char key[PERSIST_KEY_SIZE])
 {
-    struct myco_manifest_hypha *hypha = find(manifest, section->septum, section->hypha);
+    snprintf(key, PERSIST_KEY_SIZE, "%.*s-%llu", (int)strcspn(vouch->key, "-"), vouch->key,
+        (unsigned long long)part);
+}
+
+/* Puts the `count` sections of one export in the place of those that it replaces. */
+static void add_export(
+    struct myco_manifest *manifest, const struct persist_section *added, uint32_t count)
+{
+    const struct myco_section *head = &added->section;
+    struct myco_manifest_hypha *hypha = find(manifest, added->septum, added->hypha);
     if (!hypha) {
         manifest->hyphae =
             myco_realloc(manifest->hyphae, (manifest->hypha_count + 1) * sizeof *manifest->hyphae);
         hypha = &manifest->hyphae[manifest->hypha_count++];
-        *hypha = (struct myco_manifest_hypha){.septum = section->septum, .hypha = section->hypha};
+        *hypha = (struct myco_manifest_hypha){.septum = added->septum, .hypha = added->hypha};
     }
-    hypha->section_count =
-        section->section.snapshot ? 0 : sections_up_to(hypha, section->section.from);
-    hypha->sections =
-        myco_realloc(hypha->sections, (hypha->section_count + 1) * sizeof *hypha->sections);
-    hypha->sections[hypha->section_count] = section->section;
-    hypha->sections[hypha->section_count++].object = object;
+    uint32_t before = head->snapshot ? 0 : sections_up_to(hypha, head->from), after = 0;
+    uint32_t end = hypha->section_count;
+    if (is_overtaken(hypha, head))
+        while (after < end && hypha->sections[end - after - 1].to > head->to) after++;
+    hypha->sections = myco_realloc(hypha->sections, (end + count) * sizeof *head);
+    memmove(hypha->sections + before + count, hypha->sections + end - after, after * sizeof *head);
+    for (uint32_t i = 0; i < count; i++) hypha->sections[before + i] = added[i].section;
+    /* That section may begin earlier: loading skips the records that the snapshot covers. */
+    if (after) hypha->sections[before + count].from = head->to;
+    hypha->section_count = before + count + after;
 }
 
 /* Septa that were deleted: what they had goes after the same time as all that is replaced. */
@@ -191,19 +230,41 @@ static void enqueue(struct core_persist *persist, uint64_t from, struct persist_
     memset(vouch, 0, sizeof *vouch);
 }
 
-static void merge(struct core_persist *persist, uint64_t from, const struct persist_vouch *vouch)
+static bool is_valid(struct core_persist *persist, uint64_t from, const struct persist_vouch *vouch)
 {
-    bool all = vouch->count > 0 && !myco_chain_dropped(persist->chain, vouch->key);
-    for (uint32_t i = 0; i < vouch->count; i++)
-        all &= acceptable(persist, from, &vouch->sections[i]);
-    if (!all) {
+    char key[PERSIST_KEY_SIZE];
+    if (!vouch->count || myco_chain_dropped(persist->chain, vouch->key)) return false;
+    for (uint32_t i = 0; i < vouch->count; i++) {
+        const struct persist_section *section = &vouch->sections[i];
+        if (section->part) part_key(vouch, section->part, key);
+        if (section->part && myco_chain_dropped(persist->chain, key)) return false;
+        if (myco_section_is_continuation(&section->section)
+                ? i == 0 || !continues(section, section - 1)
+                : !acceptable(persist, from, section))
+            return false;
+    }
+    return true;
+}
+
+static void merge(struct core_persist *persist, uint64_t from, struct persist_vouch *vouch)
+{
+    struct myco_manifest *manifest = &persist->manifest;
+    char key[PERSIST_KEY_SIZE];
+    if (!is_valid(persist, from, vouch)) {
         refuse(persist, from, vouch->serial);
         return;
     }
     persist_round_join(persist, from, vouch, true);
-    uint32_t object = add_object(&persist->manifest, vouch);
-    for (uint32_t i = 0; i < vouch->count; i++)
-        add_section(&persist->manifest, &vouch->sections[i], object);
+    uint32_t shared = add_object(manifest, vouch->key, vouch->size);
+    for (uint32_t i = 0, first = 0; i < vouch->count; i++) {
+        struct persist_section *added = &vouch->sections[i];
+        if (added->part) part_key(vouch, added->part, key);
+        added->section.object =
+            added->part ? add_object(manifest, key, added->section.size) : shared;
+        if (i + 1 < vouch->count && myco_section_is_continuation(&added[1].section)) continue;
+        add_export(manifest, &vouch->sections[first], i + 1 - first);
+        first = i + 1;
+    }
     persist->dirty = true;
 }
 
@@ -248,6 +309,7 @@ void persist_leader_stop(struct core_persist *persist)
     myco_manifest_free(&persist->manifest);
     persist_job_stop(persist);
     persist_rounds_stop(persist);
+    persist_orphans_stop(persist);
     if (chain) myco_chain_free(chain);
 }
 

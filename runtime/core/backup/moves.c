@@ -12,7 +12,6 @@
 #include "core/stream/stream.h"
 
 #define ASK_MS      500
-#define ROUND_MS    5000            /* A released section waits at most this long for its plan. */
 #define OVERDUE_MS  12000           /* Then the target is uploaded regardless of its policy. */
 #define HOLD_MAX_MS (5 * 60 * 1000) /* A broken target delays each upload by at most this. */
 #define UNKNOWN     UINT64_MAX
@@ -23,13 +22,11 @@ struct target {
 };
 
 struct source {
-    struct myco_map noted; /* Shard → struct target: the moves since the last export. */
-    /* The held section. */
-    bool is_held, is_ready;
-    struct myco_map awaited; /* Shard → struct target. */
-    struct myco_section section;
-    struct myco_buf bytes;
-    uint64_t stored; /* The end of the source's backup when the section was exported. */
+    struct myco_map noted;   /* Shard → struct target: the moves since the last hold began. */
+    uint64_t safe_to;        /* No removal up to this offset has to wait. */
+    struct myco_map awaited; /* Shard → struct target: what the current hold waits for. */
+    bool is_held;
+    uint64_t held_to; /* The committed offset when the hold began. */
     uint64_t serial, since_ms, ask_at_ms;
 };
 
@@ -65,15 +62,14 @@ static void free_targets(struct myco_map *targets)
     *targets = (struct myco_map){0};
 }
 
-/* The next section inherits the targets that the backup still lacks. */
+/* The next hold inherits the targets that the backup still lacks. */
 static void end_hold(struct source *source)
 {
     uint64_t shard;
     for (uint32_t at = 0; myco_map_next(&source->awaited, &at, &shard);)
         add_target(&source->noted, shard);
     free_targets(&source->awaited);
-    myco_buf_free(&source->bytes);
-    source->is_held = source->is_ready = false;
+    source->is_held = false;
 }
 
 static void free_source(struct source *source)
@@ -91,6 +87,8 @@ void core_backup_note_move(struct core_hypha *copy, uint64_t septum, uint32_t sh
     struct source *source = myco_map_get(&core->persist->moves, key_of(copy));
     if (!source)
         myco_map_put(&core->persist->moves, key_of(copy), source = myco_alloc(sizeof *source));
+    if (!source->is_held && !source->noted.count)
+        source->safe_to = myco_hypha_committed(copy->hypha);
     for (uint32_t i = 0; i < record->options.hyphae; i++) {
         uint64_t target = persist_hypha_key(septum, i);
         if ((shard == CORE_MOVE_ANY_SHARD || shard == i) && target != key_of(copy))
@@ -140,7 +138,7 @@ static void ask_targets(struct core_persist *persist, uint64_t key, struct sourc
 static bool waits_for_septum(const struct source *source, uint64_t septum)
 {
     uint64_t shard;
-    if (!source || source->is_ready) return false;
+    if (!source) return false;
     for (uint32_t at = 0; myco_map_next(&source->awaited, &at, &shard);)
         if (septum_of(shard) == septum) return true;
     return false;
@@ -176,7 +174,7 @@ void persist_moves_receive(
     persist_send(persist, from, &out);
 }
 
-/* Forgets the targets that are backed up or deleted. Returns one that the section must still wait
+/* Forgets the targets that are backed up or deleted. Returns one that the hold must still wait
  * for, or 0. Of two shards that wait for each other, the one with the higher key goes first. */
 static uint64_t missing_target(struct core_persist *persist, uint64_t key, struct source *source)
 {
@@ -213,12 +211,8 @@ static void check_hold(struct core_persist *persist, uint64_t key, struct source
             "messages or jobs that recently moved to that shard; run pulse doctor",
             "source=%s target=%s shard=%u", name_of(persist, key), name_of(persist, missing),
             (unsigned)(uint32_t)missing);
-    source->is_ready = true;
-    for (uint32_t i = 0; i < persist->plan_count; i++) {
-        const struct persist_plan *plan = &persist->plans[i];
-        if (plan->septum == septum_of(key) && plan->due_ms > now_ms + ROUND_MS)
-            persist_plans_hurry(persist, plan->septum);
-    }
+    source->safe_to = source->held_to;
+    end_hold(source);
 }
 
 void persist_moves_tick(struct core_persist *persist)
@@ -231,12 +225,12 @@ void persist_moves_tick(struct core_persist *persist)
         if (!copy || myco_hypha_set(copy->hypha)->primary != persist->core->identity.id ||
             (!source->is_held && !source->noted.count))
             free_source(myco_map_del(&persist->moves, key));
-        else if (source->is_held && !source->is_ready)
+        else if (source->is_held)
             check_hold(persist, key, source);
     }
 }
 
-/* ── Holding and releasing sections ── */
+/* ── Holding exports ── */
 
 /* Acknowledgements at level=object cannot wait for another round, and neither can a node that stops.
  * Older releases do not answer TARGET_ASK. */
@@ -246,47 +240,41 @@ static bool may_hold(const struct core_persist *persist, const struct myco_septu
            myco_state_feature(persist->core->state, MYCO_FEATURE_BACKUP_HISTORY);
 }
 
-bool persist_moves_hold(struct core_persist *persist, struct core_hypha *copy)
+static void begin_hold(struct core_persist *persist, struct core_hypha *copy, struct source *source)
 {
-    struct persist_gather *gather = &persist->gather;
-    const struct myco_septum_record *septum = myco_state_septum(persist->core->state, copy->septum);
-    const struct persist_uploaded *known = myco_map_get(&persist->uploaded, key_of(copy));
-    if (!may_hold(persist, septum)) return false;
-    if (known && known->epoch && known->epoch != gather->section.epoch)
-        note_inherited_moves(copy, septum);
-    struct source *source = myco_map_get(&persist->moves, key_of(copy));
-    if (!source || !source->noted.count) return false;
-    myco_buf_bytes(&source->bytes, gather->bytes.data + gather->section.at, gather->section.size);
-    gather->bytes.size = gather->section.at;
     source->awaited = source->noted;
     source->noted = (struct myco_map){0};
     source->is_held = true;
-    source->section = gather->section;
-    source->stored = known ? known->to : 0;
+    source->held_to = myco_hypha_committed(copy->hypha);
     source->serial = myco_random_u64(persist->core->env);
     source->since_ms = myco_now_ms(persist->core->env);
     ask_targets(persist, key_of(copy), source);
-    return true;
 }
 
-enum persist_hold persist_moves_release(struct core_persist *persist, struct core_hypha *copy)
+bool persist_moves_allow(struct core_persist *persist, struct core_hypha *copy, uint64_t offset)
 {
-    struct persist_gather *gather = &persist->gather;
     struct source *source = myco_map_get(&persist->moves, key_of(copy));
-    if (!source || !source->is_held) return PERSIST_NOT_HELD;
-    bool is_usable =
-        !source->bytes.failed && source->section.epoch == myco_hypha_epoch(copy->hypha) &&
-        source->stored == core_persist_offset(persist->core, copy->septum, copy->index);
-    if (!is_usable || !may_hold(persist, myco_state_septum(persist->core->state, copy->septum))) {
-        end_hold(source);
-        return PERSIST_NOT_HELD;
+    if (!source || (!source->is_held && !source->noted.count) || offset <= source->safe_to ||
+        !may_hold(persist, myco_state_septum(persist->core->state, copy->septum)))
+        return true;
+    if (!source->is_held) begin_hold(persist, copy, source);
+    return false;
+}
+
+void persist_moves_exported(struct core_persist *persist, struct core_hypha *copy)
+{
+    const struct myco_septum_record *septum = myco_state_septum(persist->core->state, copy->septum);
+    const struct persist_uploaded *known = myco_map_get(&persist->uploaded, key_of(copy));
+    if (!may_hold(persist, septum)) return;
+    if (known && known->epoch && known->epoch != myco_hypha_epoch(copy->hypha)) {
+        note_inherited_moves(copy, septum);
+        struct source *source = myco_map_get(&persist->moves, key_of(copy));
+        if (source) {
+            end_hold(source);
+            source->safe_to = 0;
+        }
     }
-    if (!source->is_ready) return PERSIST_STILL_HELD;
-    gather->section = source->section;
-    gather->section.at = gather->bytes.size;
-    myco_buf_bytes(&gather->bytes, source->bytes.data, source->bytes.size);
-    end_hold(source);
-    return PERSIST_RELEASED;
+    persist_moves_allow(persist, copy, myco_hypha_committed(copy->hypha));
 }
 
 void persist_moves_close(struct core_persist *persist)

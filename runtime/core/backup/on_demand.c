@@ -18,6 +18,7 @@
 #include <stdio.h>
 
 #include "core/backup/maintenance.h"
+#include "core/backup/outbox.h"
 #include "core/election/unformed.h"
 #include "core/member/idle_sleep.h"
 #include "core/shards/replicas.h"
@@ -60,7 +61,9 @@ static bool is_failing(const struct core_persist *persist)
 static void flush(struct core_persist *persist, uint64_t leader, uint64_t serial)
 {
     struct myco_buf out = message_of(PERSIST_OFFSETS, serial);
-    myco_buf_u8(&out, !persist->failing_since_ms && (persist->uploading || persist->gather.busy));
+    bool is_busy =
+        persist->batch.number || persist->gather.busy || persist_outboxes_are_busy(persist);
+    myco_buf_u8(&out, is_busy && !persist->failing_since_ms);
     myco_buf_str(&out, is_failing(persist) ? persist->failure : "");
     MYCO_MAP_EACH (struct core_hypha, copy, &persist->core->copies->all) {
         if (copy->loading_epoch || !myco_hypha_serving(copy->hypha)) continue;

@@ -1,23 +1,75 @@
-/* Orphans: data that was uploaded and that no manifest came to name, because its node died between
- * the upload and its word, or was refused.
+/* Deletes orphans: data objects that no manifest will ever list, because their node failed before it
+ * reported them, the leader refused the report, or the export was abandoned.
  *
- * Nobody can vouch for an object any more once the life of the node that uploaded it is over: what
- * a node vouches for, it knows from memory only. So an object is an orphan when the replicated
- * state knows a newer generation of its node (or none of it, or that it left), the newest manifest
- * does not name it, and it is not on the list of what was dropped. It goes after ten
- * minutes, by the store's clock. Orphans of a life that goes on stay until it ends.
+ * A node reports objects from memory only. So it will not report an object if it has restarted or
+ * left since the upload, or if it has sent SETTLED with a higher counter. The parts of an export
+ * in progress are above that counter. Such an object is an orphan unless the newest manifest or
+ * the list of dropped objects has it. It is deleted when it is ten minutes old.
  *
  * Segments of a stream that was deleted have no primary that would tell of them
  * (core/stream/tier_cleanup.c): the leader looks for them, at one such stream each time. */
 #include <stdio.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "core/backup/maintenance.h"
+#include "core/backup/outbox.h"
 #include "object/chain.h"
 
 #define ORPHAN_MS   (10 * 60 * 1000) /* a JOIN may be on its way */
 #define SEGMENTS_MS 60000            /* Between listings of deleted streams. */
 #define ORPHANS_MAX 100              /* deleted at a time */
+#define SETTLED_MS  5000             /* Between two such messages of a node. */
+
+struct settled {
+    uint64_t generation, counter;
+};
+
+void persist_orphans_report(struct core_persist *persist)
+{
+    struct myco_core *core = persist->core;
+    uint64_t now_ms = myco_now_ms(core->env), leader = persist_leader_of(persist);
+    uint64_t counter = core_persist_key_base(core) + persist->counter + 1;
+    if (!persist->counter || !leader || now_ms < persist->settled_at_ms + SETTLED_MS) return;
+    MYCO_LIST_EACH (item, &persist->exports) {
+        const struct persist_export *export = MYCO_CONTAINER(item, struct persist_export, link);
+        if (export->part_count && export->parts[0].part < counter) counter = export->parts[0].part;
+    }
+    if (counter == persist->settled && persist->known_epoch == persist->settled_epoch) return;
+    persist->settled = counter;
+    persist->settled_epoch = persist->known_epoch;
+    persist->settled_at_ms = now_ms;
+    struct myco_buf out = {0};
+    myco_buf_u8(&out, PERSIST_SETTLED);
+    myco_buf_u64(&out, core->identity.generation);
+    myco_buf_u64(&out, counter);
+    persist_send(persist, leader, &out);
+}
+
+void persist_orphans_receive(struct core_persist *persist, uint64_t from, struct myco_reader *in)
+{
+    struct settled settled;
+    settled.generation = myco_read_u64(in);
+    settled.counter = myco_read_u64(in);
+    if (in->bad || !persist->epoch) return;
+    myco_free(myco_map_put(&persist->upkeep->settled, from, myco_memdup(&settled, sizeof settled)));
+}
+
+void persist_orphans_stop(struct core_persist *persist)
+{
+    MYCO_MAP_EACH (struct settled, settled, &persist->upkeep->settled) myco_free(settled);
+    myco_map_free(&persist->upkeep->settled);
+}
+
+/* A queued report may be older than the node's SETTLED message. */
+static bool is_settled(
+    const struct core_persist *persist, uint64_t node, uint64_t generation, uint64_t counter)
+{
+    const struct settled *settled = myco_map_get(&persist->upkeep->settled, node);
+    for (uint32_t i = 0; i < persist->queued; i++)
+        if (persist->queue[i].from == node) return false;
+    return settled && settled->generation == generation && counter < settled->counter;
+}
 
 static bool life_is_over(const struct myco_core *core, uint64_t node, uint64_t generation)
 {
@@ -25,22 +77,22 @@ static bool life_is_over(const struct myco_core *core, uint64_t node, uint64_t g
     return !member || member->left || member->generation > generation;
 }
 
-static bool is_named(const struct core_persist *persist, const char *key)
+static uint64_t key_hash(const char *key)
 {
-    for (uint32_t i = 0; i < persist->manifest.object_count; i++)
-        if (strcmp(persist->manifest.objects[i].key, key) == 0) return true;
-    return false;
+    return myco_hash(key, strlen(key));
 }
 
 /* d/<node>/<generation>-<counter>; what a restore copied has no such name, and is never one. */
-static bool is_orphan(const struct core_persist *persist, const char *key)
+static bool is_orphan(
+    const struct core_persist *persist, const struct myco_map *named, const char *key)
 {
     unsigned long long node, generation, counter;
     int end = 0;
+    if (myco_map_get(named, key_hash(key)) || myco_chain_dropped(persist->chain, key)) return false;
     if (sscanf(key, "d/%16llx/%llu-%llu%n", &node, &generation, &counter, &end) != 3 || key[end])
         return false;
-    return life_is_over(persist->core, node, generation) &&
-           !myco_chain_dropped(persist->chain, key) && !is_named(persist, key);
+    return life_is_over(persist->core, node, generation) ||
+           is_settled(persist, node, generation, counter);
 }
 
 static void deleted(int status, const char *message, void *data)
@@ -50,18 +102,34 @@ static void deleted(int status, const char *message, void *data)
     if (status == 0) MYCO_METRIC_ADD(persist->core->env->metrics, STORE_ORPHANS, 1);
 }
 
+/* A lower bound of the store's clock, which advances also while nothing is uploaded. */
+static uint64_t store_now_ms(
+    struct core_persist *persist, const struct myco_object_info *infos, size_t count)
+{
+    struct persist_upkeep *upkeep = persist->upkeep;
+    uint64_t now_ms = myco_now_ms(persist->core->env), newest_ms = 0;
+    for (size_t i = 0; i < count; i++)
+        if (infos[i].modified_ms > newest_ms) newest_ms = infos[i].modified_ms;
+    if (newest_ms != upkeep->newest_ms) upkeep->newest_seen_ms = now_ms;
+    upkeep->newest_ms = newest_ms;
+    return newest_ms + (now_ms - upkeep->newest_seen_ms);
+}
+
 static void delete_orphans(
     struct core_persist *persist, const struct myco_object_info *infos, size_t count)
 {
-    uint64_t now = 0;
+    uint64_t now_ms = store_now_ms(persist, infos, count);
+    struct myco_map named = {0};
     unsigned found = 0;
-    for (size_t i = 0; i < count; i++)
-        if (infos[i].modified_ms > now) now = infos[i].modified_ms;
+    for (uint32_t i = 0; i < persist->manifest.object_count; i++)
+        myco_map_put(&named, key_hash(persist->manifest.objects[i].key), persist);
     for (size_t i = 0; i < count && found < ORPHANS_MAX; i++) {
-        if (now - infos[i].modified_ms < ORPHAN_MS || !is_orphan(persist, infos[i].key)) continue;
+        if (now_ms - infos[i].modified_ms < ORPHAN_MS || !is_orphan(persist, &named, infos[i].key))
+            continue;
         found++;
         persist->store->ops->del(persist->store, infos[i].key, deleted, persist);
     }
+    myco_map_free(&named);
 }
 
 /* ── segments of streams that were deleted ── */

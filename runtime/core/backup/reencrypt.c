@@ -2,12 +2,15 @@
  * the current one. Its contents and name stay the same, so the whole history remains restorable. */
 #include "base/err.h"
 #include "core/backup/maintenance.h"
+#include "core/serve/memory.h"
 
-#define AT_ONCE 4
+#define AT_ONCE      4
+#define SIZE_AT_ONCE (8u * 1024 * 1024) /* A larger object is rewritten alone. */
 
 struct request {
     struct persist_reseal *reseal;
     char key[128];
+    uint64_t size;
 };
 
 static void request_more(struct persist_reseal *reseal);
@@ -25,6 +28,7 @@ static void on_resealed(int status, const char *message, void *data)
     struct request *request = data;
     struct persist_reseal *reseal = request->reseal;
     reseal->waiting--;
+    reseal->waiting_size -= request->size;
     reseal->rewritten += status == 0;
     if (status == MYCO_ECORRUPT)
         reseal->unreadable++;
@@ -39,6 +43,18 @@ static void on_resealed(int status, const char *message, void *data)
     request_more(reseal);
 }
 
+/* Earlier releases wrote objects of the size of a shard. An object is replaced in one request. */
+static int check_memory(
+    const struct core_persist *persist, const struct request *request, struct myco_err *err)
+{
+    if (request->size <= SIZE_AT_ONCE || core_memory_fits(persist->core, 2 * request->size))
+        return 0;
+    return myco_err(err, MYCO_ENOMEM,
+        "re-encrypting the old object %.80s needs %llu MiB of free memory: raise --memory, or keep "
+        "the old key until the restore points that use the object have expired",
+        request->key, (unsigned long long)(2 * request->size >> 20));
+}
+
 static void request_more(struct persist_reseal *reseal)
 {
     struct core_persist *persist = reseal->persist;
@@ -46,14 +62,18 @@ static void request_more(struct persist_reseal *reseal)
         myco_err(&reseal->err, MYCO_ENOTLEADER,
             "another node took over coordinating backups: repeat the command");
     while (!reseal->err.code && reseal->waiting < AT_ONCE && reseal->at < reseal->keys.size) {
-        struct request *request = myco_alloc(sizeof *request);
+        struct request next = {.reseal = reseal};
         struct myco_reader in =
             myco_reader(reseal->keys.data + reseal->at, reseal->keys.size - reseal->at);
-        request->reseal = reseal;
-        myco_read_str(&in, request->key, sizeof request->key);
+        myco_read_str(&in, next.key, sizeof next.key);
+        next.size = myco_read_u64(&in);
+        if (reseal->waiting && reseal->waiting_size + next.size > SIZE_AT_ONCE) break;
+        if (check_memory(persist, &next, &reseal->err)) break;
         reseal->at = reseal->keys.size - myco_read_left(&in);
         reseal->waiting++;
-        persist->store->ops->reseal(persist->store, request->key, on_resealed, request);
+        reseal->waiting_size += next.size;
+        persist->store->ops->reseal(
+            persist->store, next.key, on_resealed, myco_memdup(&next, sizeof next));
     }
     if (reseal->waiting) return;
     myco_buf_free(&reseal->keys);
@@ -73,8 +93,11 @@ static void on_listed(
 {
     struct persist_reseal *reseal = data;
     if (status) myco_err(&reseal->err, status, "cannot list the object store: %.200s", message);
-    for (size_t i = 0; i < count; i++)
-        if (is_immutable(infos[i].key)) myco_buf_str(&reseal->keys, infos[i].key);
+    for (size_t i = 0; i < count; i++) {
+        if (!is_immutable(infos[i].key)) continue;
+        myco_buf_str(&reseal->keys, infos[i].key);
+        myco_buf_u64(&reseal->keys, infos[i].size);
+    }
     if (reseal->keys.failed)
         myco_err(&reseal->err, MYCO_ENOMEM, "not enough memory to list the object store");
     request_more(reseal);

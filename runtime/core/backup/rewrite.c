@@ -6,6 +6,8 @@
  * mark ends when the manifest no longer names its object. */
 #include "base/hash.h"
 #include "core/backup/maintenance.h"
+#include "core/backup/outbox.h"
+#include "core/shards/replicas.h"
 
 struct mark {
     enum persist_reason reason;
@@ -70,6 +72,13 @@ void persist_rewrite_tidy(struct core_persist *persist, enum persist_reason give
 
 /* ── What the primaries must upload ── */
 
+/* Where the export begins to which the section belongs. 0 means a snapshot. */
+static uint64_t start_of(const struct myco_manifest_hypha *hypha, uint32_t index)
+{
+    while (index > 0 && myco_section_is_continuation(&hypha->sections[index])) index--;
+    return hypha->sections[index].snapshot ? 0 : hypha->sections[index].from;
+}
+
 /* Compaction covers only the last sections, so it never uploads a large section again. */
 enum persist_reason persist_rewrite_wanted(
     const struct core_persist *persist, const struct myco_manifest_hypha *hypha, uint64_t *from)
@@ -77,16 +86,18 @@ enum persist_reason persist_rewrite_wanted(
     const struct persist_upkeep *upkeep = persist->upkeep;
     bool only_compacts = upkeep->marked[PERSIST_COMPACT] == upkeep->marks.count, is_tail = true;
     enum persist_reason strongest = PERSIST_KEEP;
+    uint32_t first = 0;
     for (uint32_t i = hypha->section_count; i-- > 0 && (is_tail || !only_compacts);) {
         const struct myco_section *section = &hypha->sections[i];
         const struct mark *mark =
             myco_map_get(&upkeep->marks, key_hash(persist->manifest.objects[section->object].key));
-        is_tail &= mark != NULL;
+        is_tail &= mark != NULL && !myco_section_is_continuation(section);
         if (!mark || (mark->reason == PERSIST_COMPACT && (!is_tail || strongest > mark->reason)))
             continue;
         if (mark->reason > strongest) strongest = mark->reason;
-        *from = section->snapshot ? 0 : section->from;
+        first = i;
     }
+    if (strongest != PERSIST_KEEP) *from = start_of(hypha, first);
     return strongest;
 }
 
@@ -115,6 +126,14 @@ void persist_rewrite_write(const struct core_persist *persist, struct myco_buf *
     }
 }
 
+/* Hurrying a shard whose snapshot is pending would only upload its records after every manifest. */
+static bool is_ours_to_start(struct core_persist *persist, uint64_t septum, uint32_t hypha)
+{
+    const struct core_hypha *copy = core_hypha_find(persist->core, septum, hypha);
+    return copy && myco_hypha_set(copy->hypha)->primary == persist->core->identity.id &&
+           !persist_snapshot_is_pending(persist, copy);
+}
+
 void persist_rewrite_read(struct core_persist *persist, struct myco_reader *in)
 {
     uint64_t hurried = 0;
@@ -128,6 +147,7 @@ void persist_rewrite_read(struct core_persist *persist, struct myco_reader *in)
         if (!known || in->bad) continue;
         known->rewrite = is_required ? PERSIST_REWRITE_REQUIRED : PERSIST_REWRITE_IF_CHEAP;
         known->rewrite_from = from;
-        if (is_required && septum != hurried) persist_plans_hurry(persist, hurried = septum);
+        if (is_required && septum != hurried && is_ours_to_start(persist, septum, hypha))
+            persist_plans_hurry(persist, hurried = septum);
     }
 }

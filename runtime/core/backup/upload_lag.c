@@ -1,10 +1,8 @@
 /* How far the object store is behind, and whether it is there: told to operators by metrics, one
  * warning and two events.
  *
- * A store that is away costs no memory and no disk: nothing is kept for it. Each hypha remembers up
- * to where the manifest holds it; what was written since is in its table, and in the journal as far
- * as recovery needs it. When the store is back, records that are still in memory go as records, and
- * a hypha whose records are gone goes as a whole. So the backlog is never more than the tables. */
+ * While the store is unreachable, a shard's new records wait in its backlog (outbox.h). A backlog
+ * that outgrows the table is discarded, and the shard's next upload is a snapshot. */
 #include "base/parse_units.h"
 #include "core/backup/maintenance.h"
 #include "core/inspect/event_log.h"
@@ -40,7 +38,9 @@ void persist_succeeded(struct core_persist *persist)
 void persist_caught_up(struct core_persist *persist, const struct persist_section *section)
 {
     struct core_hypha *copy = core_hypha_find(persist->core, section->septum, section->hypha);
-    if (!copy) return;
+    bool is_newest =
+        section->section.to >= core_persist_offset(persist->core, section->septum, section->hypha);
+    if (!copy || !is_newest) return;
     copy->behind_bytes -=
         copy->sent_bytes < copy->behind_bytes ? copy->sent_bytes : copy->behind_bytes;
     copy->behind_since_ms =
@@ -65,6 +65,7 @@ bool core_persist_owes(struct myco_core *core)
     const struct core_persist *persist = core->persist;
     if (!persist || !persist->store) return false;
     if (persist->upkeep->request_count || persist->upkeep->job.stage) return true;
+    if (!myco_list_empty(&persist->exports)) return true;
     if (persist->epoch && (persist->dirty || persist->writing || !persist->took_over)) return true;
     CORE_EACH_ACTIVE (copy, core) {
         const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);

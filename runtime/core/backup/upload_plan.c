@@ -184,6 +184,13 @@ bool persist_plan_due(struct core_persist *persist, struct persist_plan *plan)
     return enough_is_new(persist, plan);
 }
 
+struct persist_plan *persist_plan_of(struct core_persist *persist, uint64_t septum)
+{
+    for (uint32_t i = 0; i < persist->plan_count; i++)
+        if (persist->plans[i].septum == septum) return &persist->plans[i];
+    return NULL;
+}
+
 void persist_plans_hurry(struct core_persist *persist, uint64_t septum)
 {
     for (uint32_t i = 0; i < persist->plan_count; i++)

@@ -19,8 +19,11 @@ static struct backup_kit {
     struct myco_store_keys keys[BACKUP_NODES_MAX]; /* Of each node. None: not encrypted. */
     uint64_t masked[BACKUP_NODES_MAX];             /* Features that the node lacks. */
     struct myco_policy_port policy;
+    uint32_t object_size;
+    bool (*refuses)(size_t size); /* Whether the put of a data object fails. May be NULL. */
     struct backup_counters {
         uint64_t puts, gets, lists, deletes, deleted, bytes, manifests, manifest_bytes;
+        uint64_t largest_put, largest_get; /* Of data objects. A get of a whole object counts 0. */
     } counted;
 } kit;
 
@@ -46,8 +49,10 @@ static inline struct myco_object *inner_of(struct myco_object *base)
 static inline void counting_put(struct myco_object *base, const char *key, struct myco_slice bytes,
     int flags, myco_object_cb cb, void *data)
 {
+    if (key[0] == 'd' && kit.refuses && kit.refuses(bytes.size)) key = ""; /* An invalid key. */
     kit.counted.puts++;
     kit.counted.bytes += bytes.size;
+    if (key[0] == 'd' && bytes.size > kit.counted.largest_put) kit.counted.largest_put = bytes.size;
     if (key[0] == 'm') kit.counted.manifests++, kit.counted.manifest_bytes += bytes.size;
     inner_of(base)->ops->put(inner_of(base), key, bytes, flags, cb, data);
 }
@@ -56,6 +61,7 @@ static inline void counting_get(struct myco_object *base, const char *key, uint6
     uint64_t size, myco_object_get_cb cb, void *data)
 {
     kit.counted.gets++;
+    if (key[0] == 'd' && size > kit.counted.largest_get) kit.counted.largest_get = size;
     inner_of(base)->ops->get(inner_of(base), key, offset, size, cb, data);
 }
 
@@ -133,6 +139,7 @@ static inline void backup_kit_on_start(struct myco_sim *sim, unsigned host, void
         .expect = kit.count,
         .store = backup_kit_store(host),
         .store_config = 1 + myco_hash(&kit.keys[host], sizeof kit.keys[host]),
+        .object_size = kit.object_size,
         .features_masked = kit.masked[host],
         .policy = kit.policy};
     (void)data;

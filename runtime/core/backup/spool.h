@@ -1,0 +1,45 @@
+/* Byte queues for data that waits for the object store.
+ *
+ * The queues of a node share a few MiB of memory. Beyond that, their oldest chunks move to one
+ * scratch file in the data directory, which is never synced and does not outlive the process. */
+#ifndef MYCO_CORE_BACKUP_SPOOL_H
+#define MYCO_CORE_BACKUP_SPOOL_H
+
+#include "base/list.h"
+#include "env/disk.h"
+#include "env/env.h"
+
+#define PERSIST_SPOOL_PATH "backup.spool"
+
+struct persist_spool;
+
+struct persist_queue {
+    struct persist_spool *spool;
+    struct myco_list chunks;
+    uint64_t size;
+};
+
+/* All limits of the spool are multiples of `chunk_size`. It leaves `disk_reserve` bytes free. */
+struct persist_spool *persist_spool_new(
+    struct myco_env *env, struct myco_disk *disk, uint64_t disk_reserve, size_t chunk_size);
+/* Clear all queues first. The spool is freed when the disk has completed its requests. */
+void persist_spool_close(struct persist_spool *spool);
+/* Creates the file, empties it after a peak, and retries after a disk error. */
+void persist_spool_tick(struct persist_spool *spool);
+size_t persist_spool_chunk_size(const struct persist_spool *spool);
+/* The disk is behind, so a writer that can wait should do so. */
+bool persist_spool_is_busy(const struct persist_spool *spool);
+/* The memory is used up, so a writer must wait or discard its queue. */
+bool persist_spool_is_full(const struct persist_spool *spool);
+
+void persist_queue_init(struct persist_queue *queue, struct persist_spool *spool);
+void persist_queue_clear(struct persist_queue *queue);
+/* Moves everything to the empty queue `to`. */
+void persist_queue_move(struct persist_queue *to, struct persist_queue *from);
+/* After ENOMEM, the queue has only some of the bytes. */
+int persist_queue_append(struct persist_queue *queue, struct myco_slice bytes);
+/* Moves between 1 and `size` bytes from a queue that is not empty to `out`. EBUSY: they are being
+ * read from the disk, so call it again later. Any other error is permanent. */
+int persist_queue_read(struct persist_queue *queue, size_t size, struct myco_buf *out);
+
+#endif

@@ -1,0 +1,293 @@
+/* Backups of shards that are larger than an object. Catches: an object of the size of a shard, a
+ * snapshot in every round of a busy shard, a restore point with half a snapshot, parts that are
+ * deleted too early or never, records that wait for a snapshot or that it removes, and a section of
+ * an earlier release that is downloaded in one piece. */
+#include "backup_kit.h"
+#include "core/backup/spool.h"
+#include "core/client/client_internal.h"
+#include "core/shards/replicas.h"
+
+#define OBJECT_SIZE (192u * 1024)
+#define KEYS        1500
+#define VALUE_SIZE  4096
+#define TABLE_SIZE  ((uint64_t)KEYS * VALUE_SIZE)
+
+static uint64_t septum;
+static uint32_t revisions[KEYS]; /* 0: the key is absent. */
+static unsigned parts_allowed;
+
+static struct myco_core *core(void)
+{
+    return kit.nodes[0].core;
+}
+
+static struct myco_hypha *shard(void)
+{
+    struct core_hypha *copy = core_hypha_find(core(), septum, 0);
+    return copy && myco_hypha_serving(copy->hypha) ? copy->hypha : NULL;
+}
+
+static void fill_value(uint32_t value[VALUE_SIZE / 4], unsigned number)
+{
+    for (unsigned i = 0; i < VALUE_SIZE / 4; i++) value[i] = revisions[number] * KEYS + number + i;
+}
+
+static void put(unsigned number)
+{
+    struct backup_reply reply = {0};
+    uint32_t value[VALUE_SIZE / 4];
+    revisions[number]++;
+    fill_value(value, number);
+    myco_core_put(core(), septum, myco_bytes(&number, sizeof number),
+        myco_bytes(value, sizeof value), NULL, backup_kit_on_reply, &reply);
+    if (backup_kit_wait(&reply)) bail_out("a put failed: %s", reply.message);
+}
+
+/* About 400 kB a second, which is more in each round than a shard keeps in memory. */
+static uint64_t write_for(unsigned seconds)
+{
+    for (unsigned i = 0; i < 100 * seconds; i++) {
+        put((unsigned)myco_sim_random_below(myco_sim_random(kit.sim), KEYS));
+        myco_sim_run(kit.sim, 9);
+    }
+    return UINT64_C(100) * seconds * VALUE_SIZE;
+}
+
+static bool is_serving(void *data)
+{
+    (void)data;
+    return shard() != NULL;
+}
+
+static bool is_stored(void *data)
+{
+    (void)data;
+    return core_persist_offset(core(), septum, 0) == myco_hypha_committed(shard()) &&
+           myco_list_empty(&core()->persist->exports) && !core()->persist->vouch.count;
+}
+
+static bool has_all_values(void)
+{
+    backup_kit_await(is_serving, NULL, "the restore");
+    for (unsigned number = 0; number < KEYS; number++) {
+        struct myco_table_item item;
+        uint32_t value[VALUE_SIZE / 4];
+        fill_value(value, number);
+        if (!myco_table_find(
+                myco_hypha_table(shard()), myco_bytes(&number, sizeof number), &item) ||
+            item.value.size != sizeof value || memcmp(item.value.data, value, sizeof value) != 0)
+            return false;
+    }
+    return true;
+}
+
+static bool restores(void)
+{
+    backup_kit_await(is_stored, NULL, "the backup");
+    backup_kit_restart(true);
+    return has_all_values();
+}
+
+static void begin(void)
+{
+    memset(revisions, 0, sizeof revisions);
+    kit.object_size = OBJECT_SIZE;
+    backup_kit_start(1);
+    septum = backup_kit_septum("large", "kind=durable hyphae=1 replicas=0");
+    for (unsigned number = 0; number < KEYS; number++) put(number);
+    backup_kit_await(is_stored, NULL, "the first backup");
+}
+
+static void start_full_backup(struct backup_reply *reply)
+{
+    myco_core_backup(core(), MYCO_BACKUP_FULL, 0, backup_kit_on_reply, reply);
+}
+
+static const struct myco_manifest_hypha *stored_shard(void)
+{
+    const struct myco_manifest *manifest = myco_chain_committed(core()->persist->chain);
+    for (uint32_t i = 0; i < manifest->hypha_count; i++)
+        if (manifest->hyphae[i].septum == septum) return &manifest->hyphae[i];
+    bail_out("the manifest lacks the shard");
+    return NULL;
+}
+
+/* Stalls a snapshot after some of its parts. Other objects are never exactly that large. */
+static bool refuses_part(size_t size)
+{
+    if (size != OBJECT_SIZE) return false;
+    if (!parts_allowed) return true;
+    parts_allowed--;
+    return false;
+}
+
+static void stall_snapshot(struct backup_reply *reply)
+{
+    parts_allowed = 10;
+    kit.refuses = refuses_part;
+    start_full_backup(reply);
+    myco_sim_run(kit.sim, 3000);
+}
+
+static void count_parts(int status, const struct myco_disk_entry *entries, size_t count, void *data)
+{
+    (void)status;
+    for (size_t i = 0; i < count; i++) *(unsigned *)data += entries[i].size == OBJECT_SIZE;
+}
+
+static unsigned stored_parts(void)
+{
+    struct myco_disk *store = myco_sim_shared_disk(kit.sim, 0);
+    unsigned count = 0;
+    store->ops->list_now(store, "d/", count_parts, &count);
+    return count;
+}
+
+static void test_parts(void)
+{
+    struct backup_reply reply = {0};
+    kit.keys[0].count = 1;
+    begin();
+    start_full_backup(&reply);
+    write_for(1);
+    is_int(backup_kit_wait(&reply), 0, "a full backup of a large shard succeeds during writes");
+    ok(restores(), "and is restored");
+    ok(kit.counted.largest_put < OBJECT_SIZE + 1024, "the largest encrypted object has %u bytes",
+        (unsigned)kit.counted.largest_put);
+    backup_kit_stop();
+}
+
+static void test_busy(void)
+{
+    begin();
+    uint64_t before = kit.counted.bytes, written = write_for(20);
+    backup_kit_await(is_stored, NULL, "the backup");
+    ok(kit.counted.bytes - before < written + written / 10,
+        "a busy shard uploads its records: %u kB for %u kB of writes",
+        (unsigned)((kit.counted.bytes - before) / 1000), (unsigned)(written / 1000));
+    myco_sim_shared_cut(kit.sim, 0, true);
+    before = kit.counted.bytes;
+    written = write_for(8);
+    myco_sim_shared_cut(kit.sim, 0, false);
+    backup_kit_await(is_stored, NULL, "the backup");
+    ok(kit.counted.bytes - before < TABLE_SIZE, "also after an outage of the store");
+    ok(restores(), "and is restored");
+    backup_kit_stop();
+}
+
+static void test_corrupt_spool(void)
+{
+    begin();
+    myco_sim_shared_cut(kit.sim, 0, true);
+    write_for(3);
+    for (uint64_t at = 0; myco_sim_disk_flip(myco_sim_disk(kit.sim, 0), PERSIST_SPOOL_PATH, at, 1);)
+        at += 10000;
+    uint64_t before = kit.counted.bytes;
+    myco_sim_shared_cut(kit.sim, 0, false);
+    backup_kit_await(is_stored, NULL, "the backup");
+    ok(kit.counted.bytes - before > TABLE_SIZE && restores(),
+        "a snapshot replaces a backlog that was corrupted on disk");
+    backup_kit_stop();
+}
+
+static void test_stalled(void)
+{
+    struct backup_reply reply = {0};
+    begin();
+    uint64_t first = stored_shard()->sections[0].to;
+    unsigned parts = stored_parts();
+    put(0);
+    stall_snapshot(&reply);
+    for (unsigned i = 0; i < 3; i++) {
+        put(i);
+        myco_sim_run(kit.sim, 5 * MINUTE_MS);
+    }
+    ok(stored_shard()->sections[0].to == first,
+        "the manifest has no part of an incomplete snapshot");
+    is_int(stored_parts(), parts + 10, "whose parts stay in the store");
+    ok(core_persist_offset(core(), septum, 0) == myco_hypha_committed(shard()),
+        "later records overtake it");
+    kit.refuses = NULL;
+    backup_kit_await(is_stored, NULL, "the snapshot");
+    const struct myco_manifest_hypha *stored = stored_shard();
+    ok(stored->sections[0].to > first &&
+            stored->sections[stored->section_count - 1].to > stored->sections[0].to,
+        "the snapshot continues where it stopped, and keeps those records");
+    ok(restores(), "and all of it is restored");
+    backup_kit_stop();
+}
+
+static void test_written_while_stalled(void)
+{
+    struct backup_reply reply = {0};
+    begin();
+    stall_snapshot(&reply);
+    uint64_t disk_size = myco_sim_disk_size(myco_sim_disk(kit.sim, 0));
+    uint64_t written = write_for(10);
+    ok(myco_sim_disk_size(myco_sim_disk(kit.sim, 0)) > disk_size + 2 * written &&
+            !persist_spool_is_full(core()->persist->spool),
+        "writes move a stalled snapshot to the local disk");
+    kit.refuses = NULL;
+    ok(restores(), "from which it is completed");
+    backup_kit_stop();
+}
+
+static void test_abandoned(void)
+{
+    struct backup_reply reply = {0}, deleted = {0};
+    begin();
+    unsigned parts = stored_parts();
+    stall_snapshot(&reply);
+    core_septum_delete(core(), "large", false, 0, backup_kit_on_reply, &deleted);
+    if (backup_kit_wait(&deleted)) bail_out("cannot delete the septum: %s", deleted.message);
+    myco_sim_run(kit.sim, 15 * MINUTE_MS);
+    is_int(stored_parts(), parts, "the parts of an abandoned snapshot are deleted, and no others");
+    backup_kit_stop();
+}
+
+static void test_earlier_release(void)
+{
+    struct backup_reply reply = {0};
+    kit.masked[0] = MYCO_FEATURE_BIT(MYCO_FEATURE_LARGE_DATA);
+    kit.keys[0].count = 1;
+    begin();
+    start_full_backup(&reply);
+    backup_kit_wait(&reply);
+    ok(stored_shard()->section_count == 1 && stored_shard()->sections[0].size > TABLE_SIZE,
+        "without the feature large_data, a snapshot is one section");
+    kit.counted.largest_get = 0;
+    ok(restores() && kit.counted.largest_get < TABLE_SIZE, "which is restored in pieces");
+    backup_kit_stop();
+}
+
+static void test_corrupt_section(void)
+{
+    struct myco_disk *store;
+    char key[PERSIST_KEY_SIZE];
+    kit.masked[0] = MYCO_FEATURE_BIT(MYCO_FEATURE_LARGE_DATA);
+    begin();
+    const struct myco_section *section = &stored_shard()->sections[0];
+    uint64_t at = section->at + VALUE_SIZE / 2;
+    strcpy(key, myco_chain_committed(core()->persist->chain)->objects[section->object].key);
+    myco_sim_disk_flip(store = myco_sim_shared_disk(kit.sim, 0), key, at, 1);
+    backup_kit_restart(true);
+    myco_sim_run(kit.sim, 3000);
+    ok(!shard() && backup_kit_metric(MYCO_METRIC_STORE_LOADS_FAILING, true) == 1,
+        "a shard is not served if the first piece of its section is corrupted");
+    myco_sim_disk_flip(store, key, at, 1);
+    ok(has_all_values(), "and is loaded when the object is repaired");
+    backup_kit_stop();
+}
+
+int main(void)
+{
+    test_parts();
+    test_busy();
+    test_corrupt_spool();
+    test_stalled();
+    test_written_while_stalled();
+    test_abandoned();
+    test_earlier_release();
+    test_corrupt_section();
+    return plan_done();
+}

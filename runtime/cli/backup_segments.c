@@ -11,7 +11,8 @@ struct looking {
     struct backup_store *store;
     backup_segment_cb cb;
     void *data;
-    int ended; /* what the callback said; 0: go on */
+    int ended;                      /* what the callback said; 0: go on */
+    const struct myco_table *table; /* of the current partition */
 };
 
 static void tell_failure(struct looking *looking, int status, const struct myco_err *err)
@@ -40,22 +41,33 @@ static void follow(struct looking *looking, const struct myco_segment *segment)
     myco_buf_free(&bytes);
 }
 
+/* A segment is uploaded after it is logged, so a backup may have its messages in the table instead. */
+static bool is_staged(const struct myco_table *table, const struct myco_offsets *members)
+{
+    uint8_t key[MYCO_ENTRY_KEY_SIZE];
+    struct myco_table_item item;
+    MYCO_OFFSETS_EACH (at, members, 1, UINT64_MAX)
+        if (!myco_table_find(table, myco_offset_key(MYCO_ENTRY_KIND, at, key), &item)) return false;
+    return true;
+}
+
 static bool look_at(const struct myco_table_item *item, void *data)
 {
     struct looking *looking = data;
     struct myco_segment segment;
+    struct myco_offsets members = {0};
     struct myco_err err = {0};
-    uint64_t first = myco_segment_first(item->key);
+    uint64_t first = myco_key_offset(MYCO_SEGMENT_KIND, item->key);
     if (!first) return true;
-    if (myco_segment_read(item->value, &segment)) {
-        follow(looking, &segment);
-        myco_segment_free(&segment);
-    } else {
+    if (!myco_segment_read(item->value, &segment, &members)) {
         int rc = myco_err(&err, MYCO_ECORRUPT,
             "the metadata of the stream segment that starts at message %llu is corrupt",
             (unsigned long long)first);
         tell_failure(looking, rc, &err);
+    } else if (segment.is_offloaded || !is_staged(looking->table, &members)) {
+        follow(looking, &segment);
     }
+    myco_offsets_free(&members);
     return !looking->ended;
 }
 
@@ -91,7 +103,8 @@ static void look_through(struct looking *looking, const struct myco_manifest *ma
             stream, partition->hypha);
         tell_failure(looking, rc, &err);
     } else {
-        myco_table_each(myco_hypha_table(hypha), look_at, looking);
+        looking->table = myco_hypha_table(hypha);
+        myco_table_each(looking->table, look_at, looking);
     }
     myco_hypha_free(hypha);
     myco_domain_free(domain);
@@ -102,7 +115,7 @@ static void look_through(struct looking *looking, const struct myco_manifest *ma
 int backup_segments(struct backup_store *store, const struct myco_manifest *manifest,
     backup_segment_cb cb, void *data)
 {
-    struct looking looking = {store, cb, data, 0};
+    struct looking looking = {.store = store, .cb = cb, .data = data};
     struct myco_state *state =
         myco_state_from_definitions(myco_buf_as_slice(&manifest->definitions));
     for (uint32_t i = 0; i < manifest->hypha_count && !looking.ended; i++) {

@@ -59,6 +59,7 @@ struct myco_core_options {
     uint32_t events_max;              /* kept in the chronicle; 0: 4,096 */
     uint64_t home;                    /* id of the only cluster that it joins; 0: any */
     uint64_t disk_reserve;            /* bytes: with less left, streams take no messages */
+    uint32_t segment_size;            /* for tests: bytes of messages in a segment; 0: 4 MiB */
     struct core_reads *reads;         /* lent, and freed after the core; NULL: nobody else reads */
     /* For the scripts of Redis' clients, when the first comes. NULL, or it gives that: none run. */
     const struct redis_engine_calls *(*engine)(struct myco_err *err);

@@ -10,6 +10,7 @@
 #include "core/serve/serve.h"
 #include "core/shards/compare.h"
 #include "core/shards/replicas.h"
+#include "core/stream/segments.h"
 #include "core/subsystem.h"
 
 void core_peer_lost(struct myco_core *core, uint64_t peer)
@@ -95,6 +96,7 @@ static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, v
     case MYCO_MESSAGE_FAREWELL: core_farewell_receive(core, peer, payload); return;
     case MYCO_MESSAGE_COPIES: core_loss_receive(core, peer, payload); return;
     case MYCO_MESSAGE_COMPARE: core_compare_receive(core, peer, payload); return;
+    case MYCO_MESSAGE_SEGMENT: core_fetch_receive(core, peer, payload); return;
     case MYCO_MESSAGE_SHARD_LOAD: core_load_receive(core, peer, payload); return;
     case MYCO_MESSAGE_TRACE: core_trace_receive(core, peer, payload); return;
     case MYCO_MESSAGE_STORE: core_store_receive(core, peer, payload); return;

@@ -9,11 +9,11 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "stream/consumer_group.h"
-#include "stream/segment.h"
-
-enum { ENTRY, SEGMENT, OBJECT, GROUP, OPTIONS, DELTA, KINDS };
+#include "stream/segment_file.h"
 
 #define SPAN 64u
+
+enum { ENTRY, SEGMENT, OBJECT, GROUP, OPTIONS, DELTA, KINDS };
 
 static void check_same(struct myco_slice bytes, struct myco_buf *again)
 {
@@ -31,28 +31,59 @@ static void try_entry(struct myco_slice bytes, struct myco_buf *again)
 
 static void try_segment(struct myco_slice bytes, struct myco_buf *again)
 {
-    struct myco_segment segment;
-    if (!myco_segment_read(bytes, &segment)) return;
-    myco_segment_write(&segment, again);
-    check_same(bytes, again);
-    myco_segment_add_gone(&segment, segment.last);
-    MYCO_ASSERT(myco_segment_is_gone(&segment, segment.last));
-    myco_segment_free(&segment);
+    struct myco_segment segment, copy;
+    struct myco_offsets members = {0}, copied = {0};
+    if (myco_segment_read(bytes, &segment, &members)) {
+        myco_segment_write(&segment, &members, again);
+        if (segment.is_legacy) check_same(bytes, again);
+        MYCO_ASSERT(myco_segment_read(myco_buf_as_slice(again), &copy, &copied));
+        MYCO_ASSERT(copied.count == members.count && copied.run_count == members.run_count);
+        MYCO_ASSERT(members.count <= segment.count && copy.count == segment.count);
+    }
+    myco_offsets_free(&members);
+    myco_offsets_free(&copied);
 }
 
+/* Returns how many of the catalog's messages the directory and the blocks lead to. */
+static uint32_t count_reachable(
+    struct myco_slice catalog, struct myco_slice directory, struct myco_slice file)
+{
+    struct myco_catalog_reader reader;
+    struct myco_block block;
+    struct myco_slice entry;
+    uint32_t count = 0;
+    for (myco_catalog_open(&reader, catalog); myco_catalog_next(&reader);) {
+        myco_directory_find_time(directory, reader.offset, &block);
+        if (!myco_directory_find(directory, reader.offset, &block) || block.position > file.size ||
+            block.size > file.size - block.position)
+            continue;
+        struct myco_slice frame = myco_bytes((const char *)file.data + block.position, block.size);
+        count += myco_block_find(&block, frame, reader.offset, &entry) && entry.size == reader.size;
+    }
+    return count;
+}
+
+/* The input is tried as each kind of frame, and as a legacy object. */
 static void try_object(struct myco_slice bytes, struct myco_buf *again)
 {
-    struct myco_entry entry;
-    uint32_t *places = myco_segment_index(bytes, 1, SPAN);
-    if (!places) return;
-    myco_segment_begin(again);
-    for (uint32_t i = 0; i < SPAN; i++) {
-        if (!places[i]) continue;
-        MYCO_ASSERT(myco_entry_read(myco_segment_at(bytes, places[i]), &entry));
-        myco_segment_append(again, i + 1, myco_segment_at(bytes, places[i]));
+    struct myco_segment_builder builder = {0};
+    const struct myco_segment *segment = &builder.segment;
+    struct myco_slice entry;
+    (void)again;
+    MYCO_ASSERT(myco_segment_intact("", 0, bytes) <= bytes.size);
+    count_reachable(bytes, bytes, bytes);
+    myco_block_find(&(struct myco_block){.first = 1}, bytes, 1, &entry);
+    if (myco_segment_add_legacy(&builder, bytes) && myco_segment_finish(&builder) == 0) {
+        struct myco_slice file = myco_buf_as_slice(&builder.file);
+        const uint8_t *at = builder.file.data;
+        MYCO_ASSERT(myco_segment_intact("", 0, file) == file.size);
+        MYCO_ASSERT(
+            segment->count ==
+            count_reachable(
+                myco_bytes(at + segment->catalog_at, segment->directory_at - segment->catalog_at),
+                myco_bytes(at + segment->directory_at, file.size - segment->directory_at), file));
     }
-    check_same(bytes, again);
-    myco_free(places);
+    myco_segment_builder_free(&builder);
 }
 
 static enum myco_group_look look(uint64_t offset, uint64_t *key, void *data)
@@ -154,29 +185,43 @@ static void write_group(bool relayed, struct myco_buf *out, struct myco_buf *del
 
 static void write_object(struct myco_slice entry, struct myco_buf *out)
 {
-    myco_segment_begin(out);
-    myco_segment_append(out, 1, entry);
-    myco_segment_append(out, 3, entry);
+    myco_buf_u8(out, 1);
+    for (uint64_t offset = 1; offset <= 3; offset += 2) {
+        myco_buf_u64(out, offset);
+        myco_buf_slice(out, entry);
+    }
+}
+
+static void write_segment(bool is_legacy, struct myco_buf *out)
+{
+    struct myco_offsets members = {0};
+    struct myco_segment segment = {.first = 5,
+        .last = 9,
+        .size = 90,
+        .directory_at = 60,
+        .is_legacy = is_legacy,
+        .name = "t/1/0/2-3"};
+    myco_offsets_add(&members, 5, 5, NULL);
+    myco_offsets_add(&members, 8, 9, NULL);
+    myco_segment_write(&segment, &members, out);
+    myco_offsets_free(&members);
 }
 
 size_t myco_fuzz_sample(unsigned kind, uint8_t *bytes, size_t size)
 {
     struct myco_buf out = {0}, entry = {0};
-    uint8_t gone[] = {0x03};
     struct myco_entry said = {.time_ms = 9,
         .publisher = 3,
         .subject = myco_str("a.b"),
         .key = myco_str("k"),
         .id = myco_str("m1"),
         .data = myco_str("three apples")};
-    struct myco_segment segment = {
-        .first = 5, .last = 9, .gone_count = 2, .gone = gone, .name = "t/1/0/2-3"};
     struct myco_group_options options = {
         .ack_ms = 5, .filter = "a.* b", .dead_letters = "dead", .ack_step_count = 1};
     myco_buf_u8(&out, (uint8_t)kind);
     myco_entry_write(&said, &entry);
     if (kind == ENTRY) myco_buf_bytes(&out, entry.data, entry.size);
-    if (kind == SEGMENT) myco_segment_write(&segment, &out);
+    if (kind % KINDS == SEGMENT) write_segment(kind >= KINDS, &out);
     if (kind == OBJECT) write_object(myco_buf_as_slice(&entry), &out);
     if (kind % KINDS == GROUP) write_group(kind >= KINDS, &out, NULL);
     if (kind == DELTA) write_group(true, &entry, &out);

@@ -176,7 +176,7 @@ int node_data_anew(struct myco *node, struct myco_err *err)
 static bool is_own(const char *name)
 {
     static const char *const own[] = {".", "..", "node", "cluster", "pledge", "keys", "consensus",
-        "journal", "progress", "incomplete"};
+        "journal", "streams", "progress", "incomplete"};
     for (size_t i = 0; i < sizeof own / sizeof *own; i++)
         if (strcmp(name, own[i]) == 0) return true;
     return strncmp(name, ".tmp", 4) == 0;

@@ -14,7 +14,7 @@
 #include "base/mem.h"
 #include "core/serve/serve.h"
 #include "core/stream/stream.h"
-#include "sim/world.h"
+#include "sim/segments.h"
 
 #define KEYS       3
 #define PAUSE_MS   1500 /* at most; a lease is a fifth of it */
@@ -160,25 +160,15 @@ static void append(struct sim_fence *fence, struct myco_core *core, struct asked
     core_stream_append(core, fence->stream, &ask, appended, asked);
 }
 
-static const struct core_part *serving(const struct sim_world *world)
-{
-    for (unsigned i = 0; i < world->options.nodes; i++) {
-        struct myco_core *core = world->nodes[i].core;
-        struct core_hypha *copy;
-        if (core && core_serve_table(core, world->fence->stream, 0, &copy) == 0)
-            return core_part_of(copy);
-    }
-    return NULL;
-}
-
 static void verify_stream(struct sim_world *world)
 {
-    const struct core_part *part = serving(world);
-    uint64_t highest = 0, data[2];
+    const struct core_part *part = sim_partition(world, world->fence->stream, 0);
+    uint64_t highest = 0, data[2], last = part ? part->last : 0;
     struct myco_entry entry;
     if (!part) sim_violated(world, "the stream of those who lead is not served");
-    for (uint64_t at = 1; part && at <= part->last; at++) {
-        if (core_part_find(part, at, NULL, &entry) != CORE_FOUND || entry.data.size != sizeof data)
+    for (uint64_t at = 1; at <= last; at++) {
+        if (!sim_message(world, world->fence->stream, 0, at, &entry) ||
+            entry.data.size != sizeof data)
             sim_violated(
                 world, "the stream of those who lead has no offset %llu", (unsigned long long)at);
         if (world->violation[0]) return;

@@ -8,8 +8,9 @@
 #include "core/election/election.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
-#include "sim/world.h"
+#include "sim/segments.h"
 #include "store/container.h"
+#include "stream/entry.h"
 
 struct sim_check {
     struct myco_map leaders; /* term → the host that was established in it, + 1 */
@@ -199,21 +200,28 @@ void sim_check_print(struct sim_world *world, FILE *file)
 
 /* ── copies ── */
 
+struct content {
+    uint64_t sum;    /* A sum, because the order of a table does not count. */
+    uint64_t sealed; /* Each replica evicts a stream's sealed messages in its own time. */
+};
+
 static bool add_item(const struct myco_table_item *item, void *data)
 {
-    uint64_t *sum = data;
+    struct content *content = data;
+    uint64_t offset = myco_entry_offset(item->key);
+    if (offset && offset <= content->sealed) return true;
     uint64_t value = item->container ? myco_container_digest(item->container)
                                      : myco_hash(item->value.data, item->value.size);
     uint64_t hash = myco_hash_mix(myco_hash(item->key.data, item->key.size), value);
-    *sum += myco_hash_mix(hash, item->version); /* a sum: the order of a table does not count */
+    content->sum += myco_hash_mix(hash, item->version);
     return true;
 }
 
 static uint64_t content(const struct core_hypha *copy)
 {
-    uint64_t sum = 0;
-    myco_table_each(myco_hypha_table(copy->hypha), add_item, &sum);
-    return sum;
+    struct content content = {.sealed = sim_segments_sealed(copy)};
+    myco_table_each(myco_hypha_table(copy->hypha), add_item, &content);
+    return content.sum;
 }
 
 static const struct core_hypha *copy_on(
@@ -242,6 +250,7 @@ static void check_set(struct sim_world *world, const struct core_hypha *first)
             sim_violated(world, "hypha %llx: in-sync copies differ, at offsets %llu and %llu",
                 (unsigned long long)first->stream, (unsigned long long)want,
                 (unsigned long long)have);
+        sim_segments_compare(world, first, copy);
     }
 }
 

@@ -6,6 +6,7 @@
  *   - Every acknowledged key can be read after the round.
  *   - No primary serves with less than was committed (invariants.c).
  *   - A stream never assigns an offset twice, although its newest message is deleted in each round.
+ *   - Every other message of the stream can be read, and each replica has all its segment files again.
  *   - The cluster becomes fully replicated again without an operator.
  *
  * The last round rolls a follower back to an earlier run, while the leader stays in office. */
@@ -14,9 +15,11 @@
 
 #include "core/stream/stream.h"
 #include "env/sim/disk_damage.h"
+#include "sim/segments.h"
 #include "sim/unique_writes.h"
 
-#define ROUNDS     9
+#define ROUNDS     12
+#define MESSAGES   40 /* In each round. */
 #define TIMEOUT_MS 10000
 #define REJOIN_MS  15000
 
@@ -27,10 +30,14 @@ enum damage {
     OLDER_JOURNAL,
     OLDER_DIRECTORY,
     CORRUPTED,
+    TORN_FILES,
+    LOST_FILES,
+    OLDER_FILES,
     DAMAGE_COUNT
 };
 static const char *const damage_names[DAMAGE_COUNT] = {"a truncated journal", "a deleted journal",
-    "an older segment", "an older journal", "an older directory", "a corrupted journal"};
+    "an older segment", "an older journal", "an older directory", "a corrupted journal",
+    "torn stream files", "lost stream files", "older stream files"};
 
 enum outage {
     ALONE,      /* The damaged node restarts before the others notice. */
@@ -47,6 +54,8 @@ struct restarts {
     struct sim_kept *kept;
     struct myco_sim_random random;
     uint64_t stream, newest_offset;
+    struct myco_offsets messages; /* The value of each is the number in its payload. */
+    uint64_t sent;
     struct myco_result result;
     bool answered;
 };
@@ -108,7 +117,7 @@ static bool is_healthy(void *data)
             if (!is_replicated(world, core->state->septa[s])) return false;
         if (!sim_voters_running(world, core)) return false;
     }
-    return true;
+    return sim_segments_intact(world);
 }
 
 static bool is_read(void *data)
@@ -138,6 +147,34 @@ static uint64_t await_result(struct restarts *run, const char *what)
     if (run->result.status)
         sim_violated(run->world, "%s failed: %s", what, myco_errname(run->result.status));
     return run->result.version;
+}
+
+/* These are sealed just before the crash, so the newest files are still being written. */
+static void append_some(struct restarts *run)
+{
+    for (unsigned i = 0; i < MESSAGES && !is_violated(run); i++) {
+        uint64_t payload[24] = {++run->sent};
+        struct core_append message = {.subject = myco_str("tea"),
+            .id = myco_bytes(payload, sizeof *payload),
+            .data = myco_bytes(payload, sizeof payload),
+            .timeout_ms = TIMEOUT_MS};
+        core_stream_append(run->world->nodes[0].core, run->stream, &message, on_result, run);
+        uint64_t offset = await_result(run, "an append");
+        if (offset) myco_offsets_add(&run->messages, offset, offset, (void *)(uintptr_t)run->sent);
+    }
+}
+
+static void read_messages(struct restarts *run)
+{
+    MYCO_RUNS_EACH (sent, &run->messages, 1) {
+        struct myco_entry entry;
+        uint64_t number = 0;
+        if (is_violated(run)) return;
+        if (sim_message(run->world, run->stream, 0, sent.first, &entry))
+            memcpy(&number, entry.data.data, sizeof number);
+        if (number != (uintptr_t)sent.value)
+            sim_violated(run->world, "message %llu is lost", (unsigned long long)sent.first);
+    }
 }
 
 static void append_and_delete(struct restarts *run, unsigned round)
@@ -182,6 +219,9 @@ static void inflict(struct restarts *run, struct myco_disk *disk, enum damage da
     case OLDER_SEGMENT: myco_sim_disk_roll_back(disk, backup, segment); break;
     case OLDER_JOURNAL: myco_sim_disk_roll_back(disk, backup, "journal/"); break;
     case OLDER_DIRECTORY: myco_sim_disk_roll_back(disk, backup, ""); break;
+    case TORN_FILES: sim_segments_tear(disk, &run->random); break;
+    case LOST_FILES: myco_sim_disk_delete(disk, "streams/"); break;
+    case OLDER_FILES: myco_sim_disk_roll_back(disk, backup, "streams/"); break;
     default: myco_sim_disk_flip(disk, segment, offset, (unsigned)draw(run, 0, 7));
     }
 }
@@ -222,6 +262,7 @@ static void damage_one_disk(struct restarts *run)
         await(run, is_healthy, "a node does not recover from an ordinary restart");
     }
     pass(run, draw(run, 100, 600));
+    append_some(run);
     if (!is_violated(run)) {
         disk->ops->list_now(disk, "journal/", find_newest_segment, &segment);
         kill_nodes(run, victim, outage);
@@ -278,6 +319,7 @@ static void run_rounds(struct restarts *run, const char *stream_spec)
             roll_back_follower(run);
         sim_kept_look(run->kept);
         await(run, is_read, "acknowledged keys cannot be read after a restart");
+        read_messages(run);
         append_and_delete(run, round);
     }
     if (!sim_kept_acknowledged(run->kept)) sim_violated(run->world, "no write was acknowledged");
@@ -299,4 +341,5 @@ void sim_restarts_run_seed(const struct sim_options *options, struct sim_outcome
     if (!options->quiet) sim_kept_report(run.kept, stdout);
     sim_world_free(run.world);
     sim_kept_free(run.kept);
+    myco_offsets_free(&run.messages);
 }

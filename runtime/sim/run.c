@@ -9,9 +9,10 @@
 #include "sim/scale_in.h"
 #include "sim/world.h"
 
-#define CHECK_NS    (2 * MYCO_SIM_MS)
-#define FORM_MS_MAX 30000 /* a cluster that nothing disturbs is there by then */
-#define REST_MS     3000  /* from the last operation until everything is the same everywhere */
+#define SEGMENT_SIZE 2048 /* Small, so that every stream has segments. */
+#define CHECK_NS     (2 * MYCO_SIM_MS)
+#define FORM_MS_MAX  30000 /* a cluster that nothing disturbs is there by then */
+#define REST_MS      3000  /* from the last operation until everything is the same everywhere */
 
 void sim_violated(struct sim_world *world, const char *format, ...)
 {
@@ -125,6 +126,7 @@ static int open_core(struct sim_node *node, struct myco_err *err)
         .cluster = "sim",
         .labels = labels,
         .lease_ms = world->options.lease_ms,
+        .segment_size = SEGMENT_SIZE,
         .features_masked = node->older ? ~UINT64_C(0) : 0,
         .voters_apart = world->options.topology && world->options.seed % 2,
         .expect = world->options.nodes < 5 ? world->options.nodes : 5};

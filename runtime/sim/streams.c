@@ -15,7 +15,7 @@
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"
-#include "sim/world.h"
+#include "sim/segments.h"
 
 #define PARTITIONS 2
 #define THINK_MS   60
@@ -310,13 +310,7 @@ static bool streams_idle(const struct sim_world *world)
 
 static const struct core_part *serving(const struct sim_world *world, uint32_t partition)
 {
-    for (unsigned i = 0; i < world->options.nodes; i++) {
-        struct myco_core *core = world->nodes[i].core;
-        struct core_hypha *copy;
-        if (core && core_serve_table(core, world->streams->septum, partition, &copy) == 0)
-            return copy->part;
-    }
-    return NULL;
+    return sim_partition(world, world->streams->septum, partition);
 }
 
 static bool all_settled(const struct core_part *part)
@@ -347,7 +341,7 @@ static void look_at(
                 (unsigned long long)number);
 }
 
-/* All that the partition has, as far as it is at hand; false: some is on its way from the store. */
+/* All that the partition has, as far as it is at hand; false: some is being read from a segment. */
 static bool look_through(struct sim_streams *streams, const struct core_part *part)
 {
     uint64_t *looked = &streams->looked[part->copy->index];
@@ -377,8 +371,11 @@ void sim_streams_verify(struct sim_world *world)
 {
     struct sim_streams *streams = world->streams;
     for (uint32_t i = 0; streams->septum && i < PARTITIONS && !world->violation[0]; i++)
-        if (!look_through(streams, serving(world, i))) /* new since it was settled: at hand */
-            sim_violated(world, "a new message lies in the object store alone");
+        while (!look_through(streams, serving(world, i))) { /* Appended since it was settled. */
+            struct myco_entry entry;
+            sim_message(world, streams->septum, i, streams->looked[i] + 1, &entry);
+            if (world->violation[0]) break;
+        }
     for (uint64_t i = 1; i <= streams->count && streams->seen; i++)
         if (streams->messages[i].at.offset && !streams->seen[i])
             sim_violated(world, "message %llu was acknowledged at %u/%llu, and is lost",
@@ -403,9 +400,9 @@ static void streams_report(struct sim_world *world, FILE *file)
 {
     for (uint32_t i = 0; world->streams->septum && i < PARTITIONS; i++) {
         const struct core_part *part = serving(world, i);
-        if (part && part->segment_count)
-            fprintf(file, "  partition %u: %u segments up to %llu in the store, of %llu\n", i,
-                part->segment_count, (unsigned long long)core_tier_cold(part),
+        if (part && part->storage.sealed)
+            fprintf(file, "  partition %u: %u segments up to %llu, of %llu\n", i,
+                part->storage.segments.run_count, (unsigned long long)part->storage.sealed,
                 (unsigned long long)part->last);
         if (part)
             report_part(part, file);

@@ -10,13 +10,13 @@
 
 #define FORMAT      1
 #define FORMAT_LONG 2
-#define HEAD_SIZE   22 /* what stands before the subject */
 
 void myco_entry_write(const struct myco_entry *entry, struct myco_buf *out)
 {
     bool is_long = entry->subject.size > UINT8_MAX;
-    myco_buf_reserve(out, HEAD_SIZE + (size_t)is_long + entry->subject.size + entry->key.size +
-                              entry->id.size + entry->headers.size + entry->data.size);
+    myco_buf_reserve(out, MYCO_ENTRY_HEAD_SIZE + (size_t)is_long + entry->subject.size +
+                              entry->key.size + entry->id.size + entry->headers.size +
+                              entry->data.size);
     myco_buf_u8(out, is_long ? FORMAT_LONG : FORMAT);
     myco_buf_u64(out, entry->time_ms);
     myco_buf_u64(out, entry->publisher);
@@ -70,10 +70,10 @@ uint64_t myco_key_offset(uint8_t kind, struct myco_slice key)
 
 void myco_entry_key(uint64_t offset, uint8_t key[MYCO_ENTRY_KEY_SIZE])
 {
-    myco_offset_key('m', offset, key);
+    myco_offset_key(MYCO_ENTRY_KIND, offset, key);
 }
 
 uint64_t myco_entry_offset(struct myco_slice key)
 {
-    return myco_key_offset('m', key);
+    return myco_key_offset(MYCO_ENTRY_KIND, key);
 }

@@ -4,7 +4,9 @@
 
 #include "base/buf.h"
 
-#define MYCO_ENTRY_KEY_SIZE    9 /* 'm', then the offset, big-endian: in the order of keys */
+#define MYCO_ENTRY_KIND        'm'
+#define MYCO_ENTRY_KEY_SIZE    9  /* 'm', then the offset, big-endian: in the order of keys */
+#define MYCO_ENTRY_HEAD_SIZE   22 /* The bytes before the subject. */
 #define MYCO_ENTRY_OFFSET_MAX  ((UINT64_C(1) << 48) - 1)
 #define MYCO_ENTRY_TEXT_MAX    255 /* partition key, id */
 #define MYCO_ENTRY_HEADERS_MAX 65535

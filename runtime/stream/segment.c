@@ -1,46 +1,82 @@
-/* Segments as bytes: the record in the table, and the object. */
+/* The record of a segment:
+ *
+ *     u8 format │ u64 first │ u64 last │ u64 first_ms │ u64 last_ms │ u64 size │ u32 crc │ str name
+ *
+ * Format 3 continues with u8 offloaded, u64 bytes, u32 catalog_at and u32 directory_at. Then follow
+ * two varints for each run of members: the gap before it, and its length minus one.
+ *
+ * The legacy formats continue with the u32 number of offsets that have no message. Format 1 lists
+ * them as u64, and format 2 has one bit for each offset of the segment. */
 #include "stream/segment.h"
 
 #include <string.h>
 
-#include "base/mem.h"
+enum { FORMAT_LIST = 1, FORMAT_BITMAP = 2, FORMAT_RUNS = 3 };
 
-#define FORMAT        1
-#define FORMAT_BITMAP 2 /* A record with a bitmap instead of a list of removed offsets. */
-#define RECORD_FIXED  (1 + 5u * 8 + 4 + 4 + 4) /* without the name, and what is gone */
+#define LEGACY_SPAN_MAX 262144u
 
-/* ── keys ── */
-
-void myco_segment_key(uint64_t first, uint8_t key[MYCO_SEGMENT_KEY_SIZE])
+void myco__varint_write(struct myco_buf *out, uint64_t value)
 {
-    myco_entry_key(first, key);
-    key[0] = 't';
+    uint8_t bytes[10];
+    size_t size = 0;
+    for (; value >= 0x80; value >>= 7) bytes[size++] = (uint8_t)(value | 0x80);
+    bytes[size++] = (uint8_t)value;
+    myco_buf_bytes(out, bytes, size);
 }
 
-uint64_t myco_segment_first(struct myco_slice key)
+uint64_t myco__varint_read(struct myco_reader *in)
 {
-    uint8_t as_entry[MYCO_SEGMENT_KEY_SIZE];
-    if (key.size != sizeof as_entry || *(const char *)key.data != 't') return 0;
-    memcpy(as_entry, key.data, sizeof as_entry);
-    as_entry[0] = 'm';
-    return myco_entry_offset(myco_bytes(as_entry, sizeof as_entry));
+    uint64_t value = 0;
+    for (unsigned shift = 0; shift < 63 && in->at < in->end; shift += 7) {
+        uint8_t byte = *in->at++;
+        value |= (uint64_t)(byte & 0x7f) << shift;
+        if (byte < 0x80) return value;
+    }
+    in->bad = true;
+    return 0;
 }
 
-/* ── the record ── */
+/* ── Writing ── */
 
-static size_t bitmap_size(const struct myco_segment *segment)
+static void write_runs(
+    const struct myco_segment *segment, const struct myco_offsets *members, struct myco_buf *out)
 {
-    return (segment->last - segment->first) / 8 + 1;
+    uint64_t next = segment->first;
+    myco_buf_u8(out, segment->is_offloaded);
+    myco_buf_u64(out, segment->bytes);
+    myco_buf_u32(out, segment->catalog_at);
+    myco_buf_u32(out, segment->directory_at);
+    MYCO_RUNS_EACH (run, members, segment->first) {
+        if (run.first > segment->last) break;
+        if (run.last > segment->last) run.last = segment->last;
+        myco__varint_write(out, run.first - next);
+        myco__varint_write(out, run.last - run.first);
+        next = run.last + 1;
+    }
 }
 
-static bool needs_bitmap(const struct myco_segment *segment)
+static void write_gaps(const struct myco_segment *segment, const struct myco_offsets *members,
+    bool as_bitmap, struct myco_buf *out)
 {
-    return segment->gone_count > MYCO_SEGMENT_GONE_MAX;
+    uint8_t bits = 0;
+    for (uint64_t at = segment->first; at <= segment->last; at++) {
+        unsigned bit = (unsigned)((at - segment->first) % 8);
+        bool is_gone = !myco_offsets_has(members, at);
+        bits |= (uint8_t)(is_gone << bit);
+        if (is_gone && !as_bitmap) myco_buf_u64(out, at);
+        if (bit < 7 && at < segment->last) continue;
+        if (as_bitmap) myco_buf_u8(out, bits);
+        bits = 0;
+    }
 }
 
-void myco_segment_write(const struct myco_segment *segment, struct myco_buf *out)
+void myco_segment_write(
+    const struct myco_segment *segment, const struct myco_offsets *members, struct myco_buf *out)
 {
-    myco_buf_u8(out, needs_bitmap(segment) ? FORMAT_BITMAP : FORMAT);
+    uint64_t gone = segment->last + 1 - segment->first -
+                    myco_offsets_count(members, segment->first, segment->last);
+    bool as_bitmap = gone > MYCO_SEGMENT_GONE_MAX;
+    myco_buf_u8(out, !segment->is_legacy ? FORMAT_RUNS : as_bitmap ? FORMAT_BITMAP : FORMAT_LIST);
     myco_buf_u64(out, segment->first);
     myco_buf_u64(out, segment->last);
     myco_buf_u64(out, segment->first_ms);
@@ -48,47 +84,61 @@ void myco_segment_write(const struct myco_segment *segment, struct myco_buf *out
     myco_buf_u64(out, segment->size);
     myco_buf_u32(out, segment->crc);
     myco_buf_str(out, segment->name);
-    myco_buf_u32(out, segment->gone_count);
-    if (needs_bitmap(segment)) {
-        myco_buf_bytes(out, segment->gone, bitmap_size(segment));
+    if (!segment->is_legacy) {
+        write_runs(segment, members, out);
         return;
     }
-    for (uint64_t at = segment->first; segment->gone && at <= segment->last; at++)
-        if (myco_segment_is_gone(segment, at)) myco_buf_u64(out, at);
+    myco_buf_u32(out, (uint32_t)gone);
+    write_gaps(segment, members, as_bitmap, out);
 }
 
-size_t myco_segment_record_size(const struct myco_segment *segment)
-{
-    return RECORD_FIXED + strlen(segment->name) +
-           (needs_bitmap(segment) ? bitmap_size(segment) : 8u * segment->gone_count);
-}
+/* ── Reading ── */
 
-static bool read_gone(struct myco_reader *in, struct myco_segment *segment)
+static bool read_runs(
+    struct myco_reader *in, struct myco_segment *segment, struct myco_offsets *members)
 {
-    uint64_t before = 0;
-    uint32_t count = myco_read_u32(in);
-    if (in->bad || count > MYCO_SEGMENT_GONE_MAX || myco_read_left(in) != count * 8u) return false;
-    while (segment->gone_count < count) {
-        uint64_t offset = myco_read_u64(in);
-        if (offset <= before || offset < segment->first || offset > segment->last) return false;
-        myco_segment_add_gone(segment, offset);
-        before = offset;
+    uint64_t next = segment->first;
+    segment->is_offloaded = myco_read_u8(in);
+    segment->bytes = myco_read_u64(in);
+    segment->catalog_at = myco_read_u32(in);
+    segment->directory_at = myco_read_u32(in);
+    while (myco_read_left(in) && !in->bad) {
+        uint64_t first = next + myco__varint_read(in), more = myco__varint_read(in);
+        if (first > segment->last || more > segment->last - first ||
+            more >= MYCO_SEGMENT_COUNT_MAX - segment->count)
+            return false;
+        if (members) myco_offsets_add(members, first, first + more, NULL);
+        segment->count += (uint32_t)more + 1;
+        next = first + more + 1;
     }
-    return true;
+    return !in->bad && next == segment->last + 1 && segment->catalog_at < segment->directory_at &&
+           segment->directory_at < segment->size && segment->size <= UINT32_MAX;
 }
 
-static bool read_bitmap(struct myco_reader *in, struct myco_segment *segment)
+static bool read_gaps(struct myco_reader *in, bool as_bitmap, struct myco_segment *segment,
+    struct myco_offsets *members)
 {
-    uint32_t count = myco_read_u32(in);
-    struct myco_slice bitmap = myco_read_bytes(in, bitmap_size(segment));
-    if (!myco_read_done(in)) return false;
-    segment->gone = myco_memdup(bitmap.data, bitmap.size);
-    for (size_t i = 0; i < bitmap.size; i++)
-        segment->gone_count += (uint32_t)__builtin_popcount(segment->gone[i]);
-    return segment->gone_count == count && needs_bitmap(segment);
+    uint64_t span = segment->last + 1 - segment->first, next = segment->first;
+    uint32_t count = myco_read_u32(in), found = 0;
+    if (span > LEGACY_SPAN_MAX || as_bitmap != (count > MYCO_SEGMENT_GONE_MAX)) return false;
+    struct myco_slice bitmap = myco_read_bytes(in, as_bitmap ? (span + 7) / 8 : 0);
+    for (uint64_t i = 0; !in->bad && i < (as_bitmap ? span : count); i++) {
+        if (as_bitmap && !(((const uint8_t *)bitmap.data)[i / 8] >> i % 8 & 1)) continue;
+        uint64_t gone = as_bitmap ? segment->first + i : myco_read_u64(in);
+        if (gone < next || gone > segment->last) return false;
+        if (members) myco_offsets_add(members, next, gone - 1, NULL);
+        next = gone + 1;
+        found++;
+    }
+    if (members) myco_offsets_add(members, next, segment->last, NULL);
+    segment->is_legacy = segment->is_offloaded = true;
+    segment->count = (uint32_t)span;
+    segment->bytes = segment->size;
+    return myco_read_done(in) && found == count;
 }
 
-bool myco_segment_read(struct myco_slice bytes, struct myco_segment *segment)
+bool myco_segment_read(
+    struct myco_slice bytes, struct myco_segment *segment, struct myco_offsets *members)
 {
     struct myco_reader in = myco_reader(bytes.data, bytes.size);
     uint8_t format = myco_read_u8(&in);
@@ -100,75 +150,10 @@ bool myco_segment_read(struct myco_slice bytes, struct myco_segment *segment)
     segment->size = myco_read_u64(&in);
     segment->crc = myco_read_u32(&in);
     myco_read_str(&in, segment->name, sizeof segment->name);
-    bool spans = segment->first && segment->last <= MYCO_ENTRY_OFFSET_MAX &&
-                 segment->last >= segment->first &&
-                 segment->last - segment->first < MYCO_SEGMENT_SPAN_MAX;
-    if (!in.bad && spans && format == FORMAT && read_gone(&in, segment)) return true;
-    if (!in.bad && spans && format == FORMAT_BITMAP && read_bitmap(&in, segment)) return true;
-    myco_segment_free(segment);
-    return false;
-}
-
-void myco_segment_free(struct myco_segment *segment)
-{
-    myco_free(segment->gone);
-    segment->gone = NULL;
-    segment->gone_count = 0;
-}
-
-/* ── what was taken out ── */
-
-bool myco_segment_is_gone(const struct myco_segment *segment, uint64_t offset)
-{
-    uint64_t bit = offset - segment->first;
-    if (!segment->gone || offset < segment->first || offset > segment->last) return false;
-    return segment->gone[bit / 8] >> (bit % 8) & 1;
-}
-
-void myco_segment_add_gone(struct myco_segment *segment, uint64_t offset)
-{
-    uint64_t bit = offset - segment->first;
-    if (myco_segment_is_gone(segment, offset)) return;
-    if (!segment->gone) segment->gone = myco_alloc(bitmap_size(segment));
-    segment->gone[bit / 8] |= (uint8_t)(1u << (bit % 8));
-    segment->gone_count++;
-}
-
-/* ── the object ── */
-
-void myco_segment_begin(struct myco_buf *object)
-{
-    myco_buf_u8(object, FORMAT);
-}
-
-void myco_segment_append(struct myco_buf *object, uint64_t offset, struct myco_slice entry)
-{
-    myco_buf_u64(object, offset);
-    myco_buf_slice(object, entry);
-}
-
-uint32_t *myco_segment_index(struct myco_slice object, uint64_t first, uint64_t last)
-{
-    struct myco_reader in = myco_reader(object.data, object.size);
-    uint64_t before = first - 1;
-    uint32_t *places = myco_alloc((last - first + 1) * sizeof *places);
-    bool good = object.size <= UINT32_MAX && myco_read_u8(&in) == FORMAT;
-    while (good && myco_read_left(&in)) {
-        uint64_t offset = myco_read_u64(&in);
-        size_t place = object.size - myco_read_left(&in);
-        struct myco_entry entry;
-        good = myco_entry_read(myco_read_slice(&in), &entry) && !in.bad && offset > before &&
-               offset <= last;
-        if (good) places[offset - first] = (uint32_t)place;
-        before = offset;
-    }
-    if (good) return places;
-    myco_free(places);
-    return NULL;
-}
-
-struct myco_slice myco_segment_at(struct myco_slice object, uint32_t place)
-{
-    struct myco_reader in = myco_reader((const char *)object.data + place, object.size - place);
-    return myco_read_slice(&in);
+    if (in.bad || !segment->first || segment->last < segment->first ||
+        segment->last > MYCO_ENTRY_OFFSET_MAX)
+        return false;
+    if (format == FORMAT_RUNS) return read_runs(&in, segment, members);
+    return (format == FORMAT_LIST || format == FORMAT_BITMAP) &&
+           read_gaps(&in, format == FORMAT_BITMAP, segment, members);
 }

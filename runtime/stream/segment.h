@@ -1,47 +1,49 @@
-/* A segment: messages of a partition that left its table for an object of the store. The object has
- * them in their order; the table keeps a record of it, under the offset of its first message. */
+/* A segment is an immutable run of a partition's messages, stored as a file on each replica and as
+ * an object in the store (segment_file.h). The partition's table has a record of it, which this file
+ * encodes. */
 #ifndef MYCO_STREAM_SEGMENT_H
 #define MYCO_STREAM_SEGMENT_H
 
 #include "base/buf.h"
 #include "stream/entry.h"
+#include "stream/offsets.h"
 
-#define MYCO_SEGMENT_KEY_SIZE  9       /* 't', then the first offset, big-endian */
-#define MYCO_SEGMENT_SPAN_MAX  262144u /* offsets of one segment */
-#define MYCO_SEGMENT_GONE_MAX  4096u   /* More removed messages need the feature subject_index. */
+#define MYCO_SEGMENT_KIND      't' /* The record's key is this letter and the first offset. */
 #define MYCO_SEGMENT_NAME_SIZE 96
+#define MYCO_SEGMENT_COUNT_MAX 32768u /* Messages of one segment. */
+/* Version 0.2 lists at most this many removed messages without the feature subject_index. */
+#define MYCO_SEGMENT_GONE_MAX 4096u
 
 struct myco_segment {
-    uint64_t first, last;       /* offsets */
-    uint64_t first_ms, last_ms; /* times of the log */
-    uint64_t size;              /* of the object, in bytes */
-    uint32_t crc;               /* CRC32C of it */
-    uint32_t gone_count;
-    uint8_t *gone; /* Owned. One bit per offset, set if it has no message. May be NULL. */
-    char name[MYCO_SEGMENT_NAME_SIZE]; /* the key of the object */
+    uint64_t first, last;       /* Offsets. */
+    uint64_t first_ms, last_ms; /* The times of those two messages. */
+    uint64_t size;              /* Of the file. */
+    uint32_t crc;               /* CRC32C of the file. */
+    uint32_t count;             /* The messages that the segment was created with. */
+    uint64_t bytes;             /* The sum of myco_message_bytes() for those messages. */
+    uint32_t catalog_at, directory_at;
+    bool is_offloaded; /* Only the object store has it. */
+    /* Version 0.2 or earlier wrote it. It is offloaded, `count` and `bytes` are upper bounds, and
+     * the object has no catalog or directory. */
+    bool is_legacy;
+    char name[MYCO_SEGMENT_NAME_SIZE]; /* The key of the object. */
 };
 
-void myco_segment_key(uint64_t first, uint8_t key[MYCO_SEGMENT_KEY_SIZE]);
-/* 0: it is not the key of a segment. */
-uint64_t myco_segment_first(struct myco_slice key);
+/* What a message counts towards its stream's size: its entry and its offset. */
+static inline uint64_t myco_message_bytes(size_t entry_size)
+{
+    return entry_size + sizeof(uint64_t);
+}
 
-/* The record. */
-void myco_segment_write(const struct myco_segment *segment, struct myco_buf *out);
-size_t myco_segment_record_size(const struct myco_segment *segment);
-/* false: malformed; then nothing is owned. Else free it. */
-bool myco_segment_read(struct myco_slice bytes, struct myco_segment *segment);
-void myco_segment_free(struct myco_segment *segment);
+/* `members` are the offsets of its messages. Offsets outside the segment are ignored. */
+void myco_segment_write(
+    const struct myco_segment *segment, const struct myco_offsets *members, struct myco_buf *out);
+/* Returns false if the record is malformed. Adds to `members`, unless that is NULL. */
+bool myco_segment_read(
+    struct myco_slice bytes, struct myco_segment *segment, struct myco_offsets *members);
 
-bool myco_segment_is_gone(const struct myco_segment *segment, uint64_t offset);
-/* The offset must be within the segment. */
-void myco_segment_add_gone(struct myco_segment *segment, uint64_t offset);
-
-/* The object: a format, then u64 offset and slice entry of each message. */
-void myco_segment_begin(struct myco_buf *object);
-void myco_segment_append(struct myco_buf *object, uint64_t offset, struct myco_slice entry);
-/* Where each message is: `places[offset - first]`, 0: not there. Gives; NULL: malformed. */
-uint32_t *myco_segment_index(struct myco_slice object, uint64_t first, uint64_t last);
-/* Lends; the place is not 0. */
-struct myco_slice myco_segment_at(struct myco_slice object, uint32_t place);
+/* LEB128, as in records and catalogs. */
+void myco__varint_write(struct myco_buf *out, uint64_t value);
+uint64_t myco__varint_read(struct myco_reader *in);
 
 #endif

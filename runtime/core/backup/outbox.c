@@ -4,6 +4,7 @@
 #include "core/backup/maintenance.h"
 #include "core/backup/moves.h"
 #include "core/shards/active.h"
+#include "core/stream/stream.h"
 #include "store/shard_compare.h"
 
 #define RUN_SECTIONS    16   /* Consecutive small sections are merged from this many on. */
@@ -325,6 +326,9 @@ static bool start_snapshot(
     const struct persist_export *current = persist->large_snapshot;
     if (!myco_hypha_serving(copy->hypha)) return false;
     if (is_large(persist, size) && current && !persist_export_is_read(current)) return false;
+    const struct persist_uploaded *known = persist_uploaded_of(persist, copy);
+    if (!core_stream_may_back_up(copy, !known->to || known->rewrite == PERSIST_REWRITE_REQUIRED))
+        return false;
     export->image = myco_hypha_export_begin(copy->hypha);
     start_export(persist, export, copy, size);
     if (export->state == EXPORT_LARGE) persist->large_snapshot = export;

@@ -16,7 +16,7 @@
 #include "core/backup/maintenance.h"
 #include "core/member/idle_sleep.h"
 #include "core/shards/replicas.h"
-#include "core/stream/stream.h"
+#include "core/stream/segments.h"
 
 #define REQUEST_MS         10000
 #define WRITES_PER_REQUEST 50
@@ -71,8 +71,9 @@ static void need_for_manifest(const char *key, uint64_t size, void *data)
 
 static void need_segments(struct core_persist *persist, const struct core_hypha *copy)
 {
-    for (uint32_t i = 0; i < copy->part->segment_count; i++) {
-        const struct myco_segment *segment = &copy->part->segments[i];
+    MYCO_RUNS_EACH (run, &copy->part->storage.segments, 1) {
+        if (core_segment_is(run.value, CORE_UNSENT)) continue;
+        const struct myco_segment *segment = &((struct core_segment *)run.value)->record;
         struct persist_needed *object = need(persist, segment->name, segment->size);
         object->septum = copy->septum;
         object->partition = copy->index;
@@ -91,7 +92,7 @@ static void collect_needed(struct core_persist *persist)
     verify->has_segments = false;
     if (verify->epoch) myco_chain_each_needed(persist->chain, need_for_manifest, persist);
     MYCO_MAP_EACH (struct core_hypha, copy, &persist->core->copies->all)
-        if (copy->part && myco_hypha_serving(copy->hypha) && core_store_usable(persist->core))
+        if (copy->part && core_part_leads(copy->part) && core_store_usable(persist->core))
             need_segments(persist, copy);
     for (uint32_t at = 0; (object = myco_map_next(&verify->needed, &at, &hash));)
         if (object->pass != verify->begun) myco_free(myco_map_del(&verify->needed, hash));
@@ -99,13 +100,17 @@ static void collect_needed(struct core_persist *persist)
 
 /* ── Damage ── */
 
-/* Returns false if the object was replaced during the pass, which makes its state irrelevant. */
+/* Returns false if the object was replaced during the pass, which makes its state irrelevant, or if it
+ * is a segment that the nodes still have. */
 static bool start_repair(struct core_persist *persist, const struct persist_needed *object)
 {
     if (object->septum) {
         const struct core_hypha *copy =
             core_hypha_find(persist->core, object->septum, object->partition);
-        return copy && copy->part && core_tier_segment(copy->part, object->last);
+        struct core_segment *segment =
+            copy && copy->part ? core_segment_at(copy->part, object->last) : NULL;
+        return segment && strcmp(segment->record.name, object->key) == 0 &&
+               !core_stream_upload_again(segment);
     }
     if (!still_leads(persist)) return false;
     if (object->key[0] != 'm') return persist_rewrite_mark(persist, object->key, PERSIST_DAMAGED);

@@ -130,6 +130,7 @@ static void propose(enum myco_propose what, uint64_t node, uint64_t generation, 
 static void replaced(void *data)
 {
     core_activate(data);
+    ((struct core_hypha *)data)->was_replaced = true;
     core_expire_reset(data);
     core_part_free(data); /* counted anew */
     core_save(data);
@@ -183,7 +184,8 @@ static struct core_hypha *make(struct myco_core *core, uint64_t stream)
         .committed = committed,
         .data = copy,
         .closed = closed,
-        .copy_room = core_move_room};
+        .copy_room = core_move_room,
+        .lacks_files = core_stream_lacks_files};
     copy->hypha = myco_hypha_new(&options, &effects);
     myco_map_put(&core->copies->all, stream, copy);
     MYCO_DEBUG(core->env->log, "mycel", "creating a shard replica", "stream=%llx",

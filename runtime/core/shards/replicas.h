@@ -31,6 +31,8 @@ struct core_hypha {
     struct core_backlog_index *backlog; /* At a primary, one for each writer (serve/backlog.c). */
     bool backlog_full;                  /* The last eviction found only unwritten entries. */
     bool granted_leases;                /* A loader has used it (serve/backing.c). */
+    bool was_replaced; /* It got a whole state, whose segment files have not been checked yet. */
+    bool lacks_files;  /* As last reported to its primary. */
     bool moving;
     bool watch_due;
     bool was_replica;                 /* It has applied writes of another primary. */

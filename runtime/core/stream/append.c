@@ -16,6 +16,7 @@
 #include "core/stream/deadlines.h"
 #include "core/stream/indexing.h"
 #include "core/stream/removal.h"
+#include "core/stream/segments.h"
 #include "stream/headers.h"
 
 #define ROLLUP_MAX   60000u /* The deletions and the new messages must fit into one record. */
@@ -248,11 +249,10 @@ static int64_t growth_of(
     const struct core_part *part, const struct append *ask, const struct myco_write *writes)
 {
     const struct myco_septum_options *options = core_part_options(part);
-    const struct myco_table *table = myco_hypha_table(part->copy->hypha);
     int64_t bytes = 0;
     if (!options->size_max || !myco_septum_refuses(options)) return 0;
     for (uint32_t i = 0; i < ask->count; i++)
-        bytes += (int64_t)myco_table_cost(table, writes[i].key.size, writes[i].value.size, 0);
+        bytes += (int64_t)myco_message_bytes(writes[i].value.size);
     MYCO_OFFSETS_EACH (at, &ask->replaced, 1, UINT64_MAX)
         bytes -= (int64_t)core_part_latest_cost(part, at);
     return bytes;
@@ -398,8 +398,9 @@ static int index_messages(
             continue;
         if (options->subject_refuses) return MYCO_ENOSPC;
         if (oldest >= part->next) myco_offsets_add(&ask->superseded, oldest, oldest, NULL);
-        /* A record cannot write a key twice, nor rewrite any number of segments. */
-        if (oldest >= part->next || (i && oldest <= core_tier_cold(part)))
+        /* A record cannot write a key twice, nor rewrite any number of legacy segments. */
+        if (oldest >= part->next ||
+            (i && oldest <= part->storage.sealed && !core_segments_enabled(part->copy->core)))
             myco_offsets_add(&part->release.review, oldest, oldest, NULL);
         else
             core_removal_add(part, &ask->replaced, oldest);
@@ -418,11 +419,14 @@ static void remove_superseded(struct core_part *part, const struct append *ask)
 /* A full stream accepts such an append, or nobody could delete a key from a full bucket. */
 static bool frees_space(const struct core_part *part, const struct append *ask)
 {
-    struct myco_entry old;
     uint64_t oldest = myco_offsets_next(&ask->replaced, 1);
+    const struct message *message = ask->messages;
+    struct myco_entry old;
     if (!oldest || ask->count > 1) return false;
-    return ask->messages->data.size <= (core_part_latest(part, oldest, &old) ? old.data.size : 0) ||
-           ask->replaced.count > 1;
+    if (!message->data.size || ask->replaced.count > 1) return true;
+    if (core_part_latest(part, oldest, &old)) return message->data.size <= old.data.size;
+    return myco_message_bytes(MYCO_ENTRY_HEAD_SIZE + message->subject.size + message->key.size +
+                              message->data.size) <= core_part_latest_cost(part, oldest);
 }
 
 /* ── Admission ── */
@@ -446,7 +450,7 @@ static int is_full(const struct core_part *part, const struct append *ask,
 {
     if (core_space_low(part->copy->core)) return MYCO_ENOSPC;
     if (myco_septum_refuses(options) && is_at_limit(part, ask, options)) return MYCO_ENOSPC;
-    return core_tier_full(part, options) || core_retention_blocks(part) ? MYCO_EFULL : 0;
+    return core_sealing_blocks(part, options) || core_retention_blocks(part) ? MYCO_EFULL : 0;
 }
 
 static int reject(struct core_part *part, struct core_token *token, int status, const char *message)

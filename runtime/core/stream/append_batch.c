@@ -131,7 +131,7 @@ static int find_payload(const struct batch *batch, uint64_t offset, struct myco_
         entry.data = batch->append.messages[offset - part->next].data;
     else if (!core_part_latest(part, offset, &entry) &&
              core_part_find(part, offset, NULL, &entry) != CORE_FOUND)
-        return core_tier_lost(part, offset, &err) ? MYCO_ECORRUPT : MYCO_EUNAVAILABLE;
+        return core_part_lost(part, offset, &err) ? MYCO_ECORRUPT : MYCO_EUNAVAILABLE;
     *payload = entry.data;
     return 0;
 }

@@ -11,7 +11,7 @@ struct core_consumer_part {
     uint32_t question;      /* the number of the next one, or of the one that is asked */
     struct core_op *fetch, *settle;
     struct myco_buf settled, sent; /* to be told to the primary; on their way */
-    struct myco_err obstacle; /* From the last reply, if it had one: see core_tier_obstacle(). */
+    struct myco_err obstacle; /* From the last reply, if it had one: see core_part_obstacle(). */
     bool counts_missed;       /* The reply to `fetch` starts with the number of missed messages. */
     bool joined, again;
     bool gone;   /* the stream was deleted */

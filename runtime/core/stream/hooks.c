@@ -3,12 +3,15 @@
 
 #include "core/stream/indexing.h"
 #include "core/stream/maintenance.h"
+#include "core/stream/segments.h"
 
 static void open(struct myco_core *core)
 {
     core->streams = myco_alloc(sizeof *core->streams);
     myco_list_init(&core->streams->consumers);
-    myco_list_init(&core->streams->loaded);
+    myco_list_init(&core->streams->storage.requests);
+    myco_list_init(&core->streams->storage.cache.extents);
+    myco_list_init(&core->streams->storage.files.released);
 }
 
 static void committed(struct core_hypha *copy, const struct myco_write *write, uint64_t time_ms)
@@ -26,8 +29,8 @@ static void gone(struct core_hypha *copy)
 static void stop(struct myco_core *core)
 {
     core_consumers_close(core);
-    core_tier_close(core);
     core_indexes_stop(core);
+    core_storage_stop(core);
     core_bound_close(core);
 }
 
@@ -43,6 +46,7 @@ static void free_all(struct myco_core *core)
 }
 
 const struct core_room core_stream_room = {.open = open,
+    .peer_down = core_fetch_peer_down,
     .septum = core_bound_changed,
     .committed = committed,
     .gone = gone,

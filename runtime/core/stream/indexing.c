@@ -3,6 +3,7 @@
 
 #include "core/shards/replicas.h"
 #include "core/stream/removal.h"
+#include "core/stream/segments.h"
 
 #define STEP_READS    4096 /* Messages per event-loop iteration, plus those appended meanwhile. */
 #define VIEW_IDLE_MS  60000
@@ -29,25 +30,53 @@ void core_index_reset_pending(struct core_part *part)
         if (core_part_latest(part, at, &entry)) myco_subject_index_add(index, at, entry.subject);
 }
 
+/* Indexes the live messages of a segment from the cursor on. Returns false if it has to wait. */
+static bool index_segment(struct core_part *part, struct core_segment *segment)
+{
+    struct core_index *index = &part->index;
+    struct myco_catalog_reader reader;
+    if (core_segment_catalog(segment, &reader) != CORE_FOUND) return false;
+    bool has_more = myco_catalog_next(&reader);
+    MYCO_RUNS_EACH (run, &part->live, index->cursor) {
+        for (uint64_t at = run.first; at <= run.last; at++) {
+            if (at > segment->record.last) return true;
+            while (has_more && reader.offset < at) has_more = myco_catalog_next(&reader);
+            if (has_more && reader.offset == at)
+                myco_subject_index_add(
+                    index->subjects, at, myco_bytes(reader.subject, reader.subject_size));
+            else /* The first release did not record a segment's gaps. */
+                core_part_removed(part, at, at);
+        }
+    }
+    return true;
+}
+
 static void build(void *data)
 {
     struct core_part *part = data;
     struct core_index *index = &part->index;
-    uint64_t budget = STEP_READS + part->last - index->last;
+    int64_t budget = (int64_t)(STEP_READS + part->last - index->last);
     index->last = part->last;
     MYCO_OFFSETS_EACH (at, &part->live, index->cursor, part->last) {
+        struct core_segment *segment = core_segment_at(part, at);
         struct myco_entry entry;
         index->cursor = at;
-        if (!budget--) {
+        if (budget-- <= 0) {
             core_index_resume(part);
             return;
+        }
+        if (segment && !myco_offsets_has(&part->storage.staged, at)) {
+            if (!index_segment(part, segment)) return;
+            budget -= segment->record.count;
+            at = segment->record.last;
+            continue;
         }
         enum core_found found = core_part_find(part, at, NULL, &entry);
         if (found == CORE_LATER) return;
         if (found == CORE_FOUND)
             myco_subject_index_add(index->subjects, at, entry.subject);
         else
-            core_part_removed(part, at, at); /* Older versions did not record a segment's gaps. */
+            core_part_removed(part, at, at);
     }
     index->cursor = 0;
     index->used_ms = myco_now_ms(part->copy->core->env);
@@ -72,7 +101,7 @@ int core_index_require(struct core_part *part)
         build(part);
     }
     if (!index->cursor) return 0;
-    return core_tier_lost(part, index->cursor, &err) ? MYCO_ECORRUPT : MYCO_EUNAVAILABLE;
+    return core_part_lost(part, index->cursor, &err) ? MYCO_ECORRUPT : MYCO_EUNAVAILABLE;
 }
 
 int core_index_select(struct core_part *part, struct myco_slice filter, uint64_t latest_at,

@@ -3,8 +3,8 @@
  * The index is derived from the messages and is never stored, so it cannot disagree with them after
  * a restart, a move or a restore. If the stream's options depend on subjects, every replica has the
  * index, and a failover does not wait for it. Otherwise, the primary builds it for the first query,
- * and frees it when it is no longer used. Building reads each message once, in steps, including
- * those in the object store.
+ * and frees it when it is no longer used. Building reads the table and the catalog of each segment, in
+ * steps.
  *
  * A primary also indexes its uncommitted appends, because conditions and limits must count them.
  * Whoever answers a read must therefore ignore the offsets above `part->last`. */
@@ -17,7 +17,7 @@
 /* Returns the index if it is complete, or NULL. */
 struct myco_subject_index *core_index_of(const struct core_part *part);
 /* Starts to build the index if necessary. Returns 0 if it is complete, EUNAVAILABLE while it is
- * being built, and ECORRUPT if the object store has lost a segment. */
+ * being built, and ECORRUPT if a segment is lost. */
 int core_index_require(struct core_part *part);
 /* As myco_subject_index_select(), with the errors of core_index_require(). Selecting all messages
  * needs no index. */

@@ -5,6 +5,9 @@
 #include "core/client/op.h"
 #include "core/shards/replicas.h"
 #include "core/stream/maintenance.h"
+#include "core/stream/segments.h"
+
+#define LOOK_WAIT_MS 200
 
 static uint64_t lag_of(const struct core_group *group, struct myco_group_counts *counts)
 {
@@ -49,26 +52,48 @@ static void pack_groups(msgpack_packer *pack, struct core_part *part, const char
     }
 }
 
+/* A look does not download an offloaded segment for the time of one message. */
+static bool find_oldest(struct core_part *part, uint64_t *time_ms)
+{
+    const struct core_segment *segment = core_segment_at(part, part->first);
+    if (!segment || !segment->record.is_offloaded || part->oldest.offset == part->first)
+        return core_part_oldest(part, time_ms);
+    *time_ms = segment->record.first_ms;
+    return true;
+}
+
+bool core_part_look_waits(struct core_part *part)
+{
+    uint64_t now_ms = myco_now_ms(part->copy->core->env) + 1, time_ms;
+    uint64_t *since_ms = &part->oldest.awaited_ms;
+    if (find_oldest(part, &time_ms) && !core_segments_count(part, CORE_UNMEASURED) &&
+        !core_segments_count(part, CORE_EMPTY))
+        *since_ms = 0;
+    else if (!*since_ms || *since_ms + 10 * LOOK_WAIT_MS < now_ms)
+        *since_ms = now_ms;
+    return *since_ms && now_ms < *since_ms + LOOK_WAIT_MS;
+}
+
 void core_part_look(struct core_part *part, const char *only_group, struct myco_buf *out)
 {
     msgpack_packer pack;
-    struct myco_entry entry = {0};
+    const struct core_storage *storage = &part->storage;
+    uint64_t files = core_segments_count(part, CORE_LOCAL), first_ms;
+    find_oldest(part, &first_ms);
     myco_pack_init(&pack, out);
-    msgpack_pack_map(&pack, 11);
+    msgpack_pack_map(&pack, 13);
     myco_pack_key_u64(&pack, "partition", part->copy->index);
     myco_pack_key_u64(&pack, "first", part->first);
     myco_pack_key_u64(&pack, "last", part->last);
     myco_pack_key_u64(&pack, "messages", part->live.count);
     myco_pack_key_u64(&pack, "trimmed", core_part_trimmed(part));
-    myco_pack_key_u64(&pack, "bytes", core_part_bytes(part));
-    myco_pack_key_u64(&pack, "stored", part->stored);
-    myco_pack_key_u64(&pack, "segments", part->segment_count);
+    myco_pack_key_u64(&pack, "bytes", storage->unsealed_bytes + storage->local_bytes);
+    myco_pack_key_u64(&pack, "stored", storage->offloaded_bytes);
+    myco_pack_key_u64(&pack, "segments", storage->segments.run_count - files);
+    myco_pack_key_u64(&pack, "files", files);
+    myco_pack_key_u64(&pack, "file_bytes", part->copy->file_bytes);
     myco_pack_key_u64(&pack, "asked", part->asked_count);
-    if (part->segment_count)
-        entry.time_ms = part->segments[0].first_ms;
-    else if (part->last >= part->first)
-        core_part_find(part, part->first, NULL, &entry);
-    myco_pack_key_u64(&pack, "first_ms", entry.time_ms);
+    myco_pack_key_u64(&pack, "first_ms", first_ms);
     myco_pack_str(&pack, "groups");
     pack_groups(&pack, part, only_group);
 }
@@ -127,7 +152,7 @@ void core_consumer_lag_pack(struct myco_core *core, msgpack_packer *pack)
 
 void core_streams_measure(struct myco_core *core)
 {
-    core_tier_tick(core);
+    core_storage_tick(core);
     MYCO_METRIC_SET(core->env->metrics, STREAM_LAG, core->copies->stream_lag);
 }
 

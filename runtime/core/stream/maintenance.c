@@ -8,6 +8,7 @@
 #include "core/stream/indexing.h"
 #include "core/stream/removal.h"
 #include "core/stream/removed_ids.h"
+#include "core/stream/segments.h"
 
 #define CLEANUP_MS 60000 /* Old message IDs and silent group members are dropped this often. */
 
@@ -32,21 +33,17 @@ static uint64_t group_delay_ms(const struct core_group *group, uint64_t now_ms)
 /* The time until the oldest message is too old. */
 static uint64_t retention_delay_ms(const struct core_part *part, uint64_t ttl_ms)
 {
-    struct myco_entry entry;
     if (!ttl_ms || ttl_ms > UINT64_MAX / 2 || part->first > part->last) return UINT64_MAX;
-    if (part->segment_count)
-        entry.time_ms = part->segments[0].last_ms;
-    else if (core_part_find(part, part->first, NULL, &entry) != CORE_FOUND)
-        return 0;
-    return until(entry.time_ms + ttl_ms, core_expiry_now(part->copy));
+    if (part->oldest.offset != part->first) return 0;
+    return until(part->oldest.time_ms + ttl_ms, core_expiry_now(part->copy));
 }
 
 static bool storage_has_work(
     const struct core_part *part, const struct myco_septum_options *options)
 {
-    return part->due || part->tier_due || part->cooling || part->dropping > part->first ||
+    return part->due || part->storage.is_changing || part->dropping > part->first ||
            core_release_has_work(part, options) || core_removed_ids_have_work(part) ||
-           (part->segments_changed && part->segment_count) || part->hot <= core_tier_cold(part) ||
+           core_sealing_has_work(part, options) ||
            (!myco_septum_refuses(options) && core_part_over(part, options, 0, 0));
 }
 
@@ -61,8 +58,7 @@ static uint64_t primary_delay_ms(
     uint64_t delay_ms = core_deadlines_delay_ms(part, options);
     if (!core_deadlines_apply_ttl(part, options))
         delay_ms = sooner(delay_ms, retention_delay_ms(part, options->ttl_ms));
-    if (part->tidy_at_ms) delay_ms = sooner(delay_ms, until(part->tidy_at_ms, now_ms));
-    if (part->cool_at_ms > now_ms) delay_ms = sooner(delay_ms, part->cool_at_ms - now_ms);
+    delay_ms = sooner(delay_ms, core_uploads_delay_ms(part));
     MYCO_LIST_EACH (item, &part->groups) {
         const struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
         delay_ms = sooner(delay_ms, group_delay_ms(group, now_ms));
@@ -81,6 +77,7 @@ uint64_t core_part_delay_ms(const struct core_hypha *copy)
     const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
     if (!septum || !septum->options.stream) return UINT64_MAX;
     if (!part || part->recount || core_index_has_work(part, &septum->options)) return 0;
+    if (core_files_have_work(part)) return 0;
     uint64_t delay_ms = part->ids.count || part->index.subjects ? CLEANUP_MS : UINT64_MAX;
     if (!myco_hypha_serving(copy->hypha)) return delay_ms;
     return sooner(delay_ms, primary_delay_ms(part, &septum->options));

@@ -15,6 +15,7 @@
 #include "core/stream/rebuild_index.h"
 #include "core/stream/removal.h"
 #include "core/stream/removed_ids.h"
+#include "core/stream/segments.h"
 
 #define DEDUPE_MS     120000
 #define IDS_KNOWN_MIN 4096 /* of the newest messages, whatever their times are */
@@ -57,21 +58,30 @@ size_t core_part_latest_cost(const struct core_part *part, uint64_t offset)
     uint8_t key[MYCO_ENTRY_KEY_SIZE];
     struct myco_table_item item;
     myco_entry_key(offset, key);
-    if (!myco_hypha_latest(part->copy->hypha, myco_bytes(key, sizeof key), &item)) return 0;
-    return myco_table_cost(myco_hypha_table(part->copy->hypha), sizeof key, item.value.size, 0);
+    if (myco_hypha_latest(part->copy->hypha, myco_bytes(key, sizeof key), &item))
+        return myco_message_bytes(item.value.size);
+    const struct core_segment *segment = core_segment_at(part, offset);
+    if (!segment || segment->is_measured)
+        return (uintptr_t)myco_offsets_value(&part->storage.sizes, offset);
+    return segment->record.bytes / segment->record.count;
 }
 
 enum core_found core_part_find(const struct core_part *part, uint64_t offset,
     struct myco_slice *bytes, struct myco_entry *entry)
 {
+    const struct core_storage *storage = &part->storage;
     uint8_t key[MYCO_ENTRY_KEY_SIZE];
     struct myco_table_item item;
-    const struct myco_segment *segment =
-        offset <= core_tier_cold(part) ? core_tier_segment(part, offset) : NULL;
-    if (segment && myco_segment_is_gone(segment, offset)) return CORE_GONE;
-    myco_entry_key(offset, key);
-    if (!myco_table_find(myco_hypha_table(part->copy->hypha), myco_bytes(key, sizeof key), &item))
-        return segment ? core_tier_find(part, segment, offset, bytes, entry) : CORE_GONE;
+    bool is_sealed = offset <= storage->sealed;
+    if (is_sealed && !myco_offsets_has(&part->live, offset)) return CORE_GONE;
+    if ((is_sealed && !myco_offsets_has(&storage->staged, offset)) ||
+        !myco_table_find(myco_hypha_table(part->copy->hypha),
+            myco_offset_key(MYCO_ENTRY_KIND, offset, key), &item)) {
+        struct core_segment *segment = core_segment_at(part, offset);
+        enum core_found found =
+            segment ? core_segment_find(segment, offset, &item.value) : CORE_GONE;
+        if (found != CORE_FOUND) return found;
+    }
     if (bytes) *bytes = item.value;
     return myco_entry_read(item.value, entry) ? CORE_FOUND : CORE_GONE;
 }
@@ -96,25 +106,66 @@ static uint64_t first_since(
     return low;
 }
 
-/* The times of segments are known: at most one of them is to be read. */
-static uint64_t begin_at_time(const struct core_part *part, uint64_t time_ms)
+/* The first offset after all segments that end before that time. */
+static uint64_t skip_older_segments(const struct core_part *part, uint64_t time_ms)
 {
-    for (uint32_t i = 0; i < part->segment_count; i++) {
-        const struct myco_segment *segment = &part->segments[i];
-        if (segment->last_ms >= time_ms)
-            return first_since(part, segment->first, segment->last + 1, time_ms);
+    uint64_t low = part->first, high = part->storage.sealed + 1;
+    while (low < high) {
+        uint64_t middle = low + (high - low) / 2;
+        const struct core_segment *segment = core_segment_from(part, middle);
+        if (segment && segment->record.last_ms < time_ms)
+            low = segment->record.last + 1;
+        else
+            high = middle;
     }
-    uint64_t cold = core_tier_cold(part);
-    return first_since(part, cold ? cold + 1 : part->first, part->last + 1, time_ms);
+    return low;
+}
+
+/* The times of segments and blocks are known, so at most one block has to be read. */
+bool core_part_since(const struct core_part *part, uint64_t time_ms, uint64_t *offset)
+{
+    uint64_t low = *offset = skip_older_segments(part, time_ms), high = part->last + 1;
+    struct core_segment *segment = core_segment_from(part, low);
+    struct myco_slice directory;
+    struct myco_block block;
+    if (segment) {
+        if (segment->record.first_ms >= time_ms) return true;
+        if (low < segment->record.first) low = *offset = segment->record.first;
+        high = segment->record.last + 1;
+    }
+    if (segment && !segment->is_staged) {
+        if (core_segment_directory(segment, &directory) != CORE_FOUND) return false;
+        if (myco_directory_find_time(directory, time_ms, &block)) {
+            if (low < block.first) low = *offset = block.first;
+            if (high > block.last) high = block.last + 1;
+        }
+    }
+    uint64_t found = first_since(part, low, high, time_ms);
+    if (found) *offset = found;
+    return found != 0;
+}
+
+bool core_part_oldest(struct core_part *part, uint64_t *time_ms)
+{
+    const struct core_segment *segment = core_segment_at(part, part->first);
+    struct myco_entry entry = {.time_ms = segment ? segment->record.first_ms : 0};
+    bool is_known = part->first > part->last || (segment && segment->record.first == part->first);
+    if (part->oldest.offset == part->first) {
+        entry.time_ms = part->oldest.time_ms;
+        is_known = true;
+    } else if (!is_known) {
+        is_known = core_part_find(part, part->first, NULL, &entry) != CORE_LATER;
+    }
+    *time_ms = entry.time_ms;
+    if (is_known && part->first <= part->last)
+        part->oldest.offset = part->first, part->oldest.time_ms = entry.time_ms;
+    return is_known;
 }
 
 uint64_t core_part_begin(const struct core_part *part, enum myco_from from, uint64_t at)
 {
     if (from == MYCO_FROM_END) return part->last + 1;
-    if (from == MYCO_FROM_TIME) {
-        uint64_t begin = begin_at_time(part, at);
-        return begin && begin < part->first ? part->first : begin;
-    }
+    if (from == MYCO_FROM_TIME) return core_part_since(part, at, &at) ? at : 0;
     if (from == MYCO_FROM_START || at < part->first) return part->first;
     /* An offset that no message can have means the end. Older nodes expect that of any later one. */
     if (at <= MYCO_ENTRY_OFFSET_MAX && core_part_has_index_feature(part)) return at;
@@ -159,10 +210,10 @@ void core_part_know(struct core_part *part, uint64_t offset, const struct myco_e
 }
 
 /* Of messages within the window, and of the newest in any case: nobody knows here how the times in
- * the log relate to what has passed. For offloaded messages, see removed_ids.h. */
+ * the log relate to what has passed. For sealed messages, see removed_ids.h. */
 uint64_t core_part_ids_from(const struct core_part *part)
 {
-    uint64_t cold = core_tier_cold(part), from = part->hot > cold ? part->hot : cold + 1;
+    uint64_t from = part->first > part->storage.sealed ? part->first : part->storage.sealed + 1;
     uint64_t newest = before(part->last + 1, IDS_KNOWN_MIN);
     uint64_t since_ms = before(core_expiry_now(part->copy), dedupe_ms(part->copy));
     uint64_t at = first_since(part, from, part->last + 1, since_ms);
@@ -170,15 +221,13 @@ uint64_t core_part_ids_from(const struct core_part *part)
     return at;
 }
 
-void core_part_set_range(struct core_part *part, uint64_t low, uint64_t high)
+void core_part_set_range(struct core_part *part, uint64_t high)
 {
-    uint64_t cold = core_tier_cold(part);
     uint64_t head = core_part_trimmed(part) + 1, end = read_offset(part, CORE_END_KEY, 0);
-    part->last = high > cold ? high : cold;
+    part->last = high > part->storage.sealed ? high : part->storage.sealed;
     if (part->last < head - 1) part->last = head - 1;
     if (part->last < end) part->last = end;
     core_part_removed(part, 1, head - 1); /* The stream can begin within a segment. */
-    part->hot = low ? low : part->last + 1;
 }
 
 struct core_part *core_part_of(struct core_hypha *copy)
@@ -189,6 +238,7 @@ struct core_part *core_part_of(struct core_hypha *copy)
         myco_list_init(&part->groups);
         myco_list_init(&part->asked);
         core_deadlines_init(part);
+        core_storage_seal(part, read_offset(part, CORE_SEALED_KEY, 0));
         core_recount_start(part);
     }
     return copy->part && !copy->part->recount ? copy->part : NULL;
@@ -207,7 +257,7 @@ void core_part_free(struct core_hypha *copy)
     core_index_free(part);
     myco_offsets_free(&part->live);
     myco_offsets_free(&part->growth.before);
-    core_tier_free(part);
+    core_storage_free(part);
     MYCO_MAP_EACH (char, name, &part->names) myco_free(name);
     myco_map_free(&part->names);
     copy->part = NULL;
@@ -222,11 +272,9 @@ void core_part_lead(struct core_part *part)
     part->epoch = epoch;
     myco_map_free(&part->undecided);
     part->next = part->last;
-    part->evicting = part->dropping = part->cooling = part->deleting = part->cool_at_ms = 0;
-    part->tidy_at_ms = part->tidy_offset = part->removed_ids.pruned = 0;
+    part->evicting = part->dropping = part->removed_ids.pruned = 0;
     part->retention = (struct core_retention){0};
-    if (part->segment_count) core_tier_untidy(part);
-    part->segments_changed = true;
+    core_sealing_reset(part);
     myco_offsets_free(&part->growth.before);
     for (size_t cost; (cost = core_part_latest_cost(part, ++part->next)) != 0;)
         core_part_grow(part, (int64_t)cost);
@@ -235,54 +283,89 @@ void core_part_lead(struct core_part *part)
     core_index_reset_pending(part);
 }
 
+bool core_part_leads(const struct core_part *part)
+{
+    return myco_hypha_serving(part->copy->hypha) &&
+           part->epoch == myco_hypha_set(part->copy->hypha)->epoch;
+}
+
+void core_part_resume(struct core_part *part)
+{
+    if (part->recount || part->copy->core->streams->stopped) return;
+    core_index_resume(part);
+    part->retention.due = myco_hypha_serving(part->copy->hypha);
+    core_sealing_due(part);
+}
+
 static void appended(struct core_part *part, uint64_t offset, struct myco_slice value)
 {
     struct myco_entry entry;
     part->last = offset;
     if (part->growth.before.count) myco_offsets_remove(&part->growth.before, 1, offset);
     if (!myco_entry_read(value, &entry)) return;
-    myco_offsets_add(&part->live, offset, offset, NULL);
+    core_storage_put(part, offset, value.size);
     core_part_know(part, offset, &entry);
     if (core_index_of(part)) myco_subject_index_add(core_index_of(part), offset, entry.subject);
     core_release_interest(part, offset, offset);
+    core_asked_due(part);
+    part->retention.count++;
+    part->retention.bytes += value.size;
+    core_retention_check(part);
+}
+
+/* A sealed message is only staged in the table, so its deletion removes nothing from the stream. */
+static void message_committed(
+    struct core_part *part, uint64_t offset, const struct myco_write *write)
+{
+    if (write->op != MYCO_OP_PUT) {
+        if (offset > part->storage.sealed) core_part_removed(part, offset, offset);
+    } else if (offset <= part->storage.sealed) {
+        core_storage_put(part, offset, write->value.size);
+    } else if (part->recount) {
+        core_recount_message(part, offset, write->value.size);
+    } else if (offset > part->last) {
+        appended(part, offset, write->value);
+    }
+}
+
+static uint64_t number_of(const struct myco_write *write)
+{
+    struct myco_reader in = myco_reader(write->value.data, write->value.size);
+    return myco_read_u64(&in);
 }
 
 void core_part_committed(struct core_hypha *copy, const struct myco_write *write)
 {
     struct core_part *part = copy->part;
-    const char *kind = write->key.data;
-    uint64_t offset = myco_entry_offset(write->key);
     if (!part) return;
-    if (*kind == CORE_DEADLINE_KIND) {
-        core_deadline_stored(
-            part, write->key, write->op == MYCO_OP_PUT ? write->value : myco_bytes(NULL, 0));
+    const char *kind = write->key.data;
+    uint64_t offset = myco_key_offset((uint8_t)*kind, write->key);
+    bool is_put = write->op == MYCO_OP_PUT;
+    if (part->recount) core_recount_committed(part);
+    if (*kind == MYCO_ENTRY_KIND) {
+        if (offset) message_committed(part, offset, write);
+    } else if (*kind == CORE_DEADLINE_KIND) {
+        core_deadline_stored(part, write->key, is_put ? write->value : myco_bytes(NULL, 0));
     } else if (*kind == CORE_REMOVED_ID_KIND) {
         size_t bytes =
             myco_table_cost(myco_hypha_table(copy->hypha), write->key.size, write->value.size, 0);
-        core_removed_id_stored(part, write->key, write->op == MYCO_OP_PUT ? bytes : 0);
+        core_removed_id_stored(part, write->key, is_put ? bytes : 0);
+    } else if (*kind == CORE_TOMBSTONE_KIND) {
+        core_tombstone_committed(part, offset, is_put ? write->value : myco_bytes(NULL, 0));
+    } else if (*kind == MYCO_SEGMENT_KIND && is_put) {
+        core_storage_put_segment(part, write->value);
+    } else if (*kind == MYCO_SEGMENT_KIND) {
+        core_storage_delete_segment(part, offset);
+    } else if (*kind == *CORE_SEALED_KEY) {
+        core_storage_seal(part, number_of(write));
+        part->storage.is_changing = false;
+        core_sealing_due(part);
     } else if (part->recount) {
-        core_recount_committed(part, write);
-    } else if (offset > part->last && write->op == MYCO_OP_PUT) {
-        appended(part, offset, write->value);
-        core_tier_due(part);
-        part->retention.count++;
-        part->retention.bytes += write->value.size;
-        core_retention_check(part);
-    } else if (offset >= part->hot && offset <= core_tier_cold(part)) {
-        part->hot = offset + 1; /* deleted in their order */
-        core_tier_due(part);
-    } else if (offset > core_tier_cold(part) && write->op == MYCO_OP_DEL) {
-        core_part_removed(part, offset, offset);
+        core_group_named(part, write->key, is_put);
     } else if (*kind == CORE_GROUP_KIND || *kind == CORE_GROUP_DELTA_KIND) {
         core_group_committed(part, write);
-    } else if (*kind == 't') {
-        core_tier_committed(part, write);
-    } else if (*kind == 'h') {
-        struct myco_reader in = myco_reader(write->value.data, write->value.size);
-        uint64_t head = myco_read_u64(&in);
-        core_part_removed(part, 1, head - 1);
-        if (part->hot < head) part->hot = head;
-        part->segments_changed = true;
+    } else if (*kind == *CORE_HEAD_KEY) {
+        core_part_removed(part, 1, number_of(write) - 1);
         core_retention_check(part);
     }
 }
@@ -321,8 +404,8 @@ uint64_t core_part_share(uint64_t whole, const struct myco_septum_options *optio
 
 uint64_t core_part_bytes(const struct core_part *part)
 {
-    uint64_t all = myco_table_bytes(myco_hypha_table(part->copy->hypha));
-    return all > part->removed_ids.bytes ? all - part->removed_ids.bytes : 0;
+    const struct core_storage *storage = &part->storage;
+    return storage->unsealed_bytes + storage->local_bytes + storage->offloaded_bytes;
 }
 
 void core_part_grow(struct core_part *part, int64_t bytes)
@@ -334,7 +417,7 @@ void core_part_grow(struct core_part *part, int64_t bytes)
 uint64_t core_part_latest_size(const struct core_part *part)
 {
     struct myco_run oldest = myco_offsets_run(&part->growth.before, part->last + 1);
-    int64_t size = (int64_t)(core_part_bytes(part) + part->stored);
+    int64_t size = (int64_t)core_part_bytes(part);
     if (oldest.first) size += (intptr_t)(part->growth.total - (uintptr_t)oldest.value);
     return size > 0 ? (uint64_t)size : 0;
 }
@@ -342,18 +425,10 @@ uint64_t core_part_latest_size(const struct core_part *part)
 bool core_part_over(const struct core_part *part, const struct myco_septum_options *options,
     uint64_t dropped, uint64_t dropped_size)
 {
-    uint64_t size = core_part_bytes(part) + part->stored;
+    uint64_t size = before(core_part_bytes(part), part->storage.estimated_bytes + dropped_size);
     uint64_t count = before(part->live.count, dropped);
-    return (options->size_max &&
-               size - dropped_size > core_part_share(options->size_max, options)) ||
+    return (options->size_max && size > core_part_share(options->size_max, options)) ||
            (options->entries_max && count > core_part_share(options->entries_max, options));
-}
-
-bool core_part_too_old(
-    const struct core_part *part, const struct myco_septum_options *options, uint64_t time_ms)
-{
-    return options->ttl_ms && !core_deadlines_apply_ttl(part, options) &&
-           time_ms <= before(core_expiry_now(part->copy), options->ttl_ms);
 }
 
 void core_part_tick(struct core_hypha *copy)
@@ -364,12 +439,13 @@ void core_part_tick(struct core_hypha *copy)
     core_ids_forget(&part->ids, before(core_expiry_now(copy), dedupe_ms(copy)),
         before(myco_now_ms(copy->core->env), dedupe_ms(copy)));
     core_index_tick(part, options);
+    core_sealing_account(part);
+    if (!myco_hypha_serving(copy->hypha)) core_sealing_stop(part);
     if (!myco_hypha_serving(copy->hypha) || !myco_lease_valid(copy->core->lease)) return;
     core_part_lead(part);
     core_release_run(part, options);
     core_part_retain(part, options);
     core_removed_ids_prune(part);
-    core_tier_run(part, options);
-    core_tier_tidy(part);
+    core_sealing_run(part, options);
     core_groups_tick(part);
 }

@@ -2,26 +2,26 @@
  * the walk over the table, and the reading of IDs. */
 #include "core/stream/rebuild_index.h"
 
-#include <stdlib.h>
-
 #include "core/serve/table_scan.h"
 #include "core/shards/replicas.h"
 #include "core/stream/deadlines.h"
+#include "core/stream/removal.h"
 #include "core/stream/removed_ids.h"
+#include "core/stream/segments.h"
 #include "store/table_scan.h"
 
-#define STEP_READS 4096 /* Buckets or messages per event-loop iteration. */
+#define STEP_READS        4096 /* Buckets or messages per event-loop iteration. */
+#define STEP_RECORD_BYTES (64u * 1024)
 
 struct core_recount {
     struct myco_deferred step;
     uint64_t cursor;
     bool walked;
     uint64_t high;
-    uint64_t next_id;   /* The next offset whose ID is read, or 0 before that phase. */
-    uint64_t ids_from;  /* The IDs of earlier messages are not needed. */
-    uint64_t commits;   /* Since the last step. They add to its budget, so a recount always ends. */
-    uint64_t *segments; /* The first offsets of segments. Some may have been deleted since. */
-    size_t segment_count;
+    uint64_t next_id;  /* The next offset whose ID is read, or 0 before that phase. */
+    uint64_t ids_from; /* The IDs of earlier messages are not needed. */
+    uint64_t commits;  /* Since the last step. They add to its budget, so a recount always ends. */
+    uint64_t records;  /* Bytes of segment records that the current step has decoded. */
 };
 
 static const struct myco_table *table_of(const struct core_part *part)
@@ -29,40 +29,34 @@ static const struct myco_table *table_of(const struct core_part *part)
     return myco_hypha_table(part->copy->hypha);
 }
 
-static void note_key(struct core_part *part, struct myco_slice key)
+void core_recount_message(struct core_part *part, uint64_t offset, size_t size)
 {
-    struct core_recount *recount = part->recount;
-    uint64_t offset = myco_entry_offset(key);
-    if (offset) {
-        myco_offsets_add(&part->live, offset, offset, NULL);
-        if (offset > recount->high) recount->high = offset;
-    } else if (myco_segment_first(key)) {
-        recount->segments = myco_realloc(
-            recount->segments, (recount->segment_count + 1) * sizeof *recount->segments);
-        recount->segments[recount->segment_count++] = myco_segment_first(key);
-    } else {
-        core_group_named(part, key, true);
-    }
+    core_storage_put(part, offset, size);
+    if (offset > part->recount->high) part->recount->high = offset;
 }
 
 static bool note_item(const struct myco_table_item *item, void *data)
 {
-    note_key(data, item->key);
-    core_deadline_stored(data, item->key, item->value);
-    core_removed_id_stored(data, item->key, myco_table_item_bytes(item));
+    struct core_part *part = data;
+    uint64_t offset = myco_entry_offset(item->key);
+    if (offset) {
+        core_recount_message(part, offset, item->value.size);
+    } else if (myco_key_offset(MYCO_SEGMENT_KIND, item->key)) {
+        core_storage_put_segment(part, item->value);
+        part->recount->records += item->value.size;
+    } else if ((offset = myco_key_offset(CORE_TOMBSTONE_KIND, item->key))) {
+        myco_offsets_add(&part->storage.tombstones, offset, offset, NULL);
+    } else {
+        core_group_named(part, item->key, true);
+        core_deadline_stored(part, item->key, item->value);
+        core_removed_id_stored(part, item->key, myco_table_item_bytes(item));
+    }
     return true;
 }
 
-void core_recount_committed(struct core_part *part, const struct myco_write *write)
+void core_recount_committed(struct core_part *part)
 {
-    uint64_t offset = myco_entry_offset(write->key);
     part->recount->commits++;
-    if (write->op == MYCO_OP_PUT)
-        note_key(part, write->key);
-    else if (offset)
-        myco_offsets_remove(&part->live, offset, offset);
-    else
-        core_group_named(part, write->key, false);
 }
 
 static bool find_message(
@@ -87,7 +81,8 @@ static uint64_t next_id_offset(const struct core_part *part)
 static bool walk(struct core_part *part, uint64_t budget)
 {
     struct core_recount *recount = part->recount;
-    for (; !recount->walked && budget; budget--) {
+    for (recount->records = 0; !recount->walked && budget; budget--) {
+        if (recount->records > STEP_RECORD_BYTES) break;
         recount->cursor = myco_table_walk(table_of(part), recount->cursor, note_item, part);
         recount->walked = !recount->cursor;
     }
@@ -100,7 +95,7 @@ static bool read_ids(struct core_part *part, uint64_t budget)
     struct myco_table_item item;
     struct myco_entry entry;
     if (!recount->next_id) {
-        core_part_set_range(part, myco_offsets_next(&part->live, 1), recount->high);
+        core_part_set_range(part, recount->high);
         recount->ids_from = core_part_ids_from(part);
         recount->next_id = 1;
     }
@@ -115,34 +110,12 @@ static bool read_ids(struct core_part *part, uint64_t budget)
     return true;
 }
 
-static int compare_offsets(const void *a, const void *b)
-{
-    uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
-    return (left > right) - (left < right);
-}
-
-/* In ascending order, each segment is appended without moving the others. */
-static void add_segments(struct core_part *part)
-{
-    struct core_recount *recount = part->recount;
-    uint8_t key[MYCO_SEGMENT_KEY_SIZE];
-    struct myco_table_item item;
-    if (!recount->segment_count) return;
-    qsort(recount->segments, recount->segment_count, sizeof *recount->segments, compare_offsets);
-    for (size_t i = 0; i < recount->segment_count; i++) {
-        myco_segment_key(recount->segments[i], key);
-        if (myco_table_find(table_of(part), myco_bytes(key, sizeof key), &item))
-            core_tier_add(part, item.value);
-    }
-}
-
 static bool advance(struct core_part *part, uint64_t budget)
 {
     if (!walk(part, budget) || !read_ids(part, budget)) return false;
-    uint64_t low = myco_offsets_next(&part->live, 1);
-    add_segments(part);
-    core_part_set_range(part, low, part->recount->high);
+    core_part_set_range(part, part->recount->high);
     core_recount_stop(part);
+    if (part->storage.sealed) core_storage_wake(part->copy->core);
     return true;
 }
 
@@ -157,17 +130,14 @@ static void step(void *data)
 void core_recount_start(struct core_part *part)
 {
     part->recount = myco_alloc(sizeof *part->recount);
-    if (core_pass_needed(part->copy))
+    if (core_pass_needed(part->copy) || !advance(part, UINT64_MAX))
         myco_defer(part->copy->core->env, &part->recount->step, step, part);
-    else
-        advance(part, UINT64_MAX);
 }
 
 void core_recount_stop(struct core_part *part)
 {
     if (!part->recount) return;
     myco_defer_cancel(&part->recount->step);
-    myco_free(part->recount->segments);
     myco_free(part->recount);
     part->recount = NULL;
 }

@@ -7,12 +7,13 @@
 
 /* Sets part->recount until it is done. A small table is done within the call. */
 void core_recount_start(struct core_part *part);
-/* Takes the place of core_part_committed() while part->recount is set. */
-void core_recount_committed(struct core_part *part, const struct myco_write *write);
+/* While part->recount is set: a write was committed, and it was the put of an unsealed message. */
+void core_recount_committed(struct core_part *part);
+void core_recount_message(struct core_part *part, uint64_t offset, size_t size);
 void core_recount_stop(struct core_part *part);
 
-/* In partition.c. `low` and `high` are the extreme offsets in the table, or 0 if it has no message. */
-void core_part_set_range(struct core_part *part, uint64_t low, uint64_t high);
+/* In partition.c. `high` is the highest offset in the table, or 0 if it has no message. */
+void core_part_set_range(struct core_part *part, uint64_t high);
 /* The first offset whose message ID must be remembered. */
 uint64_t core_part_ids_from(const struct core_part *part);
 

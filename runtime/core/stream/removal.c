@@ -1,106 +1,165 @@
-/* Writes removals to a partition's log, and applies the committed ones: see removal.h. */
+/* Writes removals to a partition's log, and applies the committed ones: see removal.h.
+ *
+ * A tombstone covers 256 consecutive offsets, and its key has the first of them. Its value has one bit
+ * for each offset, and then the number of each bit that this write has set, as a u8. */
 #include "core/stream/removal.h"
 
 #include "core/shards/replicas.h"
 #include "core/stream/deadlines.h"
 #include "core/stream/indexing.h"
 #include "core/stream/removed_ids.h"
+#include "core/stream/segments.h"
 
-#define STEP_SEGMENTS 16u /* The record of each can take 32 KiB. */
+#define SPAN          256u
+#define BITMAP_SIZE   (SPAN / 8)
+#define STEP_SEGMENTS 16u /* Legacy records that one removal writes. Each can take 32 KiB. */
 
-/* The writes of one record. Their keys and values follow each other in `bytes`, which can move, so
- * the pointers are set at the end. */
-struct record {
-    struct myco_write *writes;
-    size_t count;
-    struct myco_buf bytes;
-};
+/* ── Tombstones ── */
 
-/* The key and the value are what `bytes` has gained since `begin`. */
-static void add_write(struct record *record, enum myco_op op, size_t begin, size_t key_size)
+static uint64_t tombstone_of(uint64_t offset)
 {
-    record->writes[record->count++] = (struct myco_write){
-        .op = op, .key.size = key_size, .value.size = record->bytes.size - begin - key_size};
+    return (offset - 1) / SPAN * SPAN + 1;
 }
 
-static void delete_message(struct record *record, uint64_t offset)
+/* Returns the last offset that it has dealt with. */
+static uint64_t put_tombstone(const struct core_part *part, const struct myco_offsets *victims,
+    uint64_t offset, struct core_writes *writes)
+{
+    uint8_t key[MYCO_ENTRY_KEY_SIZE], value[BITMAP_SIZE + SPAN] = {0};
+    uint64_t first = tombstone_of(offset), last = first + SPAN - 1;
+    struct myco_table_item item;
+    size_t size = BITMAP_SIZE;
+    if (last > part->storage.sealing) last = part->storage.sealing;
+    if (myco_hypha_latest(
+            part->copy->hypha, myco_offset_key(CORE_TOMBSTONE_KIND, first, key), &item) &&
+        item.value.size >= BITMAP_SIZE)
+        memcpy(value, item.value.data, BITMAP_SIZE);
+    MYCO_OFFSETS_EACH (at, victims, offset, last) {
+        uint8_t bit = value[size++] = (uint8_t)(at - first);
+        value[bit / 8] |= (uint8_t)(1u << bit % 8);
+    }
+    core_writes_put(writes, CORE_TOMBSTONE_KIND, first, myco_bytes(value, size));
+    return last;
+}
+
+void core_tombstone_committed(struct core_part *part, uint64_t first, struct myco_slice value)
+{
+    const uint8_t *bits = value.data;
+    if (!first) return;
+    if (value.size)
+        myco_offsets_add(&part->storage.tombstones, first, first, NULL);
+    else
+        myco_offsets_remove(&part->storage.tombstones, first, first);
+    for (size_t i = BITMAP_SIZE, begin = i; i < value.size; i++) {
+        if (i + 1 < value.size && bits[i + 1] == bits[i] + 1) continue;
+        core_part_removed(part, first + bits[begin], first + bits[i]);
+        begin = i + 1;
+    }
+}
+
+void core_tombstones_apply(struct core_part *part, const struct myco_offsets *members)
+{
+    const struct myco_table *table = myco_hypha_table(part->copy->hypha);
+    MYCO_OFFSETS_EACH (at, members, 1, UINT64_MAX) {
+        uint8_t key[MYCO_ENTRY_KEY_SIZE];
+        struct myco_table_item item;
+        uint64_t first = tombstone_of(at);
+        at = first + SPAN - 1;
+        if (!myco_table_find(table, myco_offset_key(CORE_TOMBSTONE_KIND, first, key), &item) ||
+            item.value.size < BITMAP_SIZE)
+            continue;
+        const uint8_t *bitmap = item.value.data;
+        for (unsigned bit = 0, begin = 0; bit <= SPAN; bit++) {
+            if (bit < SPAN && bitmap[bit / 8] >> bit % 8 & 1) continue;
+            if (begin < bit) core_storage_remove(part, first + begin, first + bit - 1);
+            begin = bit + 1;
+        }
+    }
+}
+
+/* A tombstone at either end stays if it also covers a neighbouring segment. */
+void core_tombstones_delete(
+    const struct core_part *part, uint64_t first, uint64_t last, struct core_writes *writes)
+{
+    const struct myco_offsets *segments = &part->storage.segments;
+    struct myco_offsets keys = {0};
+    uint64_t low = tombstone_of(first), high = tombstone_of(last);
+    MYCO_OFFSETS_EACH (at, &part->storage.tombstones, low, high)
+        myco_offsets_add(&keys, at, at, NULL);
+    MYCO_OFFSETS_EACH (at, &part->removing, first, last) {
+        myco_offsets_add(&keys, tombstone_of(at), tombstone_of(at), NULL);
+        at = tombstone_of(at) + SPAN - 1;
+    }
+    if (myco_offsets_count(segments, low, first - 1)) myco_offsets_remove(&keys, low, low);
+    if (myco_offsets_count(segments, last + 1, high + SPAN - 1))
+        myco_offsets_remove(&keys, high, high);
+    MYCO_OFFSETS_EACH (at, &keys, 1, UINT64_MAX)
+        core_writes_delete(writes, CORE_TOMBSTONE_KIND, at);
+    myco_offsets_free(&keys);
+}
+
+/* ── Removals ── */
+
+/* Nodes without the feature large_data know no tombstones, so the segment's record gets the gaps. */
+static int put_legacy_record(const struct core_part *part, const struct myco_offsets *victims,
+    uint64_t first, struct core_writes *writes)
 {
     uint8_t key[MYCO_ENTRY_KEY_SIZE];
-    size_t begin = record->bytes.size;
-    myco_entry_key(offset, key);
-    myco_buf_bytes(&record->bytes, key, sizeof key);
-    add_write(record, MYCO_OP_DEL, begin, sizeof key);
-}
-
-static void put_segment(struct record *record, const struct myco_segment *segment)
-{
-    uint8_t key[MYCO_SEGMENT_KEY_SIZE];
-    size_t begin = record->bytes.size;
-    myco_segment_key(segment->first, key);
-    myco_buf_bytes(&record->bytes, key, sizeof key);
-    myco_segment_write(segment, &record->bytes);
-    add_write(record, MYCO_OP_PUT, begin, sizeof key);
-}
-
-/* The end of a partition is rebuilt from its keys after a restart or a move. So the record that
- * deletes the newest message also stores its offset, which must never be assigned again. */
-static void put_end(struct record *record, uint64_t offset)
-{
-    size_t begin = record->bytes.size;
-    myco_buf_bytes(&record->bytes, CORE_END_KEY, strlen(CORE_END_KEY));
-    myco_buf_u64(&record->bytes, offset);
-    add_write(record, MYCO_OP_PUT, begin, strlen(CORE_END_KEY));
+    struct myco_table_item item;
+    struct myco_segment record;
+    struct myco_offsets members = {0};
+    struct myco_buf bytes = {0};
+    int rc = MYCO_EFULL; /* The segment is being dropped. */
+    if (myco_hypha_latest(
+            part->copy->hypha, myco_offset_key(MYCO_SEGMENT_KIND, first, key), &item) &&
+        myco_segment_read(item.value, &record, &members)) {
+        MYCO_OFFSETS_EACH (at, victims, first, record.last) myco_offsets_remove(&members, at, at);
+        myco_segment_write(&record, &members, &bytes);
+        core_writes_put(writes, MYCO_SEGMENT_KIND, first, myco_buf_as_slice(&bytes));
+        bool fits = record.count - members.count <= MYCO_SEGMENT_GONE_MAX ||
+                    core_part_has_index_feature(part);
+        rc = bytes.failed ? MYCO_ENOMEM : fits ? 0 : MYCO_ETOOBIG;
+    }
+    myco_buf_free(&bytes);
+    myco_offsets_free(&members);
+    return rc;
 }
 
 static int encode(
-    const struct core_part *part, const struct myco_offsets *victims, struct record *record)
+    const struct core_part *part, const struct myco_offsets *victims, struct core_writes *writes)
 {
     MYCO_OFFSETS_EACH (at, victims, 1, UINT64_MAX) {
-        struct myco_segment segment;
-        if (!core_tier_latest(part, at, &segment)) {
-            delete_message(record, at);
-            continue;
+        const struct core_segment *segment;
+        if (at <= part->storage.sealing && core_segments_enabled(part->copy->core)) {
+            at = put_tombstone(part, victims, at, writes);
+        } else if ((segment = core_segment_at(part, at))) {
+            int rc = put_legacy_record(part, victims, segment->record.first, writes);
+            if (rc) return rc;
+            at = segment->record.last;
+        } else {
+            core_writes_delete(writes, MYCO_ENTRY_KIND, at);
         }
-        MYCO_OFFSETS_EACH (gone, victims, at, segment.last) myco_segment_add_gone(&segment, gone);
-        bool fits =
-            segment.gone_count <= MYCO_SEGMENT_GONE_MAX || core_part_has_index_feature(part);
-        put_segment(record, &segment);
-        myco_segment_free(&segment);
-        if (!fits) return MYCO_ETOOBIG;
-        at = segment.last;
     }
-    if (myco_offsets_has(victims, part->next - 1)) put_end(record, part->next - 1);
-    return record->bytes.failed ? MYCO_ENOMEM : 0;
-}
-
-static void set_pointers(struct record *record, size_t first)
-{
-    const uint8_t *at = record->bytes.data;
-    for (size_t i = first; i < record->count; i++) {
-        struct myco_write *write = &record->writes[i];
-        write->key.data = at;
-        write->value.data = at + write->key.size;
-        at += write->key.size + write->value.size;
-    }
+    /* The end of a partition is rebuilt from its keys after a restart or a move. So the record that
+     * deletes the newest message also stores its offset, which must never be assigned again. */
+    if (myco_offsets_has(victims, part->next - 1))
+        core_writes_put_number(writes, CORE_END_KEY, part->next - 1);
+    return 0;
 }
 
 int core_part_remove(struct core_part *part, const struct myco_offsets *victims,
     struct core_token *token, const struct myco_write *writes, size_t count)
 {
     if (!victims->count) return core_part_give(part, token, writes, count);
-    struct record record = {
-        .writes = myco_try_alloc((count + victims->count + 1) * sizeof *writes), .count = count};
-    int rc = record.writes ? encode(part, victims, &record) : MYCO_ENOMEM;
-    if (!rc) rc = core_removed_ids_save(part, victims, 1, UINT64_MAX);
-    if (rc) {
+    struct core_writes record = {0};
+    core_writes_borrow(&record, writes, count);
+    int rc = encode(part, victims, &record);
+    if (!rc) rc = core_removed_ids_save(part, victims, part->storage.sealing + 1, UINT64_MAX);
+    if (rc)
         core_reply_free(token->reply);
-    } else {
-        if (count) memcpy(record.writes, writes, count * sizeof *writes);
-        set_pointers(&record, count);
-        rc = core_part_give(part, token, record.writes, record.count);
-    }
-    myco_buf_free(&record.bytes);
-    myco_free(record.writes);
+    else
+        rc = core_writes_log(&record, part, token);
+    core_writes_free(&record);
     if (rc) return rc;
     MYCO_RUNS_EACH (run, victims, 1) myco_offsets_add(&part->removing, run.first, run.last, NULL);
     return 0;
@@ -114,9 +173,11 @@ void core_removal_add(const struct core_part *part, struct myco_offsets *victims
 
 uint64_t core_removal_reach(const struct core_part *part, uint64_t first)
 {
-    const struct myco_segment *segment = core_tier_segment(part, first);
-    size_t following = segment ? part->segment_count - (size_t)(segment - part->segments) : 0;
-    return following > STEP_SEGMENTS ? segment[STEP_SEGMENTS - 1].last : part->last;
+    unsigned count = 0;
+    if (first > part->storage.sealed || core_segments_enabled(part->copy->core)) return part->last;
+    MYCO_RUNS_EACH (run, &part->storage.segments, first)
+        if (++count == STEP_SEGMENTS) return run.last;
+    return part->last;
 }
 
 void core_part_removed(struct core_part *part, uint64_t first, uint64_t last)
@@ -131,7 +192,7 @@ void core_part_removed(struct core_part *part, uint64_t first, uint64_t last)
         myco_group_removed(group->machine, first, last);
     }
     core_deadlines_removed(part, first, last);
-    myco_offsets_remove(&part->live, first, last);
+    core_storage_remove(part, first, last);
     myco_offsets_remove(&part->removing, first, last);
     if (part->index.subjects) myco_subject_index_remove(part->index.subjects, first, last);
     part->first = part->live.count ? myco_offsets_next(&part->live, 1) : part->last + 1;

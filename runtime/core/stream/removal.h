@@ -1,15 +1,17 @@
 /* Removes any set of messages from a partition, in one record of its log. Deletions, purges,
  * per-subject limits, roll-ups and acknowledgements all use it. retention.c removes prefixes.
  *
- * A message in the table is deleted. A message in the object store is marked in the record of its
- * segment, which is dropped when it has no message left. Only the primary decides what to remove.
- * Every replica learns the outcome from the committed writes. */
+ * An unsealed message is deleted from the table. A sealed one is marked in a tombstone, and its space
+ * is freed when its segment is compacted or dropped. Only the primary decides what to remove. Every
+ * replica learns the outcome from the committed writes. */
 #ifndef MYCO_CORE_STREAM_REMOVAL_H
 #define MYCO_CORE_STREAM_REMOVAL_H
 
 #include "core/stream/stream.h"
+#include "core/stream/writes.h"
 
-#define CORE_REMOVAL_STEP 4096u /* Messages in one record, if the removal need not be atomic. */
+#define CORE_REMOVAL_STEP   4096u /* Messages in one record, if the removal need not be atomic. */
+#define CORE_TOMBSTONE_KIND 'r'
 
 /* ── removal.c ── */
 
@@ -22,6 +24,14 @@ int core_part_remove(struct core_part *part, const struct myco_offsets *victims,
     struct core_token *token, const struct myco_write *writes, size_t count);
 /* The removal of these messages is committed. */
 void core_part_removed(struct core_part *part, uint64_t first, uint64_t last);
+
+/* `value` is empty if the tombstone was deleted. */
+void core_tombstone_committed(struct core_part *part, uint64_t first, struct myco_slice value);
+/* During a recount: takes those of `members` that the table's tombstones mark out of `live`. */
+void core_tombstones_apply(struct core_part *part, const struct myco_offsets *members);
+/* Adds the deletion of the tombstones that only the segments from `first` to `last` use. */
+void core_tombstones_delete(
+    const struct core_part *part, uint64_t first, uint64_t last, struct core_writes *writes);
 
 /* ── release.c ── Messages that the stream's options no longer retain. */
 

@@ -11,6 +11,7 @@
 #include "core/stream/append_order.h"
 #include "core/stream/query.h"
 #include "core/stream/removal.h"
+#include "core/stream/segments.h"
 
 #define ASKED_MAX 16384u /* parked at one partition */
 
@@ -60,8 +61,8 @@ static bool report_obstacle(struct core_asked *asked, uint64_t now_ms)
 {
     struct myco_err err = {0};
     if (!asked->loading) return false;
-    int rc = asked->group ? core_tier_obstacle(asked->part, asked->at, &err)
-                          : core_tier_lost(asked->part, asked->at, &err);
+    int rc = asked->group ? core_part_obstacle(asked->part, asked->at, &err)
+                          : core_part_lost(asked->part, asked->at, &err);
     if (!rc || (rc == MYCO_EBUSY && now_ms < asked->until_ms)) return false;
     struct myco_result result = {.status = err.code, .message = err.message};
     asked->asker.answered(&asked->asker, &result);
@@ -123,11 +124,10 @@ static void run_due(void *data)
         core_stir(core);
         if (core_serve_peek(core, copy->septum, copy->index, &serves)) continue;
         core_part_lead(part);
-        if (part->retention.due)
-            core_part_retain(part, &myco_state_septum(core->state, copy->septum)->options);
-        if (part->tier_due)
-            core_tier_run(part, &myco_state_septum(core->state, copy->septum)->options);
-        part->tier_due = part->retention.due = false;
+        bool retains = part->retention.due, seals = part->storage.is_due;
+        part->storage.is_due = part->retention.due = false;
+        if (retains) core_part_retain(part, core_part_options(part));
+        if (seals) core_sealing_run(part, core_part_options(part));
         core_release_run(part, core_part_options(part));
         MYCO_LIST_EACH (item, &part->groups) {
             struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
@@ -143,18 +143,10 @@ void core_asked_due(struct core_part *part)
     struct myco_core *core = part->copy->core;
     bool idle = myco_list_empty(&part->asked) && myco_list_empty(&part->groups) &&
                 !part->release.review.count;
-    if (part->due || (idle && !part->tier_due && !part->retention.due)) return;
+    if (part->due || (idle && !part->storage.is_due && !part->retention.due)) return;
     part->due = true;
     if (myco_list_empty(&part->copy->active)) core_activate(part->copy);
     myco_defer(core->env, &core->streams->due, run_due, core);
-}
-
-void core_tier_due(struct core_part *part)
-{
-    const struct myco_septum_record *septum =
-        myco_state_septum(part->copy->core->state, part->copy->septum);
-    part->tier_due = septum && (septum->options.memory_max || part->segment_count);
-    core_asked_due(part);
 }
 
 /* ── requests ── */
@@ -183,11 +175,8 @@ static int park(struct core_part *part, const struct core_token *token, struct c
 static bool lost_at_time(const struct core_part *part, uint64_t time_ms)
 {
     struct myco_err err;
-    for (uint32_t i = 0; i < part->segment_count; i++) {
-        const struct myco_segment *segment = &part->segments[i];
-        if (segment->last_ms >= time_ms) return core_tier_lost(part, segment->first, &err) != 0;
-    }
-    return false;
+    uint64_t offset;
+    return !core_part_since(part, time_ms, &offset) && core_part_lost(part, offset, &err);
 }
 
 static int serve_read(struct core_part *part, struct myco_reader *in,
@@ -202,7 +191,7 @@ static int serve_read(struct core_part *part, struct myco_reader *in,
     asked.query.first = core_part_begin(part, from, at);
     if (!asked.query.first && lost_at_time(part, at)) return MYCO_ECORRUPT;
     if (!asked.query.first)
-        return MYCO_EUNAVAILABLE; /* asked again, until it was read from the store */
+        return MYCO_EUNAVAILABLE; /* asked again, until it was read from its segment */
     if (from == MYCO_FROM_TIME && asked.query.first > part->last) asked.start_ms = at;
     return park(part, token, &asked, wait_ms, given);
 }
@@ -341,6 +330,7 @@ static int serve_look(
     bool names_group = myco_read_left(in) > 0;
     if (names_group) myco_read_str(in, name, sizeof name);
     if (in->bad) return MYCO_EPROTO;
+    if (core_part_look_waits(part)) return MYCO_EUNAVAILABLE;
     core_part_look(part, names_group ? name : NULL, &out);
     say_now(part, token, myco_buf_as_slice(&out));
     myco_buf_free(&out);

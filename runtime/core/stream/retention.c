@@ -2,8 +2,8 @@
  * what all readers have, what somebody trims, and single ones.
  *
  * So many at once, and with them the offset where the stream begins then, are one record. Who trims
- * asks until it begins there. A segment in the object store goes as a whole; until then the stream
- * may begin amid it. */
+ * asks until it begins there. Sealed messages need only that offset, so the stream may begin within
+ * a segment. sealing.c drops the segments that become empty. */
 #include <stdio.h>
 
 #include "core/backup/moves.h"
@@ -11,58 +11,17 @@
 #include "core/stream/deadlines.h"
 #include "core/stream/removal.h"
 #include "core/stream/removed_ids.h"
+#include "core/stream/segments.h"
 
 #define DROPS_MAX     16384 /* messages, each time */
 #define DROPS_AT_ONCE 512
 #define RETAIN_BYTES                                                                               \
     (1024 * 1024) /* So many appended bytes, or DROPS_AT_ONCE messages, start a pass. */
 
-struct dropping {
-    struct myco_write writes[DROPS_AT_ONCE + 1];
-    uint8_t keys[DROPS_AT_ONCE][MYCO_ENTRY_KEY_SIZE];
-    size_t count;
-};
-
 struct myco_write core_part_head(const struct myco_buf *head)
 {
     return (struct myco_write){
         .op = MYCO_OP_PUT, .key = myco_str(CORE_HEAD_KEY), .value = myco_buf_as_slice(head)};
-}
-
-static void add_drop(struct dropping *dropping, uint64_t offset)
-{
-    uint8_t *key = dropping->keys[dropping->count];
-    myco_entry_key(offset, key);
-    dropping->writes[dropping->count++] =
-        (struct myco_write){.op = MYCO_OP_DEL, .key = myco_bytes(key, MYCO_ENTRY_KEY_SIZE)};
-}
-
-/* The last offset is deleted even if it has no message, because that advances `hot`. */
-uint64_t core_part_delete(struct core_part *part, uint64_t from, uint64_t to)
-{
-    struct dropping *dropping = myco_alloc(sizeof *dropping);
-    struct core_token nobody = {0};
-    struct myco_entry entry;
-    if (to - from > DROPS_MAX) to = from + DROPS_MAX;
-    uint64_t at = from;
-    for (; at < to && dropping->count < DROPS_AT_ONCE; at++)
-        if (at + 1 == to || myco_offsets_has(&part->live, at) || core_part_latest(part, at, &entry))
-            add_drop(dropping, at);
-    int rc = core_removed_ids_save(part, &part->live, from, at - 1);
-    if (!rc)
-        rc = core_give_group(
-            part->copy->core, part->copy, dropping->writes, dropping->count, &nobody);
-    myco_free(dropping);
-    return rc ? 0 : at;
-}
-
-int core_part_begins(struct core_part *part, struct core_token *token,
-    const struct myco_write *writes, size_t count, uint64_t begin, bool more)
-{
-    myco_buf_u8(&core_part_place(part, token, begin)->value, more);
-    int rc = core_part_give(part, token, writes, count);
-    if (!rc) part->dropping = begin;
-    return rc;
 }
 
 /* Returns the first message at or after `offset`, but at most `limit`. */
@@ -72,37 +31,45 @@ static uint64_t next_message(const struct core_part *part, uint64_t offset, uint
     return next && next < limit ? next : limit;
 }
 
-/* All below `to`. The last record has the token. */
+/* All below `to`. The last record has the token. more: the asker is to ask again. */
 static int drop_until(struct core_part *part, uint64_t to, struct core_token *token, bool more)
 {
-    int rc = core_removed_ids_save(part, &part->live, 1, to - 1);
+    uint64_t unsealed = part->storage.sealing + 1;
+    int rc = core_removed_ids_save(part, &part->live, unsealed, to - 1);
     for (uint64_t at = part->first; at < to && !rc;) {
-        struct dropping *dropping = myco_alloc(sizeof *dropping);
+        struct core_writes writes = {0};
         struct core_token nobody = {0};
-        struct myco_buf head = {0};
-        for (; at < to && dropping->count < DROPS_AT_ONCE; at = next_message(part, at + 1, to))
-            add_drop(dropping, at);
-        myco_buf_u64(&head, at > part->evicting ? at : part->evicting);
-        dropping->writes[dropping->count] = core_part_head(&head);
-        rc = core_part_begins(
-            part, at == to ? token : &nobody, dropping->writes, dropping->count + 1, at, more);
-        if (!rc) MYCO_METRIC_ADD(part->copy->core->env->metrics, STREAM_DROPS, dropping->count);
-        myco_buf_free(&head);
-        myco_free(dropping);
+        uint64_t from = at;
+        if (at < unsealed) at = next_message(part, unsealed, to);
+        for (; at < to && core_writes_count(&writes) < DROPS_AT_ONCE;
+             at = next_message(part, at + 1, to))
+            core_writes_delete(&writes, MYCO_ENTRY_KIND, at);
+        core_writes_put_number(&writes, CORE_HEAD_KEY, at > part->evicting ? at : part->evicting);
+        struct core_token *asker = at == to ? token : &nobody;
+        myco_buf_u8(&core_part_place(part, asker, at)->value, more);
+        rc = core_writes_log(&writes, part, asker);
+        if (rc) break;
+        part->dropping = at;
+        MYCO_METRIC_ADD(part->copy->core->env->metrics, STREAM_DROPS,
+            myco_offsets_count(&part->live, from, at - 1));
     }
     return rc;
 }
 
-/* The first offset that one pass does not drop. */
+/* The first offset that one pass does not drop. Sealed messages cost nothing, unless they have to be
+ * taken out of the subject index. */
 static uint64_t pass_limit(const struct core_part *part)
 {
-    return part->live.count > DROPS_MAX ? myco_offsets_at_rank(&part->live, DROPS_MAX)
-                                        : part->last + 1;
+    uint64_t sealed =
+        part->live.count - myco_offsets_count(&part->live, part->storage.sealing + 1, part->last);
+    uint64_t count = DROPS_MAX + (part->index.subjects && sealed > DROPS_MAX ? DROPS_MAX : sealed);
+    return part->live.count > count ? myco_offsets_at_rank(&part->live, count) : part->last + 1;
 }
 
 /* ── one ── */
 
-/* `pulse dlq retry` deletes a dead letter after it has copied it back to its stream. */
+/* `pulse dlq retry` deletes a dead letter after it has copied it back to its stream. If that
+ * message is sealed, it is therefore still in the cache. */
 static void note_retry(struct core_part *part, uint64_t offset)
 {
     struct myco_entry entry;
@@ -121,11 +88,10 @@ int core_part_drop(struct core_part *part, uint64_t offset, struct core_token *t
 {
     struct myco_offsets victims = {0};
     if (!myco_offsets_has(&part->live, offset)) return MYCO_ENOTFOUND;
-    if (part->cooling && offset <= part->cooling_last && !core_part_has_index_feature(part))
-        return MYCO_EFULL; /* once it is named */
     core_removal_add(part, &victims, offset);
     if (!victims.count) return MYCO_EFULL; /* Retried when the earlier removal is committed. */
-    if (offset > core_tier_cold(part)) note_retry(part, offset);
+    const struct core_segment *segment = core_segment_at(part, offset);
+    if (!segment || segment->is_staged || segment->extents.count) note_retry(part, offset);
     int rc = core_part_remove(part, &victims, token, NULL, 0);
     myco_offsets_free(&victims);
     return rc;
@@ -146,51 +112,91 @@ int core_part_trim(struct core_part *part, uint64_t to, struct core_token *token
     uint64_t wanted = to > part->last + 1 ? part->last + 1 : to;
     if (wanted <= part->first) return begins_there(part, token);
     if (part->dropping > part->first) return MYCO_EFULL; /* once that is committed */
-    to = wanted;
-    if (part->cooling && to > part->cooling) to = part->cooling; /* the rest once it is named */
-    if (to <= part->first) return MYCO_EFULL;
-    if (part->first <= core_tier_cold(part)) return core_tier_trim(part, to, wanted, token);
-    if (part->segment_count) return MYCO_EFULL; /* They are empty, and about to be dropped. */
-    if (to > pass_limit(part)) to = pass_limit(part);
+    to = pass_limit(part);
+    if (to > wanted) to = wanted;
     return drop_until(part, to, token, to < wanted);
 }
 
 /* ── what is not to be kept any more ── */
 
-/* The first that is to be kept. */
-static uint64_t keep_from(const struct core_part *part, const struct myco_septum_options *options)
+/* What a pass has decided to drop so far. */
+struct excess {
+    uint64_t count, bytes;
+};
+
+/* Adds a segment to the excess if all its messages belong to it. */
+static bool add_segment(const struct core_segment *segment,
+    const struct myco_septum_options *options, struct excess *excess)
 {
-    const struct myco_table *table = myco_hypha_table(part->copy->hypha);
-    uint64_t at = part->first, size = 0, limit = pass_limit(part);
-    uint64_t count = myco_offsets_count(&part->removing, at, part->last);
-    struct myco_entry entry;
-    struct myco_slice bytes;
-    for (; at < limit; at = next_message(part, at + 1, limit)) {
-        bool full = !myco_septum_refuses(options) && core_part_over(part, options, count, size);
-        count += !myco_offsets_has(&part->removing, at);
-        if (core_part_find(part, at, &bytes, &entry) != CORE_FOUND) continue; /* taken out before */
-        if (!full && !core_part_too_old(part, options, entry.time_ms)) break;
-        size += myco_table_cost(table, MYCO_ENTRY_KEY_SIZE, bytes.size, 0);
+    const struct core_part *part = segment->part;
+    struct excess with = *excess;
+    with.count += segment->live_count -
+                  myco_offsets_count(&part->removing, segment->record.first, segment->record.last);
+    if (!core_segment_is(segment, CORE_UNMEASURED)) with.bytes += segment->live_bytes;
+    if (!core_part_over(part, options, with.count, with.bytes)) return false;
+    *excess = with;
+    return true;
+}
+
+/* The first message that the limits `size` and `entries` retain. An estimated size never drops one. */
+static uint64_t first_within_limits(
+    struct core_part *part, const struct myco_septum_options *options, uint64_t limit)
+{
+    struct excess excess = {.count = myco_offsets_count(&part->removing, part->first, part->last)};
+    uint64_t at = part->first, examined = 0;
+    while (at < limit && core_part_over(part, options, excess.count, excess.bytes)) {
+        struct core_segment *segment = at > examined ? core_segment_at(part, at) : NULL;
+        if (segment && add_segment(segment, options, &excess)) {
+            at = next_message(part, segment->record.last + 1, part->last + 1);
+            continue;
+        }
+        if (segment && !segment->is_measured && !core_segment_is(segment, CORE_UNMEASURED)) {
+            core_segment_want_sizes(segment);
+            continue;
+        }
+        if (segment) examined = segment->record.last;
+        excess.count += !myco_offsets_has(&part->removing, at);
+        excess.bytes += (uintptr_t)myco_offsets_value(&part->storage.sizes, at);
+        at = next_message(part, at + 1, limit);
     }
     return at;
+}
+
+/* The first message that the option `ttl` retains, as far as that is known without waiting. */
+static uint64_t first_unexpired(struct core_part *part, const struct myco_septum_options *options)
+{
+    uint64_t now_ms = core_expiry_now(part->copy), oldest_ms, offset = part->first;
+    if (!options->ttl_ms || options->ttl_ms > now_ms || core_deadlines_apply_ttl(part, options))
+        return offset;
+    uint64_t since_ms = now_ms - options->ttl_ms + 1;
+    if (part->oldest.offset != part->first || part->oldest.time_ms < since_ms)
+        core_part_since(part, since_ms, &offset);
+    if (offset == part->first) core_part_oldest(part, &oldest_ms); /* For the next deadline. */
+    return next_message(part, offset, part->last + 1);
 }
 
 static void drop_excess(struct core_part *part, const struct myco_septum_options *options)
 {
     struct core_token nobody = {0};
-    uint64_t to = keep_from(part, options);
-    bool limited = to <= part->last && to == pass_limit(part);
+    bool is_over = !myco_septum_refuses(options) && core_part_over(part, options, 0, 0);
+    uint64_t to = first_unexpired(part, options);
+    if (to == part->first && !is_over) return;
+    uint64_t limit = pass_limit(part);
+    uint64_t within = is_over ? first_within_limits(part, options, limit) : to;
+    if (to > limit) to = limit;
+    if (to < within) to = within;
     int rc = drop_until(part, to, &nobody, false);
-    part->retention.behind = limited || rc;
+    part->retention.behind = (to <= part->last && to >= limit) || rc;
     if (!rc) part->retention.next = part->next;
 }
 
-/* A tiered stream drops whole segments instead, and a lowered limit is left to drop_excess(). */
+/* A lowered limit is left to drop_excess(). */
 uint64_t core_retention_evict(const struct core_part *part,
     const struct myco_septum_options *options, uint32_t added, struct myco_offsets *victims)
 {
-    if (!options->entries_max || myco_septum_refuses(options) || options->memory_max ||
-        part->segment_count || part->cooling || !core_part_has_index_feature(part))
+    if (!options->entries_max || myco_septum_refuses(options) ||
+        !core_part_has_index_feature(part) ||
+        (part->storage.sealed && !core_segments_enabled(part->copy->core)))
         return 0;
     uint64_t at = part->first, head = 0, limit = core_part_share(options->entries_max, options);
     if (at < part->dropping) at = part->dropping;
@@ -236,8 +242,6 @@ void core_part_retain(struct core_part *part, const struct myco_septum_options *
     part->retention = (struct core_retention){.next = part->retention.next};
     if (read >= part->first)
         core_part_trim(part, read + 1, &nobody);
-    else if (part->segment_count)
-        core_tier_retain(part, options);
-    else if (!part->cooling && myco_state_feature(part->copy->core->state, MYCO_FEATURE_GROUPS))
+    else if (myco_state_feature(part->copy->core->state, MYCO_FEATURE_GROUPS))
         drop_excess(part, options);
 }

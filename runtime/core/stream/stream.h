@@ -7,27 +7,29 @@
  *     'h'            u64: the first offset that is kept, once something was dropped
  *     'e'            u64: the highest offset that was the newest when its message was deleted
  *     'g', 'c' …     the state of a consumer group (core/stream/group_store.h)
- *     't' offset     a segment: messages that lie in the object store (stream/segment.h)
+ *     's'            u64: the messages up to this offset are in segments (core/stream/segments.h)
+ *     't' offset     the record of a segment (stream/segment.h)
+ *     'r' offset     a tombstone: messages that were removed from segments (core/stream/removal.c)
  *     'x' offset     when that message expires (core/stream/deadlines.h)
  *     'i' offset     the ID of a removed message (core/stream/removed_ids.h)
  *     'p' producer   u64, its mark: the number of its last message here (core/stream/append.c)
  *
- *     partition.c       a partition as numbers
- *     rebuild_index.c    rebuilds those numbers from the table, in steps
- *     append.c     messages appended, once where their producer numbered them
- *     retention.c       how they go
- *     removal.c    single messages removed; release.c: those that the options no longer retain
- *     indexing.c   the subject index; query.c: reads, counts and purges by subject
- *     deduplication.c        ids of messages, so that each is kept once
- *     tier.c       old messages moved to the object store; tier_load.c: read from there;
- *                  tier_cleanup.c: objects that nobody needs any more
- *     consumer_groups.c      groups at the primary of a partition: what is written, what is answered
- *     requests.c      requests of streams at a primary: answered now, or parked
- *     stream.c     streams as this node asks for them: made, appended to, read, inspected
- *     producer_sequences.c   messages that a producer numbered, sent to their partitions
- *     subject_bindings.c      what is published where is kept in which stream
- *     consume.c    a consumer of this node: asks all partitions, hands over, settles
- *     fetch.c      one that gets messages only when it asks */
+ *     partition.c           a partition as numbers
+ *     rebuild_index.c       rebuilds those numbers from the table, in steps
+ *     append.c              messages appended, once where their producer numbered them
+ *     retention.c           drops the oldest messages
+ *     removal.c             removes single messages
+ *     release.c             finds those that the options no longer retain
+ *     indexing.c, query.c   the subject index; reads, counts and purges by subject
+ *     deduplication.c       ids of messages, so that each is kept once
+ *     segments.h            older messages, in files and in the object store
+ *     consumer_groups.c     groups at the primary of a partition: what is written, what is answered
+ *     requests.c            requests of streams at a primary: answered now, or parked
+ *     stream.c              streams as this node asks for them: made, appended to, read, inspected
+ *     producer_sequences.c  messages that a producer numbered, sent to their partitions
+ *     subject_bindings.c    what is published where is kept in which stream
+ *     consume.c             a consumer of this node: asks all partitions, hands over, settles
+ *     fetch.c               one that gets messages only when it asks */
 #ifndef MYCO_CORE_STREAM_STREAM_H
 #define MYCO_CORE_STREAM_STREAM_H
 
@@ -37,14 +39,12 @@
 #include "core/internal.h"
 #include "core/serve/serve.h"
 #include "core/stream/group_store.h"
+#include "core/stream/storage_state.h"
 #include "stream/entry.h"
-#include "stream/segment.h"
 
 struct core_streams {
     struct myco_list consumers;
-    struct myco_list loaded; /* tier_load.c: segments that are being read */
-    uint32_t loaded_count, loading_count;
-    uint64_t segments_named;
+    struct core_node_storage storage;
     struct myco_trie *bound; /* pattern → septum: what is kept in streams; NULL: nothing */
     uint32_t bound_count;    /* The trie covers this many of the first septa, */
     uint64_t bound_last;     /* up to the one with this ID. */
@@ -140,7 +140,7 @@ struct core_part {
     struct core_hypha *copy;
     uint64_t first, last; /* kept and committed; first = last + 1: none */
     uint64_t next, epoch; /* what the next message gets, as long as this node leads in `epoch` */
-    struct myco_offsets live;     /* The committed messages, in the table or in the object store. */
+    struct myco_offsets live;     /* The committed messages, in the table or in segments. */
     struct myco_offsets removing; /* Messages whose removal this primary has put into the log. */
     struct core_part_growth {
         uintptr_t total;            /* Bytes that appends added, less those they freed. It wraps. */
@@ -177,29 +177,18 @@ struct core_part {
     struct myco_map names;          /* hash → name, owned: the groups that the table has */
     uint64_t dropping;              /* the first that is kept once what was written is committed */
     struct myco_list groups, asked; /* of the primary */
-    /* core/stream/tier.c: segments in the store; `hot`: lower offsets are not in the table any more
-     */
-    struct myco_segment *segments;
-    uint32_t segment_count;
-    uint64_t stored, hot;
-    uint64_t named;                 /* bytes of the table that the records of segments take */
-    uint64_t cooling, cooling_last; /* the segment that is on its way there; 0: none */
-    uint64_t deleting, cool_at_ms;
-    uint64_t tidy_at_ms, tidy_offset, tidy_round;
-    struct core_tidy_start {
-        uint64_t round;
-        uint64_t epoch, number; /* The oldest segment name that was in use, or the next one. */
-    } tidy_start;               /* As of `tidy_offset`. */
-    size_t tidy_reported;       /* Unused objects that earlier listings of this pass reported. */
+    struct core_storage storage;
+    struct core_oldest {
+        uint64_t offset, time_ms; /* Valid while `offset` is the partition's `first`. */
+        uint64_t awaited_ms;      /* Since when a LOOK has been waiting for the disk, or 0. */
+    } oldest;
     struct core_retention {
         uint64_t count, bytes; /* Committed since the last pass. */
         uint64_t next;         /* The partition's `next` at the last pass that dropped messages. */
         bool due, behind;      /* behind: the last pass left messages that should be dropped. */
     } retention;
     uint32_t group_count, asked_count;
-    bool due; /* something was committed, or is to be written */
-    bool tier_due;
-    bool segments_changed; /* A segment may have lost its last message. */
+    bool due;              /* something was committed, or is to be written */
     bool unreadable_group; /* The stored state of a consumer group is malformed. */
 };
 
@@ -243,7 +232,7 @@ struct core_asked {
     uint32_t count;
     uint64_t until_ms;
     bool counts_missed; /* FETCH: the reply starts with the group's `unreported`. */
-    bool loading;       /* what comes next is on its way from the object store */
+    bool loading;       /* what comes next is being read from a segment */
 };
 
 /* ── core/stream/partition.c ── */
@@ -257,9 +246,10 @@ uint64_t core_part_trimmed(const struct core_part *part);
 bool core_part_latest(const struct core_part *part, uint64_t offset, struct myco_entry *entry);
 /* Records by how many bytes the append at `next` will change the size when it is committed. */
 void core_part_grow(struct core_part *part, int64_t bytes);
-/* The size, including the object store, once the recorded appends are committed. */
+/* The size once the recorded appends are committed. */
 uint64_t core_part_latest_size(const struct core_part *part);
-/* The bytes that a message takes in the table once the log is committed, or 0. */
+/* What a message counts towards the size once the log is committed, or 0. For a sealed message, this
+ * can be an estimate. */
 size_t core_part_latest_cost(const struct core_part *part, uint64_t offset);
 /* The partition's part of a limit of the whole stream. */
 uint64_t core_part_share(uint64_t whole, const struct myco_septum_options *options);
@@ -268,6 +258,10 @@ uint64_t core_part_share(uint64_t whole, const struct myco_septum_options *optio
 struct core_part *core_part_of(struct core_hypha *copy);
 /* Of a copy that serves: its pending offsets are those of this epoch. */
 void core_part_lead(struct core_part *part);
+/* Whether this node serves the partition, and core_part_lead() has run in this epoch. */
+bool core_part_leads(const struct core_part *part);
+/* Schedules everything that may have been waiting for a segment. */
+void core_part_resume(struct core_part *part);
 /* An entry that is committed, or on its way: its id counts. */
 void core_part_know(struct core_part *part, uint64_t offset, const struct myco_entry *entry);
 /* The answer has a place; the token keeps what is returned. */
@@ -275,20 +269,23 @@ struct core_reply *core_part_place(
     const struct core_part *part, struct core_token *token, uint64_t offset);
 int core_part_give(struct core_part *part, struct core_token *token,
     const struct myco_write *writes, size_t count);
-/* LATER: it is being read from the object store; core_asked_due() follows. */
+/* LATER: it is being read from a segment; core_part_resume() follows. */
 enum core_found { CORE_GONE, CORE_FOUND, CORE_LATER };
 /* Lent until the table is written to, or the next turn; bytes may be NULL. */
 enum core_found core_part_find(const struct core_part *part, uint64_t offset,
     struct myco_slice *bytes, struct myco_entry *entry);
 /* 0: it is not known yet: ask again. */
 uint64_t core_part_begin(const struct core_part *part, enum myco_from from, uint64_t at);
-/* It has more than it may, when so many messages and bytes are not counted. */
+/* Finds where the messages from that time on begin. Returns false if a segment has to be read first.
+ * `*offset` is then in that segment, and only older messages precede it. */
+bool core_part_since(const struct core_part *part, uint64_t time_ms, uint64_t *offset);
+/* Finds the time of the oldest message, or 0. Returns false if `*time_ms` is only a lower bound. */
+bool core_part_oldest(struct core_part *part, uint64_t *time_ms);
+/* It certainly has more than it may, when so many messages and bytes are not counted. */
 bool core_part_over(const struct core_part *part, const struct myco_septum_options *options,
     uint64_t dropped, uint64_t dropped_size);
-/* The bytes of the table that count as the stream's size: all but the IDs of removed messages. */
+/* The size of the live messages, wherever they are stored: see myco_message_bytes(). */
 uint64_t core_part_bytes(const struct core_part *part);
-bool core_part_too_old(
-    const struct core_part *part, const struct myco_septum_options *options, uint64_t time_ms);
 
 /* ── core/stream/append.c ── */
 /* APPEND, APPEND_MANY or APPEND_NUMBERED. */
@@ -306,11 +303,6 @@ int core_part_unmark(struct core_part *part, struct myco_slice producer, struct 
 #define CORE_END_KEY  "e"
 /* Writes that the stream begins at the offset in `head` (u64), which is borrowed. */
 struct myco_write core_part_head(const struct myco_buf *head);
-/* Deletes entries from `from` on, below `to`: where to go on; 0: not now. */
-uint64_t core_part_delete(struct core_part *part, uint64_t from, uint64_t to);
-/* Writes with which the stream begins there. more: the asker is to ask again. */
-int core_part_begins(struct core_part *part, struct core_token *token,
-    const struct myco_write *writes, size_t count, uint64_t begin, bool more);
 int core_part_drop(struct core_part *part, uint64_t offset, struct core_token *token);
 /* Messages before `to`, or as many of them as go at once. */
 int core_part_trim(struct core_part *part, uint64_t to, struct core_token *token);
@@ -325,37 +317,18 @@ void core_retention_check(struct core_part *part);
 /* Whether appends must wait until retention has caught up. */
 bool core_retention_blocks(const struct core_part *part);
 
-/* ── core/stream/tier.c ── */
-struct myco_segment *core_tier_segment(const struct core_part *part, uint64_t offset); /* or NULL */
-uint64_t core_tier_cold(const struct core_part *part); /* the last offset in a segment; 0: none */
-void core_tier_add(struct core_part *part, struct myco_slice record);
-void core_tier_committed(struct core_part *part, const struct myco_write *write);
-void core_tier_free(struct core_part *part);
-/* At the primary, when something was committed, and now and then. */
-void core_tier_run(struct core_part *part, const struct myco_septum_options *options);
-void core_tier_retain(struct core_part *part, const struct myco_septum_options *options);
-/* Below `to`, of those below `wanted`. */
-int core_tier_trim(struct core_part *part, uint64_t to, uint64_t wanted, struct core_token *token);
-/* The store does not take old messages as fast as new ones come. */
-bool core_tier_full(const struct core_part *part, const struct myco_septum_options *options);
-/* Reads the newest record, committed or not, of the segment with this offset. Free it. */
-bool core_tier_latest(const struct core_part *part, uint64_t offset, struct myco_segment *segment);
+/* ── Segments ── See segments.h for the rest. */
 
-/* ── core/stream/tier_load.c ── */
-enum core_found core_tier_find(const struct core_part *part, const struct myco_segment *segment,
-    uint64_t offset, struct myco_slice *bytes, struct myco_entry *entry);
-/* Returns ECORRUPT if reads have shown that the store has lost the segment of this offset. */
-int core_tier_lost(const struct core_part *part, uint64_t offset, struct myco_err *err);
-/* Why the message at `offset` is CORE_LATER. EBUSY: its segment is being loaded. EIO: requests to the
- * object store fail. ECORRUPT: the segment is lost. */
-int core_tier_obstacle(const struct core_part *part, uint64_t offset, struct myco_err *err);
-void core_tier_tick(struct myco_core *core);
-void core_tier_close(struct myco_core *core);
-
-/* ── core/stream/tier_cleanup.c ── */
-void core_tier_name(struct core_part *part, char name[MYCO_SEGMENT_NAME_SIZE]); /* a new one */
-void core_tier_untidy(struct core_part *part); /* an object may be there that nobody names */
-void core_tier_tidy(struct core_part *part);
+/* After CORE_LATER: returns ECORRUPT if the message's segment is lost, and otherwise 0. */
+int core_part_lost(const struct core_part *part, uint64_t offset, struct myco_err *err);
+/* The same, but also returns EIO if reads keep failing, and EBUSY if the wait can be long. */
+int core_part_obstacle(const struct core_part *part, uint64_t offset, struct myco_err *err);
+/* The effect `lacks_files` of a shard. */
+bool core_stream_lacks_files(void *copy);
+/* Whether a snapshot of the shard, begun now, would name only segments that the object store has, or
+ * whose messages it includes. If not, ask again soon. `distrusts_store`: the store may have lost
+ * objects, so it is listed first. Returns true for a shard that is not a partition. */
+bool core_stream_may_back_up(struct core_hypha *copy, bool distrusts_store);
 
 /* For checkers: what a group did with which message. */
 static inline void core_stream_trace(struct myco_core *core, const char *what, const char *group,
@@ -390,12 +363,14 @@ void core_group_met(struct core_group *group, uint64_t member, uint64_t node);
 void core_group_asked(struct core_group *group, uint64_t member, uint32_t question);
 void core_group_left(struct core_group *group, uint64_t member);
 /* A page: u64 offset, u32 attempt, slice entry of each; how many. */
-/* Sets `*later` to the offset of a message that must first come from the object store, or to 0. */
+/* Sets `*later` to the offset of a message that must first be read from a segment, or to 0. */
 uint32_t core_group_page(struct core_group *group, uint64_t member, uint32_t count,
     struct myco_buf *out, uint64_t *later);
 void core_group_settle(struct core_group *group, uint64_t member, struct myco_reader *in);
 
 /* ── core/stream/inspect.c ── */
+/* Whether core_part_look() would be more exact after a short wait for the disk. */
+bool core_part_look_waits(struct core_part *part);
 void core_part_look(struct core_part *part, const char *only_group, struct myco_buf *out);
 void core_streams_measure(struct myco_core *core);
 void core_stream_look(
@@ -406,7 +381,6 @@ void core_stream_marks(struct myco_core *core, uint64_t septum, enum core_verb v
 
 /* ── core/stream/requests.c ── */
 void core_asked_due(struct core_part *part); /* soon: answers what can be answered */
-void core_tier_due(struct core_part *part);  /* soon: also moves what is old */
 void core_asked_end(struct core_part *part, struct core_group *group); /* NULL: all */
 
 /* ── core/stream/stream.c ── */

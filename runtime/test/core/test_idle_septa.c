@@ -270,7 +270,7 @@ static bool is_counted(struct core_hypha *copy, uint64_t first, uint64_t last)
     const struct core_part *part = core_part_of(copy);
     char id[16];
     snprintf(id, sizeof id, "m%u", (unsigned)last);
-    return part && part->first == first && part->hot == first && part->last == last &&
+    return part && part->first == first && part->last == last &&
            core_ids_find(&part->ids, myco_str(id)) == last &&
            core_ids_find(&part->ids, myco_str("m9000")) == 9000;
 }

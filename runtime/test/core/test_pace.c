@@ -4,7 +4,7 @@
 #include "core/backup/backup.h"
 #include "core/shards/replicas.h"
 #include "core/shards/transfers.h"
-#include "core/stream/stream.h"
+#include "core/stream/segments.h"
 #include "core_kit.h"
 
 #define MIB        (UINT64_C(1) << 20)
@@ -154,8 +154,8 @@ static void on_listed(
     const struct core_part *part = shard(0)->part;
     if (status) bail_out("the listing failed: %s", message);
     for (size_t i = 0; i < count; i++)
-        for (uint32_t j = 0; j < part->segment_count; j++)
-            *kept += strcmp(part->segments[j].name, infos[i].key) == 0;
+        MYCO_RUNS_EACH (run, &part->storage.segments, 1)
+            *kept += strcmp(((struct core_segment *)run.value)->record.name, infos[i].key) == 0;
     object_count = count;
     pending--;
 }
@@ -175,10 +175,11 @@ static void old_segments_are_deleted(unsigned seconds, unsigned pause_ms)
     pending++;
     store->ops->list(store, "t/", on_listed, &kept);
     await_answers();
-    uint64_t written = kit.core->streams->segments_named;
+    uint64_t written = kit.core->streams->storage.segments_named;
     ok(object_count < written / 2, "old segments are deleted during writes: %zu of %llu are left",
         object_count, (unsigned long long)written);
-    ok(kept > 0 && kept == shard(0)->part->segment_count, "the stream's own segments stay");
+    ok(kept > 0 && kept == shard(0)->part->storage.segments.run_count,
+        "the stream's own segments stay");
     myco_sim_free(sim);
 }
 

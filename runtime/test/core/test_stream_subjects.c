@@ -1,6 +1,6 @@
 /* Compares a stream on three simulated nodes with a model. Random appends, roll-ups, purges, trims
- * and acknowledgements alternate with failovers, restarts and moves. Odd seeds keep most messages in
- * the object store. STREAM_SEEDS sets the number of seeds. */
+ * and acknowledgements alternate with failovers, restarts and moves. Most messages are in segments,
+ * which odd seeds offload to the object store. STREAM_SEEDS sets the number of seeds. */
 #include <stdlib.h>
 
 #include "core/shards/replicas.h"
@@ -31,7 +31,8 @@ static struct world {
     struct message model[OFFSETS];
     struct myco_result result;
     struct core_hypha *primary;
-    unsigned primary_host, pending, wrong, segments_max;
+    unsigned primary_host, pending, wrong;
+    bool has_files, has_offloaded;
     uint64_t page[OFFSETS], page_size;
 } world;
 
@@ -57,6 +58,7 @@ static void on_start(struct myco_sim *sim, unsigned host, void *data)
     struct myco_core_options options = {.cluster = "trio",
         .expect = CORE_TRIO,
         .timeout_ms = TIMEOUT_MS,
+        .segment_size = 40000,
         .store = myco_object_file(myco_sim_env(sim, host), myco_sim_shared_disk(sim, host))};
     core_kit_start_with(&trio->nodes[host], sim, host, options, &trio->events);
     myco_core_join(trio->nodes[host].core, &seed);
@@ -281,8 +283,8 @@ static void run_round(unsigned round)
     if (change == 2 || change == 3) remove_some(change == 2);
     if (round == ROUNDS / 2 && world.per_subject) lower_limit();
     run_until(is_served);
-    if (world.primary->part->segment_count > world.segments_max)
-        world.segments_max = world.primary->part->segment_count;
+    world.has_files |= world.primary->part->storage.local_bytes > 0;
+    world.has_offloaded |= world.primary->part->storage.offloaded_bytes > 0;
     if (round % 20 == 6 || round % 20 == 12) crash(round % 20 == 12);
     if (round % 20 == 18) move();
     compare("", 0);
@@ -326,15 +328,15 @@ static void run_seed(uint64_t seed)
 
     for (unsigned round = 0; round < ROUNDS && !world.wrong; round++) run_round(round);
     is_int(world.wrong, 0, "seed %d: the stream agrees with the model", (int)seed);
-    ok((world.segments_max > 1) == seed % 2, "the object store is used as configured");
+    ok(world.has_files && world.has_offloaded == seed % 2, "segments are stored as configured");
 
     core_stream_query(
         any_node(), world.stream, CORE_VERB_PURGE, &(struct myco_stream_query){0}, on_result, NULL);
     await(1);
     myco_sim_run(world.trio.sim, 3000);
     run_until(is_served);
-    ok(myco_table_count(myco_hypha_table(world.primary->hypha)) <= 3,
-        "a purge leaves only the head, the end and the group");
+    ok(myco_table_count(myco_hypha_table(world.primary->hypha)) <= 4,
+        "a purge leaves only the head, the end, the sealed offset and the group");
     myco_sim_free(world.trio.sim);
 }
 
@@ -382,10 +384,9 @@ static void ids_outlast_messages(const char *limit)
     crash(true);
     is_int(append_ids(), IDS, "IDs are known after a restart of all nodes");
     trim_all();
-    uint64_t bytes = core_part_bytes(world.primary->part);
     myco_sim_run(world.trio.sim, 160000);
     run_until(is_served);
-    is_int(myco_table_bytes(myco_hypha_table(world.primary->hypha)), bytes,
+    ok(myco_table_count(myco_hypha_table(world.primary->hypha)) <= 4,
         "an idle stream deletes the IDs after the window");
     is_int(append_ids(), 0, "the IDs can then be used again");
     myco_sim_free(world.trio.sim);
@@ -397,7 +398,8 @@ static void ids_do_not_delay_offloading(void)
     create_stream("replicas=2 dedupe=1h memory=64KiB");
     is_int(append_ids(), IDS, "a tiered stream accepts three times its memory with IDs");
     run_until(is_served);
-    ok(core_tier_cold(world.primary->part) > IDS / 2, "most messages are in the object store");
+    ok(world.primary->part->storage.offloaded_bytes > IDS / 2 * 1024,
+        "most messages are in the object store");
     world.last = IDS;
     move();
     is_int(append_ids(), IDS, "their IDs are known after a move and a failover");

@@ -1,7 +1,6 @@
 /* Compares offset sets with a plain array under random changes. */
 #include "base/hash.h"
 #include "stream/offsets.h"
-#include "stream/segment.h"
 #include "tap.h"
 
 #define SIZE 3000
@@ -87,30 +86,10 @@ static void test_extremes(void)
     myco_offsets_free(&set);
 }
 
-static void test_segment_with_many_removals(void)
-{
-    struct myco_segment segment = {.first = 11, .last = 10011}, copy;
-    struct myco_buf record = {0};
-    for (uint64_t at = segment.first; at <= segment.last; at += 2)
-        myco_segment_add_gone(&segment, at);
-    myco_segment_write(&segment, &record);
-    is_int(
-        record.size, myco_segment_record_size(&segment), "a segment knows the size of its record");
-    ok(!myco_segment_read(myco_bytes(record.data, record.size - 1), &copy),
-        "a truncated bitmap is malformed");
-    ok(myco_segment_read(myco_buf_as_slice(&record), &copy) && copy.gone_count == 5001 &&
-            myco_segment_is_gone(&copy, 10011) && !myco_segment_is_gone(&copy, 10010),
-        "the record holds all removals");
-    myco_segment_free(&segment);
-    myco_segment_free(&copy);
-    myco_buf_free(&record);
-}
-
 int main(void)
 {
     test_random_changes(1);
     test_random_changes(UINT64_C(1) << 50);
     test_extremes();
-    test_segment_with_many_removals();
     return plan_done();
 }

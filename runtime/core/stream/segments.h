@@ -1,0 +1,204 @@
+/* A partition's older messages, stored in segments (stream/segment.h).
+ *
+ *        offloaded          │      local segments       │   unsealed
+ *        object store       │  files, and their backup  │   the table
+ *     ──────────────────────┴───────────────────────────┼──────────────
+ *     first                                       sealed│          last
+ *
+ * The log decides which segments exist. To seal messages, the primary logs only the record of a
+ * segment. Every replica already has those messages in its table, where they now count as *staged*.
+ * The replica writes the file from them, syncs it, and only then evicts them from its own table. So
+ * each snapshot of a table has a message itself, or names a synced file that has it.
+ *
+ * Segments never change. Removing a sealed message sets its bit in a tombstone (removal.c).
+ * Compaction stages the remaining messages again, in the log record that replaces their segments.
+ *
+ *     segments.c        the set of segments, and the size of the live messages
+ *     sealing.c         the primary creates, offloads and drops segments
+ *     compaction.c      the primary rewrites segments that have lost most of their messages
+ *     segment_cache.c   reads from files and objects
+ *     segment_files.c   writes, checks and deletes this node's files
+ *     segment_fetch.c   fetches missing files from other replicas or the object store
+ *     segment_upload.c  the primary uploads segments, and reports unused objects */
+#ifndef MYCO_CORE_STREAM_SEGMENTS_H
+#define MYCO_CORE_STREAM_SEGMENTS_H
+
+#include "core/stream/stream.h"
+#include "core/stream/writes.h"
+#include "stream/segment_file.h"
+
+#define CORE_SEALED_KEY        "s"
+#define CORE_FILE_WRITES_MAX   2 /* On a node at a time, so that threads remain for the journal. */
+#define CORE_SEGMENT_PATH_SIZE (MYCO_SEGMENT_NAME_SIZE + 8)
+
+struct core_segment {
+    struct myco_segment record;
+    struct core_part *part;
+    unsigned marks; /* One bit for each enum core_mark. */
+    uint32_t live_count;
+    uint64_t live_bytes; /* An estimate while it is marked CORE_UNMEASURED. */
+    uint64_t sparse_ms;  /* When it was marked CORE_SPARSE. */
+    bool is_measured;    /* The partition's `sizes` have its live messages. */
+    bool is_staged;      /* The table has all its messages. */
+    bool is_writing, is_uploading;
+    uint8_t failed_fetches;
+    uint64_t fetch_ms;     /* The end of the last of those. */
+    uint64_t file_check;   /* The last listing of the directory that it is known to be in. */
+    uint64_t upload_check; /* The number of the store's listing when it was uploaded. */
+    /* segment_cache.c */
+    struct myco_offsets extents; /* Positions in the file, from 1, and what is cached of them. */
+    uint32_t read_end;           /* Where the last read of blocks ended. */
+    void *failed_read;           /* Why the last message that was wanted is unreadable, or NULL. */
+};
+
+/* A request to the disk or the store. It can outlive the segment and the core. */
+struct core_segment_io {
+    struct myco_list link;
+    struct myco_core *core;       /* NULL once it has stopped. */
+    struct core_segment *segment; /* NULL once it is gone. */
+};
+
+/* ── segments.c ── */
+
+bool core_segments_enabled(const struct myco_core *core);
+/* Returns the segment whose range has the offset, or NULL. */
+struct core_segment *core_segment_at(const struct core_part *part, uint64_t offset);
+/* Returns the first segment that ends at or after the offset, or NULL. */
+struct core_segment *core_segment_from(const struct core_part *part, uint64_t offset);
+/* Returns the first segment with this mark that begins at or after the offset, or NULL. */
+struct core_segment *core_segment_marked(
+    const struct core_part *part, enum core_mark mark, uint64_t offset);
+void core_segment_mark(struct core_segment *segment, enum core_mark mark, bool is_set);
+
+static inline bool core_segment_is(const struct core_segment *segment, enum core_mark mark)
+{
+    return segment->marks >> mark & 1;
+}
+
+static inline bool core_segment_has_file(const struct core_segment *segment)
+{
+    return core_segment_is(segment, CORE_LOCAL) && !core_segment_is(segment, CORE_UNCHECKED) &&
+           !core_segment_is(segment, CORE_UNWRITTEN) && !core_segment_is(segment, CORE_MISSING);
+}
+
+static inline uint64_t core_segments_count(const struct core_part *part, enum core_mark mark)
+{
+    return part->storage.marked[mark].count;
+}
+
+/* The body may change marks. */
+#define CORE_EACH_MARKED(segment, part, mark)                                                      \
+    for (struct core_segment *segment = core_segment_marked(part, mark, 1); segment;               \
+         segment = core_segment_marked(part, mark, segment->record.last + 1))
+
+/* Adds the offsets of the messages that the segment was created with. */
+void core_segment_members(const struct core_segment *segment, struct myco_offsets *members);
+/* At the primary: loads the sizes of the messages in segments that are marked CORE_UNMEASURED. */
+void core_segments_measure(struct core_part *part);
+/* Has the segment measured, although it has lost no message. */
+void core_segment_want_sizes(struct core_segment *segment);
+
+/* Follow the table. Each is idempotent, so that a recount may see an entry twice. */
+void core_storage_put(struct core_part *part, uint64_t offset, size_t entry_size);
+void core_storage_put_segment(struct core_part *part, struct myco_slice record);
+void core_storage_delete_segment(struct core_part *part, uint64_t first);
+void core_storage_seal(struct core_part *part, uint64_t last);
+/* Takes messages out of `live`. */
+void core_storage_remove(struct core_part *part, uint64_t first, uint64_t last);
+void core_storage_free(struct core_part *part);
+
+/* Allocates `size` zeroed bytes, which begin with a struct core_segment_io. */
+void *core_segment_io_new(struct myco_core *core, struct core_segment *segment, size_t size);
+void core_segment_io_free(struct core_segment_io *io);
+/* Schedules the work on files and objects of all active partitions. */
+void core_storage_wake(struct myco_core *core);
+void core_storage_tick(struct myco_core *core);
+void core_storage_stop(struct myco_core *core);
+
+/* ── sealing.c ── At the primary. */
+
+void core_sealing_reset(struct core_part *part); /* A new epoch begins. */
+void core_sealing_stop(struct core_part *part);  /* Frees what only a primary needs. */
+void core_sealing_due(struct core_part *part);   /* Schedules core_sealing_run(). */
+void core_sealing_run(struct core_part *part, const struct myco_septum_options *options);
+bool core_sealing_has_work(const struct core_part *part, const struct myco_septum_options *options);
+/* Whether appends must wait for the disk or the object store. */
+bool core_sealing_blocks(const struct core_part *part, const struct myco_septum_options *options);
+/* The bytes of messages that make a full segment. */
+uint64_t core_segment_target(
+    const struct core_part *part, const struct myco_septum_options *options);
+/* Starts a segment with a new name, whose first message will have this offset. */
+void core_sealing_begin(
+    struct core_part *part, uint64_t first, struct myco_segment_builder *builder);
+/* Adds the deletion of the segments from `first` to `last` and of their tombstones. The record with
+ * the key of offset `spared` stays, because the caller overwrites it. */
+void core_sealing_delete(const struct core_part *part, uint64_t first, uint64_t last,
+    uint64_t spared, struct core_writes *writes);
+/* Logs `writes`, and the record of the builder's segment unless `builder` is NULL. Only one such
+ * record is uncommitted at a time: see `is_changing`. */
+int core_sealing_log(struct core_part *part, struct core_writes *writes,
+    struct myco_segment_builder *builder, const struct myco_offsets *members);
+/* Updates the partition's share of the node's unsealed bytes. */
+void core_sealing_account(struct core_part *part);
+
+/* ── compaction.c ── */
+
+void core_compaction_run(struct core_part *part, const struct myco_septum_options *options);
+bool core_compaction_has_work(const struct core_part *part);
+void core_compaction_cancel(struct core_part *part);
+
+/* ── segment_cache.c ── After CORE_LATER, the partition's waiting work is resumed. What these
+ * functions find is lent until the next iteration of the event loop or the next commit. */
+
+enum core_found core_segment_find(
+    struct core_segment *segment, uint64_t offset, struct myco_slice *bytes);
+enum core_found core_segment_directory(struct core_segment *segment, struct myco_slice *directory);
+enum core_found core_segment_catalog(
+    struct core_segment *segment, struct myco_catalog_reader *reader);
+/* The segment's whole file has arrived. Takes the bytes, and serves reads from them. */
+void core_cache_fill(struct core_segment *segment, struct myco_buf *file);
+void core_cache_forget(struct core_segment *segment);
+void core_cache_forget_failures(struct core_segment *segment);
+void core_cache_tick(struct myco_core *core);
+
+/* ── segment_files.c ── */
+
+void core_segment_path(const char *name, char path[CORE_SEGMENT_PATH_SIZE]);
+bool core_segment_is_intact(const struct myco_segment *record, struct myco_slice file);
+bool core_files_can_write(const struct myco_core *core);
+/* Writes the segment's file. Takes the bytes. */
+void core_files_write(struct core_segment *segment, struct myco_buf *file);
+/* Reading the file failed. If the error shows that the file is damaged, it is replaced. */
+void core_files_damaged(struct core_segment *segment, int status);
+void core_files_found(struct core_segment *segment);
+/* The segment no longer needs a file. It is deleted once the journal has the reason. */
+void core_files_release(struct core_segment *segment);
+void core_files_run(struct core_part *part);
+bool core_files_have_work(const struct core_part *part);
+/* Deletes released files, and checks the directory if that is due. */
+void core_files_maintain(struct myco_core *core);
+void core_files_check_soon(struct myco_core *core);
+void core_files_stop(struct myco_core *core);
+
+/* ── segment_fetch.c ── */
+
+void core_fetch_run(struct core_part *part);
+void core_fetch_receive(struct myco_core *core, uint64_t peer, struct myco_slice payload);
+void core_fetch_tick(struct myco_core *core);
+void core_fetch_peer_down(struct myco_core *core, uint64_t peer);
+void core_fetch_stop(struct myco_core *core);
+
+/* ── segment_upload.c ── At the primary. */
+
+void core_uploads_reset(struct core_part *part); /* A new epoch begins. */
+void core_uploads_run(struct core_part *part);
+/* The time until core_uploads_run() has work, or UINT64_MAX. */
+uint64_t core_uploads_delay_ms(const struct core_part *part);
+/* The store may have an object that no segment names. */
+void core_uploads_untidy(struct core_part *part);
+/* Whether the segment's messages must stay in the table, because a backup is waiting. */
+bool core_uploads_hold(const struct core_segment *segment);
+/* The segment's object is missing or corrupted. Returns false if that was the only copy. */
+bool core_stream_upload_again(struct core_segment *segment);
+
+#endif

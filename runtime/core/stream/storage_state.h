@@ -1,0 +1,89 @@
+/* The state that segments.h keeps for each partition and for the node. */
+#ifndef MYCO_CORE_STREAM_STORAGE_STATE_H
+#define MYCO_CORE_STREAM_STORAGE_STATE_H
+
+#include "base/buf.h"
+#include "base/list.h"
+#include "env/env.h"
+#include "stream/offsets.h"
+
+/* What is to be done about a segment. A partition finds the segments with a mark without a scan. */
+enum core_mark {
+    CORE_EMPTY,      /* It has no live message. */
+    CORE_UNMEASURED, /* The sizes of its live messages have to be read. */
+    CORE_SPARSE,     /* Less than half of its bytes are live. */
+    CORE_LOCAL,      /* It is not offloaded. Only such a segment has the marks that follow. */
+    CORE_UNSENT,     /* The primary does not know that the object store has it. */
+    CORE_UNCHECKED,  /* It was found in the table, and nobody has looked for its file yet. */
+    CORE_UNWRITTEN,  /* Its file has to be written from the staged messages. */
+    CORE_MISSING,    /* Its file has to be fetched. */
+    CORE_LOST,       /* It is missing, and no source has it. */
+    CORE_MARKS
+};
+
+struct core_storage {
+    struct myco_offsets segments; /* The value of each range is its struct core_segment. */
+    struct myco_offsets marked[CORE_MARKS]; /* The first offsets of those segments. */
+    struct myco_offsets tombstones;         /* The offsets in their keys. */
+    struct myco_offsets staged; /* Sealed messages that this replica's table still has. */
+    /* The live messages that are unsealed or in measured segments, with myco_message_bytes(). */
+    struct myco_offsets sizes;
+    uint64_t sealed;  /* Messages up to this offset belong to segments, or are removed. */
+    uint64_t sealing; /* The same once the log is committed. */
+    uint64_t unsealed_bytes, local_bytes, offloaded_bytes; /* Of live messages. */
+    uint64_t estimated_bytes; /* The share of unmeasured segments in those. */
+    uint64_t accounted;       /* The partition's share of the node's `unsealed.bytes`. */
+    uint64_t evicted_bytes;   /* Since the last snapshot that an eviction started. */
+    uint64_t wanted;          /* The missing segment that a reader waits for, or 0. */
+    uint64_t fetch_from;      /* Where the search for the next missing segment continues. */
+
+    /* At the primary. */
+    bool is_due, is_changing; /* is_changing: a record about segments is not committed yet. */
+    uint64_t review_at;       /* At this many unsealed bytes, core_sealing_run() is due. */
+    struct myco_buf built;    /* The file of the newest segment, until it is written. */
+    uint32_t built_crc;
+    struct core_rewrite *compaction;
+    struct core_uploads {
+        bool is_known;       /* CORE_UNSENT is accurate. */
+        uint64_t listing;    /* The number of the listing in flight, or 0. */
+        uint64_t list_at_ms; /* 0 if no listing is needed. */
+        uint64_t retry_at_ms, trusted_until_ms, awaited_until_ms;
+        struct myco_buf unused; /* Names to report once the backup has reached `unused_offset`. */
+        uint32_t unused_count;
+        uint64_t unused_offset;
+        size_t reported; /* Unused objects that earlier listings of this pass have found. */
+    } uploads;
+};
+
+struct core_node_storage {
+    struct myco_deferred step;
+    struct myco_list requests; /* struct core_segment_io */
+    uint64_t marked[CORE_MARKS], file_bytes;
+    uint64_t segments_named, listings;
+    unsigned compactions, uploads; /* In progress. */
+    struct core_unsealed {
+        uint64_t bytes, partitions; /* Partitions with few unsealed bytes do not count. */
+        uint64_t activate_ms;
+    } unsealed;
+    struct core_cache {
+        struct myco_list extents; /* The least recently used is the first. */
+        size_t bytes;
+        unsigned reads[2]; /* In flight: of files, and of objects. */
+        bool is_starved;   /* A read was not started because of those. */
+    } cache;
+    struct core_files {
+        struct myco_list released;
+        unsigned writes; /* In flight. */
+        bool is_busy;    /* A deletion or a check is in flight. */
+        uint64_t checks, check_at_ms;
+        uint64_t retry_at_ms, pause_until_ms; /* After a failed write, and a failed check. */
+    } files;
+    struct core_fetching {
+        struct core_fetch *current;
+        uint64_t requests;
+        uint64_t next_us; /* When the rate limit allows the next fetch. */
+        unsigned replies; /* Files that are being read for peers. */
+    } fetching;
+};
+
+#endif

@@ -1,0 +1,70 @@
+/* See writes.h. The buffer of keys and values can move, so the pointers are set at the end. */
+#include "core/stream/writes.h"
+
+#include "core/stream/stream.h"
+
+static void add(
+    struct core_writes *writes, enum myco_op op, struct myco_slice key, struct myco_slice value)
+{
+    struct myco_write write = {.op = op, .key.size = key.size, .value.size = value.size};
+    myco_buf_bytes(&writes->items, &write, sizeof write);
+    myco_buf_bytes(&writes->bytes, key.data, key.size);
+    myco_buf_bytes(&writes->bytes, value.data, value.size);
+}
+
+void core_writes_borrow(struct core_writes *writes, const struct myco_write *items, size_t count)
+{
+    myco_buf_bytes(&writes->items, items, count * sizeof *items);
+}
+
+void core_writes_put_number(struct core_writes *writes, const char *key, uint64_t value)
+{
+    uint8_t bytes[sizeof value];
+    for (unsigned i = 0; i < sizeof bytes; i++) bytes[i] = (uint8_t)(value >> 8 * i);
+    add(writes, MYCO_OP_PUT, myco_str(key), myco_bytes(bytes, sizeof bytes));
+}
+
+void core_writes_put(
+    struct core_writes *writes, uint8_t kind, uint64_t offset, struct myco_slice value)
+{
+    uint8_t key[MYCO_ENTRY_KEY_SIZE];
+    add(writes, MYCO_OP_PUT, myco_offset_key(kind, offset, key), value);
+}
+
+void core_writes_delete(struct core_writes *writes, uint8_t kind, uint64_t offset)
+{
+    uint8_t key[MYCO_ENTRY_KEY_SIZE];
+    add(writes, MYCO_OP_DEL, myco_offset_key(kind, offset, key), myco_bytes(NULL, 0));
+}
+
+size_t core_writes_count(const struct core_writes *writes)
+{
+    return writes->items.size / sizeof(struct myco_write);
+}
+
+int core_writes_log(struct core_writes *writes, struct core_part *part, struct core_token *token)
+{
+    struct core_token nobody = {0};
+    struct myco_write *items = (void *)writes->items.data;
+    const uint8_t *at = writes->bytes.data;
+    size_t count = core_writes_count(writes);
+    int rc = writes->items.failed || writes->bytes.failed ? MYCO_ENOMEM : 0;
+    for (size_t i = 0; i < count && !rc; i++) {
+        if (items[i].key.data) continue;
+        items[i].key.data = at;
+        items[i].value.data = at + items[i].key.size;
+        at += items[i].key.size + items[i].value.size;
+    }
+    if (!rc)
+        rc = core_part_give(part, token ? token : &nobody, items, count);
+    else if (token)
+        core_reply_free(token->reply);
+    core_writes_free(writes);
+    return rc;
+}
+
+void core_writes_free(struct core_writes *writes)
+{
+    myco_buf_free(&writes->items);
+    myco_buf_free(&writes->bytes);
+}

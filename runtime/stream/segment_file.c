@@ -1,0 +1,258 @@
+/* See segment_file.h. All numbers are little-endian.
+ *
+ *     frame       u32 size │ u32 crc │ that many bytes
+ *     block       the entries │ for each: u32 offset - first offset, u32 end of the entry │ u32 count
+ *     directory   for each block: u64 first offset, u64 first time, u32 position, u32 size
+ *     catalog     for each message, as varints: offset - previous offset, size of the entry, bytes
+ *                 that the subject shares with the previous one, size of the rest; then the rest
+ *
+ * A frame's CRC32C starts from the segment's name and the frame's position, so that it also detects
+ * a file that was replaced by another, and a write that reached the wrong place. */
+#include "stream/segment_file.h"
+
+#include <string.h>
+
+#include "base/hash.h"
+
+#define BLOCK_SIZE    ((size_t)16 * 1024)
+#define FRAME_HEADER  8u
+#define SLOT_SIZE     8u
+#define BLOCK_ROW     24u
+#define LEGACY_FORMAT 1
+
+static uint32_t u32_at(const uint8_t *bytes)
+{
+    return bytes[0] | (uint32_t)bytes[1] << 8 | (uint32_t)bytes[2] << 16 | (uint32_t)bytes[3] << 24;
+}
+
+static uint64_t u64_at(const uint8_t *bytes)
+{
+    return u32_at(bytes) | (uint64_t)u32_at(bytes + 4) << 32;
+}
+
+static uint32_t frame_crc(const char *name, size_t position, const uint8_t *payload, size_t size)
+{
+    return myco_crc32c((uint32_t)(myco_hash(name, strlen(name)) + position), payload, size);
+}
+
+static struct myco_slice payload_of(struct myco_slice frame)
+{
+    if (frame.size < FRAME_HEADER) return myco_str("");
+    return myco_bytes((const uint8_t *)frame.data + FRAME_HEADER, frame.size - FRAME_HEADER);
+}
+
+/* ── Building ── */
+
+static size_t begin_frame(struct myco_buf *file)
+{
+    size_t position = file->size;
+    myco_buf_u64(file, 0);
+    return position;
+}
+
+/* Appends `rest`, and fills in the header. */
+static void end_frame(struct myco_segment_builder *builder, size_t position, struct myco_buf *rest)
+{
+    struct myco_buf *file = &builder->file;
+    myco_buf_bytes(file, rest->data, rest->size);
+    file->failed |= rest->failed;
+    myco_buf_clear(rest);
+    if (file->failed) return;
+    size_t size = file->size - position - FRAME_HEADER;
+    uint64_t crc =
+        frame_crc(builder->segment.name, position, file->data + position + FRAME_HEADER, size);
+    for (unsigned i = 0; i < FRAME_HEADER; i++)
+        file->data[position + i] = (uint8_t)((crc << 32 | size) >> 8 * i);
+}
+
+static void end_block(struct myco_segment_builder *builder)
+{
+    if (!builder->block_first) return;
+    myco_buf_u32(&builder->slots, (uint32_t)(builder->slots.size / SLOT_SIZE));
+    end_frame(builder, builder->block_at, &builder->slots);
+    myco_buf_u64(&builder->directory, builder->block_first);
+    myco_buf_u64(&builder->directory, builder->block_ms);
+    myco_buf_u32(&builder->directory, (uint32_t)builder->block_at);
+    myco_buf_u32(&builder->directory, (uint32_t)(builder->file.size - builder->block_at));
+    builder->block_first = 0;
+}
+
+static void add_to_catalog(
+    struct myco_segment_builder *builder, uint64_t offset, size_t size, struct myco_slice subject)
+{
+    struct myco_buf *previous = &builder->subject, *catalog = &builder->catalog;
+    const uint8_t *bytes = subject.data;
+    size_t shared = 0;
+    while (
+        shared < subject.size && shared < previous->size && bytes[shared] == previous->data[shared])
+        shared++;
+    myco__varint_write(catalog, offset - builder->segment.last);
+    myco__varint_write(catalog, size);
+    myco__varint_write(catalog, shared);
+    myco__varint_write(catalog, subject.size - shared);
+    previous->size = shared;
+    if (shared == subject.size) return;
+    myco_buf_bytes(catalog, bytes + shared, subject.size - shared);
+    myco_buf_bytes(previous, bytes + shared, subject.size - shared);
+}
+
+bool myco_segment_add(
+    struct myco_segment_builder *builder, uint64_t offset, struct myco_slice entry)
+{
+    struct myco_segment *segment = &builder->segment;
+    struct myco_buf *file = &builder->file;
+    struct myco_entry parsed;
+    if (offset <= segment->last || offset > MYCO_ENTRY_OFFSET_MAX ||
+        !myco_entry_read(entry, &parsed))
+        return false;
+    if (file->size - builder->block_at + entry.size > BLOCK_SIZE ||
+        offset - builder->block_first > UINT32_MAX)
+        end_block(builder);
+    if (!builder->block_first) {
+        builder->block_at = begin_frame(file);
+        builder->block_first = offset;
+        builder->block_ms = parsed.time_ms;
+    }
+    myco_buf_bytes(file, entry.data, entry.size);
+    uint64_t end = file->size - builder->block_at - FRAME_HEADER;
+    myco_buf_u64(&builder->slots, end << 32 | (offset - builder->block_first));
+    add_to_catalog(builder, offset, entry.size, parsed.subject);
+    if (!segment->count++) segment->first = offset, segment->first_ms = parsed.time_ms;
+    segment->last = offset;
+    segment->last_ms = parsed.time_ms;
+    segment->bytes += myco_message_bytes(entry.size);
+    return true;
+}
+
+int myco_segment_finish(struct myco_segment_builder *builder)
+{
+    struct myco_segment *segment = &builder->segment;
+    struct myco_buf *file = &builder->file;
+    if (!segment->count) return MYCO_ENOTFOUND;
+    end_block(builder);
+    segment->catalog_at = (uint32_t)begin_frame(file);
+    end_frame(builder, segment->catalog_at, &builder->catalog);
+    segment->directory_at = (uint32_t)begin_frame(file);
+    end_frame(builder, segment->directory_at, &builder->directory);
+    if (file->failed || builder->subject.failed) return MYCO_ENOMEM;
+    segment->size = file->size;
+    segment->crc = myco_crc32c(0, file->data, file->size);
+    return 0;
+}
+
+void myco_segment_builder_free(struct myco_segment_builder *builder)
+{
+    myco_buf_free(&builder->file);
+    myco_buf_free(&builder->slots);
+    myco_buf_free(&builder->catalog);
+    myco_buf_free(&builder->directory);
+    myco_buf_free(&builder->subject);
+}
+
+/* A legacy object is a u8 format, and then the u64 offset and the slice of each entry. */
+bool myco_segment_add_legacy(struct myco_segment_builder *builder, struct myco_slice object)
+{
+    struct myco_reader in = myco_reader(object.data, object.size);
+    bool is_valid = myco_read_u8(&in) == LEGACY_FORMAT;
+    while (is_valid && myco_read_left(&in)) {
+        uint64_t offset = myco_read_u64(&in);
+        struct myco_slice entry = myco_read_slice(&in);
+        is_valid = !in.bad && myco_segment_add(builder, offset, entry);
+    }
+    return is_valid;
+}
+
+/* ── Reading ── */
+
+size_t myco_segment_intact(const char *name, uint32_t position, struct myco_slice bytes)
+{
+    size_t at = 0;
+    while (bytes.size - at >= FRAME_HEADER) {
+        const uint8_t *frame = (const uint8_t *)bytes.data + at;
+        size_t size = u32_at(frame);
+        if (!size || size > bytes.size - at - FRAME_HEADER ||
+            u32_at(frame + 4) != frame_crc(name, position + at, frame + FRAME_HEADER, size))
+            break;
+        at += FRAME_HEADER + size;
+    }
+    return at;
+}
+
+/* Finds the last block for which the u64 at `column` is below `limit`. */
+static bool find_block(
+    struct myco_slice directory, size_t column, uint64_t limit, struct myco_block *block)
+{
+    struct myco_slice rows = payload_of(directory);
+    const uint8_t *row = rows.data;
+    size_t count = rows.size / BLOCK_ROW, low = 0;
+    if (!count) return false;
+    for (size_t high = count; high - low > 1;) {
+        size_t middle = low + (high - low) / 2;
+        if (u64_at(row + middle * BLOCK_ROW + column) < limit)
+            low = middle;
+        else
+            high = middle;
+    }
+    row += low * BLOCK_ROW;
+    *block = (struct myco_block){.first = u64_at(row),
+        .last = low + 1 < count ? u64_at(row + BLOCK_ROW) - 1 : MYCO_ENTRY_OFFSET_MAX,
+        .position = u32_at(row + 16),
+        .size = u32_at(row + 20)};
+    return true;
+}
+
+bool myco_directory_find(struct myco_slice directory, uint64_t offset, struct myco_block *block)
+{
+    return find_block(directory, 0, offset + 1, block);
+}
+
+bool myco_directory_find_time(
+    struct myco_slice directory, uint64_t time_ms, struct myco_block *block)
+{
+    return find_block(directory, sizeof(uint64_t), time_ms, block);
+}
+
+bool myco_block_find(const struct myco_block *block, struct myco_slice frame, uint64_t offset,
+    struct myco_slice *entry)
+{
+    struct myco_slice payload = payload_of(frame);
+    const uint8_t *bytes = payload.data;
+    if (payload.size < sizeof(uint32_t) || offset < block->first) return false;
+    size_t size = payload.size - sizeof(uint32_t), count = u32_at(bytes + size), low = 0;
+    if (count > size / SLOT_SIZE) return false;
+    size -= count * SLOT_SIZE;
+    for (size_t high = count; low < high;) {
+        size_t middle = low + (high - low) / 2;
+        if (u32_at(bytes + size + middle * SLOT_SIZE) < offset - block->first)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    const uint8_t *slot = bytes + size + low * SLOT_SIZE;
+    if (low == count || u32_at(slot) != offset - block->first) return false;
+    size_t begin = low ? u32_at(slot - SLOT_SIZE + 4) : 0, end = u32_at(slot + 4);
+    if (begin > end || end > size) return false;
+    *entry = myco_bytes(bytes + begin, end - begin);
+    return true;
+}
+
+void myco_catalog_open(struct myco_catalog_reader *reader, struct myco_slice catalog)
+{
+    struct myco_slice payload = payload_of(catalog);
+    reader->in = myco_reader(payload.data, payload.size);
+    reader->offset = reader->size = reader->subject_size = 0;
+}
+
+bool myco_catalog_next(struct myco_catalog_reader *reader)
+{
+    struct myco_reader *in = &reader->in;
+    reader->offset += myco__varint_read(in);
+    reader->size = myco__varint_read(in);
+    size_t shared = myco__varint_read(in);
+    struct myco_slice rest = myco_read_bytes(in, myco__varint_read(in));
+    if (in->bad || shared > reader->subject_size || rest.size > sizeof reader->subject - shared)
+        return false;
+    if (rest.size) memcpy(reader->subject + shared, rest.data, rest.size);
+    reader->subject_size = shared + rest.size;
+    return true;
+}

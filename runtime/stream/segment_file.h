@@ -1,0 +1,67 @@
+/* The contents of a segment, which are the same in its file and in its object:
+ *
+ *     block │ block │ … │ catalog │ directory
+ *
+ * A block holds about 16 KiB of messages. The directory has the first offset, the first time and
+ * the position of each block, so reading one message takes two small reads. The catalog has the
+ * offset, size and subject of each message, for indexing and accounting without the payloads.
+ *
+ * Each of these parts is a frame with its own checksum. The functions below take whole frames. */
+#ifndef MYCO_STREAM_SEGMENT_FILE_H
+#define MYCO_STREAM_SEGMENT_FILE_H
+
+#include "stream/segment.h"
+
+/* ── Building ── The same name and messages always give the same bytes. */
+
+/* Zero it, set `segment.name`, add the messages in order, finish it, and free it. */
+struct myco_segment_builder {
+    struct myco_segment segment;
+    struct myco_buf file;
+    /* Private. */
+    struct myco_buf slots, catalog, directory, subject;
+    size_t block_at;
+    uint64_t block_first, block_ms;
+};
+
+/* Returns false if the entry is malformed. */
+bool myco_segment_add(
+    struct myco_segment_builder *builder, uint64_t offset, struct myco_slice entry);
+/* Completes `segment` and `file`. Returns ENOMEM, or ENOTFOUND if there is no message. */
+int myco_segment_finish(struct myco_segment_builder *builder);
+void myco_segment_builder_free(struct myco_segment_builder *builder);
+/* Adds the messages of a legacy object to a builder. Returns false if the object is malformed. */
+bool myco_segment_add_legacy(struct myco_segment_builder *builder, struct myco_slice object);
+
+/* ── Reading ── */
+
+/* The size of the intact frames at the start of `bytes`, which were read from `position`. */
+size_t myco_segment_intact(const char *name, uint32_t position, struct myco_slice bytes);
+
+struct myco_block {
+    uint64_t first, last; /* The offsets that it is responsible for. */
+    uint32_t position, size;
+};
+
+/* These two return the first block if no block begins early enough, and false if there is none. */
+bool myco_directory_find(struct myco_slice directory, uint64_t offset, struct myco_block *block);
+/* Finds the last block that begins before that time. */
+bool myco_directory_find_time(
+    struct myco_slice directory, uint64_t time_ms, struct myco_block *block);
+/* Lends the entry with that offset. Returns false if there is none. */
+bool myco_block_find(const struct myco_block *block, struct myco_slice frame, uint64_t offset,
+    struct myco_slice *entry);
+
+struct myco_catalog_reader {
+    struct myco_reader in;
+    uint64_t offset;
+    size_t size; /* Of the entry. */
+    size_t subject_size;
+    char subject[MYCO_LONG_SUBJECT_SIZE_MAX];
+};
+
+void myco_catalog_open(struct myco_catalog_reader *reader, struct myco_slice catalog);
+/* Moves to the next message. Returns false at the end. */
+bool myco_catalog_next(struct myco_catalog_reader *reader);
+
+#endif

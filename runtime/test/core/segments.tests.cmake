@@ -1,0 +1,5 @@
+# Streams in segment files and objects, on three whole nodes in the simulator.
+if(TARGET myco_node)
+  myco_test(segments LAYERS node)
+  myco_test(segment_faults LAYERS node)
+endif()

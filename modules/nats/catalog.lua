@@ -29,6 +29,7 @@ local NOTES <const> = { kind = "durable", hyphae = 1, replicas = 2, eviction = "
 ---@field options table<string, string>
 ---@field key string of its note; those of its consumers begin so
 ---@field note table?
+---@field note_version integer?
 ---@field config table as JetStream shows it
 ---@field node myco.node
 
@@ -150,7 +151,7 @@ function Catalog:open(record)
     node = self.node, name = name, own = own, system = system, record = record, options = options_of(record),
     key = Catalog.key_of(record),
   }
-  source.note = must(self:notes():get(source.key))
+  source.note, source.note_version = must(self:notes():get(source.key))
   source.config = config_of(source, kind)
   record.options = nil -- With their descriptions, they would be most of a source's memory.
   return set(self, name, kind.open(source))
@@ -187,6 +188,19 @@ end
 ---@param name string
 ---@return nats.stream|nats.bucket?
 function Catalog:recall(name) return self.opened[name] or self:find(name) end
+
+--- As find(), but without a write to the consensus log if the stream's note shows that no JetStream client has changed
+--- or deleted it. Options that were changed in another way can be out of date.
+---@param name string
+---@return nats.stream|nats.bucket?
+function Catalog:confirm(name)
+  local source <const> = self.opened[name]
+  if source and source.stream and source.note then
+    local note <const>, version <const> = must(self:notes():get(source.key))
+    if note and version == source.note_version then return source end
+  end
+  return self:find(name)
+end
 
 --- Lets go of those that were changed or deleted.
 function Catalog:renew()

@@ -27,6 +27,7 @@ local TIDY_TICKS <const> = 10
 ---@field right "read"|"write"|"manage"|nil on that stream; nil: it names none
 ---@field type string? of its answer in JSON; nil: it is no request of that kind, and is refused by a status
 ---@field is_frequent boolean? the stream may be as it was last seen
+---@field trusts_note boolean? the stream may be as it was last seen, if its note is unchanged
 ---@field may_be_absent boolean?
 
 ---@type table<string, nats.route>
@@ -37,7 +38,7 @@ local ROUTES <const> = {
   ["API.STREAM.CREATE"] = { run = streams.create, type = "stream_create", may_be_absent = true },
   ["API.STREAM.UPDATE"] = { run = streams.update, type = "stream_update" },
   ["API.STREAM.DELETE"] = { run = streams.delete, type = "stream_delete" },
-  ["API.STREAM.PURGE"] = { run = streams.purge, type = "stream_purge" },
+  ["API.STREAM.PURGE"] = { run = streams.purge, type = "stream_purge", trusts_note = true },
   ["API.STREAM.INFO"] = { run = streams.info, type = "stream_info" },
   ["API.STREAM.MSG.DELETE"] = { run = streams.drop, type = "stream_msg_delete" },
   ["API.STREAM.MSG.GET"] = { run = streams.get, type = "stream_msg_get", is_frequent = true },
@@ -210,7 +211,8 @@ local function prepare(request, is_anew)
   else
     request:need(route.right)
   end
-  request.source = (route.is_frequent and not is_anew and catalog.recall or catalog.find)(catalog, request.name)
+  local cached <const> = route.is_frequent and catalog.recall or route.trusts_note and catalog.confirm
+  request.source = (not is_anew and cached or catalog.find)(catalog, request.name)
   if not request.source and not route.may_be_absent then refusal.raise "no_stream" end
 end
 
@@ -233,7 +235,7 @@ local function finish(request, refused)
     self.server:done(request.client, #request.headers + #request.data)
   end)
   refused = refused or refusal.catch(run, request)
-  if refused and refused.cause == "ECLOSED" and request.route.is_frequent then
+  if refused and refused.cause == "ECLOSED" and (request.route.is_frequent or request.route.trusts_note) then
     refused = refusal.catch(run_anew, request)
   end
   if refused then refuse(request, refused) end

@@ -227,12 +227,14 @@ end
 ---@param request table seq, keep, filter
 ---@return integer
 function Stream:purge(request)
-  local part <const>, filter <const> = self:look(), request.filter ~= ">" and request.filter or nil
-  local last = math.min((request.seq or math.maxinteger) - 1, part.last)
-  local has_gaps <const> = part.messages and part.messages <= part.last - part.first or self.note and self.note.deleted
-  if filter or request.keep and has_gaps then
-    return must(self.stream:purge { filter = filter, last = last, keep = request.keep })
+  local last = math.min((request.seq or math.maxinteger) - 1, OFFSET_MAX)
+  if request.filter and request.filter ~= ">" then
+    return must(self.stream:purge { filter = request.filter, last = last, keep = request.keep })
   end
+  local part <const> = self:look()
+  local has_gaps <const> = part.messages and part.messages <= part.last - part.first or self.note and self.note.deleted
+  last = math.min(last, part.last)
+  if request.keep and has_gaps then return must(self.stream:purge { last = last, keep = request.keep }) end
   last = last - (request.keep or 0) -- A prefix is trimmed, which drops whole segments without rewriting them.
   if last < part.first then return 0 end
   local purged <const> = count(self, { last = last })

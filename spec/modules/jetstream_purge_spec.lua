@@ -1,0 +1,50 @@
+-- A purge uses the stream as the node last saw it, so it must notice what has changed since.
+
+local Client <const> = require "spec.nats.requests"
+local helper <const> = require "spec.support.helper"
+local plain <const> = require "spec.nats.plain"
+local pulse <const> = require "pulse.client"
+
+describe("a JetStream purge", function()
+  local folder, node, client, admin, stream
+
+  local function eval(code)
+    return assert(admin:request { op = "eval", code = (code:gsub("STREAM", stream)) }).text
+  end
+
+  local function purge(token) return client:api("STREAM.PURGE." .. stream, { filter = ("*.%s"):format(token) }) end
+
+  setup(function()
+    local address
+    folder = helper.new_folder()
+    node, address = plain.start(folder)
+    client, admin = Client.connect(address), assert(pulse.connect(node.socket))
+  end)
+
+  teardown(function()
+    client:close()
+    admin:close()
+    assert.equal(0, helper.stop_node(node))
+    helper.remove(folder)
+  end)
+
+  before_each(function()
+    stream = ("s%x"):format(math.random(0))
+    assert.is_nil(client:api("STREAM.CREATE." .. stream, { name = stream, subjects = { stream .. ".*" } }).error)
+    for _, token in ipairs { "a", "b" } do client:publish(stream .. "." .. token, "x") end
+    assert.equal(1, purge("a").purged)
+  end)
+
+  it("is denied as soon as an update says so", function()
+    local config <const> = { name = stream, subjects = { stream .. ".*" }, deny_purge = true }
+    assert.is_nil(client:api("STREAM.UPDATE." .. stream, config).error)
+    assert.equal(10110, purge("b").error.err_code)
+  end)
+
+  it("applies to a stream that Lua has replaced", function()
+    eval [[assert(cytoplasm:delete_stream "STREAM")
+      local new = assert(cytoplasm:stream("STREAM", {}))
+      for _ = 1, 3 do assert(new:publish("STREAM.b", "x")) end]]
+    assert.equal(3, purge("b").purged)
+  end)
+end)

@@ -218,7 +218,7 @@ end
 --- Returns up to `count` available messages (default: 1). Use this method with a consumer that was created without a
 --- handler. If no message is available, the call waits for one, for at most the duration in the option `wait`. If no
 --- message arrives within `wait`, the call returns an empty list. Call msg:ack() or msg:nack() on each message. With
---- `bytes = true`, the data is returned as raw bytes. Fails if the next messages are in the object store and cannot be
+--- `bytes = true`, the data is returned as raw bytes. Fails if the next messages are on disk or offloaded and cannot be
 --- read.
 ---@param count integer? The maximum number of messages to return.
 ---@param options { wait: any, bytes: boolean? }? `wait` is the maximum time to wait for a message. With `bytes = true`,

@@ -260,8 +260,9 @@ end
 --- - `first` and `last`: the offsets of the partition's oldest and newest messages.
 --- - `messages` and `trimmed`: the number of messages, and the offset up to which limits and trimming have deleted.
 --- - `first_ms`: the time at which the partition's oldest message was appended.
---- - `bytes`: the partition's size in memory.
---- - `stored` and `segments`: how much of the partition is in the object store, in bytes and in segments (stored
+--- - `bytes`: the size of the partition's messages on the nodes, in memory or on disk.
+--- - `files` and `file_bytes`: the number and the total size of the segment files that each replica has.
+--- - `stored` and `segments`: how much of the partition is only in the object store, in bytes and in segments (stored
 ---   objects).
 --- - `asked`: the number of reads that are waiting for messages.
 --- - `groups`: the list of consumer groups that read the partition.

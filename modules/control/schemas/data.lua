@@ -51,7 +51,7 @@ return {
     Stream = {
       "A stream: a stored, partitioned log of messages.",
       name = "string", partitions = "integer", messages = "integer?",
-      bytes = "integer?: How many bytes of the stream are in memory.",
+      bytes = "integer?: How many bytes of the stream are on the nodes, in memory or on disk.",
       stored = "integer?: How many bytes of the stream are only in the object store.",
       last = "integer?: The offset of the stream's newest message.",
       groups = "integer?: The number of consumer groups that read the stream.",

@@ -14,6 +14,7 @@
 #include "core/stream/segments.h"
 
 #define ASKED_MAX 16384u /* parked at one partition */
+#define READ_GRACE_MS 200 /* Even a fetch that does not wait for messages waits this long for a segment. */
 
 /* ── answers ── */
 
@@ -63,7 +64,7 @@ static bool report_obstacle(struct core_asked *asked, uint64_t now_ms)
     if (!asked->loading) return false;
     int rc = asked->group ? core_part_obstacle(asked->part, asked->at, &err)
                           : core_part_lost(asked->part, asked->at, &err);
-    if (!rc || (rc == MYCO_EBUSY && now_ms < asked->until_ms)) return false;
+    if (!rc || (rc == MYCO_EBUSY && now_ms < asked->until_ms + READ_GRACE_MS)) return false;
     struct myco_result result = {.status = err.code, .message = err.message};
     asked->asker.answered(&asked->asker, &result);
     return true;

@@ -361,9 +361,10 @@ int core_part_obstacle(const struct core_part *part, uint64_t offset, struct myc
     const struct extent *failed = segment ? segment->failed_read : NULL;
     bool is_local = segment && !segment->record.is_offloaded;
     if (core_part_lost(part, offset, err)) return MYCO_ECORRUPT;
-    if (is_local && !(failed && (failed->failures > 1 || segment->failed_fetches))) return 0;
-    struct myco_slice reason =
-        failed ? myco_buf_as_slice(&failed->bytes) : myco_str("the store has not replied yet");
+    if (is_local && failed && failed->failures == 1 && !segment->failed_fetches)
+        failed = NULL; /* Another source may still have the file. */
+    struct myco_slice reason = failed ? myco_buf_as_slice(&failed->bytes)
+                                      : myco_str(is_local ? "the read has not finished yet" : "the store has not replied yet");
     return myco_err(err, failed ? MYCO_EIO : MYCO_EBUSY,
         "cannot read message %llu of partition %u from %s: %.*s. Run pulse doctor",
         (unsigned long long)offset, part->copy->index,

@@ -45,23 +45,30 @@ static void end(struct core_fetch *fetch)
     core_storage_wake(core);
 }
 
+static void report_loss(const struct core_segment *segment)
+{
+    const struct core_hypha *copy = segment->part->copy;
+    const struct myco_septum_record *stream = myco_state_septum(copy->core->state, copy->septum);
+    char path[CORE_SEGMENT_PATH_SIZE];
+    core_segment_path(segment->record.name, path);
+    MYCO_ERROR(copy->core->env->log, "cytoplasm",
+        "messages of a stream are lost: no replica or backup has their segment file. Put the file "
+        "back, or trim the stream",
+        "stream=%s partition=%u first=%llu last=%llu file=%s", stream ? stream->name : "?",
+        copy->index, (unsigned long long)segment->record.first,
+        (unsigned long long)segment->record.last, path);
+}
+
 static void fail(struct core_fetch *fetch)
 {
     struct core_segment *segment = fetch->io.segment;
-    struct myco_core *core = fetch->io.core;
-    char path[CORE_SEGMENT_PATH_SIZE];
     if (segment->failed_fetches < LOST_ATTEMPTS)
         segment->failed_fetches = fetch->is_inconclusive ? 1 : segment->failed_fetches + 1;
     if (segment->failed_fetches == LOST_ATTEMPTS && !core_segment_is(segment, CORE_LOST)) {
         core_segment_mark(segment, CORE_LOST, true);
-        core_segment_path(segment->record.name, path);
-        MYCO_ERROR(core->env->log, "cytoplasm",
-            "messages of a stream are lost: no replica or backup has their segment file. Put the "
-            "file back, or trim the stream",
-            "file=%s first=%llu last=%llu", path, (unsigned long long)segment->record.first,
-            (unsigned long long)segment->record.last);
+        report_loss(segment);
     }
-    segment->fetch_ms = myco_now_ms(core->env);
+    segment->fetch_ms = myco_now_ms(fetch->io.core->env);
     core_part_resume(segment->part);
 }
 

@@ -321,7 +321,7 @@ bool core_retention_blocks(const struct core_part *part);
 
 /* After CORE_LATER: returns ECORRUPT if the message's segment is lost, and otherwise 0. */
 int core_part_lost(const struct core_part *part, uint64_t offset, struct myco_err *err);
-/* The same, but also returns EIO if reads keep failing, and EBUSY if the wait can be long. */
+/* The same, but also returns EIO if reads keep failing, and otherwise EBUSY. */
 int core_part_obstacle(const struct core_part *part, uint64_t offset, struct myco_err *err);
 /* The effect `lacks_files` of a shard. */
 bool core_stream_lacks_files(void *copy);

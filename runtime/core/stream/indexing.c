@@ -36,6 +36,7 @@ static bool index_segment(struct core_part *part, struct core_segment *segment)
     struct core_index *index = &part->index;
     struct myco_catalog_reader reader;
     if (core_segment_catalog(segment, &reader) != CORE_FOUND) return false;
+    if (core_segments_measure_early(part)) core_segment_measure(segment);
     bool has_more = myco_catalog_next(&reader);
     MYCO_RUNS_EACH (run, &part->live, index->cursor) {
         for (uint64_t at = run.first; at <= run.last; at++) {

@@ -61,8 +61,7 @@ size_t core_part_latest_cost(const struct core_part *part, uint64_t offset)
     if (myco_hypha_latest(part->copy->hypha, myco_bytes(key, sizeof key), &item))
         return myco_message_bytes(item.value.size);
     const struct core_segment *segment = core_segment_at(part, offset);
-    if (!segment || segment->is_measured)
-        return (uintptr_t)myco_offsets_value(&part->storage.sizes, offset);
+    if (!segment || segment->is_measured) return core_message_size(part, offset);
     return segment->record.bytes / segment->record.count;
 }
 

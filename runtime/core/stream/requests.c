@@ -14,7 +14,8 @@
 #include "core/stream/segments.h"
 
 #define ASKED_MAX 16384u /* parked at one partition */
-#define READ_GRACE_MS 200 /* Even a fetch that does not wait for messages waits this long for a segment. */
+#define READ_GRACE_MS                                                                              \
+    200 /* Even a fetch that does not wait for messages waits this long for a segment. */
 
 /* ── answers ── */
 

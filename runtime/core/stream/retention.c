@@ -156,7 +156,7 @@ static uint64_t first_within_limits(
         }
         if (segment) examined = segment->record.last;
         excess.count += !myco_offsets_has(&part->removing, at);
-        excess.bytes += (uintptr_t)myco_offsets_value(&part->storage.sizes, at);
+        excess.bytes += core_message_size(part, at);
         at = next_message(part, at + 1, limit);
     }
     return at;

@@ -10,11 +10,12 @@
 #include "core/shards/active.h"
 #include "core/stream/segments.h"
 
-#define CACHE_BYTES     ((size_t)32 << 20)
+#define FILE_BYTES      ((size_t)16 << 20) /* The size of the cache after reading from a file, */
+#define OBJECT_BYTES    ((size_t)32 << 20) /* and from the store. */
 #define UNUSED_MS       10000
 #define FILE_READS_MAX  8 /* In flight on a node. */
 #define STORE_READS_MAX 4
-#define READ_AHEAD      (512u * 1024)
+#define READ_AHEAD      (256u * 1024)
 #define SEQUENTIAL_GAP  (64u * 1024) /* A read this close after the previous one is sequential. */
 #define RETRY_MS        500          /* Doubled by each failure. */
 #define RETRY_MS_MAX    30000
@@ -91,7 +92,8 @@ static void touch(struct core_cache *cache, struct extent *extent)
 static void insert(struct extent *extent)
 {
     struct core_cache *cache = &extent->io.core->streams->storage.cache;
-    while (cache->bytes && cache->bytes + cost_of(extent) > CACHE_BYTES)
+    size_t limit = extent->is_from_store ? OBJECT_BYTES : FILE_BYTES;
+    while (cache->bytes && cache->bytes + cost_of(extent) > limit)
         drop(MYCO_CONTAINER(cache->extents.next, struct extent, io.link));
     cache->bytes += cost_of(extent);
     extent->is_loading = false;
@@ -364,7 +366,8 @@ int core_part_obstacle(const struct core_part *part, uint64_t offset, struct myc
     if (is_local && failed && failed->failures == 1 && !segment->failed_fetches)
         failed = NULL; /* Another source may still have the file. */
     struct myco_slice reason = failed ? myco_buf_as_slice(&failed->bytes)
-                                      : myco_str(is_local ? "the read has not finished yet" : "the store has not replied yet");
+                                      : myco_str(is_local ? "the read has not finished yet"
+                                                          : "the store has not replied yet");
     return myco_err(err, failed ? MYCO_EIO : MYCO_EBUSY,
         "cannot read message %llu of partition %u from %s: %.*s. Run pulse doctor",
         (unsigned long long)offset, part->copy->index,

@@ -10,7 +10,8 @@
 #include "core/shards/active.h"
 #include "core/stream/removal.h"
 
-#define MEASURES_MAX 4 /* Catalogs that one step waits for. */
+#define EARLY_MESSAGES_MAX 2000000
+#define MEASURES_MAX       4 /* Catalogs that one step waits for. */
 
 bool core_segments_enabled(const struct myco_core *core)
 {
@@ -108,39 +109,60 @@ static void set_live(struct core_segment *segment, uint32_t count, uint64_t byte
     if (segment->marks != before) core_sealing_due(segment->part);
 }
 
-/* Forgets the sizes in a range, and returns their sum. */
-static uint64_t take_sizes(struct core_storage *storage, uint64_t first, uint64_t last)
+/* Takes the sizes in a range out of a set, and returns their sum. `to` gets them, unless it is NULL. */
+static uint64_t take_sizes(
+    struct myco_offsets *sizes, uint64_t first, uint64_t last, struct myco_offsets *to)
 {
     uint64_t bytes = 0;
-    MYCO_RUNS_EACH (run, &storage->sizes, first) {
+    MYCO_RUNS_EACH (run, sizes, first) {
         if (run.first > last) break;
-        bytes += ((run.last < last ? run.last : last) + 1 - run.first) * (uintptr_t)run.value;
-        if (run.last >= last) break;
+        if (run.last > last) run.last = last;
+        bytes += (run.last + 1 - run.first) * (uintptr_t)run.value;
+        if (to) myco_offsets_add(to, run.first, run.last, run.value);
+        if (run.last == last) break;
     }
-    if (bytes) myco_offsets_remove(&storage->sizes, first, last);
+    if (bytes) myco_offsets_remove(sizes, first, last);
     return bytes;
 }
 
-static uint64_t set_size(struct core_storage *storage, uint64_t offset, size_t entry_size)
+static void *as_value(uint64_t bytes)
 {
-    uint64_t bytes = myco_message_bytes(entry_size);
-    myco_offsets_add(&storage->sizes, offset, offset, (void *)(uintptr_t)bytes);
-    return bytes;
+    return (void *)(uintptr_t)bytes;
 }
 
-static bool measure(struct core_segment *segment)
+uint64_t core_message_size(const struct core_part *part, uint64_t offset)
 {
-    struct core_part *part = segment->part;
+    const struct core_segment *segment = core_segment_at(part, offset);
+    return (uintptr_t)myco_offsets_value(segment ? &segment->sizes : &part->storage.sizes, offset);
+}
+
+/* A stream with a subject index is likely to lose single messages anywhere. Measuring its segments
+ * when their sizes are at hand costs up to three bytes per message. */
+bool core_segments_measure_early(const struct core_part *part)
+{
+    return part->index.subjects && part->live.count <= EARLY_MESSAGES_MAX;
+}
+
+bool core_segment_measure(struct core_segment *segment)
+{
     struct myco_catalog_reader reader;
-    struct myco_run live = {0};
+    struct myco_run live = {0}, same = {0};
     uint64_t bytes = 0;
+    if (segment->is_measured) return true;
     if (core_segment_catalog(segment, &reader) != CORE_FOUND) return false;
     while (myco_catalog_next(&reader) && reader.offset <= segment->record.last) {
-        if (reader.offset > live.last) live = myco_offsets_run(&part->live, reader.offset);
+        if (reader.offset > live.last) live = myco_offsets_run(&segment->part->live, reader.offset);
         if (!live.first) break;
-        if (reader.offset >= live.first)
-            bytes += set_size(&part->storage, reader.offset, reader.size);
+        if (reader.offset < live.first) continue;
+        void *size = as_value(myco_message_bytes(reader.size));
+        if (reader.offset != same.last + 1 || size != same.value) {
+            if (same.first) myco_offsets_add(&segment->sizes, same.first, same.last, same.value);
+            same = (struct myco_run){.first = reader.offset, .value = size};
+        }
+        same.last = reader.offset;
+        bytes += (uintptr_t)size;
     }
+    if (same.first) myco_offsets_add(&segment->sizes, same.first, same.last, same.value);
     segment->is_measured = true;
     set_live(segment, segment->live_count, bytes);
     return true;
@@ -151,7 +173,7 @@ void core_segments_measure(struct core_part *part)
     unsigned waiting = 0;
     CORE_EACH_MARKED(segment, part, CORE_UNMEASURED)
     {
-        if (measure(segment)) {
+        if (core_segment_measure(segment)) {
             core_part_resume(part);
             return;
         }
@@ -176,7 +198,8 @@ void core_storage_put(struct core_part *part, uint64_t offset, size_t entry_size
         myco_offsets_add(&storage->staged, offset, offset, NULL);
     } else if (!part->recount || !myco_offsets_has(&part->live, offset)) {
         myco_offsets_add(&part->live, offset, offset, NULL);
-        storage->unsealed_bytes += set_size(storage, offset, entry_size);
+        myco_offsets_add(&storage->sizes, offset, offset, as_value(myco_message_bytes(entry_size)));
+        storage->unsealed_bytes += myco_message_bytes(entry_size);
         if (storage->unsealed_bytes >= storage->review_at) core_sealing_due(part);
     }
 }
@@ -192,12 +215,11 @@ void core_storage_remove(struct core_part *part, uint64_t first, uint64_t last)
         uint32_t count = (uint32_t)myco_offsets_count(&part->live, at, end);
         if (count)
             set_live(segment, segment->live_count - count,
-                segment->live_bytes - take_sizes(storage, at, end));
+                segment->live_bytes - take_sizes(&segment->sizes, at, end, NULL));
         at = end + 1;
     }
     if (last > storage->sealed)
-        storage->unsealed_bytes -=
-            take_sizes(storage, first > storage->sealed ? first : storage->sealed + 1, last);
+        storage->unsealed_bytes -= take_sizes(&storage->sizes, first, last, NULL);
     myco_offsets_remove(&part->live, first, last);
 }
 
@@ -209,7 +231,7 @@ void core_storage_seal(struct core_part *part, uint64_t last)
         if (run.first > last) break;
         myco_offsets_add(&storage->staged, run.first, run.last < last ? run.last : last, NULL);
     }
-    storage->unsealed_bytes -= take_sizes(storage, storage->sealed + 1, last);
+    storage->unsealed_bytes -= take_sizes(&storage->sizes, 1, last, NULL);
     /* A recount finds the live ones again, in the records of their segments. */
     if (part->recount) myco_offsets_remove(&part->live, storage->sealed + 1, last);
     storage->sealed = last;
@@ -228,7 +250,7 @@ static void free_segment(struct core_segment *segment)
         struct core_segment_io *io = MYCO_CONTAINER(item, struct core_segment_io, link);
         if (io->segment == segment) io->segment = NULL;
     }
-    myco_offsets_remove(&storage->sizes, record->first, record->last);
+    myco_offsets_free(&segment->sizes);
     myco_offsets_remove(&storage->segments, record->first, record->last);
     myco_free(segment);
 }
@@ -280,6 +302,12 @@ static void add_segment(
 {
     struct core_segment *segment = myco_alloc(sizeof *segment);
     *segment = (struct core_segment){.record = *record, .part = part};
+    segment->is_measured = !part->recount && !record->is_legacy &&
+                           record->first > part->storage.sealed &&
+                           core_segments_measure_early(part);
+    if (segment->is_measured)
+        part->storage.unsealed_bytes -=
+            take_sizes(&part->storage.sizes, record->first, record->last, &segment->sizes);
     core_storage_seal(part, record->last);
     if (part->recount) {
         MYCO_RUNS_EACH (run, members, 1) myco_offsets_add(&part->live, run.first, run.last, NULL);
@@ -290,7 +318,7 @@ static void add_segment(
     myco_offsets_add(&part->storage.segments, record->first, record->last, segment);
     uint64_t count = myco_offsets_count(&part->live, record->first, record->last);
     MYCO_ASSERT(count <= record->count);
-    set_live(segment, (uint32_t)count, 0);
+    set_live(segment, (uint32_t)count, record->bytes);
     if (record->is_offloaded) return;
     segment->is_staged = !part->recount;
     core_segment_mark(segment, CORE_LOCAL, true);

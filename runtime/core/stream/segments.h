@@ -38,8 +38,10 @@ struct core_segment {
     uint32_t live_count;
     uint64_t live_bytes; /* An estimate while it is marked CORE_UNMEASURED. */
     uint64_t sparse_ms;  /* When it was marked CORE_SPARSE. */
-    bool is_measured;    /* The partition's `sizes` have its live messages. */
-    bool is_staged;      /* The table has all its messages. */
+    struct myco_offsets
+        sizes; /* If it is measured: its live messages, with myco_message_bytes(). */
+    bool is_measured;
+    bool is_staged; /* The table has all its messages. */
     bool is_writing, is_uploading;
     uint8_t failed_fetches;
     uint64_t fetch_ms;     /* The end of the last of those. */
@@ -93,6 +95,12 @@ static inline uint64_t core_segments_count(const struct core_part *part, enum co
 
 /* Adds the offsets of the messages that the segment was created with. */
 void core_segment_members(const struct core_segment *segment, struct myco_offsets *members);
+/* What a live message counts towards the size, or 0 if its segment is not measured. */
+uint64_t core_message_size(const struct core_part *part, uint64_t offset);
+/* Reads the sizes of the segment's messages. Returns false if it has to wait for the catalog. */
+bool core_segment_measure(struct core_segment *segment);
+/* Whether segments are measured before they lose a message. */
+bool core_segments_measure_early(const struct core_part *part);
 /* At the primary: loads the sizes of the messages in segments that are marked CORE_UNMEASURED. */
 void core_segments_measure(struct core_part *part);
 /* Has the segment measured, although it has lost no message. */

@@ -26,7 +26,7 @@ struct core_storage {
     struct myco_offsets marked[CORE_MARKS]; /* The first offsets of those segments. */
     struct myco_offsets tombstones;         /* The offsets in their keys. */
     struct myco_offsets staged; /* Sealed messages that this replica's table still has. */
-    /* The live messages that are unsealed or in measured segments, with myco_message_bytes(). */
+    /* The live unsealed messages, with myco_message_bytes(). */
     struct myco_offsets sizes;
     uint64_t sealed;  /* Messages up to this offset belong to segments, or are removed. */
     uint64_t sealing; /* The same once the log is committed. */

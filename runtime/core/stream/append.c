@@ -431,17 +431,20 @@ static bool frees_space(const struct core_part *part, const struct append *ask)
 
 /* ── Admission ── */
 
-static bool is_at_limit(const struct core_part *part, const struct append *ask,
+/* Returns ENOSPC at a limit, or EFULL if that depends on a size that is still being measured. */
+static int check_limits(const struct core_part *part, const struct append *ask,
     const struct myco_septum_options *options)
 {
     uint64_t count = part->live.count + (part->next - 1 - part->last) - part->removing.count -
                      ask->replaced.count;
     if (ask->is_batch) count += ask->count - 1;
     if (options->entries_max && count >= core_part_share(options->entries_max, options))
-        return true;
-    return options->size_max &&
-           core_part_latest_size(part) > core_part_share(options->size_max, options) &&
-           !frees_space(part, ask);
+        return MYCO_ENOSPC;
+    if (!options->size_max) return 0;
+    uint64_t size = core_part_latest_size(part),
+             limit = core_part_share(options->size_max, options);
+    if (size <= limit || frees_space(part, ask)) return 0;
+    return size > limit + part->storage.estimated_bytes ? MYCO_ENOSPC : MYCO_EFULL;
 }
 
 /* Why it has no room; 0: it has. */
@@ -449,7 +452,8 @@ static int is_full(const struct core_part *part, const struct append *ask,
     const struct myco_septum_options *options)
 {
     if (core_space_low(part->copy->core)) return MYCO_ENOSPC;
-    if (myco_septum_refuses(options) && is_at_limit(part, ask, options)) return MYCO_ENOSPC;
+    int rc = myco_septum_refuses(options) ? check_limits(part, ask, options) : 0;
+    if (rc) return rc;
     return core_sealing_blocks(part, options) || core_retention_blocks(part) ? MYCO_EFULL : 0;
 }
 

@@ -128,6 +128,21 @@ static void files_replace_objects(void)
     myco_sim_free(world.trio.sim);
 }
 
+/* The store is slower than the stream, so most segments are evicted before they are uploaded. */
+static void backup_waits_for_segments(void)
+{
+    struct myco_sim_options options;
+    start(7, true, "replicas=2");
+    myco_sim_options_init(&options, 7, CORE_TRIO);
+    options.shared.write_min_ns = options.shared.write_max_ns = 500 * MYCO_SIM_MS;
+    myco_sim_disk_options(store_disk(), &options.shared);
+    append(4000, 1000);
+    run_until(is_backed_up, "a backup");
+    lose_all_disks();
+    ok(reads_as_model(1, ""), "a backup is complete as soon as its manifest is written");
+    myco_sim_free(world.trio.sim);
+}
+
 /* ── Version 0.2 ── */
 
 /* Offloads messages as that version did. The record does not list the gap at offset `first + 1`,
@@ -203,6 +218,7 @@ int main(void)
     loss_is_reported();
     store_replaces_files();
     files_replace_objects();
+    backup_waits_for_segments();
     legacy_segments_survive_an_upgrade();
     return plan_done();
 }

@@ -1,10 +1,14 @@
 /* See offsets.h. A set is a B+tree in which each node is itself a set: either a leaf of packed runs,
- * or an array of children in ascending order. No child is empty. A packed run is:
+ * or an array of children in ascending order. No child is empty.
  *
- *     u8      the flags below, and in the upper 5 bits the lowest bits of the gap before the run
- *     varint  the other bits of the gap, if LONG_GAP
- *     varint  last - first, if HAS_LENGTH
- *     varint  the value, if HAS_VALUE
+ * Most runs are single offsets that one number describes: in a leaf with `has_values`, the value of
+ * an offset that follows its predecessor directly, and otherwise the gap before an offset without a
+ * value. The first byte selects the form of a run:
+ *
+ *     below LARGE      it is that number
+ *     below GENERAL    it has the lowest 6 bits of that number, and a varint has the others
+ *     otherwise        it has the flags below and the lowest 2 bits of the gap. Varints follow for
+ *                      the rest of the gap, for last - first and for the value, as the flags say.
  *
  * The gap of a leaf's first run starts at offset 1, so each leaf can be decoded on its own. */
 #include "stream/offsets.h"
@@ -13,11 +17,12 @@
 
 #include "base/mem.h"
 
-#define LEAF_SIZE    212u /* Lookups decode half of it on average. */
+#define LEAF_SIZE    148u /* Lookups decode half of it on average. */
 #define BRANCH_SIZE  32u
 #define RUN_SIZE_MAX 31u
 
-enum { LONG_GAP = 1, HAS_LENGTH = 2, HAS_VALUE = 4, FLAG_BITS = 3, GAP_BITS = 8 - FLAG_BITS };
+enum { LARGE = 160, LARGE_BITS = 6, GENERAL = LARGE + (1 << LARGE_BITS) };
+enum { GAP_BITS = 2, LONG_GAP = 4, HAS_LENGTH = 8, HAS_VALUE = 16 };
 
 /* A position in a leaf: `at` follows the bytes of `run`, and precedes those of the next run. */
 struct cursor {
@@ -56,24 +61,37 @@ static inline uint64_t get_varint(const uint8_t **at)
 }
 
 /* Returns the number of bytes. `previous` is the last offset of the preceding run, or 0. */
-static inline uint8_t pack(uint8_t *out, uint64_t previous, struct myco_run run)
+static inline uint8_t pack(
+    const struct myco_offsets *leaf, uint8_t *out, uint64_t previous, struct myco_run run)
 {
-    uint64_t gap = run.first - previous - 1;
+    uint64_t gap = run.first - previous - 1, value = (uintptr_t)run.value;
     uint8_t *at = out + 1;
-    uint8_t head = (uint8_t)(gap << FLAG_BITS | (gap >> GAP_BITS ? LONG_GAP : 0) |
-                             (run.last > run.first ? HAS_LENGTH : 0) | (run.value ? HAS_VALUE : 0));
-    *out = head;
-    if (head & LONG_GAP) at = put_varint(at, gap >> GAP_BITS);
-    if (head & HAS_LENGTH) at = put_varint(at, run.last - run.first);
-    if (head & HAS_VALUE) at = put_varint(at, (uintptr_t)run.value);
+    if (run.first == run.last && !(leaf->has_values ? gap : value)) {
+        uint64_t number = gap | value;
+        *out = (uint8_t)(number < LARGE ? number : LARGE + number % (1 << LARGE_BITS));
+        if (number >= LARGE) at = put_varint(at, number >> LARGE_BITS);
+        return (uint8_t)(at - out);
+    }
+    unsigned flags = (gap >> GAP_BITS ? LONG_GAP : 0) | (run.last > run.first ? HAS_LENGTH : 0) |
+                     (value ? HAS_VALUE : 0);
+    *out = (uint8_t)(GENERAL + flags + gap % (1 << GAP_BITS));
+    if (flags & LONG_GAP) at = put_varint(at, gap >> GAP_BITS);
+    if (flags & HAS_LENGTH) at = put_varint(at, run.last - run.first);
+    if (flags & HAS_VALUE) at = put_varint(at, value);
     return (uint8_t)(at - out);
 }
 
-static inline struct cursor step(struct cursor cursor)
+static inline struct cursor step(const struct myco_offsets *leaf, struct cursor cursor)
 {
     const uint8_t *at = cursor.at;
-    unsigned head = *at++;
-    uint64_t first = cursor.run.last + 1 + (head >> FLAG_BITS);
+    uint64_t head = *at++, first = cursor.run.last + 1;
+    if (head < GENERAL) {
+        uint64_t number = head < LARGE ? head : head - LARGE + (get_varint(&at) << LARGE_BITS);
+        if (leaf->has_values) return (struct cursor){at, {first, first, (void *)(uintptr_t)number}};
+        return (struct cursor){at, {first + number, first + number, NULL}};
+    }
+    head -= GENERAL;
+    first += head % (1 << GAP_BITS);
     if (head & LONG_GAP) first += get_varint(&at) << GAP_BITS;
     uint64_t last = head & HAS_LENGTH ? first + get_varint(&at) : first;
     void *value = head & HAS_VALUE ? (void *)(uintptr_t)get_varint(&at) : NULL;
@@ -85,10 +103,10 @@ static inline struct cursor step(struct cursor cursor)
 static struct cursor seek(const struct myco_offsets *leaf, uint64_t offset)
 {
     struct cursor cursor = {.at = leaf->bytes + leaf->size - leaf->tail};
-    cursor.run.last = leaf->last - step(cursor).run.last;
+    cursor.run.last = leaf->last - step(leaf, cursor).run.last;
     if (offset > cursor.run.last) return cursor;
     cursor = (struct cursor){.at = leaf->bytes};
-    for (struct cursor next; (next = step(cursor)).run.last < offset;) cursor = next;
+    for (struct cursor next; (next = step(leaf, cursor)).run.last < offset;) cursor = next;
     return cursor;
 }
 
@@ -121,8 +139,10 @@ static void append(struct myco_offsets *leaf, struct myco_run run)
     size_t from = leaf->size;
     uint64_t previous = leaf->last;
     leaf->count += length(run);
+    if (!leaf->size) leaf->has_values = run.value != NULL;
     if (leaf->size && run.first == previous + 1) {
-        struct myco_run tail = step((struct cursor){.at = leaf->bytes + from - leaf->tail}).run;
+        struct myco_run tail =
+            step(leaf, (struct cursor){.at = leaf->bytes + from - leaf->tail}).run;
         if (tail.value == run.value) {
             run.first -= length(tail);
             previous -= tail.last;
@@ -131,7 +151,7 @@ static void append(struct myco_offsets *leaf, struct myco_run run)
     }
     leaf->run_count += from == leaf->size;
     leaf->last = run.last;
-    leaf->tail = pack(bytes, previous, run);
+    leaf->tail = pack(leaf, bytes, previous, run);
     splice(leaf, from, leaf->size, bytes, leaf->tail);
 }
 
@@ -153,7 +173,7 @@ static void push(struct replacement *replacement, struct myco_run run)
 static void find_tail(struct myco_offsets *leaf)
 {
     for (struct cursor cursor = {.at = leaf->bytes}; cursor.at < leaf->bytes + leaf->size;
-         cursor = step(cursor))
+         cursor = step(leaf, cursor))
         leaf->tail = (uint8_t)(leaf->bytes + leaf->size - cursor.at);
 }
 
@@ -166,7 +186,7 @@ static void replace(struct myco_offsets *leaf, struct cursor begin, struct curso
     uint64_t last = begin.run.last;
     bool reaches_end = to == leaf->size;
     for (unsigned i = 0; i < replacement->count; i++) {
-        tail = pack(bytes + size, last, replacement->runs[i]);
+        tail = pack(leaf, bytes + size, last, replacement->runs[i]);
         size += tail;
         last = replacement->runs[i].last;
         leaf->count += length(replacement->runs[i]);
@@ -193,10 +213,10 @@ static void change_leaf(struct myco_offsets *leaf, const struct change *change)
     }
     struct replacement replacement;
     struct cursor begin = seek(leaf, first - change->adds), end = begin;
-    if (!change->adds && step(begin).run.first > last) return;
+    if (!change->adds && step(leaf, begin).run.first > last) return;
     replacement.count = 0;
     do {
-        end = step(end);
+        end = step(leaf, end);
         struct myco_run run = end.run;
         leaf->count -= length(run);
         leaf->run_count--;
@@ -266,9 +286,9 @@ static void move_tail(struct myco_offsets *from, unsigned keep, struct myco_offs
         return;
     }
     struct cursor cursor = {.at = from->bytes};
-    for (unsigned i = 0; i < keep; i++) cursor = step(cursor);
+    for (unsigned i = 0; i < keep; i++) cursor = step(from, cursor);
     struct change cut = {.run = {cursor.run.last + 1, from->last, NULL}};
-    for (unsigned i = keep; i < from->run_count; i++) append(to, (cursor = step(cursor)).run);
+    for (unsigned i = keep; i < from->run_count; i++) append(to, (cursor = step(from, cursor)).run);
     change_leaf(from, &cut);
 }
 
@@ -390,7 +410,8 @@ size_t myco_offsets_read(
     const struct myco_offsets *leaf = leaf_at(set, offset);
     struct cursor cursor = seek(leaf, offset);
     size_t count = 0;
-    while (count < max && cursor.run.last < leaf->last) runs[count++] = (cursor = step(cursor)).run;
+    while (count < max && cursor.run.last < leaf->last)
+        runs[count++] = (cursor = step(leaf, cursor)).run;
     if (count && runs->first < offset) runs->first = offset;
     return count;
 }
@@ -412,7 +433,7 @@ uint64_t myco_offsets_previous(const struct myco_offsets *set, uint64_t offset)
         set = child;
     }
     struct cursor cursor = seek(set, offset);
-    if (step(cursor).run.first <= offset) return offset;
+    if (step(set, cursor).run.first <= offset) return offset;
     return cursor.run.last ? cursor.run.last : previous;
 }
 
@@ -421,8 +442,8 @@ uint64_t myco_offsets_at_rank(const struct myco_offsets *set, uint64_t rank)
     if (rank >= set->count) return 0;
     while (set->height)
         for (set = set->children; rank >= set->count; set++) rank -= set->count;
-    struct cursor cursor = step((struct cursor){.at = set->bytes});
-    for (; rank >= length(cursor.run); cursor = step(cursor)) rank -= length(cursor.run);
+    struct cursor cursor = step(set, (struct cursor){.at = set->bytes});
+    for (; rank >= length(cursor.run); cursor = step(set, cursor)) rank -= length(cursor.run);
     return cursor.run.first + rank;
 }
 
@@ -433,8 +454,8 @@ static uint64_t count_through(const struct myco_offsets *set, uint64_t offset)
     if (offset >= set->last) return set->count;
     while (set->height)
         for (set = set->children; set->last <= offset; set++) count += set->count;
-    struct cursor cursor = step((struct cursor){.at = set->bytes});
-    for (; cursor.run.last <= offset; cursor = step(cursor)) count += length(cursor.run);
+    struct cursor cursor = step(set, (struct cursor){.at = set->bytes});
+    for (; cursor.run.last <= offset; cursor = step(set, cursor)) count += length(cursor.run);
     return cursor.run.first <= offset ? count + offset + 1 - cursor.run.first : count;
 }
 

@@ -1,6 +1,6 @@
 /* An ordered set of stream offsets, in which each offset can have a value. Consecutive offsets with
  * the same value are stored as one run, so a stream without gaps costs almost no memory. Runs are
- * packed: a short gap takes one or two bytes, and so does a value that is a small integer. A query,
+ * packed: a single offset after a short gap, or with a small integer value, takes one byte. A query,
  * or a change of one run, takes logarithmic time.
  *
  * Ranges include both ends, and are empty if first > last. Offset 0 is never a member: functions
@@ -25,7 +25,7 @@ struct myco_offsets {
     /* The other fields are private. */
     uint16_t size; /* The number of bytes or children. */
     uint8_t tail;  /* The number of bytes that the last run takes. */
-    uint8_t height;
+    uint8_t height : 7, has_values : 1;
     union {
         uint8_t *bytes;                /* If the height is 0. */
         struct myco_offsets *children; /* Otherwise. */

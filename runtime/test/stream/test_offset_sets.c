@@ -5,8 +5,9 @@
 
 #define SIZE 3000
 
-static char values[3];
-static void *model[SIZE + 1];
+/* Each has another packed form. The model stores &values[i], and NULL for a non-member. */
+static const uintptr_t values[] = {0, 1, 200, UINTPTR_MAX};
+static const uintptr_t *model[SIZE + 1];
 
 static uint64_t random_below(uint64_t limit)
 {
@@ -41,7 +42,7 @@ static bool agrees(const struct myco_offsets *set)
             since += at >= from ? scale : 0;
             previous = last_of(at);
         }
-        if (myco_offsets_value(set, last_of(at)) != model[at] ||
+        if ((uintptr_t)myco_offsets_value(set, last_of(at)) != (model[at] ? *model[at] : 0) ||
             myco_offsets_previous(set, last_of(at)) != previous ||
             myco_offsets_count(set, first_of(from), last_of(at)) != since)
             return false;
@@ -59,11 +60,12 @@ static void test_random_changes(uint64_t offsets_per_position)
     for (unsigned i = 0; i < 40000; i++) {
         uint64_t first = 1 + random_below(SIZE), last = first + random_below(i % 500 ? 2 : 600);
         bool adds = random_below(10) < (i / 5000 % 2 ? 1u : 8u);
-        void *value = adds ? &values[random_below(sizeof values)] : NULL;
+        const uintptr_t *value =
+            adds ? &values[random_below(sizeof values / sizeof *values)] : NULL;
         if (i % 7 == 0) first = last = set.last / scale + (adds || !set.last);
         if (last > SIZE || i % 9999 == 0) last = SIZE;
         if (adds)
-            myco_offsets_add(&set, first_of(first), last_of(last), value);
+            myco_offsets_add(&set, first_of(first), last_of(last), (void *)*value);
         else
             myco_offsets_remove(&set, first_of(first), last_of(last));
         while (first <= last) model[first++] = value;

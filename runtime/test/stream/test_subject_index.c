@@ -234,7 +234,7 @@ static void test_many_messages(void)
     size_t before = allocated;
     struct myco_subject_index *index = fill(400000, 100);
     size_t used = allocated - before;
-    ok(used <= 400000 * (size_t)5, "a message takes %.2f bytes", (double)used / 400000);
+    ok(used <= 400000 * (size_t)3, "a message takes %.2f bytes", (double)used / 400000);
     const struct myco_offsets *latest = myco_subject_index_select(index, myco_str(""), 400000, 1);
     ok(latest && latest->count == 100, "the last message of each subject takes one step");
     myco_subject_index_free(index);

@@ -31,7 +31,7 @@ static void encode_sample(bool delta, struct myco_buf *out)
     struct myco_manifest_object objects[] = {{first, 60}, {second, 40}};
     struct myco_origin origins[] = {{{2, 5}, 8}, {{2, 6}, 8}};
     struct myco_section sections[] = {
-        {0, true, 0, 60, 1, 1, 0, 10}, {1, false, 0, 40, 2, 2, 10, 12}};
+        {0, true, 0, 60, 1, 1, 0, 10, 64, 80}, {1, false, 0, 40, 2, 2, 10, 12, 0, 0}};
     struct myco_manifest_hypha hypha = {3, 4, 1u + delta, sections};
     struct myco_drop drop = {.key = dropped, .dropped = {2, 6}};
     struct myco_catalog catalog = {.manifest = {.epoch = 2,
@@ -100,7 +100,7 @@ size_t myco_fuzz_sample(unsigned index, uint8_t *bytes, size_t size_max)
     char *drops[] = {dropped};
     struct myco_manifest_object object = {key, 100};
     struct myco_section sections[] = {
-        {0, true, 0, 60, 1, 1, 0, 10}, {0, false, 60, 40, 2, 2, 10, 12}};
+        {0, true, 0, 60, 1, 1, 0, 10, 64, 80}, {0, false, 60, 40, 2, 2, 10, 12, 0, 0}};
     struct myco_manifest_hypha hypha = {3, 4, 2, sections};
     struct myco_manifest manifest = {
         .seal = index == 1, .sealed_by = 3, .epoch = 2, .sequence = 5, .nonce = 6};

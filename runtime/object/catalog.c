@@ -7,7 +7,9 @@
  *
  *   previous | defined: 0, or 1 followed by definitions and retentions
  *   | objects added since the base | changed hyphae: index, septum, hypha, sections kept, new ones
- *   | objects dropped since the base | earlier checkpoints (only in a checkpoint) */
+ *   | objects dropped since the base | earlier checkpoints (only in a checkpoint)
+ *
+ * Format 3 adds the size of the shard to each section. It is written only if a size is known. */
 #include "object/catalog.h"
 
 #include <string.h>
@@ -70,6 +72,7 @@ struct encoder {
     const struct myco_catalog *catalog;
     struct myco_chain_position base; /* Zero for a checkpoint. */
     uint32_t *numbers;               /* Of each object: 1 + its index among those written, or 0. */
+    bool has_sizes;
     struct myco_buf body;
 };
 
@@ -158,6 +161,9 @@ static void put_hypha(struct encoder *encoder, const struct myco_manifest_hypha 
         put_number(out, section->epoch ^ (i ? section[-1].epoch : 0));
         if (i == 0) put_number(out, section->from);
         put_number(out, section->to - section->from);
+        if (!encoder->has_sizes) continue;
+        put_number(out, section->memory_kib);
+        put_number(out, section->disk_kib);
     }
 }
 
@@ -224,6 +230,8 @@ void myco_catalog_encode(
         .base = {base ? manifest->epoch : 0, base},
         .numbers = myco_alloc((manifest->object_count + 1) * sizeof *encoder.numbers),
         .body = {.size_max = BODY_SIZE_MAX}};
+    MYCO_MANIFEST_EACH_SECTION (section, manifest)
+        encoder.has_sizes |= section->memory_kib || section->disk_kib;
     myco_buf_str(&encoder.body, manifest->previous ? manifest->previous : "");
     put_number(&encoder.body, defined);
     if (defined) put_definitions(&encoder.body, catalog);
@@ -231,7 +239,8 @@ void myco_catalog_encode(
     put_hyphae(&encoder);
     put_drops(&encoder);
     if (!base) put_checkpoints(&encoder.body, catalog);
-    myco__manifest_put_head(out, manifest, MYCO_MANIFEST_INCREMENTAL);
+    myco__manifest_put_head(
+        out, manifest, encoder.has_sizes ? MYCO_MANIFEST_SIZED : MYCO_MANIFEST_INCREMENTAL);
     myco_buf_u64(out, catalog->checkpoint);
     put_blocks(out, &encoder.body);
     if (!out->failed) myco_buf_u32(out, myco_crc32c(0, out->data + start, out->size - start));
@@ -317,7 +326,8 @@ static void read_objects(struct myco_reader *in, struct myco_catalog *catalog)
     }
 }
 
-static void read_hypha(struct myco_reader *in, struct myco_manifest_hypha *hypha, uint32_t objects)
+static void read_hypha(
+    struct myco_reader *in, struct myco_manifest_hypha *hypha, uint32_t objects, bool has_sizes)
 {
     hypha->septum = read_number(in);
     hypha->hypha = (uint32_t)read_number(in);
@@ -336,11 +346,14 @@ static void read_hypha(struct myco_reader *in, struct myco_manifest_hypha *hypha
         section->epoch = read_number(in) ^ (i ? section[-1].epoch : 0);
         section->from = i ? section[-1].to : read_number(in);
         section->to = section->from + read_number(in);
+        section->memory_kib = has_sizes ? (uint32_t)read_number(in) : 0;
+        section->disk_kib = has_sizes ? (uint32_t)read_number(in) : 0;
     }
 }
 
 /* `objects` is the index of the first object that this manifest adds. */
-static void read_hyphae(struct myco_reader *in, struct myco_manifest *manifest, uint32_t objects)
+static void read_hyphae(
+    struct myco_reader *in, struct myco_manifest *manifest, uint32_t objects, bool has_sizes)
 {
     uint32_t count = manifest->hypha_count;
     uint32_t capacity = (uint32_t)read_list(in, &manifest->hyphae, count, sizeof *manifest->hyphae);
@@ -349,7 +362,7 @@ static void read_hyphae(struct myco_reader *in, struct myco_manifest *manifest, 
         if (index > manifest->hypha_count) in->bad = true;
         if (in->bad) return;
         if (index == manifest->hypha_count) manifest->hypha_count++;
-        read_hypha(in, &manifest->hyphae[index], objects);
+        read_hypha(in, &manifest->hyphae[index], objects, has_sizes);
     }
 }
 
@@ -399,7 +412,8 @@ static void remove_unused(struct myco_catalog *catalog)
     myco_free(numbers);
 }
 
-static int read_body(struct myco_catalog *catalog, struct myco_slice body, struct myco_err *err)
+static int read_body(
+    struct myco_catalog *catalog, struct myco_slice body, bool has_sizes, struct myco_err *err)
 {
     struct myco_manifest *manifest = &catalog->manifest;
     struct myco_reader in = myco_reader(body.data, body.size);
@@ -409,7 +423,7 @@ static int read_body(struct myco_catalog *catalog, struct myco_slice body, struc
     manifest->previous = myco_read_strdup(&in, KEY_SIZE_MAX);
     if (read_number(&in)) read_definitions(&in, catalog);
     read_objects(&in, catalog);
-    read_hyphae(&in, manifest, objects);
+    read_hyphae(&in, manifest, objects, has_sizes);
     read_drops(&in, catalog);
     if (!is_delta) read_checkpoints(&in, catalog);
     if (manifest->definitions.failed)
@@ -441,9 +455,10 @@ static int read_head(struct myco_manifest *manifest, uint64_t *checkpoint, struc
     struct myco_reader *in, struct myco_err *err)
 {
     *checkpoint = 0;
-    if (myco__manifest_version(bytes) != MYCO_MANIFEST_INCREMENTAL)
+    unsigned version = myco__manifest_version(bytes);
+    if (version != MYCO_MANIFEST_INCREMENTAL && version != MYCO_MANIFEST_SIZED)
         return myco_manifest_decode(manifest, bytes, err);
-    int rc = myco__manifest_read_head(manifest, bytes, MYCO_MANIFEST_INCREMENTAL, in, err);
+    int rc = myco__manifest_read_head(manifest, bytes, version, in, err);
     if (rc) return rc;
     *checkpoint = myco_read_u64(in);
     if (in->bad || manifest->seal || !*checkpoint || *checkpoint > manifest->sequence ||
@@ -475,7 +490,7 @@ static void take_format_1(struct myco_catalog *catalog, const struct myco_manife
 }
 
 static int take_format_2(struct myco_catalog *catalog, const struct myco_manifest *head,
-    uint64_t checkpoint, struct myco_reader *in, struct myco_err *err)
+    uint64_t checkpoint, bool has_sizes, struct myco_reader *in, struct myco_err *err)
 {
     struct myco_manifest *manifest = &catalog->manifest;
     struct myco_buf body = {.size_max = BODY_SIZE_MAX};
@@ -493,7 +508,7 @@ static int take_format_2(struct myco_catalog *catalog, const struct myco_manifes
     manifest->nonce = head->nonce;
     manifest->written_ms = head->written_ms;
     int rc = read_blocks(in, &body, err);
-    if (rc == 0) rc = read_body(catalog, myco_buf_as_slice(&body), err);
+    if (rc == 0) rc = read_body(catalog, myco_buf_as_slice(&body), has_sizes, err);
     myco_buf_free(&body);
     return rc;
 }
@@ -506,7 +521,8 @@ int myco_catalog_apply(struct myco_catalog *catalog, struct myco_slice bytes, st
     int rc = read_head(&head, &checkpoint, bytes, &in, err);
     if (rc == 0 && (!checkpoint || checkpoint == head.sequence)) myco_catalog_free(catalog);
     if (rc == 0 && !checkpoint) take_format_1(catalog, &head);
-    if (rc == 0 && checkpoint) rc = take_format_2(catalog, &head, checkpoint, &in, err);
+    bool has_sizes = myco__manifest_version(bytes) == MYCO_MANIFEST_SIZED;
+    if (rc == 0 && checkpoint) rc = take_format_2(catalog, &head, checkpoint, has_sizes, &in, err);
     if (rc) myco_catalog_free(catalog);
     return rc;
 }

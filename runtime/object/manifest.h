@@ -15,6 +15,7 @@ struct myco_section {
     uint64_t at, size;
     uint32_t crc; /* CRC32C of the section */
     uint64_t epoch, from, to;
+    uint32_t memory_kib, disk_kib; /* What the shard took at `to`. 0: little, or unknown. */
 };
 
 /* A snapshot or a range of records that spans several objects has one section for each. The first
@@ -61,7 +62,8 @@ struct myco_manifest {
                                          : NULL;                                                   \
              section != section##_end; section++)
 
-enum { MYCO_MANIFEST_WHOLE = 1, MYCO_MANIFEST_INCREMENTAL = 2 }; /* Format versions. */
+/* Format versions. The third is the second with the sizes of shards. */
+enum { MYCO_MANIFEST_WHOLE = 1, MYCO_MANIFEST_INCREMENTAL = 2, MYCO_MANIFEST_SIZED = 3 };
 
 void myco_manifest_copy(struct myco_manifest *to, const struct myco_manifest *from);
 /* Moves the objects that no section names to `dropped`. */

@@ -68,8 +68,11 @@ bool persist_vouch_read(struct myco_reader *in, struct persist_vouch *vouch)
         section->section.crc = myco_read_u32(in);
     }
     if (myco_read_left(in)) vouch->patience_ms = myco_read_u16(in);
-    if (myco_read_left(in))
-        for (uint32_t i = 0; i < count; i++) vouch->sections[i].part = myco_read_u64(in);
+    for (uint32_t i = 0, n = myco_read_left(in) ? count : 0; i < n; i++) {
+        vouch->sections[i].part = myco_read_u64(in);
+        vouch->sections[i].section.memory_kib = myco_read_u32(in);
+        vouch->sections[i].section.disk_kib = myco_read_u32(in);
+    }
     return myco_read_done(in);
 }
 
@@ -127,12 +130,17 @@ uint64_t persist_leader_of(const struct core_persist *persist)
 
 /* ── uploading ── */
 
-static void write_parts(struct myco_buf *out, const struct persist_vouch *vouch)
+static void write_extensions(
+    struct myco_buf *out, const struct persist_vouch *vouch, const struct myco_state *state)
 {
-    bool has_parts = false;
-    for (uint32_t i = 0; i < vouch->count; i++) has_parts |= vouch->sections[i].part != 0;
-    for (uint32_t i = 0; has_parts && i < vouch->count; i++)
+    bool has_large_data = myco_state_feature(state, MYCO_FEATURE_LARGE_DATA);
+    if (has_large_data || myco_state_feature(state, MYCO_FEATURE_BACKUP_HISTORY))
+        myco_buf_u16(out, vouch->patience_ms);
+    for (uint32_t i = 0; has_large_data && i < vouch->count; i++) {
         myco_buf_u64(out, vouch->sections[i].part);
+        myco_buf_u32(out, vouch->sections[i].section.memory_kib);
+        myco_buf_u32(out, vouch->sections[i].section.disk_kib);
+    }
 }
 
 static void send_vouch(struct core_persist *persist)
@@ -143,10 +151,7 @@ static void send_vouch(struct core_persist *persist)
     if (!leader || !core_store_usable(persist->core)) return;
     myco_buf_u8(&out, PERSIST_VOUCH);
     persist_vouch_write(&out, &persist->vouch);
-    if (myco_state_feature(persist->core->state, MYCO_FEATURE_BACKUP_HISTORY) ||
-        myco_state_feature(persist->core->state, MYCO_FEATURE_LARGE_DATA))
-        myco_buf_u16(&out, persist->vouch.patience_ms);
-    write_parts(&out, &persist->vouch);
+    write_extensions(&out, &persist->vouch, persist->core->state);
     persist_send(persist, leader, &out);
 }
 

@@ -9,9 +9,8 @@
  *
  *     VOUCH     u64 serial, str key, u64 size, u32 n,
  *               n × (septum, hypha, snapshot, epoch, from, to, at, size, crc), and with the feature
- *               "backup_history" u16: how many ms the leader may wait for other uploads. If some
- *               sections are objects of their own (feature "large_data"), n × u64 follow: the
- *               counter in the key of that object, or 0 for a section of the object `key`.
+ *               "backup_history" u16: how many ms the leader may wait for other uploads. With the
+ *               feature "large_data", n × (u64 part, u32 memory_kib, u32 disk_kib) follow.
  *     REFUSED   u64 serial: the leader does not take it; ask what the manifest holds
  *     UPLOADED  u64 epoch, u32 n, n × (u64 septum, u32 hypha, u64 to, u32 sections), then what
  *               upload_rounds.c and rewrite.c add
@@ -290,8 +289,9 @@ bool persist_uploads_blocked(struct core_persist *persist, char *why, size_t siz
 void persist_leader_tick(struct core_persist *persist);
 void persist_leader_vouched(
     struct core_persist *persist, uint64_t from, struct persist_vouch *vouch);
-/* Keys of segments that no stream names: the next manifest drops them. */
-void persist_leader_unnamed(struct core_persist *persist, struct myco_reader *in);
+/* Keys of segments that no stream names: the next manifest drops them. Returns false if it took
+ * only some of them. */
+bool persist_leader_unnamed(struct core_persist *persist, struct myco_reader *in);
 void persist_leader_tell(struct core_persist *persist, uint64_t to); /* 0: all */
 void persist_leader_stop(struct core_persist *persist);
 

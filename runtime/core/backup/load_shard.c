@@ -4,22 +4,31 @@
  * event loop. A section that is one piece is verified before it is imported, so a failure repeats
  * only that piece. Earlier releases wrote larger sections, whose checksums are known only at their
  * last piece. A mismatch there empties the shard, and the load starts again. At the end, the whole
- * state is written to the journal at the pace of the disk. */
+ * state is written to the journal at the pace of the disk.
+ *
+ * A septum's loads on a node start only if all of them fit. They may take the memory up to the level
+ * at which replicas stop, because the cluster that wrote the backup may have been that full. */
 #include <stdio.h>
 #include <string.h>
 
+#include "base/err.h"
 #include "base/hash.h"
 #include "base/parse_units.h"
 #include "consensus/state/policy_docs.h"
 #include "core/backup/backup.h"
 #include "core/backup/manifest_source.h"
+#include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 #include "env/time_slice.h"
+#include "store/shard_load.h"
 
 #define PIECE_SIZE  (4u * 1024 * 1024)
 #define PIECES_MAX  4              /* Of all loads on a node. */
 #define WINDOW_SIZE (1024u * 1024) /* Two of these wait in the journal's memory at most. */
 #define AGAIN_MS    500
+#define SPACE_MS    2000  /* Until a septum that did not fit is checked again. */
+#define OVERFLOW_MS 30000 /* Until a load that ran out of memory starts again. */
+#define MIB         (1024.0 * 1024.0)
 
 /* A section of the shard, and the key of the object that holds it. */
 struct part {
@@ -53,7 +62,9 @@ struct persist_load {
     bool awaits_manifest, has_parts;
     struct part *parts;
     uint32_t part_count;
-    char failure[160];    /* Why the last attempt failed, or empty. */
+    struct myco_space space;
+    bool is_admitted;     /* That space was free. */
+    char failure[200];    /* Why the last attempt failed, or empty. */
     uint32_t failed_part; /* The failure counts until this part has been imported. */
     struct myco_list pieces;
     uint32_t next_part; /* Where the next request begins. */
@@ -62,7 +73,6 @@ struct persist_load {
     uint8_t kind;
 };
 
-static void step_all(struct core_persist *persist);
 static void work(void *data);
 
 static struct core_hypha *copy_of(struct persist_load *load)
@@ -107,6 +117,7 @@ static void restart(struct persist_load *load)
     if (first_piece(load)) rewind_to(load, first_piece(load));
     load->next_part = 0;
     load->next_at = 0;
+    load->is_admitted = false;
     if (copy) myco_hypha_import_reset(copy->hypha);
 }
 
@@ -191,6 +202,81 @@ static uint64_t restored_offset(const struct persist_load *load)
     return after > floor ? after : floor;
 }
 
+/* ── Free space ── */
+
+static bool waits_with(const struct persist_load *load, const struct persist_load *first)
+{
+    return load->septum == first->septum && load->has_parts && !load->is_admitted;
+}
+
+static int check_space(
+    struct myco_core *core, struct myco_space need, uint64_t promised_disk, struct myco_err *err)
+{
+    uint64_t memory = core_memory_headroom(core, CORE_PRESSURE_CRITICAL, 0);
+    uint64_t disk = myco_disk_room(core->options.disk);
+    disk -= promised_disk < disk ? promised_disk : disk;
+    if (need.memory < PERSIST_UNCHECKED_SIZE) return 0;
+    if (need.memory > memory)
+        return myco_err(err, MYCO_ENOMEM,
+            "the septum's shards on this node need %.0f MiB of memory, and %.0f MiB are free: "
+            "restart the node with a higher --memory",
+            (double)need.memory / MIB, (double)memory / MIB);
+    if (need.disk > disk)
+        return myco_err(err, MYCO_ENOSPC,
+            "the septum's shards on this node need %.0f MiB of disk space, and %.0f MiB are free: "
+            "free some space",
+            (double)need.disk / MIB, (double)disk / MIB);
+    return 0;
+}
+
+/* Admits all waiting loads of the septum, or none. Earlier loads have imported nearly everything by
+ * now, but may not have written it to the disk. One shard at a time is on the disk twice. */
+static void admit(struct persist_load *first)
+{
+    struct core_persist *persist = first->persist;
+    struct myco_space need = {0};
+    struct myco_err err = {0};
+    uint64_t promised_disk = 0, largest = 0;
+    MYCO_LIST_EACH (item, &persist->loads) {
+        const struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
+        if (load->is_admitted && !load->restored) promised_disk += load->space.disk;
+        if (!waits_with(load, first)) continue;
+        need.memory += load->space.memory;
+        need.disk += load->space.disk;
+        if (load->space.memory > largest) largest = load->space.memory;
+    }
+    need.disk += largest;
+    int rc = check_space(persist->core, need, promised_disk, &err);
+    if (rc) fail(first, "space", err.message);
+    MYCO_LIST_EACH (item, &persist->loads) {
+        struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
+        if (!waits_with(load, first)) continue;
+        load->is_admitted = rc == 0;
+        if (rc == 0) continue;
+        myco_text_copy(load->failure, sizeof load->failure, err.message);
+        load->again_ms = myco_now_ms(persist->core->env) + SPACE_MS;
+    }
+}
+
+/* The size may have been too low, or other data may have grown. The shard's memory is released, and
+ * the size that it had reached counts from now on. */
+static void check_overflow(struct persist_load *load, const struct core_hypha *copy)
+{
+    struct myco_core *core = copy->core;
+    const struct myco_table *staged = myco_hypha_staged(copy->hypha);
+    uint64_t bytes = myco_table_bytes(staged ? staged : myco_hypha_table(copy->hypha));
+    char message[sizeof load->failure];
+    if (bytes < PERSIST_UNCHECKED_SIZE || core_memory_headroom(core, CORE_PRESSURE_CRITICAL, 0))
+        return;
+    snprintf(message, sizeof message,
+        "the node ran out of memory after %.0f MiB of the shard: restart it with a higher --memory",
+        (double)bytes / MIB);
+    fail(load, "space", message);
+    restart(load);
+    if (bytes > load->space.memory) load->space.memory = bytes;
+    load->again_ms = myco_now_ms(core->env) + OVERFLOW_MS;
+}
+
 /* ── Importing ── */
 
 /* The journal would accept far more than a load may use. So each window of its records is written
@@ -255,6 +341,7 @@ static void import_some(struct persist_load *load, struct core_hypha *copy, stru
     } else if (is_taken) {
         if (ends_section && piece->part >= load->failed_part) load->failure[0] = '\0';
         drop_piece(piece);
+        check_overflow(load, copy);
     }
 }
 
@@ -352,8 +439,9 @@ static void request_pieces(struct core_persist *persist)
     MYCO_LIST_EACH (item, &persist->loads) {
         struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
         if (persist->pieces >= PIECES_MAX) return;
-        while (load->next_part < load->part_count && now_ms >= load->again_ms &&
-               persist->pieces < PIECES_MAX && copy_of(load))
+        if (load->part_count && !load->is_admitted && now_ms >= load->again_ms) admit(load);
+        while (load->is_admitted && load->next_part < load->part_count &&
+               now_ms >= load->again_ms && persist->pieces < PIECES_MAX && copy_of(load))
             request_piece(load);
     }
 }
@@ -375,6 +463,7 @@ static void take_parts(struct persist_load *load, const struct myco_manifest *ma
         return;
     }
     load->has_parts = true;
+    load->space = persist_shard_space(shard);
     load->part_count = shard ? shard->section_count : 0;
     load->parts = myco_alloc((load->part_count + 1) * sizeof *load->parts);
     for (uint32_t i = 0; i < load->part_count; i++) {
@@ -399,10 +488,11 @@ static void got_manifest(
         else
             take_parts(load, manifest);
     }
-    step_all(persist);
+    work_soon(persist);
 }
 
-/* Reads one manifest at a time, for all loads that need it. */
+/* Reads one manifest at a time, for all loads that need it. It runs at a tick, so that the shards
+ * that one command assigned to this node are admitted together. */
 static void read_manifest(struct core_persist *persist, uint64_t now)
 {
     const struct myco_septum_source *source = NULL;
@@ -419,12 +509,6 @@ static void read_manifest(struct core_persist *persist, uint64_t now)
     if (!source) return;
     persist->manifest_asked = true;
     persist_source_read(persist->core, source->epoch, source->sequence, got_manifest, persist);
-}
-
-static void step_all(struct core_persist *persist)
-{
-    read_manifest(persist, myco_now_ms(persist->core->env));
-    work_soon(persist);
 }
 
 static struct myco_septum_source source_of(
@@ -463,7 +547,6 @@ void core_persist_load(struct myco_core *core, struct core_hypha *copy)
     myco_list_init(&load->pieces);
     myco_list_append(&persist->loads, &load->link);
     restart(load); /* The journal may have the result of an earlier attempt. */
-    step_all(persist);
 }
 
 static uint32_t count_failing(struct core_persist *persist)
@@ -503,7 +586,8 @@ const char *persist_loading_septum(const struct myco_core *core)
 void persist_loads_tick(struct core_persist *persist)
 {
     end_loads(persist, true);
-    step_all(persist);
+    read_manifest(persist, myco_now_ms(persist->core->env));
+    work_soon(persist);
     MYCO_METRIC_SET(persist->core->env->metrics, STORE_LOADS_FAILING, count_failing(persist));
 }
 

@@ -52,6 +52,7 @@ struct persist_verify {
     uint64_t due_writes; /* The next pass is also due at this count of manifests and segments. */
     unsigned pages, manifest_pages, reads, warnings;
     uint64_t read_bytes;
+    uint32_t cursor; /* In `needed`. */
     uint64_t asked_ms,
         list_ms; /* The listing of manifests in flight, and the last one's latency. */
     char error[200], pass_error[200]; /* Of the last pass, and of the current one. */

@@ -44,3 +44,18 @@ bool persist_manifest_awaits(const struct myco_manifest *manifest, uint64_t sept
     }
     return false;
 }
+
+/* Earlier releases did not record sizes. The size of the snapshot is then a lower bound. */
+struct myco_space persist_shard_space(const struct myco_manifest_hypha *shard)
+{
+    struct myco_space space = {0};
+    for (uint32_t i = 0; shard && i < shard->section_count; i++) {
+        const struct myco_section *section = &shard->sections[i];
+        uint64_t memory = (uint64_t)section->memory_kib << 10,
+                 disk = (uint64_t)section->disk_kib << 10;
+        if (section->snapshot && !memory) memory = disk = section->size;
+        if (memory > space.memory) space.memory = memory;
+        if (disk > space.disk) space.disk = disk;
+    }
+    return space;
+}

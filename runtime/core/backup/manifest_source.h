@@ -2,6 +2,7 @@
 #ifndef MYCO_CORE_PERSIST_SOURCE_H
 #define MYCO_CORE_PERSIST_SOURCE_H
 
+#include "consensus/leader/capacity.h"
 #include "core/internal.h"
 #include "object/chain.h"
 
@@ -16,5 +17,8 @@ const struct myco_manifest_hypha *persist_manifest_shard(
     const struct myco_manifest *manifest, uint64_t septum, uint32_t hypha);
 /* Whether the shard predates the backup and is not uploaded yet, so that its data is missing. */
 bool persist_manifest_awaits(const struct myco_manifest *manifest, uint64_t septum, uint32_t hypha);
+#define PERSIST_UNCHECKED_SIZE (1024u * 1024) /* Less data is restored even on a full node. */
+/* The most that a replica of the shard takes while it is loaded. `shard` may be NULL. */
+struct myco_space persist_shard_space(const struct myco_manifest_hypha *shard);
 
 #endif

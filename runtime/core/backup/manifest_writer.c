@@ -173,17 +173,18 @@ static void drop_deleted(struct core_persist *persist)
 
 #define UNNAMED_SIZE_MAX (1024 * 1024) /* more are told of again */
 
-void persist_leader_unnamed(struct core_persist *persist, struct myco_reader *in)
+bool persist_leader_unnamed(struct core_persist *persist, struct myco_reader *in)
 {
     char key[MYCO_SEGMENT_NAME_SIZE];
-    if (!persist->took_over || myco_chain_history(persist->chain).is_full) return;
+    if (!persist->took_over || myco_chain_history(persist->chain).is_full) return false;
     for (uint32_t n = myco_read_u32(in); n > 0; n--) {
         myco_read_str(in, key, sizeof key);
-        if (in->bad || persist->unnamed.size >= UNNAMED_SIZE_MAX) return;
+        if (in->bad || persist->unnamed.size >= UNNAMED_SIZE_MAX) return false;
         if (strncmp(key, "t/", 2) != 0 || myco_chain_dropped(persist->chain, key)) continue;
         myco_buf_str(&persist->unnamed, key);
         persist->dirty = true;
     }
+    return true;
 }
 
 static void drop_unnamed(struct core_persist *persist)

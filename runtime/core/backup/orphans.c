@@ -145,7 +145,8 @@ static void listed_segments(
     myco_buf_u32(&names, (uint32_t)count);
     for (size_t i = 0; i < count; i++) myco_buf_str(&names, infos[i].key);
     struct myco_reader in = myco_reader(names.data, names.size);
-    persist_leader_unnamed(persist, &in);
+    /* One manifest drops only so many, so a stream with more segments is listed again next time. */
+    if (!persist_leader_unnamed(persist, &in)) persist->looked_deleted--;
     myco_buf_free(&names);
 }
 

@@ -11,6 +11,7 @@
 #define SEGMENTS_FACTOR 16   /* Times the plan's sections: then a snapshot is due at any size. */
 #define RECORD_COST     512  /* More than a record takes in memory besides its keys and values. */
 #define ITEM_COST       9    /* What an item takes in a snapshot beyond its size in the table. */
+#define INDEX_COST      20   /* And what it takes in the table's index. */
 #define ROUND_MS        5000 /* A late export waits at most this long for its plan. */
 #define BACKOFF_MS      1000
 
@@ -215,6 +216,17 @@ static bool is_large(const struct core_persist *persist, uint64_t size)
            myco_state_feature(persist->core->state, MYCO_FEATURE_LARGE_DATA);
 }
 
+/* A restore checks these sizes before it starts. Small shards are left out of the manifest. */
+static void note_space(struct myco_section *section, const struct core_hypha *copy)
+{
+    const struct myco_table *table = myco_hypha_table(copy->hypha);
+    uint64_t memory = myco_table_bytes(table) + (uint64_t)INDEX_COST * myco_table_count(table);
+    uint64_t disk = myco_table_bytes(table) + copy->file_bytes;
+    if (memory < PERSIST_SMALL_SIZE && disk < PERSIST_SMALL_SIZE) return;
+    section->memory_kib = (uint32_t)(memory >> 10);
+    section->disk_kib = (uint32_t)(disk >> 10);
+}
+
 /* Fixes the export's end at the last committed record. */
 static void start_export(struct core_persist *persist, struct persist_export *export,
     struct core_hypha *copy, uint64_t size)
@@ -222,6 +234,7 @@ static void start_export(struct core_persist *persist, struct persist_export *ex
     export->size = size;
     export->state = is_large(persist, size) ? EXPORT_LARGE : EXPORT_SMALL;
     export->head.section.to = myco_hypha_committed(copy->hypha);
+    note_space(&export->head.section, copy);
     if (export->state == EXPORT_LARGE) persist_soon(persist);
     persist_moves_exported(persist, copy);
 }

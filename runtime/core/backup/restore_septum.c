@@ -4,6 +4,9 @@
 #include "base/parse_units.h"
 #include "core/backup/backup.h"
 #include "core/backup/manifest_source.h"
+#include "core/shards/capacity.h"
+
+#define MIB (1024.0 * 1024.0)
 
 struct restore {
     struct myco_core *core;
@@ -19,6 +22,106 @@ static void fail(const char *septum, struct myco_err *err, myco_result_cb cb, vo
     myco_err_wrap(err, "cannot restore septum %s", septum);
     cb(&(struct myco_result){.status = err->code, .message = err->message}, data);
 }
+
+/* ── Free space ── The septum is not placed yet, so this tries to distribute it over the nodes. */
+
+struct candidate {
+    const struct myco_member_record *member;
+    struct myco_space free;
+    uint32_t last_shard; /* 1 + the last shard that it was given. */
+};
+
+static uint64_t add_space(uint64_t free, uint64_t more)
+{
+    return free == UINT64_MAX ? free : free + more;
+}
+
+/* The septum that is replaced releases its space first. Returns the number of candidates. */
+static uint32_t find_candidates(
+    struct myco_core *core, const struct myco_septum_record *old, struct candidate *candidates)
+{
+    uint32_t count = 0;
+    MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members) {
+        if (member->left || member->draining || member->replaced) continue;
+        struct myco_space free = core_capacity_free(core, member->id);
+        for (uint32_t i = 0; old && i < old->options.hyphae; i++) {
+            if (!myco_set_has(&old->hyphae[i].set, member->id, 0)) continue;
+            struct myco_space size = core_capacity_shard(core, old->id, i);
+            free = (struct myco_space){
+                add_space(free.memory, size.memory), add_space(free.disk, size.disk)};
+        }
+        candidates[count++] = (struct candidate){member, free, 0};
+    }
+    return count;
+}
+
+static bool fits(struct myco_space size, const struct candidate *candidate)
+{
+    struct myco_space need = myco_space_to_receive(size);
+    return need.memory <= candidate->free.memory && need.disk <= candidate->free.disk;
+}
+
+/* The candidate without a replica of the shard that has the most memory, preferably one that fits. */
+static struct candidate *choose(
+    struct candidate *candidates, uint32_t count, uint32_t shard, struct myco_space size)
+{
+    struct candidate *best = NULL;
+    for (struct candidate *next = candidates; next < candidates + count; next++) {
+        if (next->last_shard == shard + 1) continue;
+        if (!best || (fits(size, next) != fits(size, best) ? fits(size, next)
+                                                           : next->free.memory > best->free.memory))
+            best = next;
+    }
+    return best;
+}
+
+static int refuse(const struct candidate *best, uint32_t shard, struct myco_space size,
+    struct myco_space total, struct myco_err *err)
+{
+    bool lacks_memory = size.memory > best->free.memory;
+    struct myco_space need = myco_space_to_receive(size);
+    return myco_err(err, lacks_memory ? MYCO_ENOMEM : MYCO_ENOSPC,
+        "each copy of the septum takes %.1f MiB of %s. Shard %u needs %.1f MiB, and %.32s has %.1f "
+        "MiB left for it: add a node, or %s",
+        (double)(lacks_memory ? total.memory : total.disk) / MIB,
+        lacks_memory ? "memory" : "disk space", shard,
+        (double)(lacks_memory ? need.memory : need.disk) / MIB, best->member->name,
+        (double)(lacks_memory ? best->free.memory : best->free.disk) / MIB,
+        lacks_memory ? "raise --memory" : "free some space");
+}
+
+static int check_space(struct myco_core *core, const struct myco_manifest *manifest,
+    const struct myco_septum_record *saved, const struct myco_septum_record *old,
+    struct myco_err *err)
+{
+    struct candidate *candidates =
+        myco_alloc((core->state->members.count + 1) * sizeof *candidates);
+    struct myco_space total = {0}, *sizes = myco_alloc(saved->options.hyphae * sizeof *sizes);
+    uint32_t count = find_candidates(core, old, candidates);
+    int rc = 0;
+    for (uint32_t i = 0; i < manifest->hypha_count; i++) {
+        const struct myco_manifest_hypha *shard = &manifest->hyphae[i];
+        if (shard->septum != saved->id || shard->hypha >= saved->options.hyphae) continue;
+        sizes[shard->hypha] = persist_shard_space(shard);
+        total.memory += sizes[shard->hypha].memory;
+        total.disk += sizes[shard->hypha].disk;
+    }
+    for (uint32_t shard = 0;
+         total.memory >= PERSIST_UNCHECKED_SIZE && shard < saved->options.hyphae; shard++) {
+        for (uint32_t i = 0; rc == 0 && i < saved->options.copies && i < count; i++) {
+            struct candidate *best = choose(candidates, count, shard, sizes[shard]);
+            if (!fits(sizes[shard], best)) rc = refuse(best, shard, sizes[shard], total, err);
+            best->last_shard = shard + 1;
+            best->free.memory -= sizes[shard].memory;
+            best->free.disk -= sizes[shard].disk;
+        }
+    }
+    myco_free(sizes);
+    myco_free(candidates);
+    return rc;
+}
+
+/* ── The command ── */
 
 static int submit(const struct restore *restore, const struct myco_manifest *manifest,
     const struct myco_septum_record *saved, struct myco_err *err)
@@ -41,6 +144,8 @@ static int submit(const struct restore *restore, const struct myco_manifest *man
         return myco_err(err, MYCO_EVERSION,
             "the septum has a sharding policy, which a node with an older version does not support "
             "yet: see pulse features");
+    int rc = check_space(restore->core, manifest, saved, old, err);
+    if (rc) return rc;
     struct myco_septum_source source = {saved->id, manifest->epoch, manifest->sequence};
     myco_command_septum_restore(&body, restore->name, &saved->options, &source, old ? old->id : 0);
     bool has_layout =

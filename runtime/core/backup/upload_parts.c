@@ -51,8 +51,9 @@ static void send_part(struct core_persist *persist, struct persist_put *part)
     struct persist_section section = export->head;
     if (!persist_export_is_read(export)) part->bytes.data[0] |= MYCO_EXPORT_MORE;
     if (export->part_count) {
-        section.section.snapshot = false;
-        section.section.from = section.section.to;
+        const struct myco_section *head = &export->head.section;
+        section.section =
+            (struct myco_section){.epoch = head->epoch, .from = head->to, .to = head->to};
     }
     section.section.size = part->bytes.size;
     section.section.crc = myco_crc32c(0, part->bytes.data, part->bytes.size);

@@ -301,16 +301,27 @@ static bool may_read(struct core_persist *persist, const struct persist_needed *
     return verify->reads < SAMPLE_READS && verify->read_bytes + object->size <= PIECE_SIZE;
 }
 
-static void read_next(struct core_persist *persist)
+/* Objects that must be read now are found by a cursor, because there may be very many of them. */
+static struct persist_needed *choose_next(struct core_persist *persist)
 {
     struct persist_verify *verify = verify_of(persist);
     struct persist_needed *next = NULL;
     bool leads = still_leads(persist);
+    while ((next = myco_map_next(&verify->needed, &verify->cursor, NULL)))
+        if (next->read_ms == 0 && (next->septum || leads) && next->is_listed) return next;
+    verify->cursor = 0;
     MYCO_MAP_EACH (struct persist_needed, object, &verify->needed) {
         if (next && next->read_ms <= object->read_ms) continue;
         if ((object->septum || leads) && object->is_listed && may_read(persist, object))
             next = object;
     }
+    return next;
+}
+
+static void read_next(struct core_persist *persist)
+{
+    struct persist_verify *verify = verify_of(persist);
+    struct persist_needed *next = choose_next(persist);
     myco_free(verify->reading.ranges);
     verify->reading = (struct persist_reading){.object = next};
     if (!next) {
@@ -473,7 +484,7 @@ void persist_verify_tick(struct core_persist *persist)
     verify->depth = verify->next_depth;
     verify->next_depth = PERSIST_BACKGROUND;
     verify->pages = verify->reads = verify->warnings = 0;
-    verify->read_bytes = 0;
+    verify->read_bytes = verify->cursor = 0;
     verify->has_reclaimed = false;
     verify->pass_error[0] = '\0';
     verify->epoch = persist->epoch;

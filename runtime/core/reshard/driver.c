@@ -1,4 +1,5 @@
 /* Does the current step of each resharding for the shards that this node leads, and reports it. */
+#include "base/parse_units.h"
 #include "core/backup/backup.h"
 #include "core/reshard/reshard.h"
 #include "core/serve/direct_reads.h"
@@ -7,6 +8,7 @@
 
 #define RUN_MS          5
 #define RUN_SIZE        (1024u * 1024) /* Bytes sent in one run. */
+#define CHECK_RUNS      10             /* Between two checks of the free space. */
 #define SUBMIT_MS       1000
 #define PROGRESS_MS     500
 #define PAUSE_MS        600  /* Then writes resume, and the switch is tried again later. */
@@ -138,6 +140,27 @@ static void submit(struct run *run, enum myco_reshard_action action, bool *in_fl
         *in_flight = false;
 }
 
+void core_reshard_cancel(
+    struct myco_core *core, const struct myco_septum_record *septum, const char *reason)
+{
+    char text[sizeof septum->reshard_error];
+    myco_text_copy(text, sizeof text, reason);
+    submit(&(struct run){.core = core, .septum = septum, .failure = text}, MYCO_RESHARD_CANCEL,
+        &core->reshard->deciding);
+}
+
+/* A later attempt is not checked in advance, because the memory of the earlier one may not have
+ * been released yet. */
+static int check_space(const struct run *run, struct myco_err *err)
+{
+    const struct myco_reshard *reshard = run->septum->reshard;
+    if (reshard->phase == MYCO_RESHARD_PLACE && run->reports.size && reshard->attempts == 1)
+        return core_reshard_check_nodes(run->core, run->septum, err);
+    if (reshard->phase == MYCO_RESHARD_COPY && run->core->reshard->turn % CHECK_RUNS == 0)
+        return core_reshard_check_self(run->core, run->other, err);
+    return 0;
+}
+
 static bool is_placed(const struct myco_septum_record *septum)
 {
     for (uint32_t i = 0; i < septum->options.hyphae; i++)
@@ -149,6 +172,7 @@ static void drive(struct myco_core *core, const struct myco_septum_record *septu
 {
     struct core_reshard *node = core->reshard;
     struct run run = {.core = core, .septum = septum, .now_ms = myco_now_ms(core->env)};
+    struct myco_err err = {0};
     bool is_void = myco_reshard_is_void(core->state, septum);
     run.other = myco_state_septum(core->state, septum->reshard->other);
     run.is_placed = septum->reshard->phase == MYCO_RESHARD_PLACE && is_placed(run.other);
@@ -167,8 +191,8 @@ static void drive(struct myco_core *core, const struct myco_septum_record *septu
         node->upload_at_ms = run.now_ms + SUBMIT_MS;
         persist_plans_hurry(core->persist, septum->id);
     }
-    if (run.failure)
-        submit(&run, MYCO_RESHARD_CANCEL, &node->deciding);
+    if (run.failure || check_space(&run, &err))
+        core_reshard_cancel(core, septum, run.failure ? run.failure : err.message);
     else if (run.restarts || run.resumes)
         submit(&run, run.restarts ? MYCO_RESHARD_RESTART : MYCO_RESHARD_RESUME, &node->deciding);
     else if (run.reports.size)
@@ -217,13 +241,13 @@ static void tick(struct myco_core *core)
 
 static void committed(struct core_hypha *copy, const struct myco_write *write, uint64_t time_ms)
 {
-    (void)time_ms;
-    if (copy->sender && write->key.size) core_sender_queue(copy->sender, write->key);
+    if (copy->sender && write->key.size) core_sender_committed(copy->sender, write, time_ms);
 }
 
 static void gone(struct core_hypha *copy)
 {
     core_sender_drop(copy);
+    core_reshard_forget_keys(copy);
     myco_free(copy->imported_rounds);
 }
 
@@ -241,6 +265,7 @@ static void stop_reshard(struct myco_core *core)
 
 static void free_reshard(struct myco_core *core)
 {
+    myco_map_free(&core->reshard->totals);
     myco_free(core->reshard);
 }
 

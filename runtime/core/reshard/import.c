@@ -1,28 +1,48 @@
 /* Writes the keys and fences of an old shard to a new shard, with their versions. */
 #include "core/reshard/reshard.h"
 #include "core/serve/serve.h"
+#include "store/shard_time.h"
 
 _Static_assert(MYCO_FENCES_MAX <= MYCO_GROUP_MAX,
     "the maximum number of fencing tokens in a shard must fit into one request");
 
-/* Returns the number of entries, or 0 if they are malformed. */
-static size_t read_entries(struct myco_slice entries, struct myco_write *writes)
+/* The entries of one request. */
+struct batch {
+    struct myco_write writes[MYCO_GROUP_MAX];
+    size_t count;
+    uint64_t counted_keys, counted_bytes;
+};
+
+unsigned core_import_read(struct myco_reader *in, struct myco_write *write, uint64_t *counted_bytes)
+{
+    unsigned op = myco_read_u8(in);
+    unsigned flags = op & (CORE_IMPORT_LOADED | CORE_IMPORT_EXTENDS | CORE_IMPORT_COUNTED);
+    *write = (struct myco_write){
+        .op = (enum myco_op)(op & ~flags), .cache_only = op & CORE_IMPORT_LOADED};
+    write->version = myco_read_u64(in);
+    write->expires_ms = myco_read_u64(in);
+    write->key = myco_read_slice(in);
+    write->value = myco_read_slice(in);
+    *counted_bytes = flags & CORE_IMPORT_COUNTED ? myco_read_u64(in) : 0;
+    if ((op & ~flags) > MYCO_OP_EDIT) in->bad = true;
+    return flags;
+}
+
+static int read_batch(struct core_hypha *copy, struct myco_slice entries, struct batch *batch)
 {
     struct myco_reader in = myco_reader(entries.data, entries.size);
-    size_t count = 0;
-    while (myco_read_left(&in) && !in.bad && count < MYCO_GROUP_MAX) {
-        struct myco_write *write = &writes[count++];
-        uint8_t op = myco_read_u8(&in);
-        write->cache_only = op & CORE_IMPORT_LOADED;
-        op &= (uint8_t)~CORE_IMPORT_LOADED;
-        write->op = (enum myco_op)op;
-        write->version = myco_read_u64(&in);
-        write->expires_ms = myco_read_u64(&in);
-        write->key = myco_read_slice(&in);
-        write->value = myco_read_slice(&in);
-        if (op > MYCO_OP_EDIT) in.bad = true;
+    while (myco_read_left(&in) && !in.bad && batch->count < MYCO_GROUP_MAX) {
+        struct myco_write *write = &batch->writes[batch->count++];
+        struct myco_table_item item;
+        uint64_t bytes;
+        unsigned flags = core_import_read(&in, write, &bytes);
+        if (!in.bad && (flags & CORE_IMPORT_EXTENDS) &&
+            !myco_hypha_latest(copy->hypha, write->key, &item))
+            return MYCO_ECONFLICT;
+        batch->counted_keys += bytes > 0;
+        batch->counted_bytes += bytes;
     }
-    return myco_read_done(&in) ? count : 0;
+    return batch->count && myco_read_done(&in) ? 0 : MYCO_EPROTO;
 }
 
 /* A plain NOOP commits after everything before it, so its answer stands for all of that. */
@@ -45,6 +65,28 @@ static int write_entries(
     return write_barrier(copy, number);
 }
 
+/* If the keys do not fit, the sender retries until the resharding has been cancelled. */
+static int import_batch(struct core_hypha *copy, const struct myco_septum_record *old,
+    struct myco_slice entries, uint64_t number)
+{
+    struct batch *batch = myco_alloc(sizeof *batch);
+    struct myco_err err = {0};
+    /* A collection must not expire between the check and the record that edits it. */
+    myco_hypha_freeze_time(copy->hypha);
+    int rc = read_batch(copy, entries, batch);
+    if (rc == 0 &&
+        (core_reshard_check_import(copy, entries.size, &err) ||
+            core_reshard_check_share(copy, batch->counted_keys, batch->counted_bytes, &err))) {
+        core_reshard_cancel(copy->core, old, err.message);
+        rc = MYCO_EUNAVAILABLE;
+    }
+    if (rc == 0) rc = write_entries(copy, batch->writes, batch->count, number);
+    myco_hypha_thaw_time(copy->hypha);
+    if (rc == 0) core_reshard_count_keys(copy, batch->counted_keys, batch->counted_bytes);
+    myco_free(batch);
+    return rc;
+}
+
 int core_serve_import(struct core_hypha *copy, struct myco_slice head, struct myco_slice entries,
     const struct core_token *token)
 {
@@ -58,21 +100,15 @@ int core_serve_import(struct core_hypha *copy, struct myco_slice head, struct my
         old->reshard->phase == MYCO_RESHARD_RETIRE)
         return MYCO_EUNAVAILABLE;
     if (!myco_read_done(&in) || source >= old->options.hyphae) return MYCO_EPROTO;
-    if (!core_memory_fits(core, entries.size)) return MYCO_ENOMEM;
     if (!copy->imported_rounds)
         copy->imported_rounds = myco_alloc(old->options.hyphae * sizeof *copy->imported_rounds);
-    struct myco_write *writes = myco_alloc(MYCO_GROUP_MAX * sizeof *writes);
-    size_t count = read_entries(entries, writes);
     uint64_t number = ++core->serve->next_token;
     bool is_new = round > copy->imported_rounds[source];
     if (token->number) *token->number = number;
     myco_map_put(&core->serve->tokens, number, myco_memdup(token, sizeof *token));
     myco_hypha_advance_time(copy->hypha, time_ms);
-    int rc = !count   ? MYCO_EPROTO
-             : is_new ? write_entries(copy, writes, count, number)
-                      : write_barrier(copy, number);
+    int rc = is_new ? import_batch(copy, old, entries, number) : write_barrier(copy, number);
     if (rc) myco_free(myco_map_del(&core->serve->tokens, number));
     if (!rc && is_new) copy->imported_rounds[source] = round;
-    myco_free(writes);
     return rc;
 }

@@ -1,33 +1,28 @@
 /* Sends the keys of one old shard to the new shards.
  *
- * A walk over the table queues every key, and each committed write queues its key again. A round
- * takes keys from the queue and sends their current state, with one request for each new shard. The
- * next round starts when all requests have succeeded, so the states of a key arrive in order. */
+ * A walk over the table queues every key, and each write behind the walk queues its key again. A
+ * round takes keys from the queue and sends their current state, with one request for each new shard.
+ * The next round starts when all requests have ended, so the states of a key arrive in order. */
 #include "core/client/op.h"
 #include "core/reshard/reshard.h"
 #include "core/serve/serve.h"
 #include "store/container.h"
 #include "store/shard_cursor.h"
 
-#define ROUND_SIZE    (256u * 1024)
-#define WALKERS_MAX   4       /* Shards of one node that read their tables at the same time. */
-#define WALK_BUCKETS  4096    /* In one round. */
-#define REQUESTS_MAX  4096    /* In flight on one node, before a further round starts. */
-#define BACKLOG_EXTRA 1000000 /* Queued keys beyond the number of keys in the table. */
+#define WALKERS_MAX  4    /* Shards of one node that read their tables at the same time. */
+#define WALK_BUCKETS 4096 /* In one round. */
+/* On one node. No further round starts beyond the first two limits. */
+#define REQUESTS_MAX 4096
+#define SENDING_MAX  (2u * 1024 * 1024)
+#define BACKLOG_MAX  (16u * 1024 * 1024)
+#define KEY_COST     40 /* The memory that a queued key takes beyond its bytes. */
 
-static const char no_memory[] =
-    "a node does not have enough memory for the second copy of the keys that resharding needs";
+enum { QUEUED_BY_WALK = 1, QUEUED_BY_WRITE }; /* The versions of queued keys. */
 
 struct request {
     struct core_sender *sender;
     uint32_t shard;
     struct myco_buf entries;
-};
-
-struct round {
-    const struct myco_septum_record *target;
-    struct myco_map requests; /* shard + 1 → struct request */
-    size_t size, count;
 };
 
 static struct myco_table *table_of(const struct core_sender *sender)
@@ -42,6 +37,7 @@ struct core_sender *core_sender_new(struct core_hypha *copy, uint64_t target)
     sender->core = copy->core;
     sender->target = target;
     sender->epoch = myco_hypha_set(copy->hypha)->epoch;
+    myco_list_init(&sender->unsent);
     return copy->sender = sender;
 }
 
@@ -50,58 +46,109 @@ void core_sender_drop(struct core_hypha *copy)
     struct core_sender *sender = copy->sender;
     if (!sender) return;
     if (sender->queued && !sender->walked) copy->core->reshard->walkers--;
-    if (sender->queued) myco_table_free(sender->queued);
-    if (sender->large.container) myco_hypha_let_go(copy->hypha, sender->large.container);
-    myco_buf_free(&sender->queue);
-    myco_buf_free(&sender->large_key);
+    if (sender->queued) {
+        core_collections_free(sender);
+        myco_table_free(sender->queued);
+    }
+    core_sender_uncount(sender, sender->backlog);
+    myco_buf_free(&sender->oversized);
     copy->sender = NULL;
     sender->copy = NULL;
     if (!sender->requests) myco_free(sender);
 }
 
+void core_sender_fail(struct core_sender *sender, int status)
+{
+    if (status == MYCO_ENOMEM)
+        sender->failure = "a node does not have enough memory for the second copy of the keys that "
+                          "resharding needs";
+    else if (status == MYCO_ENOSPC)
+        sender->failure = "a node's disk is full: free some space, or add a node";
+    else if (status == MYCO_ETOOBIG)
+        sender->failure =
+            "a new shard would exceed the limit of 1,024 distinct fencing token names";
+    else
+        sender->failure = myco_strerror(status);
+}
+
 /* ── The queue ── */
 
-void core_sender_queue(struct core_sender *sender, struct myco_slice key)
+void core_sender_count(struct core_sender *sender, size_t size)
 {
-    bool had = false;
+    sender->backlog += size;
+    sender->core->reshard->backlog += size;
+    if (sender->core->reshard->backlog > BACKLOG_MAX)
+        sender->failure = "keys change faster than resharding can copy them, and 16 MiB of changes "
+                          "are waiting: retry under less load";
+}
+
+void core_sender_uncount(struct core_sender *sender, size_t size)
+{
+    sender->core->reshard->backlog -= size;
+    sender->backlog -= size;
+}
+
+static void queue_key(struct core_sender *sender, struct myco_slice key, uint64_t origin)
+{
+    struct myco_table_item queued;
+    if (myco_table_find(sender->queued, key, &queued)) return;
+    core_collections_forget(sender, key);
+    int rc = myco_table_put(sender->queued, key, myco_bytes(NULL, 0), origin, 0, NULL);
+    if (rc)
+        core_sender_fail(sender, rc);
+    else
+        core_sender_count(sender, key.size + KEY_COST);
+}
+
+static void unqueue_key(struct core_sender *sender, struct myco_slice key)
+{
+    if (myco_table_del(sender->queued, key)) core_sender_uncount(sender, key.size + KEY_COST);
+}
+
+void core_sender_committed(
+    struct core_sender *sender, const struct myco_write *write, uint64_t time_ms)
+{
     if (!sender->queued || sender->failure) return;
-    int rc = myco_table_put(sender->queued, key, myco_bytes(NULL, 0), 1, 0, &had);
-    if (!had) myco_buf_slice(&sender->queue, key);
-    if (rc || sender->queue.failed) sender->failure = no_memory;
-    if (myco_table_count(sender->queued) > myco_table_count(table_of(sender)) + BACKLOG_EXTRA)
-        sender->failure = "keys change faster than resharding can copy them: retry under less load";
+    if (!sender->walked && myco_table_place(write->key) >= sender->walk_at) return;
+    if (!core_collections_forward(sender, write, time_ms))
+        queue_key(sender, write->key, QUEUED_BY_WRITE);
 }
 
 static bool queue_item(const struct myco_table_item *item, void *data)
 {
     struct core_sender *sender = data;
     sender->walked_keys++;
-    core_sender_queue(sender, item->key);
+    queue_key(sender, item->key, QUEUED_BY_WALK);
     return true;
 }
 
 static void walk(struct core_sender *sender)
 {
-    for (int i = 0; i < WALK_BUCKETS && !sender->walked; i++) {
-        if (myco_table_count(sender->queued) >= MYCO_GROUP_MAX) return;
+    for (int i = 0; i < WALK_BUCKETS && !sender->walked && !sender->open_count; i++) {
+        if (myco_table_count(sender->queued) >= MYCO_GROUP_MAX ||
+            myco_table_bytes(sender->queued) >= CORE_ROUND_SIZE)
+            return;
         sender->walk_at = myco_table_walk(table_of(sender), sender->walk_at, queue_item, sender);
         sender->walked = sender->walk_at == 0;
         sender->core->reshard->walkers -= sender->walked;
     }
 }
 
-static void compact_queue(struct core_sender *sender)
-{
-    size_t left = sender->queue.size - sender->queue_at;
-    if (sender->queue_at <= left) return;
-    memmove(sender->queue.data, sender->queue.data + sender->queue_at, left);
-    sender->queue.size = left;
-    sender->queue_at = 0;
-}
-
 /* ── Requests ── */
 
 static void send_request(struct request *request);
+
+/* The new shard has expired or evicted a collection, and so has rejected the whole request. */
+static void queue_again(const struct request *request)
+{
+    struct myco_reader in = myco_reader(request->entries.data, request->entries.size);
+    while (myco_read_left(&in) && !in.bad) {
+        struct myco_write write;
+        uint64_t counted_bytes;
+        core_import_read(&in, &write, &counted_bytes);
+        queue_key(request->sender, write.key, counted_bytes ? QUEUED_BY_WALK : QUEUED_BY_WRITE);
+    }
+}
 
 static void on_answer(const struct myco_result *result, void *data)
 {
@@ -114,14 +161,14 @@ static void on_answer(const struct myco_result *result, void *data)
         send_request(request);
         return;
     }
-    /* ECLOSED: this node is leaving, or the new shards were discarded. Either ends the attempt. */
-    sender->has_lost_round |= status != 0;
-    if (status && status != MYCO_ECLOSED && !is_transient)
-        sender->failure =
-            status == MYCO_ENOMEM ? no_memory
-            : status == MYCO_ETOOBIG
-                ? "a new shard would exceed the limit of 1,024 distinct fencing token names"
-                : myco_strerror(status);
+    if (status == MYCO_ECONFLICT && sender->copy) {
+        queue_again(request);
+    } else if (status) {
+        sender->has_lost_round = true;
+        /* ECLOSED: this node is leaving, or the new shards were discarded. */
+        if (status != MYCO_ECLOSED && !is_transient) core_sender_fail(sender, status);
+    }
+    sender->core->reshard->sending -= request->entries.size;
     myco_buf_free(&request->entries);
     myco_free(request);
     sender->core->reshard->requests--;
@@ -143,8 +190,8 @@ static void send_request(struct request *request)
     core_op_start(op);
 }
 
-static void add(struct round *round, uint32_t shard, enum myco_op op,
-    const struct myco_table_item *item, struct myco_slice value)
+static struct myco_buf *add_entry(
+    struct core_round *round, uint32_t shard, unsigned op, const struct myco_table_item *item)
 {
     struct request *request = myco_map_get(&round->requests, shard + 1);
     if (!request) myco_map_put(&round->requests, shard + 1, request = myco_alloc(sizeof *request));
@@ -153,74 +200,103 @@ static void add(struct round *round, uint32_t shard, enum myco_op op,
     myco_buf_u64(&request->entries, item->version);
     myco_buf_u64(&request->entries, item->expires_ms);
     myco_buf_slice(&request->entries, item->key);
-    myco_buf_slice(&request->entries, value);
-    round->size += item->key.size + value.size;
+    myco_buf_slice(&request->entries, item->value);
+    round->size += item->key.size + item->value.size;
     round->count++;
+    return &request->entries;
+}
+
+void core_round_add(struct core_round *round, unsigned op, const struct myco_table_item *item,
+    uint64_t walked_bytes)
+{
+    const struct myco_septum_options *options = &round->target->options;
+    if (walked_bytes && (options->entries_max || options->size_max)) op |= CORE_IMPORT_COUNTED;
+    if (!core_reshard_has_flags(round->sender->core))
+        op &= ~(unsigned)(CORE_IMPORT_COUNTED | CORE_IMPORT_EXTENDS);
+    struct myco_buf *entries = add_entry(round, myco_hypha_of(round->target, item->key), op, item);
+    if (op & CORE_IMPORT_COUNTED) myco_buf_u64(entries, walked_bytes);
 }
 
 /* ── Rounds ── */
 
-/* The first part replaces what the new shard has under that key. Returns where the next begins. */
-static uint64_t add_part(struct round *round, const struct myco_table_item *item, uint64_t from)
+/* Replaces what the new shard has under that key. Returns false if it takes several parts. */
+static bool add_whole(struct core_round *round, struct myco_table_item item, uint64_t bytes)
 {
     struct myco_buf part = {0}, edits = {0};
-    uint64_t next = myco_container_write(item->container, from, ROUND_SIZE, &part);
-    myco_edits_begin(&edits, item->container->type);
-    size_t type_size = edits.size;
-    if (from == 0) myco_edit_clear(&edits);
-    if (!part.failed) myco_buf_bytes(&edits, part.data + type_size, part.size - type_size);
-    uint32_t shard = myco_hypha_of(round->target, item->key);
-    add(round, shard, MYCO_OP_EDIT, item, myco_buf_as_slice(&edits));
-    struct request *request = myco_map_get(&round->requests, shard + 1);
-    request->entries.failed |= part.failed || edits.failed;
+    bool fits =
+        myco_container_size(item.container) < CORE_ROUND_SIZE &&
+        myco_container_write(item.container, 0, CORE_ROUND_SIZE, &part) >= item.container->count &&
+        part.size <= CORE_ROUND_SIZE && !part.failed;
+    if (fits) {
+        myco_edits_begin(&edits, item.container->type);
+        myco_edit_clear(&edits);
+        myco_buf_bytes(&edits, part.data + 1, part.size - 1);
+        if (edits.failed) core_sender_fail(round->sender, MYCO_ENOMEM);
+        item.value = myco_buf_as_slice(&edits);
+        core_round_add(round, MYCO_OP_EDIT, &item, bytes);
+    }
     myco_buf_free(&part);
     myco_buf_free(&edits);
-    return next;
+    return fits;
 }
 
-static void continue_large(struct core_sender *sender, struct round *round)
+/* Returns false if the key's value needs a round of its own. */
+static bool add_key(struct core_round *round, const struct myco_table_item *queued)
 {
-    sender->large_at = add_part(round, &sender->large, sender->large_at);
-    if (sender->large_at < sender->large.container->count) return;
-    myco_hypha_let_go(sender->copy->hypha, sender->large.container);
-    sender->large.container = NULL;
-}
-
-static void add_container(
-    struct core_sender *sender, struct round *round, const struct myco_table_item *item)
-{
-    sender->large_at = add_part(round, item, 0);
-    if (sender->large_at >= item->container->count) return;
-    myco_buf_clear(&sender->large_key);
-    myco_buf_bytes(&sender->large_key, item->key.data, item->key.size);
-    if (sender->large_key.failed) sender->failure = no_memory;
-    sender->large = *item;
-    sender->large.key = myco_buf_as_slice(&sender->large_key);
-    myco__container_hold(item->container);
-}
-
-/* A value that exceeds the size of a round travels alone. */
-static void add_keys(struct core_sender *sender, struct round *round)
-{
-    while (sender->queue_at < sender->queue.size && round->count < MYCO_GROUP_MAX &&
-           !sender->large.container) {
-        struct myco_reader in = myco_reader(
-            sender->queue.data + sender->queue_at, sender->queue.size - sender->queue_at);
-        struct myco_slice key = myco_read_slice(&in);
-        struct myco_table_item item;
-        bool exists = myco_table_find(table_of(sender), key, &item);
-        if (!exists) item = (struct myco_table_item){.key = key};
-        uint64_t size = item.container ? myco_container_size(item.container) : item.value.size;
-        if (round->count && round->size + key.size + size > ROUND_SIZE) break;
-        if (item.container)
-            add_container(sender, round, &item);
-        else
-            add(round, myco_hypha_of(round->target, key), exists ? MYCO_OP_PUT : MYCO_OP_DEL, &item,
-                item.value);
-        myco_table_del(sender->queued, key);
-        sender->queue_at = sender->queue.size - myco_read_left(&in);
+    struct core_sender *sender = round->sender;
+    bool is_walked = queued->version == QUEUED_BY_WALK;
+    struct myco_table_item item;
+    if (!myco_table_find(table_of(sender), queued->key, &item)) {
+        core_round_add(round, MYCO_OP_DEL, &(struct myco_table_item){.key = queued->key}, 0);
+        return true;
     }
-    compact_queue(sender);
+    if (round->count && round->size + item.value.size > CORE_SHARED_SIZE_MAX) return false;
+    uint64_t bytes = is_walked ? myco_table_item_bytes(&item) : 0;
+    if (!item.container)
+        core_round_add(round, MYCO_OP_PUT, &item, bytes);
+    else if ((!is_walked && core_collections_want(sender, &item)) || !add_whole(round, item, bytes))
+        core_collections_add(sender, &item, bytes);
+    return true;
+}
+
+struct taking {
+    struct core_round *round;
+    size_t size_max;
+    struct myco_buf keys; /* Slices. The queue must not change while it is visited. */
+};
+
+static bool take_key(const struct myco_table_item *queued, void *data)
+{
+    struct taking *taking = data;
+    struct core_round *round = taking->round;
+    if (round->size >= taking->size_max || round->count >= MYCO_GROUP_MAX) return false;
+    if (add_key(round, queued)) {
+        myco_buf_slice(&taking->keys, queued->key);
+        return true;
+    }
+    myco_buf_bytes(&round->sender->oversized, queued->key.data, queued->key.size);
+    return false;
+}
+
+static void add_keys(struct core_sender *sender, struct core_round *round)
+{
+    struct taking taking = {.round = round, .size_max = round->size + CORE_ROUND_SIZE};
+    if (round->size >= CORE_SHARED_SIZE_MAX) return;
+    sender->queue_at =
+        myco_table_sample(sender->queued, sender->queue_at, MYCO_GROUP_MAX, take_key, &taking);
+    if (taking.keys.failed || sender->oversized.failed) core_sender_fail(sender, MYCO_ENOMEM);
+    struct myco_reader in = myco_reader(taking.keys.data, taking.keys.size);
+    while (myco_read_left(&in) && !in.bad) unqueue_key(sender, myco_read_slice(&in));
+    myco_buf_free(&taking.keys);
+}
+
+static void add_oversized(struct core_sender *sender, struct core_round *round)
+{
+    struct myco_slice key = myco_buf_as_slice(&sender->oversized);
+    struct myco_table_item queued;
+    if (myco_table_find(sender->queued, key, &queued)) add_key(round, &queued);
+    unqueue_key(sender, key);
+    myco_buf_free(&sender->oversized);
 }
 
 /* Epochs only rise, so their sum changes with every change. */
@@ -234,7 +310,7 @@ static uint64_t sum_fences(const struct core_sender *sender)
 }
 
 /* A fence protects every key of its shard, so each new shard receives it. */
-static void add_fences(struct core_sender *sender, struct round *round)
+static void add_fences(struct core_sender *sender, struct core_round *round)
 {
     struct myco_table_item fence = {0};
     for (uint32_t i = 0; myco_hypha_fence_at(sender->copy->hypha, i, &fence.key, &fence.version);
@@ -243,7 +319,7 @@ static void add_fences(struct core_sender *sender, struct round *round)
         if (myco_is_cursor(fence.key)) continue; /* Its writer was removed. */
         if (!fence.version || (limit && fence.version > limit)) continue;
         for (uint32_t shard = 0; shard < round->target->options.hyphae; shard++)
-            add(round, shard, MYCO_OP_NOOP, &fence, myco_bytes(NULL, 0));
+            add_entry(round, shard, MYCO_OP_NOOP, &fence);
     }
     sender->fences_sent = sum_fences(sender);
 }
@@ -251,27 +327,32 @@ static void add_fences(struct core_sender *sender, struct round *round)
 size_t core_sender_pump(struct core_sender *sender, const struct myco_septum_record *target)
 {
     struct core_reshard *node = sender->core->reshard;
-    struct round round = {.target = target};
+    struct core_round round = {.sender = sender, .target = target};
     if (sender->requests || sender->failure || sender->has_lost_round) return 0;
-    if (node->requests >= REQUESTS_MAX || (!sender->queued && node->walkers >= WALKERS_MAX))
+    if (node->requests >= REQUESTS_MAX || node->sending >= SENDING_MAX ||
+        (!sender->queued && node->walkers >= WALKERS_MAX))
         return 0;
     if (!sender->queued) {
         sender->queued = myco_table_new(sender->core->domain);
+        sender->collections = myco_table_new(sender->core->domain);
         node->walkers++;
     }
     walk(sender);
     if (sender->failure) return 0;
-    if (sender->large.container)
-        continue_large(sender, &round);
-    else if (core_sender_is_close(sender) && sum_fences(sender) != sender->fences_sent)
+    if (sender->oversized.size) {
+        add_oversized(sender, &round);
+    } else if (core_sender_is_close(sender) && sum_fences(sender) != sender->fences_sent) {
         add_fences(sender, &round);
-    else
+    } else {
+        core_collections_send(sender, &round);
         add_keys(sender, &round);
+    }
     sender->round++;
     sender->requests = round.requests.count;
     node->requests += round.requests.count;
     MYCO_MAP_EACH (struct request, request, &round.requests) {
         request->sender = sender;
+        node->sending += request->entries.size;
         send_request(request);
     }
     myco_map_free(&round.requests);
@@ -280,21 +361,23 @@ size_t core_sender_pump(struct core_sender *sender, const struct myco_septum_rec
 
 bool core_sender_is_close(const struct core_sender *sender)
 {
-    return sender->walked && !sender->failure && !sender->has_lost_round &&
-           !sender->large.container && myco_table_count(sender->queued) <= MYCO_GROUP_MAX;
+    return sender->walked && !sender->failure && !sender->has_lost_round && !sender->open_count &&
+           myco_table_count(sender->queued) <= MYCO_GROUP_MAX &&
+           sender->backlog <= CORE_SHARED_SIZE_MAX;
 }
 
 bool core_sender_is_done(const struct core_sender *sender)
 {
     const struct myco_hypha *hypha = sender->copy->hypha;
     return core_sender_is_close(sender) && !sender->requests && !myco_table_count(sender->queued) &&
+           myco_list_empty(&sender->unsent) &&
            myco_hypha_committed(hypha) == myco_hypha_offset(hypha) && !myco_hypha_locked(hypha) &&
            sum_fences(sender) == sender->fences_sent;
 }
 
 uint8_t core_sender_percent(const struct core_sender *sender)
 {
-    if (sender->walked) return 100;
+    if (sender->walked && !sender->open_count) return 100;
     uint64_t percent = 100 * sender->walked_keys / (myco_table_count(table_of(sender)) + 1);
     return percent < 99 ? (uint8_t)percent : 99;
 }

@@ -20,6 +20,8 @@ static struct backup_kit {
     uint64_t masked[BACKUP_NODES_MAX];             /* Features that the node lacks. */
     struct myco_policy_port policy;
     uint32_t object_size;
+    uint64_t disk_reserve;
+    bool (*measure_memory)(uint64_t configured, struct myco_memory_usage *usage); /* May be NULL. */
     bool (*refuses)(size_t size); /* Whether the put of a data object fails. May be NULL. */
     struct backup_counters {
         uint64_t puts, gets, lists, deletes, deleted, bytes, manifests, manifest_bytes;
@@ -132,6 +134,10 @@ static inline struct myco_object *backup_kit_store(unsigned host)
 
 /* ── The cluster ── */
 
+static inline void backup_kit_trim_memory(void)
+{
+}
+
 static inline void backup_kit_on_start(struct myco_sim *sim, unsigned host, void *data)
 {
     struct myco_addr seed = myco_sim_addr((host + 1) % kit.count);
@@ -140,6 +146,9 @@ static inline void backup_kit_on_start(struct myco_sim *sim, unsigned host, void
         .store = backup_kit_store(host),
         .store_config = 1 + myco_hash(&kit.keys[host], sizeof kit.keys[host]),
         .object_size = kit.object_size,
+        .disk_reserve = kit.disk_reserve,
+        .measure_memory = kit.measure_memory,
+        .trim_memory = backup_kit_trim_memory,
         .features_masked = kit.masked[host],
         .policy = kit.policy};
     (void)data;

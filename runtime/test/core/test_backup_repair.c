@@ -284,6 +284,7 @@ static void lose_records(const struct myco_sim_backup *earlier)
 {
     myco_sim_crash(kit.sim, 0, MYCO_SIM_POWER);
     myco_sim_disk_roll_back(myco_sim_disk(kit.sim, 0), earlier, "journal/");
+    myco_sim_disk_roll_back(myco_sim_disk(kit.sim, 0), earlier, "progress");
     myco_sim_start(kit.sim, 0);
     backup_kit_await(backup_kit_is_ready, NULL, "the restart");
 }

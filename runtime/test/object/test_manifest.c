@@ -25,9 +25,10 @@ static void fill(struct myco_manifest *manifest)
     manifest->hyphae = myco_alloc(2 * sizeof(*manifest->hyphae));
     manifest->hyphae[0] =
         (struct myco_manifest_hypha){5, 1, 2, myco_alloc(2 * sizeof(struct myco_section))};
-    manifest->hyphae[0].sections[0] = (struct myco_section){0, true, 0, 900, 0x12345678, 6, 0, 400};
+    manifest->hyphae[0].sections[0] =
+        (struct myco_section){0, true, 0, 900, 0x12345678, 6, 0, 400, 0, 0};
     manifest->hyphae[0].sections[1] =
-        (struct myco_section){1, false, 10, 40, 0x9abcdef0, 7, 400, 410};
+        (struct myco_section){1, false, 10, 40, 0x9abcdef0, 7, 400, 410, 0, 0};
     manifest->hyphae[1] = (struct myco_manifest_hypha){5, 2, 0, NULL};
     manifest->dropped_count = 1;
     manifest->dropped = myco_alloc(sizeof(char *));

@@ -1,0 +1,16 @@
+/* Keeps a receiver's partial copy of a collection up to date. The copy consists of the collection's
+ * first elements, so the sender can continue with the live collection, and retains no old version. */
+#ifndef MYCO_STORE_SHARD_PREFIX_H
+#define MYCO_STORE_SHARD_PREFIX_H
+
+#include "store/container.h"
+#include "store/shard.h"
+
+/* `edits` made `after` of `before`, whose first *count elements the receiver has. Appends edits, without
+ * a type, that leave it with the first *count elements of `after`. *count becomes 0 if the receiver
+ * has to start again. Fails only with ENOMEM. */
+int myco_prefix_follow(struct myco_hypha *hypha, const struct myco_container *before,
+    const struct myco_container *after, struct myco_slice edits, uint64_t *count,
+    struct myco_buf *out);
+
+#endif

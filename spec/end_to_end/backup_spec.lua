@@ -184,7 +184,8 @@ describe("a backup", function()
     node:close()
 
     local function segment(number) -- its key
-      return io.popen(("cd %s/store && find t -name '*-%d'"):format(folder, number)):read("l")
+      local by_first_offset = ("cd %s/store && find t -type f | sort -t- -k3n"):format(folder)
+      return io.popen(("%s | sed -n %dp"):format(by_first_offset, number)):read("l")
     end
     local bad, lost = segment(1), segment(2)
     flip_bit(folder .. "/store/" .. bad, 5000)

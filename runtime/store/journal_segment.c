@@ -133,24 +133,22 @@ void myco__segment_seal(struct myco_journal *journal)
 
 /* ── Rolling ─────────────────────────────────────────────────────────────────────────────────── */
 
-/* Blocking calls, but rare ones: of a file that was just made, or after the disk was full. */
 static int segment_open(struct myco_journal *journal, uint64_t first, uint64_t end)
 {
     char path[MYCO__JOURNAL_PATH_MAX];
-    struct myco_disk *disk = journal->disk;
     myco__segment_leave(journal);
     myco__segment_path(journal, first, path);
-    int status = disk->ops->open(disk, path, 0, &journal->file, NULL);
-    if (status != 0) return status;
-    status = disk->ops->truncate(journal->file, end);
     journal->zeroed = end;
-    if (status != 0) myco__segment_leave(journal);
-    return status;
+    return journal->disk->ops->open(journal->disk, path, 0, &journal->file, NULL);
 }
 
+/* This waits for a sync on the event loop, but only after a write has failed. */
 int myco__segment_reopen(struct myco_journal *journal)
 {
-    return segment_open(journal, myco__segment_last(journal)->first, journal->end);
+    int status = segment_open(journal, myco__segment_last(journal)->first, journal->end);
+    if (status == 0) status = journal->disk->ops->truncate(journal->file, journal->end);
+    if (status != 0) myco__segment_leave(journal);
+    return status;
 }
 
 static void segment_enter(struct myco_journal *journal)

@@ -3,12 +3,16 @@
 
 #include "base/mem.h"
 
+/* A file system finishes a sync that is under way before it starts the journal's next one. So the
+ * file is synced as it grows, and not once at its end. */
+#define UNSYNCED_MAX (UINT64_C(4) << 20)
+
 struct myco__spill {
     struct myco_disk *disk;
     struct myco_file *file; /* NULL until it is created, and once it is closed */
     char *path, *final_path;
     struct myco_buf part; /* lent to the disk while it is busy */
-    uint64_t size;
+    uint64_t size, synced_size;
     int status; /* the first error */
     bool busy;
     void (*idle)(void *data);
@@ -66,9 +70,11 @@ void myco__spill_write(struct myco__spill *spill, struct myco_buf *bytes)
     *bytes = empty;
     uint64_t offset = spill->size;
     spill->size += spill->part.size;
+    bool sync = spill->size - spill->synced_size >= UNSYNCED_MAX;
+    if (sync) spill->synced_size = spill->size;
     spill->busy = true;
     spill->disk->ops->write(
-        spill->file, offset, myco_buf_as_slice(&spill->part), false, on_written, spill);
+        spill->file, offset, myco_buf_as_slice(&spill->part), sync, on_written, spill);
 }
 
 static void close_file(struct myco__spill *spill)

@@ -4,11 +4,12 @@
  * In each round a placement policy gives every hypha to the next nodes, and a slow balance policy
  * lets its table take about a second to get there. At a random moment of that the source of a copy,
  * its target or the consensus leader dies, in turn. Then the move must come to its end, and nothing
- * that was acknowledged, before or meanwhile (unique_writes.c), may be gone.
+ * that was acknowledged, before or meanwhile (unique_writes.c), may be gone. Other keys and two long
+ * lists change all the time, and the replicas are compared after each round.
  *
  * It would catch: a copy that is taken for whole after its source died; a member that counts as in
  * sync with half a table; a move that nobody takes up again; slots of copies that are never given
- * back. */
+ * back; a change that a copy or a snapshot misses or repeats. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +17,7 @@
 #include "base/assert.h"
 #include "core/shards/replicas.h"
 #include "sim/unique_writes.h"
+#include "store/container.h"
 
 #define HYPHAE   2
 #define COPIES   2
@@ -26,6 +28,11 @@
 #define END_MS   60000
 #define DOWN_MS  5000 /* at most: long enough to be replaced, or short enough to be waited for */
 
+#define CHURN_MS    8
+#define CHURN_KEYS  40
+#define CHURN_SIZE  2000
+#define LIST_LENGTH 60 /* so that a list takes more than one part */
+
 enum role { SOURCE, TARGET, LEADER, ROLES };
 static const char *const role_names[ROLES] = {"sources", "targets", "leaders"};
 
@@ -34,6 +41,7 @@ struct sim_moves {
     struct sim_kept *kept;
     struct sim_policy policies[2]; /* balance, placement */
     unsigned round;
+    bool churns;
     /* The copy that was seen last. */
     unsigned source;      /* host */
     uint64_t target;      /* id */
@@ -84,6 +92,50 @@ static void set_policies(struct sim_moves *moves)
     myco_buf_clear(&place->source);
     myco_buf_bytes(&place->source, source, strlen(source));
     sim_policy_apply(moves->world);
+}
+
+/* ── changes whose outcome is judged only by comparing the replicas ── */
+
+static void ignore(const struct myco_result *result, void *data)
+{
+    (void)result;
+    (void)data;
+}
+
+static void change_something(struct sim_moves *moves, struct myco_core *core)
+{
+    static uint64_t words[CHURN_SIZE / sizeof(uint64_t)];
+    struct myco_sim_random *random = myco_sim_random(moves->world->sim);
+    struct myco_put_options options = {.timeout_ms = 1000};
+    struct myco_slice value = myco_bytes(words, sizeof words);
+    struct myco_buf edits = {0};
+    uint64_t septum = sim_kept_septum(moves->kept), dice = myco_sim_random_below(random, 4);
+    char key[16];
+    words[0] = myco_sim_random_below(random, UINT32_MAX);
+    snprintf(key, sizeof key, dice < 2 ? "list %u" : "key %u",
+        (unsigned)myco_sim_random_below(random, dice < 2 ? HYPHAE : CHURN_KEYS));
+    if (dice == 2) myco_core_put(core, septum, myco_str(key), value, &options, ignore, NULL);
+    if (dice == 3) myco_core_del(core, septum, myco_str(key), &options, ignore, NULL);
+    if (dice >= 2) return;
+    myco_edits_begin(&edits, MYCO_TYPE_LIST);
+    myco_edit_insert(&edits, (int64_t)myco_sim_random_below(random, LIST_LENGTH), value);
+    myco_edit_remove(&edits, LIST_LENGTH, 1);
+    struct myco_change change = {
+        .kind = MYCO_CHANGE_EDIT, .key = myco_str(key), .value = myco_buf_as_slice(&edits)};
+    myco_core_change(core, septum, &change, options.timeout_ms, NULL, ignore, NULL);
+    myco_buf_free(&edits);
+}
+
+static void churn(void *data)
+{
+    struct sim_moves *moves = data;
+    struct sim_world *world = moves->world;
+    unsigned host =
+        (unsigned)myco_sim_random_below(myco_sim_random(world->sim), world->options.nodes);
+    struct myco_core *core = world->nodes[host].core;
+    if (world->closing) return;
+    if (moves->churns && core && myco_core_ready(core)) change_something(moves, core);
+    myco_sim_at(world->sim, CHURN_MS * MYCO_SIM_MS, churn, moves);
 }
 
 /* ── what is on its way ── */
@@ -206,6 +258,7 @@ static void play(struct sim_moves *moves)
 {
     struct sim_world *world = moves->world;
     moves->round++;
+    moves->churns = true;
     set_policies(moves);
     await(moves, is_copying, BEGIN_MS, "no table is copied");
     moves->dies_at = (unsigned)myco_sim_random_below(myco_sim_random(world->sim), 1000);
@@ -213,6 +266,9 @@ static void play(struct sim_moves *moves)
     if (world->violation[0]) return;
     kill_one(moves);
     await(moves, has_moved, END_MS, "the hyphae do not get to where they belong");
+    moves->churns = false;
+    await(moves, is_told, END_MS, "backups do not hear what is committed");
+    sim_check_copies(world);
 }
 
 static void run(struct sim_moves *moves)
@@ -221,6 +277,7 @@ static void run(struct sim_moves *moves)
     if (!sim_form(world)) return;
     sim_kept_write(moves->kept);
     await(moves, is_filled, FILL_MS, "the septum does not take what is put");
+    churn(moves);
     set_policies(moves);
     await(moves, has_moved, END_MS, "the hyphae do not get to where they belong");
     while (moves->round < world->options.kills && !world->violation[0]) play(moves);

@@ -73,10 +73,14 @@ void myco_journal_snapshot_added(struct myco_journal_job *job);
  * begins a snapshot. A writer that waits keeps only a few MiB in memory. */
 bool myco_journal_snapshot_blocked(
     const struct myco_journal *journal, const struct myco_journal_job *job);
+/* The snapshot also covers the records that were appended since it began. */
+void myco_journal_snapshot_extend(struct myco_journal_job *job, uint64_t position);
 void myco_journal_snapshot_end(struct myco_journal_job *job, myco_disk_cb done, void *data);
 void myco_journal_snapshot_drop(struct myco_journal_job *job);
 /* The stream is gone: forgets its snapshot, and pins nothing any more. */
 void myco_journal_drop(struct myco_journal *journal, uint64_t stream);
+/* About how many bytes of segments cannot be deleted until the stream has a new snapshot. */
+uint64_t myco_journal_pinned(const struct myco_journal *journal, uint64_t stream);
 uint64_t myco_journal_durable(const struct myco_journal *journal);  /* highest durable sequence */
 uint64_t myco_journal_appended(const struct myco_journal *journal); /* bytes since it was opened */
 bool myco_journal_idle(const struct myco_journal *journal);

@@ -288,6 +288,13 @@ void myco_journal_snapshot_add(struct myco_journal_job *job, struct myco_slice b
     myco_journal_snapshot_added(job);
 }
 
+void myco_journal_snapshot_extend(struct myco_journal_job *job, uint64_t position)
+{
+    job->position = position;
+    job->covers = job->stream->last;
+    job->first_after = 0;
+}
+
 void myco_journal_snapshot_end(struct myco_journal_job *job, myco_disk_cb done, void *data)
 {
     if (job->spill == NULL) seal(job, &job->file, job->file.size);
@@ -327,6 +334,17 @@ void myco_journal_drop(struct myco_journal *journal, uint64_t id)
     (void)myco__journal_record(journal, &record);
     myco__stream_appended(journal, id, record.sequence); /* pinned until the file is gone */
     job_new(journal, stream, MYCO__JOB_DROP);
+}
+
+uint64_t myco_journal_pinned(const struct myco_journal *journal, uint64_t id)
+{
+    const struct myco__stream *stream = myco_map_get(&journal->streams, id);
+    uint64_t size = 0;
+    if (stream == NULL || stream->oldest == 0) return 0;
+    MYCO_LIST_EACH (link, &journal->segments)
+        if (MYCO_CONTAINER(link, struct myco__segment, link)->last >= stream->oldest)
+            size += journal->segment_size;
+    return size;
 }
 
 /* Asked are those that need records before `old`; they may append, snapshot and drop at once. */

@@ -26,11 +26,13 @@ struct myco_hypha *myco_hypha_new(
     hypha->options = *options;
     hypha->options.tail_size_max = or_default(options->tail_size_max, MYCO__TAIL_SIZE_MAX);
     hypha->options.pending_size_max = or_default(options->pending_size_max, MYCO__PENDING_SIZE_MAX);
+    hypha->options.backlog_size_max = or_default(options->backlog_size_max, MYCO__BACKLOG_SIZE_MAX);
     hypha->options.lag_ms = (unsigned)or_default(options->lag_ms, MYCO__LAG_MS);
     hypha->effects = *effects;
     hypha->env = options->env;
     hypha->answers_end = &hypha->answers;
     myco_list_init(&hypha->images);
+    myco_list_init(&hypha->feeds);
     hypha->table = myco_table_new(options->domain);
     return hypha;
 }
@@ -63,6 +65,7 @@ void myco_hypha_free(struct myco_hypha *hypha)
     myco_image_free(hypha->restoring);
     myco_buf_free(&hypha->restore_part);
     myco__images_void(hypha);
+    myco__feeds_void(hypha);
     myco__hypha_apply_abandon(hypha);
     myco__log_free(&hypha->log);
     myco__fences_free(&hypha->fences);
@@ -240,6 +243,7 @@ static void take_role(struct myco_hypha *hypha, bool fresh)
         set_leader(hypha, 0, 0);
         myco__hypha_members_configure(hypha, fresh);
         if (!fresh) return;
+        myco__backup_forget(hypha); /* Recovery may have left a part of a copy. */
         hypha->noop = 0;
         myco__hypha_stop_serving(hypha);
         myco__large_fail(hypha, MYCO_EUNAVAILABLE);
@@ -337,9 +341,10 @@ void myco_hypha_receive(struct myco_hypha *hypha, uint64_t from, struct myco_sli
 
 void myco_hypha_durable(struct myco_hypha *hypha, uint64_t sequence)
 {
-    if (!myco__log_durable(&hypha->log, sequence)) return;
-    if (hypha->options.level == MYCO_LEVEL_DISK) hypha->ack_owed = true;
-    myco__hypha_settle(hypha);
+    bool advanced = myco__log_durable(&hypha->log, sequence);
+    if (advanced && hypha->options.level == MYCO_LEVEL_DISK) hypha->ack_owed = true;
+    myco__copy_durable(hypha, sequence);
+    if (advanced || hypha->taken_owed) myco__hypha_settle(hypha);
 }
 
 void myco_hypha_peer_up(struct myco_hypha *hypha, uint64_t node, uint64_t generation)
@@ -445,6 +450,7 @@ struct myco_table *myco_hypha_table(const struct myco_hypha *hypha)
 void myco_hypha_evict(struct myco_hypha *hypha, struct myco_slice key)
 {
     myco__images_keep(hypha, key);
+    myco__feeds_evict(hypha, key);
     myco_table_del(hypha->table, key);
 }
 

@@ -15,8 +15,8 @@
  * once every in-sync member has all of it. A member that was away says where its log ends (epoch,
  * offset); the primary finds where the two logs last agree (its list of (epoch, first offset)), and
  * the member cuts its unapplied tail there, or, when the primary does not have the records any more
- * or the member had applied beyond that point, gets the whole table (a snapshot, in pieces of at
- * most 256 KiB). A joining member that holds everything is proposed for the set (EXPAND), and from
+ * or the member had applied beyond that point, gets the whole table, in pieces that are
+ * interleaved with the changes (shard_feed.h). A joining member that holds everything is proposed for the set (EXPAND), and from
  * the moment of the proposal writes wait for it too.
  *
  * Source: the in-sync sets of Kafka's replication (KIP-101 for the cut), view changes as in
@@ -127,6 +127,15 @@ struct myco_write {
 
 enum myco_propose { MYCO_PROPOSE_SHRINK, MYCO_PROPOSE_EXPAND };
 
+/* A copy of the whole table that a member waits for or is being sent. */
+struct myco_copying {
+    uint64_t node;
+    uint64_t sent, size;            /* bytes; size is an estimate; 0 and 0: it waits for its turn */
+    uint64_t write_rate, send_rate; /* bytes per second, lately: of the log, and to the member */
+    uint32_t restarts;              /* since the member was last up to date */
+    bool throttles;                 /* Writes have been waiting for it for seconds. */
+};
+
 struct myco_hypha_effects {
     /* Send to the same hypha on `node`. Takes the payload. bulk: on the bulk lane. The result may
      * be ENOTCONN or EFULL: the hypha goes on when peer_up / peer_drained says so. */
@@ -164,6 +173,10 @@ struct myco_hypha_effects {
      * the in-sync set. Call myco_hypha_acknowledge() when the result changes. All members must have
      * the feature `large_data`. May be NULL. */
     bool (*lacks_files)(void *data);
+    /* Whether a member may lack the feature `large_data`, and must be sent an image. May be NULL. */
+    bool (*has_old_members)(void *data);
+    /* A copy starts again, or has begun to throttle writes. May be NULL. */
+    void (*copy_lags)(const struct myco_copying *copy, void *data);
 };
 
 struct myco_hypha_options {
@@ -173,6 +186,9 @@ struct myco_hypha_options {
     enum myco_level level;
     size_t tail_size_max;    /* committed records kept in memory for members that lag; 0: 256 KiB */
     size_t pending_size_max; /* bytes of uncommitted writes; more: EFULL; 0: 16 MiB */
+    /* Writes get EFULL while a snapshot, or a member that is catching up, is this far behind.
+     * 0: 4 MiB. */
+    size_t backlog_size_max;
     unsigned lag_ms; /* an in-sync member that has not answered for this long is proposed for
                         SHRINK; 0: 1,500 */
 };
@@ -197,7 +213,6 @@ struct myco_image;
 struct myco_image *myco_hypha_save_begin(struct myco_hypha *hypha, struct myco_buf *out);
 int myco_image_read(struct myco_image *image, size_t size, struct myco_buf *out, bool *whole);
 uint64_t myco_image_offset(const struct myco_image *image); /* the last record that is in it */
-size_t myco_image_size(const struct myco_image *image);     /* about: how many bytes it has left */
 void myco_image_free(struct myco_image *image); /* also of a hypha that is gone; NULL is ignored */
 
 /* From the object store, when no copy exists any more: imported parts first, then this. The
@@ -264,12 +279,7 @@ void myco_hypha_peer_down(struct myco_hypha *hypha, uint64_t node);
 void myco_hypha_peer_drained(struct myco_hypha *hypha, uint64_t node);
 void myco_hypha_tick(struct myco_hypha *hypha); /* every 100 ms or so while it is not idle */
 
-/* Copies of the whole table that members wait for or are being sent. */
-struct myco_copying {
-    uint64_t node;
-    uint64_t sent, size; /* bytes; size is an estimate; 0 and 0: it waits for its turn */
-};
-/* How many there are; the first `max` of them. */
+/* Returns how many copies there are, and describes the first `max` of them. */
 size_t myco_hypha_copying(const struct myco_hypha *hypha, struct myco_copying *copies, size_t max);
 void myco_hypha_copy_on(struct myco_hypha *hypha); /* copy_room has something to give */
 /* Not as primary: it has all that was committed when its primary first told it something. Until then

@@ -171,9 +171,7 @@ void myco__hypha_apply(struct myco_hypha *hypha)
         applying->yielded = true;
         myco_defer(hypha->env, &applying->deferred, resume, hypha);
     }
-    size_t keep_size = hypha->options.pending_size_max;
-    if (myco_hypha_copying(hypha, NULL, 0) > 0) keep_size *= MYCO__KEEP_FACTOR;
-    myco__log_trim(log, myco__hypha_members_need(hypha), hypha->options.tail_size_max, keep_size);
+    myco__pace_trim(hypha);
 }
 
 void myco__hypha_apply_abandon(struct myco_hypha *hypha)

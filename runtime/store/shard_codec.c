@@ -29,8 +29,9 @@
  *   ACK     m→p  u64 received │ u64 durable
  *   ASK     m→p                                          "greet me again"
  *   REFUSE  m→p                                          head.epoch is newer than yours
- *   PIECE   p→m  u64 at │ slice bytes                    of the state (see shard_state.c)
- *   TAKEN   m→p  u64 at │ u8 again                       bytes so far; again: the next was dropped
+ *   PIECE   p→m  u64 at │ slice bytes                    of the state (see shard_state.c); no bytes:
+ *                                                        "what have you received?"
+ *   TAKEN   m→p  u64 at │ u8 again                       bytes on disk; again: the next was dropped
  *
  * A session is one conversation of a primary with a member; it ends with the connection, with the
  * next HELLO, and with the epoch. Whatever belongs to another session is ignored. */

@@ -68,7 +68,8 @@ static bool send_taken(struct myco_hypha *hypha)
 {
     struct myco_buf payload = {0};
     head(hypha, MYCO__TAKEN, &payload);
-    myco_buf_u64(&payload, hypha->taken);
+    if (hypha->again) hypha->stored = hypha->taken; /* The primary continues from there. */
+    myco_buf_u64(&payload, hypha->stored);
     myco_buf_u8(&payload, hypha->again);
     return send_to(hypha, hypha->leader, &payload);
 }
@@ -99,7 +100,8 @@ void myco__backup_settle(struct myco_hypha *hypha)
     if (hypha->taken_owed && send_taken(hypha)) hypha->taken_owed = hypha->again = false;
     if (hypha->taken_owed) return;
     if (!hypha->matched) hypha->ack_owed = false;
-    if (hypha->ack_owed && send_ack(hypha)) hypha->ack_owed = false;
+    if (hypha->ack_owed && !myco__saves_hold_writes(hypha) && send_ack(hypha))
+        hypha->ack_owed = false;
     if (!hypha->ask_owed) return;
     uint64_t now_ms = myco_now_ms(hypha->env);
     if (hypha->asked_ms != 0 && now_ms - hypha->asked_ms < MYCO__ASK_MS) return;
@@ -120,7 +122,7 @@ void myco__backup_forget(struct myco_hypha *hypha)
     hypha->matched = false;
     hypha->end_owed = hypha->taken_owed = hypha->ack_owed = hypha->ask_owed = false;
     hypha->again_wanted = hypha->again = false;
-    hypha->taken = 0;
+    hypha->taken = hypha->stored = 0;
     myco__staging_free(hypha->staging);
     hypha->staging = NULL;
 }
@@ -259,6 +261,7 @@ void myco__backup_receive(struct myco_hypha *hypha, uint64_t from, const struct 
     }
     bool current = head->session != 0 && head->session == hypha->leader_session;
     if (head->kind == MYCO__APPEND && !(current && hypha->matched)) hypha->ask_owed = true;
+    if (head->kind == MYCO__PIECE && hypha->leader_session == 0) hypha->ask_owed = true;
     if (!current) return;
     if (head->kind == MYCO__START && !hypha->matched && hypha->staging == NULL)
         receive_start(hypha, reader);

@@ -1,108 +1,172 @@
 /* A whole state on its way to a member that can't be brought up to date by records.
  *
- * The primary writes an image of its table (shard_snapshot.c) a piece at a time, as the member takes
- * them and as its host has room for it (copy_room), and sends them on the bulk lane, at most four
- * in flight; the records after the image are kept meanwhile. The member puts the pieces into its
- * journal as they come, and into a table aside; at the end it swaps. Until then its old state
- * stands, in memory as in the journal. Neither side ever does more than a piece in one turn.
+ * The primary writes a feed of its table (shard_feed.h), and sends it in pieces on the bulk lane. The
+ * changes in it go out as they are applied. The walk also advances while the link is idle, as far as
+ * the host allows (copy_room). The member puts the pieces into its journal, and into a table aside;
+ * at the end it swaps. Until then its old state stands, in memory as in the journal. It acknowledges
+ * a piece once that is on its disk, so the window also bounds what waits for its journal.
  *
- * A member that is to be copied to and whose turn has not come has no image yet: it costs nothing.
- */
+ * A member of an older version gets an image (shard_snapshot.c), and the records after it later. */
 #include "base/mem.h"
 #include "store/shard_internal.h"
 
-#define ROOM_MIN (4u * 1024) /* less is not worth a message */
+#define ROOM_MIN   (4u * 1024) /* less is not worth a message */
+#define PIECE_SIZE (64u * 1024)
+#define STEP_SIZE  (256u * 1024) /* of the work for one step */
+#define STEPS_MAX  4             /* in one event-loop iteration */
+
+static uint64_t size_made(const struct myco__copy *copy)
+{
+    return copy->base + copy->pieces.size;
+}
+
+uint64_t myco__copy_unsent(const struct myco__copy *copy)
+{
+    return size_made(copy) - copy->sent;
+}
+
+uint64_t myco__copy_need(const struct myco__copy *copy)
+{
+    if (copy->feed != NULL) return myco__feed_offset(copy->feed);
+    if (copy->image != NULL) return myco_image_offset(copy->image);
+    return copy->whole ? copy->offset : UINT64_MAX;
+}
+
+static void close_source(struct myco__copy *copy)
+{
+    myco_feed_free(copy->feed);
+    myco_image_free(copy->image);
+    copy->feed = NULL;
+    copy->image = NULL;
+}
 
 void myco__copy_end(struct myco__member *member)
 {
-    myco_image_free(member->image);
-    member->image = NULL;
-    myco_buf_free(&member->pieces);
-    member->copy_whole = false;
-    member->copy_sent = member->copy_acked = member->copy_size = 0;
+    close_source(&member->copy);
+    myco_buf_free(&member->copy.pieces);
+    member->copy = (struct myco__copy){0};
 }
 
-void myco__copy_begin(struct myco_hypha *hypha, struct myco__member *member)
+static void open_source(struct myco_hypha *hypha, struct myco__member *member, bool is_feed)
 {
-    (void)hypha;
-    myco__copy_end(member);
-    member->stage = MYCO__STAGE_COPY;
+    struct myco__copy *copy = &member->copy;
+    copy->is_feed = is_feed;
+    if (is_feed)
+        copy->feed = myco__feed_new(hypha, &copy->pieces);
+    else
+        copy->image = myco__image_new(hypha, false);
+    copy->table_size = myco_table_bytes(hypha->table) + myco_table_count(hypha->table) * 8;
+    myco__pace_copy_begun(hypha, member);
 }
 
-/* Writes more of the image, when all that there is was sent. False: not now. */
-static bool make_piece(struct myco_hypha *hypha, struct myco__member *member)
+/* How many bytes of the table may be added to a link that has nothing else to carry. */
+static size_t ask_for_room(struct myco_hypha *hypha, const struct myco__member *member)
 {
-    size_t room = MYCO__PIECE_SIZE_MAX;
-    if (member->image == NULL && hypha->applying.partial) return false;
+    const struct myco__copy *copy = &member->copy;
+    size_t room = STEP_SIZE;
+    if (myco__copy_unsent(copy) > 0 || copy->sent - copy->acked >= MYCO__WINDOW_SIZE) return 0;
+    if (hypha->applying.partial || (copy->feed != NULL && myco_feed_backlog(copy->feed) > 0))
+        return 0;
     /* writes, or even the service, wait for one that is in sync: it gets all that it takes */
     if (hypha->effects.copy_room && !member->in_sync)
         room = hypha->effects.copy_room(hypha->effects.data);
-    if (room < ROOM_MIN) return false;
-    if (room > MYCO__PIECE_SIZE_MAX) room = MYCO__PIECE_SIZE_MAX;
-    if (member->image == NULL) {
-        member->image = myco__image_new(hypha, false);
-        member->copy_size = myco_table_bytes(hypha->table) + myco_table_count(hypha->table) * 8;
+    return room < ROOM_MIN ? 0 : room < STEP_SIZE ? room : STEP_SIZE;
+}
+
+/* Writes more of the state. EBUSY: there is nothing to do now. */
+static int make_pieces(struct myco_hypha *hypha, struct myco__member *member)
+{
+    const struct myco_hypha_effects *effects = &hypha->effects;
+    struct myco__copy *copy = &member->copy;
+    if (copy->whole) return MYCO_EBUSY;
+    size_t room = ask_for_room(hypha, member);
+    if (copy->feed == NULL && room == 0) return MYCO_EBUSY;
+    if (copy->feed == NULL && copy->image == NULL)
+        open_source(
+            hypha, member, !effects->has_old_members || !effects->has_old_members(effects->data));
+    if (myco__copy_unsent(copy) >= hypha->options.backlog_size_max) return MYCO_EBUSY;
+    int rc;
+    if (copy->feed != NULL) {
+        myco__feed_grant(copy->feed, room);
+        rc = myco_feed_read(copy->feed, STEP_SIZE, &copy->pieces, &copy->whole);
+        copy->offset = myco__feed_offset(copy->feed);
+        copy->table_sent = myco__feed_walked_size(copy->feed);
+    } else {
+        rc = myco_image_read(copy->image, room, &copy->pieces, &copy->whole);
+        copy->offset = myco_image_offset(copy->image);
+        copy->table_sent = size_made(copy);
     }
-    int rc = myco_image_read(member->image, room, &member->pieces, &member->copy_whole);
-    if (rc == 0 && myco_image_offset(member->image) >= hypha->log.base) return true;
-    /* no memory now, or the records that follow it are gone: from the beginning, at the next tick
-     */
-    myco__member_greet(hypha, member);
-    member->blocked = true;
-    return false;
+    if (copy->whole) close_source(copy);
+    if (copy->offset < hypha->log.base) return MYCO_ECOMPACTED;
+    return rc == MYCO_EBUSY && room > 0 ? 0 : rc; /* The grant paid for an earlier large value. */
+}
+
+static int send_piece(struct myco_hypha *hypha, struct myco__member *member, size_t size)
+{
+    const struct myco__copy *copy = &member->copy;
+    struct myco_buf payload = {0};
+    myco_buf_reserve(&payload, 64 + size);
+    myco__member_head(hypha, member, MYCO__PIECE, &payload);
+    myco_buf_u64(&payload, copy->sent);
+    myco_buf_slice(&payload, myco_bytes(copy->pieces.data + (copy->sent - copy->base), size));
+    return myco__member_send(hypha, member, true, &payload);
+}
+
+static bool send_pieces(struct myco_hypha *hypha, struct myco__member *member)
+{
+    struct myco__copy *copy = &member->copy;
+    while (myco__copy_unsent(copy) > 0 && copy->sent - copy->acked < MYCO__WINDOW_SIZE) {
+        size_t size = myco__copy_unsent(copy) < PIECE_SIZE ? myco__copy_unsent(copy) : PIECE_SIZE;
+        if (send_piece(hypha, member, size) != 0) return false;
+        copy->sent += size;
+    }
+    return true;
 }
 
 void myco__copy_pump(struct myco_hypha *hypha, struct myco__member *member)
 {
-    while (member->copy_sent - member->copy_acked < MYCO__PIECES_MAX * MYCO__PIECE_SIZE_MAX) {
-        uint64_t made = member->copy_acked + member->pieces.size;
-        if (member->copy_sent == made) {
-            if (member->copy_whole || !make_piece(hypha, member)) return;
-            continue;
+    for (unsigned steps = 0; send_pieces(hypha, member); steps++) {
+        if (steps == STEPS_MAX) {
+            myco__hypha_settle_later(hypha);
+            return;
         }
-        uint64_t size = made - member->copy_sent;
-        if (size > MYCO__PIECE_SIZE_MAX) size = MYCO__PIECE_SIZE_MAX;
-        struct myco_buf payload = {0};
-        myco_buf_reserve(&payload, 64 + size);
-        myco__member_head(hypha, member, MYCO__PIECE, &payload);
-        myco_buf_u64(&payload, member->copy_sent);
-        myco_buf_slice(&payload,
-            myco_bytes(member->pieces.data + (member->copy_sent - member->copy_acked), size));
-        if (myco__member_send(hypha, member, true, &payload) != 0) return;
-        member->copy_sent += size;
+        int rc = make_pieces(hypha, member);
+        if (rc == MYCO_EBUSY) return;
+        if (rc == 0) continue;
+        /* No memory, or the records that it needs are gone: it starts again at the next tick. */
+        myco__member_greet(hypha, member);
+        member->blocked = true;
+        return;
     }
+}
+
+/* An empty piece queues behind the others, so a slow link is not mistaken for a loss. */
+void myco__copy_probe(struct myco_hypha *hypha, struct myco__member *member)
+{
+    (void)send_piece(hypha, member, 0); /* If it fails, the silence causes the next one. */
 }
 
 void myco__copy_taken(
     struct myco_hypha *hypha, struct myco__member *member, struct myco_reader *reader)
 {
+    struct myco__copy *copy = &member->copy;
     uint64_t at = myco_read_u64(reader);
     bool again = myco_read_u8(reader) != 0;
-    if (!myco_read_done(reader) || at > member->copy_sent || at < member->copy_acked) {
+    if (!myco_read_done(reader) || at > size_made(copy) || at < copy->acked) {
         myco__hypha_drop(hypha);
         return;
     }
-    myco_buf_drop_front(&member->pieces, at - member->copy_acked);
-    member->copy_acked = at;
-    if (again) member->copy_sent = at;
-    if (!member->copy_whole || member->pieces.size > 0) return;
-    member->stage = MYCO__STAGE_STREAM;
-    member->sent = myco_image_offset(member->image);
-    myco__copy_end(member);
-}
-
-size_t myco_hypha_copying(const struct myco_hypha *hypha, struct myco_copying *copies, size_t max)
-{
-    size_t count = 0;
-    for (size_t i = 0; i < hypha->member_count; i++) {
-        const struct myco__member *member = hypha->members[i];
-        if (member->stage != MYCO__STAGE_COPY) continue;
-        uint64_t size =
-            member->copy_size > member->copy_acked ? member->copy_size : member->copy_acked;
-        if (count++ < max)
-            copies[count - 1] = (struct myco_copying){member->node, member->copy_acked, size};
+    if (at > copy->acked) myco__pace_progress(hypha, member, at - copy->acked);
+    copy->acked = at;
+    if (again || at > copy->sent) copy->sent = at;
+    if (2 * (at - copy->base) >= size_made(copy) - at) { /* so that few bytes are moved twice */
+        myco_buf_drop_front(&copy->pieces, at - copy->base);
+        copy->base = at;
     }
-    return count;
+    if (!copy->whole || at < size_made(copy)) return;
+    member->stage = MYCO__STAGE_STREAM;
+    member->sent = copy->offset;
+    myco__copy_end(member);
 }
 
 void myco_hypha_copy_on(struct myco_hypha *hypha)
@@ -147,18 +211,51 @@ static void take_over(struct myco_hypha *hypha, uint64_t sequence)
     hypha->staging = NULL;
     myco__staging_install(hypha, staging);
     if (sequence > 0) myco__log_mark(&hypha->log, sequence, hypha->log.last);
-    hypha->matched = true;
+    hypha->stored = hypha->taken; /* The first ACK tells when the state is durable. */
+    hypha->taken_owed = hypha->matched = true;
     hypha->recovered = false;
     hypha->ack_owed = true;
     hypha->effects.replaced(hypha->effects.data);
+}
+
+void myco__copy_durable(struct myco_hypha *hypha, uint64_t sequence)
+{
+    struct myco__mark *early = &hypha->storing[0], *last = &hypha->storing[1];
+    if (hypha->stored == hypha->taken || sequence < early->sequence) return;
+    uint64_t stored = sequence >= last->sequence ? last->offset : early->offset;
+    *early = *last;
+    if (stored <= hypha->stored) return;
+    hypha->stored = stored;
+    hypha->taken_owed = true;
+}
+
+static void note_taken(struct myco_hypha *hypha, size_t size, uint64_t sequence)
+{
+    bool is_first = hypha->stored == hypha->taken;
+    hypha->taken += size;
+    hypha->storing[1] = (struct myco__mark){sequence, hypha->taken};
+    if (is_first) hypha->storing[0] = hypha->storing[1];
+    if (sequence == 0) myco__copy_durable(hypha, 0); /* There is no journal. */
+}
+
+/* The primary has sent `sent` bytes, and has not heard from this member for a long time. */
+static void receive_probe(struct myco_hypha *hypha, uint64_t sent)
+{
+    hypha->again_wanted |= sent > hypha->taken;
+    hypha->taken_owed = true;
+    hypha->ack_owed = hypha->matched;
 }
 
 void myco__copy_receive(struct myco_hypha *hypha, struct myco_reader *reader)
 {
     uint64_t at = myco_read_u64(reader), sequence;
     struct myco_slice bytes = myco_read_slice(reader);
-    if (!myco_read_done(reader) || bytes.size == 0 || bytes.size > MYCO__PIECE_SIZE_MAX) {
+    if (!myco_read_done(reader) || bytes.size > MYCO__PIECE_SIZE_MAX) {
         myco__hypha_drop(hypha);
+        return;
+    }
+    if (bytes.size == 0) {
+        receive_probe(hypha, at);
         return;
     }
     if (hypha->matched || at != hypha->taken) return; /* follows one that was dropped */
@@ -178,13 +275,12 @@ void myco__copy_receive(struct myco_hypha *hypha, struct myco_reader *reader)
         return;
     }
     int rc = myco__staging_feed(staging, bytes, &whole);
-    if (rc == 0 && staging->tail_left > 0) rc = MYCO_EPROTO;
+    if (rc == 0 && (staging->tail_left > 0 || staging->log.count > 0)) rc = MYCO_EPROTO;
     if (rc != 0) {
         if (rc == MYCO_EPROTO) myco__hypha_drop(hypha);
         give_up(hypha);
         return;
     }
-    hypha->taken += bytes.size;
-    hypha->taken_owed = true;
+    note_taken(hypha, bytes.size, sequence);
     if (whole) take_over(hypha, sequence);
 }

@@ -14,6 +14,7 @@
  *     shard_follower.c    the member's side of that conversation
  *     shard_state.c     the whole state as bytes, and back, piece by piece
  *     shard_snapshot.c     the whole state of one moment, written while writes go on
+ *     shard_feed.c      the whole state, interleaved with the writes that go on
  *     shard_records.c   committed records, for watches
  *     shard_full_sync.c      a state on its way to a member
  *     shard_compare.c   a primary that waits until the copies have been compared
@@ -24,7 +25,7 @@
 
 #include "base/list.h"
 #include "store/container.h"
-#include "store/shard.h"
+#include "store/shard_feed.h"
 
 #define MYCO__MEMBERS_MAX         (2 * MYCO_COPIES_MAX)
 #define MYCO__APPEND_SIZE_MAX     (256u * 1024) /* of one APPEND; a single larger record goes alone */
@@ -32,12 +33,13 @@
 #define MYCO__WINDOW_RECORDS      4096u
 #define MYCO__WINDOW_MESSAGES     64u
 #define MYCO__PIECE_SIZE_MAX      (256u * 1024) /* of one PIECE of a state */
-#define MYCO__PIECES_MAX          4u            /* in flight to one member */
+#define MYCO__PART_SIZE           (64 * 1024)   /* of a collection in a state */
 #define MYCO__EPOCHS_MAX          1024u /* entries kept of the list of epochs; older ones are forgotten */
 #define MYCO__EPOCHS_SENT_MAX     64u /* of these, in one END */
 #define MYCO__TAIL_SIZE_MAX       (256u * 1024)
 #define MYCO__PENDING_SIZE_MAX    (16u * 1024 * 1024)
-#define MYCO__KEEP_FACTOR         4u /* of that: committed records kept for who is being copied to */
+#define MYCO__KEEP_FACTOR         4u /* of that: committed records kept while an image is sent */
+#define MYCO__BACKLOG_SIZE_MAX    (4u * 1024 * 1024)
 #define MYCO__LAG_MS              1500u
 #define MYCO__PROPOSE_WAIT_MS_MAX 30000u
 #define MYCO__TELL_MS             50u  /* after which an idle backup is told the newest commit */
@@ -53,6 +55,16 @@
 
 /* Journal kinds; numbers are for ever. */
 enum { MYCO__KIND_RECORD = 1, MYCO__KIND_CUT = 2, MYCO__KIND_RESET = 3 };
+
+/* The first byte of a feed, and of each of its entries (shard_state.c). Numbers are permanent. */
+#define MYCO__FORMAT_FEED 4
+enum myco__feed_entry {
+    MYCO__FEED_END,
+    MYCO__FEED_PUT,
+    MYCO__FEED_DELETE,
+    MYCO__FEED_CREATE,
+    MYCO__FEED_EDIT,
+};
 
 /* An answer that waits: for the record it was judged by, or for the end of the call. */
 struct myco__answer {
@@ -76,6 +88,7 @@ struct myco__part {
 struct myco__record {
     struct myco_write write; /* key and value point into bytes; conditions are not kept */
     uint64_t epoch, offset, time_ms, commit;
+    uint64_t position; /* log.applied_cost when it was applied */
     uint64_t token;
     bool wanted; /* somebody waits for `token` */
     bool has_edits;
@@ -125,8 +138,9 @@ struct myco__mark { /* once `sequence` is durable, the log is, up to `offset` */
 struct myco__log {
     struct myco__record **ring;
     size_t ring_size, head, count, applied_count;
-    size_t applied_size, pending_size; /* bytes of the records in memory */
-    size_t large_size;                 /* the share of large writes in pending_size */
+    size_t applied_size, pending_size;    /* bytes of the records in memory */
+    size_t large_size;                    /* the share of large writes in pending_size */
+    uint64_t applied_cost, applied_bytes; /* of all records ever applied: in memory, encoded */
     uint64_t base, applied, commit, last;
     uint64_t time_ms; /* of the last record: time never goes back */
     struct myco__epoch *epochs;
@@ -149,6 +163,29 @@ struct myco__flight {
     uint32_t size, records;
 };
 
+/* A state on its way to a member (shard_full_sync.c). Positions are in bytes of the state. */
+struct myco__copy {
+    /* Its source, until it is whole. Both are NULL while it waits for its turn. */
+    struct myco_feed *feed;
+    struct myco_image *image;
+    bool is_feed, whole;
+    uint64_t offset;        /* once it is whole: its last record */
+    struct myco_buf pieces; /* from `base` on */
+    uint64_t base, acked, sent;
+    uint64_t table_sent, table_size; /* the progress without the changes; the size is an estimate */
+};
+
+/* How a member keeps up with the writes. It outlasts sessions. */
+struct myco__pace {
+    uint64_t progress_ms;           /* when it last acknowledged something, or owed nothing */
+    uint64_t since_ms, applied;     /* the start of the measurement, and log.applied_bytes then */
+    uint64_t delivered;             /* bytes that it has acknowledged since */
+    uint64_t write_rate, send_rate; /* of the last measurement */
+    bool throttled;                 /* A write was rejected for its sake during this measurement, */
+    uint32_t throttled_count;       /* and during this many in a row before. */
+    uint32_t copies;                /* begun since it was last up to date */
+};
+
 /* A member as its primary sees it. */
 struct myco__member {
     uint64_t node, generation;
@@ -167,11 +204,8 @@ struct myco__member {
     uint64_t spoke_ms, heard_ms; /* last sent, last heard in this session */
     struct myco__flight flights[MYCO__WINDOW_MESSAGES];
     uint32_t flight_head, flight_count, flight_size, flight_records;
-    struct myco_image *image;       /* of the copy; NULL: it waits for its turn */
-    struct myco_buf pieces;         /* of it: from copy_acked on */
-    bool copy_whole;                /* nothing comes after them */
-    uint64_t copy_sent, copy_acked; /* bytes of the state */
-    uint64_t copy_size;             /* what it will be, about */
+    struct myco__copy copy;
+    struct myco__pace pace;
 };
 
 /* A state that is being read in, whole items at a time; swapped in at its end. */
@@ -185,7 +219,9 @@ struct myco__staging {
     uint64_t taken;       /* bytes so far */
     uint64_t items, items_left;
     uint32_t tail_left;
-    bool headed, typed; /* the head was read; items say what they are */
+    bool headed, typed;   /* the head was read; items say what they are */
+    bool in_feed;         /* Entries come before the head. */
+    uint64_t version_max; /* of those entries */
 };
 
 /* Progress in the first unapplied record, or in the records of the first unapplied large write. */
@@ -221,8 +257,8 @@ struct myco_hypha {
     bool settle_wanted;
     struct myco__answer *answers, **answers_end; /* said when settled */
     size_t answers_size;
-    struct myco_list images; /* that are being written */
-    uint64_t dropped;        /* wrong messages */
+    struct myco_list images, feeds; /* that are being written */
+    uint64_t dropped;               /* wrong messages */
 
     /* as primary */
     struct myco__member *members[MYCO__MEMBERS_MAX];
@@ -248,7 +284,8 @@ struct myco_hypha {
     bool end_owed, taken_owed, ack_owed, ask_owed;
     bool again_wanted, again; /* a piece was dropped: to be said at the next tick; being said */
     uint64_t asked_ms;
-    uint64_t taken; /* bytes of the state in this session */
+    uint64_t taken, stored;       /* bytes of the state in this session: received, on disk */
+    struct myco__mark storing[2]; /* of those bytes: an early one that is not on disk, the last */
     struct myco__staging *staging;
 
     struct myco_image *restoring; /* on its way into the journal; NULL: it is not restored */
@@ -302,6 +339,8 @@ void myco__log_applied(struct myco__log *log);                         /* the fi
 /* Forgets what is above; not below `applied`. */
 void myco__log_cut(struct myco__log *log, uint64_t offset);
 void myco__log_trim(struct myco__log *log, uint64_t keep_above, size_t tail_size, size_t keep_size);
+/* The memory of the applied records above `offset`. */
+uint64_t myco__log_size_after(const struct myco__log *log, uint64_t offset);
 uint64_t myco__log_last_epoch(const struct myco__log *log);
 uint64_t myco__log_epoch_at(const struct myco__log *log, uint64_t offset); /* 0: not known */
 bool myco__log_epoch_add(struct myco__log *log, const struct myco__epoch *epoch);
@@ -410,6 +449,14 @@ void myco__hypha_members_tick(
 /* Records above it are still to be sent. */
 uint64_t myco__hypha_members_need(const struct myco_hypha *hypha);
 
+/* ── shard_pace.c ── */
+/* Whether writes must wait for a member or a snapshot that is behind. */
+bool myco__pace_holds_writes(struct myco_hypha *hypha);
+void myco__pace_trim(struct myco_hypha *hypha); /* forgets the records that nobody needs */
+void myco__pace_progress(struct myco_hypha *hypha, struct myco__member *member, uint64_t bytes);
+void myco__pace_tick(struct myco_hypha *hypha, struct myco__member *member, uint64_t now_ms);
+void myco__pace_copy_begun(struct myco_hypha *hypha, struct myco__member *member);
+
 /* ── shard_primary.c ── */
 void myco__member_greet(struct myco_hypha *hypha, struct myco__member *member);
 void myco__member_lost(struct myco_hypha *hypha, struct myco__member *member);
@@ -438,6 +485,8 @@ void myco__state_write_item(const struct myco_table_item *item, bool typed, stru
 /* A part of a container, from an element on: where the next one begins. */
 uint64_t myco__state_write_part(
     const struct myco_table_item *item, uint64_t from, struct myco_buf *out);
+/* The first `count` records that are not applied. */
+void myco__state_write_tail(const struct myco__log *log, uint32_t count, struct myco_buf *out);
 struct myco__staging *myco__staging_new(struct myco_hypha *hypha);
 void myco__staging_free(struct myco__staging *staging);
 /* EPROTO, ENOMEM: throw it away. *whole: nothing is missing. */
@@ -455,12 +504,28 @@ void myco__images_skip(struct myco_hypha *hypha, struct myco_slice key);
 /* The table goes: images of it come to nothing. */
 void myco__images_void(struct myco_hypha *hypha);
 
+/* ── shard_feed.c ── */
+/* A feed for a member. It walks only as far as writes have paid for, or as was granted. */
+struct myco_feed *myco__feed_new(struct myco_hypha *hypha, struct myco_buf *out);
+void myco__feed_grant(struct myco_feed *feed, size_t size);
+uint64_t myco__feed_offset(const struct myco_feed *feed); /* It needs the records above this. */
+uint64_t myco__feed_walked_size(const struct myco_feed *feed);
+void myco__feeds_evict(struct myco_hypha *hypha, struct myco_slice key);
+void myco__feeds_void(struct myco_hypha *hypha); /* before the table is replaced */
+/* Of the feeds for the journal: the lowest offset, and whether one is too far behind. */
+uint64_t myco__saves_need(const struct myco_hypha *hypha);
+bool myco__saves_hold_writes(const struct myco_hypha *hypha);
+
 /* ── shard_full_sync.c ── */
-void myco__copy_begin(struct myco_hypha *hypha, struct myco__member *member);
 void myco__copy_pump(struct myco_hypha *hypha, struct myco__member *member);
 void myco__copy_taken(
     struct myco_hypha *hypha, struct myco__member *member, struct myco_reader *reader);
 void myco__copy_end(struct myco__member *member);
+/* Asks a silent member how much of a feed it has received. */
+void myco__copy_probe(struct myco_hypha *hypha, struct myco__member *member);
+uint64_t myco__copy_need(const struct myco__copy *copy); /* the records above this offset */
+uint64_t myco__copy_unsent(const struct myco__copy *copy);
+void myco__copy_durable(struct myco_hypha *hypha, uint64_t sequence);          /* backup */
 void myco__copy_receive(struct myco_hypha *hypha, struct myco_reader *reader); /* backup: a PIECE */
 /* A part of a state into the journal: EFULL, ENOSPC, EIO, ENOMEM. */
 int myco__copy_journal(

@@ -189,7 +189,16 @@ void myco__log_applied(struct myco__log *log)
     log->applied_count++;
     log->applied = record->offset;
     uncount_pending(log, record);
+    record->position = log->applied_cost;
     log->applied_size += myco__hypha_record_cost(record);
+    log->applied_cost += myco__hypha_record_cost(record);
+    log->applied_bytes += record->size;
+}
+
+uint64_t myco__log_size_after(const struct myco__log *log, uint64_t offset)
+{
+    size_t index = offset < log->applied ? myco__log_after(log, offset) : log->applied_count;
+    return index < log->applied_count ? log->applied_cost - myco__log_at(log, index)->position : 0;
 }
 
 void myco__log_cut(struct myco__log *log, uint64_t offset)

@@ -5,7 +5,7 @@
  * proposed (EXPAND), and stays counted until consensus has answered. So whatever set a proposal
  * ends in, the new member has all that was ever committed, and a busy primary can't run away from
  * it: its commits wait. One that can't keep up is not counted any more, as long as it is not
- * proposed. */
+ * proposed. One that writes already wait for (shard_pace.c) is counted although it is behind. */
 #include "store/shard_internal.h"
 
 #include "base/assert.h"
@@ -126,6 +126,8 @@ void myco__hypha_members_acked(
 {
     if (acked <= member->acked) return;
     member->acked = acked;
+    if (member->in_sync && acked >= hypha->log.commit) member->pace.copies = 0;
+    if (member->joining) myco__pace_progress(hypha, member, 0);
     if (member->waiting_ms != 0) member->waiting_ms = myco_now_ms(hypha->env);
 }
 
@@ -135,7 +137,7 @@ uint64_t myco__hypha_members_need(const struct myco_hypha *hypha)
     for (size_t i = 0; i < hypha->member_count; i++) {
         const struct myco__member *member = hypha->members[i];
         uint64_t above = UINT64_MAX;
-        if (member->image != NULL) above = myco_image_offset(member->image);
+        if (member->stage == MYCO__STAGE_COPY) above = myco__copy_need(&member->copy);
         if (member->stage == MYCO__STAGE_STREAM) above = member->acked;
         if (above < need) need = above;
     }
@@ -196,7 +198,7 @@ void myco__hypha_members_tick(
     bool streams = member->stage == MYCO__STAGE_STREAM && !member->start_owed;
     if (!streams || member->lacks_files || lags(member, now_ms, myco__hypha_lag_ms(hypha) / 3))
         member->counted = false;
-    else if (member->sent == hypha->log.last)
+    else if (member->sent == hypha->log.last || member->pace.throttled)
         member->counted = true;
 }
 

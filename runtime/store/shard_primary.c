@@ -174,6 +174,7 @@ void myco__member_tick(struct myco_hypha *hypha, struct myco__member *member, ui
     uint64_t resend_ms = myco__hypha_lag_ms(hypha) / 3;
     uint64_t last_ms = member->heard_ms > member->spoke_ms ? member->heard_ms : member->spoke_ms;
     uint64_t silent_ms = now_ms - last_ms;
+    myco__pace_tick(hypha, member, now_ms);
     member->blocked = false;
     bool again = false;
     switch (member->stage) {
@@ -181,7 +182,9 @@ void myco__member_tick(struct myco_hypha *hypha, struct myco__member *member, ui
     case MYCO__STAGE_GREET: break;
     case MYCO__STAGE_ASKED: again = silent_ms >= resend_ms; break;
     case MYCO__STAGE_COPY:
-        again = member->copy_acked < member->copy_sent && silent_ms >= myco__hypha_lag_ms(hypha);
+        if (member->copy.acked == member->copy.sent || silent_ms < myco__hypha_lag_ms(hypha)) break;
+        again = !member->copy.is_feed;
+        if (!again) myco__copy_probe(hypha, member);
         break;
     case MYCO__STAGE_STREAM:
         again = member->acked < member->sent && silent_ms >= resend_ms;
@@ -232,12 +235,13 @@ static void receive_end(
     if (myco__hypha_conflicts(hypha, member->node, applied_epoch, applied)) return;
     if (!found) match = 0; /* nothing in common but the beginning */
     if (match < applied || match < hypha->log.base) {
-        myco__copy_begin(hypha, member);
+        member->stage = MYCO__STAGE_COPY;
         return;
     }
     member->stage = MYCO__STAGE_STREAM;
     member->sent = match;
     member->start_owed = true;
+    myco__pace_progress(hypha, member, 0);
 }
 
 static void receive_ack(
@@ -251,6 +255,7 @@ static void receive_ack(
     }
     while (member->flight_count > 0 && member->flights[member->flight_head].last <= received) {
         const struct myco__flight *flight = &member->flights[member->flight_head];
+        member->pace.delivered += flight->size;
         member->flight_size -= flight->size;
         member->flight_records -= flight->records;
         member->flight_head = (member->flight_head + 1) % MYCO__WINDOW_MESSAGES;

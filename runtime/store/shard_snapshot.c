@@ -1,5 +1,5 @@
 /* A hypha's state as it was at one moment, written out a bit at a time while writes go on: for the
- * journal's snapshots, for a member's copy, for the object store. The bytes are those of
+ * object store, and for nodes that cannot read a feed (shard_feed.h). The bytes are those of
  * shard_state.c.
  *
  * A walk goes through the table in an order that neither growing nor shrinking changes. An item
@@ -40,14 +40,6 @@ struct myco_image {
     struct myco_buf tail;        /* records that were not applied */
 };
 
-static void write_tail(const struct myco__log *log, uint32_t count, struct myco_buf *out)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        const struct myco__record *record = myco__log_at(log, log->applied_count + i);
-        myco_buf_slice(out, myco_bytes(record->bytes, record->size));
-    }
-}
-
 struct myco_image *myco__image_new(struct myco_hypha *hypha, bool tail)
 {
     const struct myco__log *log = &hypha->log;
@@ -59,7 +51,7 @@ struct myco_image *myco__image_new(struct myco_hypha *hypha, bool tail)
     image->walked = image->items_left == 0;
     image->typed = myco_table_contained(hypha->table);
     myco__state_write_head(hypha, image->items_left, count, &image->ready);
-    write_tail(log, count, &image->tail);
+    myco__state_write_tail(log, count, &image->tail);
     if (hypha->applying.partial) image->ready.failed = true; /* the table matches no offset */
     myco_list_append(&hypha->images, &image->link);
     return image;
@@ -113,13 +105,6 @@ void myco_image_free(struct myco_image *image)
 uint64_t myco_image_offset(const struct myco_image *image)
 {
     return image->offset;
-}
-
-/* An item takes 8 bytes more than in the table, unless it has a time to live there. */
-size_t myco_image_size(const struct myco_image *image)
-{
-    size_t table = image->hypha != NULL ? myco_table_bytes(image->hypha->table) : 0;
-    return image->ready.size + image->tail.size + table + 8 * (size_t)image->items_left;
 }
 
 struct visit {

@@ -15,12 +15,25 @@
  *
  * The highest bit of an item's version marks an entry that a loader stored.
  *
- * Written by shard_snapshot.c. Read by feeding it in parts of any size, into a table aside. */
+ * Format 4 is a feed (shard_feed.h). Its entries change the table one after the other. They are
+ * followed by a state in one of the other formats, without items:
+ *
+ *   u8 format │ entries │ u8 END │ state
+ *   entry:  u8 kind │ u64 time_ms, only in an EDIT │ u64 version │ u64 expires_ms │ slice key
+ *                   │ slice value
+ *
+ *   PUT      stores the value
+ *   DELETE   deletes the key, if it exists
+ *   CREATE   The value is edits, which start from nothing.
+ *   EDIT     The value is edits, which start from the key's value unless that had expired by time_ms.
+ *
+ * Written by shard_snapshot.c and shard_feed.c. Read by feeding it in parts of any size, into a table aside. */
 #include "store/shard_internal.h"
 
 #include <string.h>
 
 #include "base/mem.h"
+#include "store/hash_expiry.h"
 #include "store/table_internal.h"
 
 enum { FORMAT_PLAIN = 1, FORMAT_FENCED = 2, FORMAT_TYPED = 3 };
@@ -29,8 +42,8 @@ enum { ITEM_PART = 1, ITEM_FOLLOWS = 2, ITEM_GOES_ON = 4 };
 #define HEAD_SIZE  (1u + 8 + 8 + 8 + 4 + 2)
 #define EPOCH_SIZE 24u
 #define ITEM_FIXED (8u + 8 + 4 + 4)
-#define PART_SIZE  (64u * 1024)
-#define PART_MORE  16u /* than a value: the edit that makes an element may be longer by that */
+/* A part ends with the element that fills it, and the edit that makes an element is a little longer. */
+#define EDITS_SIZE_MAX (MYCO__PART_SIZE + MYCO_VALUE_SIZE_MAX + 64u)
 
 /* ── Writing ───────────────────────────────────────────────────────────────────────────────── */
 
@@ -53,7 +66,7 @@ uint64_t myco__state_write_part(
     myco_buf_slice(out, item->key);
     size_t at = out->size;
     myco_buf_u32(out, 0);
-    uint64_t next = myco_container_write(item->container, from, PART_SIZE, out);
+    uint64_t next = myco_container_write(item->container, from, MYCO__PART_SIZE, out);
     if (out->failed) return next;
     uint32_t size = (uint32_t)(out->size - at - 4);
     for (unsigned i = 0; i < 4; i++) out->data[at + i] = (uint8_t)(size >> (8 * i));
@@ -109,6 +122,14 @@ void myco__state_write_head(
     myco_buf_u32(out, tail);
     write_epochs(log, out);
     if (format != FORMAT_PLAIN) write_fences(&hypha->fences, fences, out);
+}
+
+void myco__state_write_tail(const struct myco__log *log, uint32_t count, struct myco_buf *out)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        const struct myco__record *record = myco__log_at(log, log->applied_count + i);
+        myco_buf_slice(out, myco_bytes(record->bytes, record->size));
+    }
 }
 
 /* ── Reading ───────────────────────────────────────────────────────────────────────────────── */
@@ -234,22 +255,97 @@ static int take_value(struct myco__staging *staging, const struct myco_table_ite
     return rc == 0 && had ? MYCO_EPROTO : rc;
 }
 
+static int read_fields(struct myco_reader *reader, bool has_edits, struct myco_table_item *item)
+{
+    if (myco_read_left(reader) < ITEM_FIXED) return MORE;
+    item->version = myco_read_u64(reader);
+    item->loaded = (item->version & MYCO_VERSION_LOADED) != 0;
+    item->version &= ~MYCO_VERSION_LOADED;
+    item->expires_ms = myco_read_u64(reader);
+    int rc = read_sized(reader, MYCO_KEY_SIZE_MAX, &item->key);
+    if (rc == 0)
+        rc = read_sized(reader, has_edits ? EDITS_SIZE_MAX : MYCO_VALUE_SIZE_MAX, &item->value);
+    return rc == 0 && item->key.size == 0 ? MYCO_EPROTO : rc;
+}
+
+/* `former`: the item that the edits start from, or NULL. */
+static int take_edits(struct myco__staging *staging, const struct myco_table_item *entry,
+    const struct myco_table_item *former)
+{
+    struct myco__chunks *chunks = myco__domain_chunks(staging->domain);
+    struct myco__editing editing = {0};
+    struct myco_slice source;
+    size_t budget = SIZE_MAX;
+    if (!myco_edits_right(entry->value) || myco_edits_source(entry->value, &source))
+        return MYCO_EPROTO;
+    if (former != NULL) editing.container = myco__container_hold(former->container);
+    if (former != NULL && former->container == NULL) editing.string = former->value;
+    int rc = myco__container_edit_some(chunks, &editing, entry->value, &budget);
+    if (rc == 0 && editing.container == NULL)
+        myco_table_del(staging->table, entry->key);
+    else if (rc == 0)
+        rc = myco_table_put_container(staging->table, entry->key, editing.container,
+            myco_table_marked_version(entry), entry->expires_ms, NULL);
+    myco__container_drop(chunks, editing.container);
+    return rc;
+}
+
+static int take_entry(struct myco__staging *staging, enum myco__feed_entry kind,
+    const struct myco_table_item *entry, uint64_t time_ms)
+{
+    struct myco_table_item former;
+    if (kind == MYCO__FEED_DELETE) {
+        myco_table_del(staging->table, entry->key);
+        return 0;
+    }
+    if (entry->version == 0) return MYCO_EPROTO;
+    if (entry->version > staging->version_max) staging->version_max = entry->version;
+    if (kind == MYCO__FEED_PUT)
+        return myco_table_put(staging->table, entry->key, entry->value,
+            myco_table_marked_version(entry), entry->expires_ms, NULL);
+    bool is_alive = kind == MYCO__FEED_EDIT &&
+                    myco_table_find(staging->table, entry->key, &former) &&
+                    !myco_item_expired(&former, time_ms);
+    return take_edits(staging, entry, is_alive ? &former : NULL);
+}
+
+static int read_entry(struct myco__staging *staging, struct myco_reader *at)
+{
+    struct myco_reader reader = *at;
+    struct myco_table_item entry = {0};
+    uint8_t kind = myco_read_u8(&reader);
+    uint64_t time_ms = kind == MYCO__FEED_EDIT ? myco_read_u64(&reader) : 0;
+    if (reader.bad) return MORE;
+    if (kind > MYCO__FEED_EDIT) return MYCO_EPROTO;
+    staging->in_feed = kind != MYCO__FEED_END;
+    int rc = staging->in_feed ? read_fields(&reader, kind >= MYCO__FEED_CREATE, &entry) : 0;
+    if (rc == 0 && staging->in_feed) rc = take_entry(staging, kind, &entry, time_ms);
+    if (rc == 0) *at = reader;
+    return rc;
+}
+
+/* Reads a feed's entries, if the state has any, and then the head. */
+static int read_beginning(struct myco__staging *staging, struct myco_reader *reader)
+{
+    int rc = 0;
+    if (staging->taken == 0 && myco_read_left(reader) > 0 && *reader->at == MYCO__FORMAT_FEED) {
+        myco_read_u8(reader);
+        staging->in_feed = true;
+    }
+    while (rc == 0 && staging->in_feed) rc = read_entry(staging, reader);
+    if (rc == 0) rc = read_head(staging, reader);
+    return rc == 0 && staging->version_max > staging->log.applied ? MYCO_EPROTO : rc;
+}
+
 static int read_item(struct myco__staging *staging, struct myco_reader *at)
 {
     struct myco_reader reader = *at;
     struct myco_table_item item = {0};
     if (myco_read_left(&reader) < ITEM_FIXED + staging->typed) return MORE;
     uint8_t kind = staging->typed ? myco_read_u8(&reader) : 0;
-    item.version = myco_read_u64(&reader);
-    item.loaded = (item.version & MYCO_VERSION_LOADED) != 0;
-    item.version &= ~MYCO_VERSION_LOADED;
-    item.expires_ms = myco_read_u64(&reader);
-    int rc = read_sized(&reader, MYCO_KEY_SIZE_MAX, &item.key);
-    if (rc == 0)
-        rc = read_sized(&reader, MYCO_VALUE_SIZE_MAX + (kind ? PART_MORE : 0), &item.value);
+    int rc = read_fields(&reader, kind != 0, &item);
     if (rc != 0) return rc;
-    if (item.key.size == 0 || item.version == 0 || item.version > staging->log.applied)
-        return MYCO_EPROTO;
+    if (item.version == 0 || item.version > staging->log.applied) return MYCO_EPROTO;
     if (kind == 0)
         rc = take_value(staging, &item);
     else if ((kind & ITEM_PART) && kind <= (ITEM_PART | ITEM_FOLLOWS | ITEM_GOES_ON))
@@ -288,7 +384,7 @@ static int read_tail(struct myco__staging *staging, struct myco_reader *at)
 
 static int read_all(struct myco__staging *staging, struct myco_reader *reader, bool *whole)
 {
-    int rc = staging->headed ? 0 : read_head(staging, reader);
+    int rc = staging->headed ? 0 : read_beginning(staging, reader);
     while (rc == 0 && staging->fences.count < staging->fences_total)
         rc = read_fence(staging, reader);
     while (rc == 0 && staging->items_left > 0) rc = read_item(staging, reader);
@@ -309,8 +405,8 @@ int myco__staging_feed(struct myco__staging *staging, struct myco_slice bytes, b
         bytes = myco_buf_as_slice(rest);
     }
     struct myco_reader reader = myco_reader(bytes.data, bytes.size);
-    staging->taken += bytes.size;
     int rc = read_all(staging, &reader, whole);
+    staging->taken += bytes.size;
     if (rc != 0 && rc != MORE) return rc;
     size_t left = myco_read_left(&reader);
     if (*whole) {
@@ -329,6 +425,7 @@ void myco__staging_install(struct myco_hypha *hypha, struct myco__staging *stagi
     struct myco_table *former = hypha->table;
     if (hypha->effects.closed != NULL) hypha->effects.closed(hypha->effects.data);
     myco__images_void(hypha);
+    myco__feeds_void(hypha);
     myco__hypha_apply_abandon(hypha);
     uint64_t time_ms = hypha->log.time_ms;
     __atomic_store_n(&hypha->table, staging->table, __ATOMIC_RELEASE);

@@ -309,13 +309,14 @@ static int write_judged(struct myco_hypha *hypha, struct asked *asked, uint64_t 
     return 0;
 }
 
-static int may_write(const struct myco_hypha *hypha)
+static int may_write(struct myco_hypha *hypha)
 {
     if (hypha->role != MYCO__ROLE_PRIMARY) return MYCO_ENOTLEADER;
     if (!myco_hypha_serving(hypha) || hypha->sealed) return MYCO_EUNAVAILABLE;
     if (myco_hypha_locked(hypha)) return MYCO_EFULL;
     size_t pending = hypha->log.pending_size + hypha->answers_size;
-    return pending >= hypha->options.pending_size_max ? MYCO_EFULL : 0;
+    if (pending >= hypha->options.pending_size_max) return MYCO_EFULL;
+    return myco__pace_holds_writes(hypha) ? MYCO_EFULL : 0;
 }
 
 int myco_hypha_write(struct myco_hypha *hypha, const struct myco_write *write, uint64_t token)

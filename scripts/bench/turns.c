@@ -6,7 +6,7 @@
 #include "env/uv_disk.h"
 #include "env/uv_env.h"
 #include "store/journal.h"
-#include "store/shard.h"
+#include "store/shard_feed.h"
 
 #define ROUNDS    5
 #define WRITES    20 /* in each turn */
@@ -173,17 +173,18 @@ static double in_turns(unsigned *turns, double *p99)
     static double took[TURNS_MAX];
     struct myco_buf part = {0};
     double longest = 0;
-    struct myco_image *image = myco_hypha_save_begin(bench.hypha, &part);
-    struct myco_journal_job *job =
-        myco_journal_snapshot_begin(bench.journal, 1, 1, myco_image_size(image));
+    struct myco_feed *feed = myco_feed_save(bench.hypha, &part);
+    struct myco_journal_job *job = myco_journal_snapshot_begin(
+        bench.journal, 1, 1, myco_table_bytes(myco_hypha_table(bench.hypha)));
     bench.written = false;
     *turns = 0;
     for (bool whole = false; !whole && *turns < TURNS_MAX; ++*turns) {
         double begin = cpu_ms();
         uint64_t began_ns = myco_now_ns(myco_uv_env(bench.env));
         size_t done = 0;
-        while (!whole && !myco_turn_over(myco_uv_env(bench.env), began_ns, done)) {
-            if (myco_image_read(image, MYCO_TURN_PIECE, &part, &whole)) fail("read");
+        while (!whole && (myco_feed_backlog(feed) > 0 ||
+                             !myco_turn_over(myco_uv_env(bench.env), began_ns, done))) {
+            if (myco_feed_read(feed, MYCO_TURN_PIECE, &part, &whole)) fail("read");
             myco_journal_snapshot_add(job, myco_buf_as_slice(&part));
             done += part.size;
             part.size = 0;
@@ -195,7 +196,7 @@ static double in_turns(unsigned *turns, double *p99)
         myco_hypha_tick(bench.hypha);
     }
     *p99 = most(took, *turns);
-    myco_image_free(image);
+    myco_feed_free(feed);
     myco_buf_free(&part);
     return await(longest);
 }

@@ -25,21 +25,23 @@
 #define HYSTERESIS_PERCENT   1  /* A level ends this far below its start. */
 #define REUSABLE_PERCENT_MAX 10
 
-#define MEASURE_MS           100
-#define IDLE_MEASURE_MS      1000
-#define COUNT_MS             1000
-#define TRIM_FOR_MS          5000 /* after the last write: snapshots and logs free their buffers later */
-#define TRIM_MS              1000
-#define ALLOWANCE_MIN        (128 * 1024)
-#define ALLOWANCE_SHARE      16 /* of the distance to the level at which caches evict */
-#define ENTRY_OVERHEAD       64 /* An estimate, so that small writes trigger measurements too. */
-#define FULL_PEER_SHARE      32 /* of a cache, for each visit while one of its replicas is full */
-#define EVICT_PEER_SHARE     256
-#define SEGMENT_SHARE        16
-#define SEGMENT_SCALES_BELOW (UINT64_C(256) << 20) /* Here the share equals the default. */
-#define BACKLOG_SHARE        32
-#define BACKLOG_SCALES_BELOW (UINT64_C(2) << 30) /* Likewise. */
-#define MIB_SHIFT            20
+#define MEASURE_MS            100
+#define IDLE_MEASURE_MS       1000
+#define COUNT_MS              1000
+#define TRIM_FOR_MS           5000 /* after the last write: snapshots and logs free their buffers later */
+#define TRIM_MS               1000
+#define ALLOWANCE_MIN         (128 * 1024)
+#define ALLOWANCE_SHARE       16 /* of the distance to the level at which caches evict */
+#define ENTRY_OVERHEAD        64 /* An estimate, so that small writes trigger measurements too. */
+#define FULL_PEER_SHARE       32 /* of a cache, for each visit while one of its replicas is full */
+#define EVICT_PEER_SHARE      256
+#define SEGMENT_SHARE         16
+#define SEGMENT_SCALES_BELOW  (UINT64_C(256) << 20) /* Here the share equals the default. */
+#define BACKLOG_SHARE         32
+#define BACKLOG_SCALES_BELOW  (UINT64_C(2) << 30) /* Likewise. */
+#define CATCH_UP_SHARE        64
+#define CATCH_UP_SCALES_BELOW (UINT64_C(256) << 20) /* Likewise. */
+#define MIB_SHIFT             20
 
 /* By enum core_pressure. */
 static const unsigned start_percents[] = {
@@ -209,6 +211,12 @@ void core_memory_bound_journal(const struct myco_core *core, struct myco_journal
     uint64_t limit = core->options.memory_max;
     if (limit < SEGMENT_SCALES_BELOW) options->segment_size = limit / SEGMENT_SHARE;
     if (limit < BACKLOG_SCALES_BELOW) options->size_max = limit / BACKLOG_SHARE;
+}
+
+size_t core_memory_backlog_max(const struct myco_core *core)
+{
+    uint64_t limit = core->options.memory_max;
+    return limit < CATCH_UP_SCALES_BELOW ? limit / CATCH_UP_SHARE : 0;
 }
 
 /* ── Other nodes ── */

@@ -60,6 +60,8 @@ uint64_t core_memory_headroom(
     struct myco_core *core, enum core_pressure level, uint64_t reclaimable);
 /* Scales the journal's write backlog, and its segments, which recovery reads whole, to a small limit. */
 void core_memory_bound_journal(const struct myco_core *core, struct myco_journal_options *options);
+/* The option backlog_size_max of shards, scaled to a small limit. 0 means the default. */
+size_t core_memory_backlog_max(const struct myco_core *core);
 void core_memory_close(struct myco_core *core);
 
 #endif

@@ -156,6 +156,12 @@ static void closed(void *data)
     core_gate_close(data);
 }
 
+static bool has_old_members(void *data)
+{
+    const struct core_hypha *copy = data;
+    return !myco_state_feature(copy->core->state, MYCO_FEATURE_LARGE_DATA);
+}
+
 /* ── life of a copy ── */
 
 static struct core_hypha *make(struct myco_core *core, uint64_t stream)
@@ -175,7 +181,8 @@ static struct core_hypha *make(struct myco_core *core, uint64_t stream)
         .domain = core->domain,
         .self = core->identity.id,
         .generation = core->identity.generation,
-        .level = (enum myco_level)(stream >> 24 & 0xff)};
+        .level = (enum myco_level)(stream >> 24 & 0xff),
+        .backlog_size_max = core_memory_backlog_max(core)};
     struct myco_hypha_effects effects = {.send = send,
         .journal = journal,
         .complete = complete,
@@ -184,6 +191,8 @@ static struct core_hypha *make(struct myco_core *core, uint64_t stream)
         .committed = committed,
         .data = copy,
         .closed = closed,
+        .has_old_members = has_old_members,
+        .copy_lags = core_move_lags,
         .copy_room = core_move_room,
         .lacks_files = core_stream_lacks_files};
     copy->hypha = myco_hypha_new(&options, &effects);
@@ -447,7 +456,7 @@ static void on_snapshot_wanted(uint64_t stream, void *data)
 {
     struct myco_core *core = data;
     struct core_hypha *copy = myco_map_get(&core->copies->all, stream);
-    if (copy && myco_list_empty(&copy->save))
+    if (copy && myco_list_empty(&copy->save) && core_save_is_due(copy))
         core_save(copy);
     else if (!copy && core->joined)
         myco_journal_drop(core->journal, stream);

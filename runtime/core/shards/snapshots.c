@@ -1,5 +1,6 @@
 /* Snapshots for the journal, one after the other, a little of them in each turn of the loop, while
- * writes go on: see store/shard_snapshot.c.
+ * writes go on. Each is a feed (store/shard_feed.h), or an image while an older version may have to
+ * read it.
  *
  * Snapshots advance by at least one byte for each byte that is appended to the journal. So the
  * journal grows by no more than their size while they are written, at any write rate. */
@@ -7,7 +8,10 @@
 #include "core/shards/replicas.h"
 #include "core/shards/transfers.h"
 #include "env/time_slice.h"
+#include "store/shard_feed.h"
 
+#define GROWTH_SHARE  2 /* See core_save_is_due(). */
+#define ROOM_FACTOR   3
 #define TURN_MS       1
 #define REST          4                         /* times as long as it worked */
 #define TURN_SIZE_MAX ((size_t)4 * 1024 * 1024) /* Also when writes are further ahead. */
@@ -17,6 +21,7 @@ struct core_saves {
     struct myco_core *core;
     struct myco_timer timer;
     struct myco_list queue; /* struct core_hypha, by `save` */
+    struct myco_feed *feed;
     struct myco_image *image;
     struct myco_journal_job *job;
     uint64_t matched; /* The value of myco_journal_appended() that snapshots have kept up with. */
@@ -30,8 +35,10 @@ static struct core_hypha *first_of(struct core_saves *saves)
 static void let_go(struct core_saves *saves)
 {
     if (saves->job) myco_journal_snapshot_drop(saves->job);
+    myco_feed_free(saves->feed);
     myco_image_free(saves->image);
     saves->job = NULL;
+    saves->feed = NULL;
     saves->image = NULL;
 }
 
@@ -42,38 +49,55 @@ static void next(struct core_saves *saves)
     myco_list_remove(&first_of(saves)->save);
 }
 
-static void begin(struct core_saves *saves)
+static bool begin(struct core_saves *saves)
 {
     struct core_hypha *copy = first_of(saves);
+    const struct myco_table *table = myco_hypha_table(copy->hypha);
     struct myco_buf head = {0};
-    saves->image = myco_hypha_save_begin(copy->hypha, &head);
-    if (saves->image) {
+    if (myco_state_feature(saves->core->state, MYCO_FEATURE_LARGE_DATA))
+        saves->feed = myco_feed_save(copy->hypha, &head);
+    else
+        saves->image = myco_hypha_save_begin(copy->hypha, &head);
+    if ((saves->feed || saves->image) && !head.failed) {
         saves->job = myco_journal_snapshot_begin(copy->core->journal, copy->stream,
-            myco_hypha_offset(copy->hypha), head.size + myco_image_size(saves->image));
+            myco_hypha_offset(copy->hypha), myco_table_bytes(table) + 16 * myco_table_count(table));
         myco_journal_snapshot_add(saves->job, myco_buf_as_slice(&head));
     }
     myco_buf_free(&head);
+    return saves->job != NULL;
 }
 
-/* Returns how much it did. */
+/* Returns how much work it did. 0: the snapshot must wait for its shard. */
 static size_t write_some(struct core_saves *saves)
 {
-    bool whole = false;
-    if (!saves->image) begin(saves);
-    struct myco_buf *file = saves->image ? myco_journal_snapshot_room(saves->job) : NULL;
-    size_t before = file ? file->size : 0;
-    int rc = file ? myco_image_read(saves->image, MYCO_TURN_PIECE, file, &whole) : MYCO_EBUSY;
+    if (!saves->job && !begin(saves)) {
+        next(saves);
+        return 1;
+    }
+    struct myco_buf *file = myco_journal_snapshot_room(saves->job);
+    size_t before = file->size;
+    bool whole;
+    int rc = saves->feed ? myco_feed_read(saves->feed, MYCO_TURN_PIECE, file, &whole)
+                         : myco_image_read(saves->image, MYCO_TURN_PIECE, file, &whole);
+    if (rc == MYCO_EBUSY) return 0;
     if (rc) {
         next(saves);
         return 1;
     }
     size_t done = file->size - before;
     myco_journal_snapshot_added(saves->job);
-    if (!whole) return done;
+    if (!whole) return done > MYCO_TURN_PIECE ? done : MYCO_TURN_PIECE;
+    if (saves->feed)
+        myco_journal_snapshot_extend(saves->job, myco_hypha_offset(first_of(saves)->hypha));
     myco_journal_snapshot_end(saves->job, NULL, NULL);
     saves->job = NULL;
     next(saves);
-    return done;
+    return done + 1;
+}
+
+static bool has_backlog(const struct core_saves *saves)
+{
+    return saves->feed && myco_feed_backlog(saves->feed) > 0;
 }
 
 static bool waits_for_disk(const struct core_saves *saves)
@@ -87,18 +111,32 @@ static void turn(void *data)
     uint64_t began_ns = myco_now_ns(saves->core->env);
     uint64_t owed = myco_journal_appended(saves->core->journal) - saves->matched;
     size_t done = 0;
-    bool overtime = false;
+    bool overtime = false, stuck = false;
     while (!myco_list_empty(&saves->queue) && done < TURN_SIZE_MAX && !waits_for_disk(saves)) {
-        done += write_some(saves);
+        size_t some = write_some(saves);
+        stuck = some == 0;
+        if (stuck) break;
+        done += some;
         if (!myco_turn_over(saves->core->env, began_ns, done)) continue;
-        if (done >= owed) break;
+        if (done >= owed && !has_backlog(saves)) break;
         overtime = true;
     }
     saves->matched += done < owed ? done : owed;
     uint64_t rest_ms = (myco_now_ns(saves->core->env) - began_ns) * REST / 1000000;
-    if (done < owed && !waits_for_disk(saves)) myco_timer_start(&saves->timer, 0, TURN_MS);
-    if (!overtime && rest_ms > TURN_MS) myco_timer_start(&saves->timer, rest_ms, TURN_MS);
+    bool behind = done < owed || has_backlog(saves);
+    if (behind && !stuck && !waits_for_disk(saves)) myco_timer_start(&saves->timer, 0, TURN_MS);
+    if (!behind && !overtime && rest_ms > TURN_MS)
+        myco_timer_start(&saves->timer, rest_ms, TURN_MS);
     if (myco_list_empty(&saves->queue)) myco_timer_stop(&saves->timer);
+}
+
+/* A large table is rewritten only after the journal has grown by half its size, so that the cost of
+ * snapshots follows the writes. That needs disk space for the growth and for the next snapshot. */
+bool core_save_is_due(const struct core_hypha *copy)
+{
+    uint64_t size = myco_table_bytes(myco_hypha_table(copy->hypha));
+    return myco_journal_pinned(copy->core->journal, copy->stream) >= size / GROWTH_SHARE ||
+           myco_disk_room(copy->core->options.disk) / ROOM_FACTOR < size;
 }
 
 void core_save(struct core_hypha *copy)

@@ -5,7 +5,8 @@
  * A hypha asks before each piece (core_move_room). It gets nothing until it has one of the slots,
  * then what a timer put into the purse since the last piece. Hyphae that lack copies go before
  * those that only change their place, then the policy's order of septa counts, then the smaller
- * one. */
+ * one. The pace applies to the table only. The changes that a copy carries, and the part of the table
+ * that writes pay for (store/shard_feed.c), are replication traffic and are not paced. */
 #include <string.h>
 
 #include "base/err.h"
@@ -264,6 +265,76 @@ size_t core_move_room(void *data)
     moves->purse -= room;
     MYCO_METRIC_ADD(copy->core->env->metrics, MOVED_BYTES, room);
     return room;
+}
+
+/* ── reports ── */
+
+static const char *name_of(const struct myco_core *core, uint64_t node)
+{
+    const struct myco_member_record *member = myco_state_member(core->state, node);
+    return member ? member->name : "";
+}
+
+/* Returns the number of entries that it has packed. */
+static uint32_t pack_obstacles(struct core_hypha *copy, const struct myco_septum_record *septum,
+    struct myco_ledger *ledger, msgpack_packer *pack)
+{
+    struct myco_copying moves[2 * MYCO_COPIES_MAX];
+    struct myco_err err = {0};
+    size_t move_count = myco_hypha_copying(copy->hypha, moves, 2 * MYCO_COPIES_MAX);
+    uint32_t count = 0;
+    for (const struct myco_copying *move = moves; move < moves + move_count; move++) {
+        if (!move->throttles && !move->restarts) continue;
+        msgpack_pack_map(pack, 7);
+        myco_pack_key_str(pack, "septum", septum->name);
+        myco_pack_key_u64(pack, "hypha", copy->index);
+        myco_pack_key_str(pack, "reason", move->throttles ? "throttles" : "restarts");
+        myco_pack_key_str(pack, "to", name_of(copy->core, move->node));
+        myco_pack_key_u64(pack, "write_rate", move->write_rate);
+        myco_pack_key_u64(pack, "send_rate", move->send_rate);
+        myco_pack_key_u64(pack, "restarts", move->restarts);
+        count++;
+    }
+    if (myco_ledger_replace(ledger, septum, copy->index, 0, &err) == 0) return count;
+    msgpack_pack_map(pack, 4);
+    myco_pack_key_str(pack, "septum", septum->name);
+    myco_pack_key_u64(pack, "hypha", copy->index);
+    myco_pack_key_str(pack, "reason", "no_space");
+    myco_pack_key_str(pack, "message", err.message);
+    return count + 1;
+}
+
+void core_moves_pack_obstacles(struct myco_core *core, msgpack_packer *pack)
+{
+    struct myco_ledger ledger = {.council = core->council};
+    struct myco_buf entries = {0};
+    msgpack_packer inner;
+    uint32_t count = 0;
+    myco_pack_init(&inner, &entries);
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+        const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
+        if (septum && myco_hypha_set(copy->hypha)->primary == core->identity.id)
+            count += pack_obstacles(copy, septum, &ledger, &inner);
+    }
+    msgpack_pack_array(pack, entries.failed ? 0 : count);
+    if (count && !entries.failed) pack->callback(pack->data, (char *)entries.data, entries.size);
+    myco_buf_free(&entries);
+    myco_ledger_free(&ledger);
+}
+
+void core_move_lags(const struct myco_copying *move, void *data)
+{
+    const struct core_hypha *copy = data;
+    const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
+    MYCO_WARN(copy->core->env->log, "mycel",
+        move->throttles
+            ? "writes to a shard are being slowed down, because its new replica cannot receive "
+              "them any faster"
+            : "the copy of a shard starts again, because the replica was interrupted or fell too "
+              "far behind",
+        "septum=%s hypha=%u to=%s written_bytes_per_s=%llu sent_bytes_per_s=%llu restarts=%u",
+        septum ? septum->name : "", copy->index, name_of(copy->core, move->node),
+        (unsigned long long)move->write_rate, (unsigned long long)move->send_rate, move->restarts);
 }
 
 void core_move_forget(struct core_hypha *copy)

@@ -163,14 +163,36 @@ static void on_tick(struct world *world, struct event *event)
     if (node->hypha == NULL || node->generation != event->x) return;
     world_at(world, 100 * MS, on_tick, event->node)->x = event->x;
     myco_domain_poll(node->domain);
+    node->copy_room = world->copy_room;
     if (!myco_hypha_idle(node->hypha)) myco_hypha_tick(node->hypha);
+}
+
+static size_t copy_room(void *data)
+{
+    struct node *node = data;
+    size_t room = node->world->copy_room ? node->copy_room : SIZE_MAX;
+    node->copy_room = 0;
+    return room;
+}
+
+static bool has_old_members(void *data)
+{
+    return ((struct node *)data)->world->old_members;
+}
+
+static void copy_lags(const struct myco_copying *copy, void *data)
+{
+    struct node *node = data;
+    node->lag_reports++;
+    node->lag_report = *copy;
 }
 
 static void node_boot(struct world *world, unsigned index)
 {
     struct node *node = &world->nodes[index];
     struct myco_hypha_effects effects = {world__send, world__journal, world__complete,
-        world__propose, world__replaced, world__committed, node};
+        world__propose, world__replaced, world__committed, node, .copy_room = copy_room,
+        .has_old_members = has_old_members, .copy_lags = copy_lags};
     node->generation++;
     node->seen = 0;
     node->served = false;

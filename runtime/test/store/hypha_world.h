@@ -48,6 +48,9 @@ struct node {
     /* counters */
     unsigned proposals[2], replaced, sent[16], sent_bulk;
     uint64_t proposed_node;
+    size_t copy_room; /* that is left */
+    unsigned lag_reports;
+    struct myco_copying lag_report; /* the last one */
 };
 
 struct link {
@@ -103,6 +106,9 @@ struct world {
     bool managed;     /* consensus replaces primaries, adds members */
     bool chaos;       /* sends and journals fail now and then */
     bool no_replaced; /* no snapshot is made when a copy was taken in */
+    bool old_members; /* Copies and snapshots are images, as during a rolling upgrade. */
+    uint64_t byte_ns; /* how long a byte occupies its lane; 0: links have no limit */
+    size_t copy_room; /* what copies may send in each 100 ms; 0: no limit */
     bool no_refusals; /* proposals wait: see world_answer */
     struct event *proposal;
     void (*on_taken)(struct world *world, unsigned proposer, unsigned node); /* an EXPAND was */

@@ -47,6 +47,7 @@ int world__send(uint64_t to, bool bulk, struct myco_buf *payload, void *data)
     uint64_t delay_ns = 50000 + world_random(world, 500000) + payload->size; /* 1 ns for a byte */
     if (world__chance(world, 1)) delay_ns += world_random(world, 20 * MS);
     if (*due_ns < world->now_ns + delay_ns) *due_ns = world->now_ns + delay_ns;
+    *due_ns += payload->size * world->byte_ns;
     struct event *event = world_at(world, *due_ns - world->now_ns, on_message, other);
     event->other = from;
     event->x = link->connection;
@@ -203,7 +204,13 @@ void world_snapshot(struct world *world, unsigned index)
     struct event *event = world_at(world, MS + world_random(world, 30 * MS), on_snapshot, index);
     event->x = node->sequence;
     event->y = node->generation;
-    myco_hypha_save(node->hypha, &event->bytes);
+    struct myco_feed *feed = world->old_members ? NULL : myco_feed_save(node->hypha, &event->bytes);
+    bool whole = false;
+    if (feed == NULL)
+        myco_hypha_save(node->hypha, &event->bytes);
+    else if (myco_feed_read(feed, SIZE_MAX, &event->bytes, &whole) != 0 || !whole)
+        event->bytes.failed = true;
+    myco_feed_free(feed);
 }
 
 /* The crash keeps what was durable, and perhaps some more of it. */

@@ -155,9 +155,10 @@ static void until_copying(struct world *world)
     }
 }
 
-static void test_copy(void)
+static void test_copy(bool old_members)
 {
     struct world *world = big(700 * 1000);
+    world->old_members = old_members;
     join(world, 1);
     unsigned before = world->nodes[0].sent_bulk;
     struct myco_table *table = myco_hypha_table(world->nodes[1].hypha);
@@ -165,8 +166,8 @@ static void test_copy(void)
     world->nodes[1].journal_error = MYCO_EFULL; /* it takes its time, and writes go on */
     for (unsigned i = 0; i < 20; i++) {
         const struct myco__member *member = world->nodes[0].hypha->members[0];
-        uint64_t flying = member->copy_sent - member->copy_acked;
-        if (flying > MYCO__PIECES_MAX * MYCO__PIECE_SIZE_MAX) {
+        uint64_t flying = member->copy.sent - member->copy.acked;
+        if (flying > MYCO__WINDOW_SIZE + MYCO__PIECE_SIZE_MAX) {
             world_violation(world, "too much in flight");
         }
         world_put(world, 0, i % 2);
@@ -176,10 +177,11 @@ static void test_copy(void)
     unsigned greeted = world->nodes[0].sent[MYCO__HELLO];
     world_run(world, 300);
     unsigned pieces = world->nodes[0].sent_bulk - before;
-    ok(pieces >= 22 && pieces < 40, "5.6 MB are sent in pieces: %u", pieces);
+    ok(pieces >= 64 && pieces < 160, "5.6 MB are sent in pieces: %u", pieces);
     ok(myco_hypha_table(world->nodes[1].hypha) != table, "the table was swapped at the end");
     world_run(world, 1000);
-    ok(world->nodes[0].hypha->members[0]->image == NULL, "the primary's image is gone");
+    ok(world->nodes[0].hypha->members[0]->copy.pieces.data == NULL,
+        "the primary has freed the copy");
     is_int(world->copies, 1, "it was sent once, though writes went on");
     is_int(world->nodes[0].sent[MYCO__HELLO], greeted, "in one session");
     check_end(world, "copy");
@@ -415,7 +417,8 @@ int main(void)
     test_cut();
     test_cut_epochs();
     test_tail_or_copy();
-    test_copy();
+    test_copy(false);
+    test_copy(true);
     test_copy_durable();
     test_copy_crash();
     test_journal_full();

@@ -178,6 +178,9 @@ static void run_seed(uint64_t seed, struct sums *sums)
     world->name = "random";
     world->options.tail_size_max = seed % 2 ? 2000 : 0;
     world->options.pending_size_max = seed % 5 ? 0 : 300000;
+    world->options.backlog_size_max = seed % 7 < 3 ? 20000 : 0;
+    world->copy_room = seed % 7 % 2 ? 100000 : 0;
+    world->old_members = seed % 11 == 0;
     world_start(world, seed % 4 != 0);
     world->managed = world->chaos = true;
     world->on_taken = on_taken;

@@ -1,0 +1,197 @@
+/* A new member under steady writes, on a link of limited speed, with small limits. Catches: a copy that
+ * starts again, or whose memory grows with the writes; writes that are slowed although the link has
+ * room, or by the pace of moves; a slow link that is not reported; a member that falls behind again
+ * after its copy; a stalled member that blocks writes, or whose restart is silent; a receiver that
+ * queues without limit for its disk; a feed that cannot be recovered from the journal. */
+#include "tap.h"
+
+#include "hypha_world.h"
+
+#define KEYS       400u
+#define VALUE_SIZE 10000u
+#define BACKLOG    500000u
+#define FAST_NS    200 /* for a byte: 5 MB/s */
+
+static struct {
+    unsigned interval_ms; /* between writes; 0: they have stopped */
+    bool inserts, edits;  /* new keys, or fields of one hash; otherwise keys are overwritten */
+    unsigned accepted, rejected;
+    size_t memory_max;
+} load;
+
+static int write_one(struct world *world, unsigned number)
+{
+    static const char value[VALUE_SIZE];
+    struct myco_buf edits = {0};
+    struct myco__element element = {
+        myco_bytes(&number, sizeof(number)), myco_bytes(value, sizeof(value))};
+    struct myco_write write = {.op = MYCO_OP_PUT, .key = element.key, .value = element.value};
+    uint64_t token = world_write(world, 0, (struct myco_write){.op = MYCO_OP_GROUP}, 0, 0);
+    world->ops[token - 1].outcome = OUTCOME_NONE;
+    if (load.edits) {
+        myco_edits_begin(&edits, MYCO_TYPE_HASH);
+        myco_edit_put(&edits, &element);
+        write = (struct myco_write){
+            .op = MYCO_OP_EDIT, .key = myco_str("hash"), .value = myco_buf_as_slice(&edits)};
+    }
+    int rc = myco_hypha_write(world->nodes[0].hypha, &write, token);
+    myco_buf_free(&edits);
+    return rc;
+}
+
+static void on_write(struct world *world, struct event *event)
+{
+    const struct myco_hypha *hypha = world->nodes[0].hypha;
+    (void)event;
+    if (load.interval_ms == 0) return;
+    unsigned key = load.inserts ? KEYS + load.accepted : (unsigned)world_random(world, KEYS);
+    if (write_one(world, key) == 0)
+        load.accepted++;
+    else
+        load.rejected++;
+    size_t memory = hypha->log.applied_size;
+    if (hypha->member_count > 0) memory += hypha->members[0]->copy.pieces.size;
+    if (memory > load.memory_max) load.memory_max = memory;
+    world_at(world, load.interval_ms * MS, on_write, 0);
+}
+
+/* Node 0 has 4 MB, and node 1 joins while writes arrive. */
+static struct world *begin(enum myco_level level, uint64_t byte_ns, unsigned interval_ms)
+{
+    struct world *world = world_new(2, level, 5);
+    world->unjudged = true;
+    world->options.pending_size_max = BACKLOG;
+    world->options.backlog_size_max = BACKLOG;
+    world_start(world, false);
+    world_run(world, 100);
+    for (unsigned key = 0; key < KEYS; key++) {
+        while (write_one(world, key) != 0) world_run(world, 10);
+    }
+    world_run(world, 100);
+    world->byte_ns = byte_ns;
+    world->set.joining[world->set.joining_count++] = (struct myco_holder){2, 1};
+    world->set.version++;
+    world_configure(world);
+    load.interval_ms = interval_ms;
+    world_at(world, 0, on_write, 0);
+    return world;
+}
+
+static bool is_in_sync(struct world *world)
+{
+    return world->set.in_sync_count == 2;
+}
+
+static void end(struct world *world, const char *what)
+{
+    load.interval_ms = 0;
+    world_until(world, world_settled, 30000);
+    world_run(world, 2000);
+    ok(world_equal(world) && world->violations == 0, "%s: the replicas are equal", what);
+    world_free(world);
+    memset(&load, 0, sizeof(load));
+}
+
+static void check_copy(struct world *world, const char *what)
+{
+    ok(world_until(world, is_in_sync, 60000), "%s: the member gets in sync", what);
+    ok(world->copies == 1 && world->nodes[0].lag_report.restarts == 0, "%s: with one copy", what);
+    ok(load.memory_max < 2 * MYCO__WINDOW_SIZE + 3 * BACKLOG,
+        "%s: the primary held %zu bytes at most", what, load.memory_max);
+}
+
+/* 3.3 MB/s of writes, and the pace of moves alone would take 40 s. */
+static void test_fast_link(const char *what)
+{
+    struct world *world = begin(MYCO_LEVEL_DISK, FAST_NS, 3);
+    world->copy_room = 10000;
+    check_copy(world, what);
+    ok(load.accepted * VALUE_SIZE > 8 * BACKLOG, "%s: after %u writes", what, load.accepted);
+    is_int(load.rejected, 0, "%s: none was slowed down", what);
+    end(world, what);
+}
+
+/* 10 MB/s of writes on a link of 0.5 MB/s. */
+static void test_slow_link(enum myco_level level)
+{
+    struct world *world = begin(level, 10 * FAST_NS, 1);
+    const struct myco_copying *report = &world->nodes[0].lag_report;
+    check_copy(world, "slow link");
+    ok(load.rejected > load.accepted && load.accepted > KEYS, "writes are slowed, and continue");
+    ok(world->nodes[0].lag_reports > 0 && report->throttles && report->restarts == 0,
+        "that is reported");
+    ok(report->send_rate > 400000 && report->send_rate < 600000 && report->write_rate > 0,
+        "with the rates: %llu and %llu", (unsigned long long)report->write_rate,
+        (unsigned long long)report->send_rate);
+    end(world, "slow link");
+}
+
+/* Each piece takes longer than the time after which a silent member is given up. */
+static void test_crawling_link(void)
+{
+    struct world *world = begin(MYCO_LEVEL_DISK, 200 * FAST_NS, 0);
+    ok(world_until(world, is_in_sync, 300000), "a copy at 25 kB/s ends");
+    is_int(world->nodes[0].lag_reports, 0, "without a restart");
+    end(world, "crawling link");
+}
+
+static void test_stalled_member(void)
+{
+    struct world *world = begin(MYCO_LEVEL_DISK, FAST_NS, 3);
+    struct node *member = &world->nodes[1];
+    world_run(world, 300);
+    member->frozen = true;
+    world_run(world, 3000);
+    size_t waiting = 0;
+    for (size_t i = 0; i < member->entry_count; i++)
+        if (member->entries[i].sequence > member->durable) waiting += member->entries[i].bytes.size;
+    ok(waiting < 2 * MYCO__WINDOW_SIZE, "%zu bytes wait for a disk that hangs", waiting);
+    load.rejected = 0;
+    world_run(world, 3000);
+    is_int(load.rejected, 0, "a stalled member holds up no writes");
+    member->frozen = false;
+    ok(world_until(world, is_in_sync, 60000), "it gets in sync when it continues");
+    is_int(world->nodes[0].lag_report.restarts, 1, "and the restart of its copy is reported");
+    end(world, "stalled member");
+}
+
+static void test_recovery(void)
+{
+    load.edits = true;
+    struct world *world = begin(MYCO_LEVEL_DISK, FAST_NS, 3);
+    world->no_replaced = true; /* The journal keeps the feed. */
+    world->managed = true;
+    world_run(world, 500);
+    ok(world->nodes[1].hypha->staging != NULL, "a member is in the middle of a feed");
+    load.interval_ms = 0;
+    world_crash(world, 1);
+    world_boot(world, 1);
+    is_int(myco_table_count(world->nodes[1].hypha->table), 0, "after a crash, none of it counts");
+    world_run(world, 300);
+    load.interval_ms = 3;
+    world_at(world, 0, on_write, 0);
+    ok(world_until(world, is_in_sync, 60000), "the next feed completes");
+    load.interval_ms = 0;
+    world_run(world, 1000);
+    uint64_t copies = world->copies;
+    world_crash(world, 1);
+    world_boot(world, 1);
+    world_run(world, 3000);
+    is_int(world->copies, copies, "and is recovered from the journal");
+    end(world, "recovery");
+}
+
+int main(void)
+{
+    test_fast_link("overwrites");
+    load.inserts = true;
+    test_fast_link("inserts");
+    load.edits = true;
+    test_fast_link("one large hash");
+    test_slow_link(MYCO_LEVEL_DISK);
+    test_slow_link(MYCO_LEVEL_MEMORY);
+    test_crawling_link();
+    test_stalled_member();
+    test_recovery();
+    return plan_done();
+}

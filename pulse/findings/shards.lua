@@ -1,5 +1,7 @@
 -- Rules of `pulse doctor` for shards (hyphae): availability, replication and failed operations.
 
+local text <const> = require "mycorrizal.text"
+
 ---@type pulse.rules
 local M <const> = { node = {}, cluster = {} }
 
@@ -137,6 +139,42 @@ function M.cluster.under_replicated(report, facts)
   if not next(shards) then return end
   report("warning", ("%s have too few in-sync replicas"):format((summarize(shards, shard_counts(facts)))),
     "wait until the shards are replicated. If the cluster has too few nodes, start or add nodes")
+end
+
+-- Returns what the primaries report about new replicas. A node of an older version reports nothing.
+local function replication_obstacles(facts)
+  local list = {}
+  for _, node in ipairs(facts.nodes) do
+    local found = node.health and node.health.replication or {}
+    table.move(found, 1, #found, #list + 1, list)
+  end
+  return list
+end
+
+function M.cluster.replica_no_space(report, facts)
+  local shards, message = {}, nil
+  for _, obstacle in ipairs(replication_obstacles(facts)) do
+    if obstacle.reason == "no_space" then
+      shards[obstacle.septum], message = (shards[obstacle.septum] or 0) + 1, message or obstacle.message
+    end
+  end
+  if not message then return end
+  local cause, remedy = message:match "^(.*): (.*)$"
+  report("warning", ("%s need a new replica, and no node has space for one: %s"):format(
+    summarize(shards, shard_counts(facts)), cause), remedy)
+end
+
+function M.cluster.replica_too_slow(report, facts)
+  for _, copy in ipairs(replication_obstacles(facts)) do
+    if copy.reason ~= "no_space" then
+      local effect = copy.reason == "throttles" and "slows down its writers"
+        or ("has started again %d times"):format(copy.restarts)
+      report("warning", ("%s: the copy of hypha %d to %s %s. Writes arrive at %sB/s, and %s receives %sB/s"):format(
+        copy.septum, copy.hypha, copy.to, effect, text.show_count(copy.write_rate, 1024), copy.to,
+        text.show_count(copy.send_rate, 1024)),
+        ("check the network and the disk of %s, or write less until the replica is in sync"):format(copy.to))
+    end
+  end
 end
 
 local FAILURE_ADVICE <const> = {

@@ -168,6 +168,17 @@ describe("pulse doctor", function()
     assert.equal("start b (127.0.0.1:7002), c", found[1].advice)
   end)
 
+  it("gives both rates of a copy that cannot keep up", function()
+    local facts = healthy()
+    local copy = { septum = "carts", hypha = 0, to = "c", write_rate = 8 << 20, send_rate = 2 << 20, restarts = 2 }
+    facts.nodes[1].health = { unavailable = {}, failures = {}, replication = { copy } }
+    for reason, effect in pairs { throttles = "slows down its writers", restarts = "has started again 2 times" } do
+      copy.reason = reason
+      assert.equal(("carts: the copy of hypha 0 to c %s. Writes arrive at 8.0MB/s, and c receives 2.0MB/s")
+        :format(effect), diagnosis.findings(facts)[1].finding)
+    end
+  end)
+
   it("never advises to recover: who is away may live", function()
     local facts = healthy()
     facts.voters.leader = nil

@@ -32,6 +32,16 @@ describe("a septum", function()
     end)
   end)
 
+  it("does not count expired keys among many that have a TTL", function()
+    local many <const>, items <const> = assert(node.mycel:septum("many", { hyphae = 1 })), {}
+    for i = 1, 5000 do items["k" .. i] = 1 end
+    assert(many:put_many(items, { ttl = "1h" }))
+    assert.equal(5000, many:count())
+    assert(many:put("brief", 1, { ttl = "1ms" }))
+    helper.wait_until("the key to expire", 20, function() return many:get "brief" == nil end)
+    assert.equal(5000, many:count())
+  end)
+
   it("gives nil alone for what is not there", function()
     local value, message = septum:get("nobody")
     assert.is_nil(value)

@@ -13,6 +13,7 @@
 #include "core/serve/backlog.h"
 #include "core/serve/hot_keys.h"
 #include "core/serve/key_update.h"
+#include "core/serve/maintenance.h"
 #include "core/serve/serve.h"
 #include "core/serve/table_scan.h"
 #include "core/serve/value_compression.h"
@@ -376,10 +377,12 @@ static uint64_t count_keys(const struct core_hypha *copy, struct myco_slice pref
 int core_serve_count(
     struct core_hypha *copy, struct myco_slice prefix, const struct core_token *token)
 {
-    bool needs_reading = prefix.size || myco_table_expires(myco_hypha_table(copy->hypha));
+    bool needs_reading = prefix.size || core_expire_is_due(copy);
     if (needs_reading && core_pass_needed(copy))
         return core_pass_start(copy, &(struct core_pass_query){.prefix = prefix}, token);
-    token->answered(token, &(struct myco_result){.message = "", .count = count_keys(copy, prefix)});
+    uint64_t count =
+        needs_reading ? count_keys(copy, prefix) : myco_table_count(myco_hypha_table(copy->hypha));
+    token->answered(token, &(struct myco_result){.message = "", .count = count});
     return 0;
 }
 

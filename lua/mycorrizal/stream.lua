@@ -8,6 +8,7 @@ local known <const> = require "mycorrizal.unknown_options"
 local lists <const> = require "mycorrizal.list_argument"
 local msgpack <const> = require "mycorrizal.msgpack"
 local mycel <const> = require "mycorrizal.mycel"
+local partitions <const> = require "mycorrizal.stream_partitions"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local traces <const> = require "mycorrizal.traces"
@@ -241,12 +242,9 @@ end
 ---@return string? message
 ---@return string? code The error code is ENOTFOUND if the reader or group does not exist.
 function Stream:forget(reader)
-  local parts, message, code = self:look()
-  if not parts then return nil, message, code end
   local found
-  for _, part in ipairs(parts) do
-    local done
-    done, message, code = task.await(core.stream_forget, self.handle, reader, part.partition, 0)
+  for partition = 0, partitions.count(self) - 1 do
+    local done, message, code = task.await(core.stream_forget, self.handle, reader, partition, 0)
     if not done and code ~= "ENOTFOUND" then return nil, message, code end
     found = found or done
   end

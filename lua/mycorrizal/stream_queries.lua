@@ -4,6 +4,7 @@ local consumers <const> = require "mycorrizal.consumer"
 local core <const> = require "mycorrizal.core"
 local known <const> = require "mycorrizal.unknown_options"
 local msgpack <const> = require "mycorrizal.msgpack"
+local partitions <const> = require "mycorrizal.stream_partitions"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -81,11 +82,11 @@ return function(methods)
   function Stream:count_subjects(query)
     check_subjects(query)
     query = query or {}
-    local parts <const>, message <const>, code <const> = self:look()
-    if not parts then return nil, message, code end
-    local part <const>, counts <const> = parts[(query.partition or 0) + 1], {}
+    local part <const>, message <const>, code <const> = partitions.one(self, query.partition or 0)
+    if not part then return nil, message, code end
+    local counts <const> = {}
     local page <const> = {
-      partition = query.partition, filter = query.filter, timeout = query.timeout, latest_at = part and part.last,
+      partition = query.partition, filter = query.filter, timeout = query.timeout, latest_at = part.last,
     }
     while true do
       local total <const>, packed <const>, first <const> = run(self, "subjects", page)

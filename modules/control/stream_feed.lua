@@ -3,6 +3,7 @@
 --
 --     id: 12,7        the next ones are 12 of partition 0 and 7 of partition 1
 
+local partitions <const> = require "mycorrizal.stream_partitions"
 local pass <const> = require "control.route_authorization"
 local task <const> = require "mycorrizal.task"
 
@@ -80,7 +81,7 @@ function M.answer(node, feeds, who, request)
   return pass.through(node, who, "replay", args, function()
     local stream <const>, message, code = node.cytoplasm:stream(args.stream)
     if not stream then return nil, message, code end
-    local parts <const>, why, which = stream:look()
+    local parts <const>, why, which = partitions.all(stream)
     if not parts then return nil, why, which end
     local places <const>, wrong, number = places_of(request, parts)
     if not places then return nil, wrong, number end

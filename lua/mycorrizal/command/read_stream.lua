@@ -1,11 +1,14 @@
 -- Reads the stored messages of a stream, partition by partition.
 
+local partitions <const> = require "mycorrizal.stream_partitions"
+
 -- Calls each(msg) for what a partition keeps now; each returns false to end it.
 local function read_part(stream, part, options, each)
   local from = options.from
   repeat
     local page, message, code = stream:read {
       partition = part.partition, from = from, since = not from and options.since or nil, bytes = options.bytes,
+      count = options.page,
     }
     if not page then return nil, message, code end
     for _, msg in ipairs(page) do
@@ -21,7 +24,7 @@ local function read_all(context, name, options, each)
   local stream, message, code = context.node.cytoplasm:stream(name)
   if not stream then return nil, message, code end
   local parts
-  parts, message, code = stream:look()
+  parts, message, code = partitions.all(stream)
   if not parts then return nil, message, code end
   for _, part in ipairs(parts) do
     local more

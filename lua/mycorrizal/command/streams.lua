@@ -5,6 +5,7 @@ local task <const> = require "mycorrizal.task"
 
 local FENCE <const> = require("mycorrizal.command.flags").fence
 local JSON <const> = require("mycorrizal.command.flags").json
+local PAGE_MAX <const> = 1024 -- messages of one read
 local FOLLOW_MS <const> = 1000
 
 -- ── Looking ──
@@ -131,6 +132,8 @@ local function replay(context, args, flags)
   end
   local seen, failure = 0, nil
   local options = { from = flags.from, since = flags.since, bytes = flags.to ~= nil }
+  -- The message after the last one ends the replay.
+  if flags.count and flags.count < PAGE_MAX then options.page = math.max(flags.count, 0) + 1 end
   local ok, message, code = read_all(context, args.stream, options, function(msg)
     if flags.count and seen >= flags.count then return false end
     seen = seen + 1

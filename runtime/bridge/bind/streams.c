@@ -413,6 +413,13 @@ static int stream_look_group(lua_State *L)
         call);
 }
 
+/* stream_partitions(stream): their number, or 0 if the stream was deleted. */
+static int stream_partitions(lua_State *L)
+{
+    lua_pushinteger(L, myco_stream_partitions(check_stream(L, 1)));
+    return 1;
+}
+
 /* stream_subjects(stream, patterns with spaces between, timeout_ms, callback) */
 static int stream_subjects(lua_State *L)
 {
@@ -622,4 +629,4 @@ const luaL_Reg myco__bind_streams[] = {{"stream", stream_open}, {"stream_publish
     {"stream_pointer", stream_pointer}, {"stream_settle", stream_settle},
     {"settle", consumer_settle}, {"stream_seek", stream_seek},
     {"stream_forget_owned", stream_forget_owned}, {"stream_look_group", stream_look_group},
-    {"consumer_pointer", consumer_pointer}, {NULL, NULL}};
+    {"consumer_pointer", consumer_pointer}, {"stream_partitions", stream_partitions}, {NULL, NULL}};

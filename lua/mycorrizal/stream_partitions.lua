@@ -1,0 +1,43 @@
+-- Describes the partitions of a stream without their consumer groups. Unlike stream:look(), the cost does not depend on
+-- the number of groups.
+
+local core <const> = require "mycorrizal.core"
+local msgpack <const> = require "mycorrizal.msgpack"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+--- Returns the number of partitions. A deleted stream has one, so that a call on it reports the deletion.
+---@param stream table A myco.stream, whose private handle is used.
+---@return integer
+function M.count(stream) return math.max(core.stream_partitions(stream.handle), 1) end
+
+--- Returns one entry of stream:look().
+---@param stream table A myco.stream, whose private handle is used.
+---@param partition integer
+---@return table?
+---@return string? message
+---@return string? code
+function M.one(stream, partition)
+  local bytes <const>, message <const>, code <const> =
+    task.await(core.stream_look_group, stream.handle, nil, partition, 0)
+  if not bytes then return nil, message, code end
+  return (msgpack.unpack(bytes))
+end
+
+--- Returns all entries of stream:look().
+---@param stream table A myco.stream, whose private handle is used.
+---@return table[]?
+---@return string? message
+---@return string? code
+function M.all(stream)
+  local parts <const> = {}
+  for i = 1, M.count(stream) do
+    local message, code
+    parts[i], message, code = M.one(stream, i - 1)
+    if not parts[i] then return nil, message, code end
+  end
+  return parts
+end
+
+return M

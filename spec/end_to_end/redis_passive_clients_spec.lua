@@ -42,7 +42,7 @@ describe("passive Redis clients on three nodes", function()
   local function is_invalidated_by(client, commands)
     local replies, is_invalidated = 0, false
     client:send(table.concat(commands, "\n") .. "\n")
-    while replies < #commands or client.buffer ~= "" do
+    while replies < #commands or client:has_unread() do
       if client:read():find "^>" then is_invalidated = true else replies = replies + 1 end
     end
     return is_invalidated

@@ -8,6 +8,7 @@ local M <const> = {}
 ---@class spec.resp
 ---@field private connection any
 ---@field private buffer string
+---@field private at integer the first unread byte of `buffer`
 local Client <const> = {}
 Client.__index = Client
 Client.__close = function(self) self:close() end
@@ -15,7 +16,7 @@ Client.__close = function(self) self:close() end
 ---@param address string
 ---@return spec.resp
 function M.connect(address)
-  return (setmetatable({ connection = assert(stream.connect(address)), buffer = "" }, Client))
+  return (setmetatable({ connection = assert(stream.connect(address)), buffer = "", at = 1 }, Client))
 end
 
 function Client:close() self.connection:close() end
@@ -54,19 +55,18 @@ function Client:send(bytes) return self.connection:write(bytes) end
 local function more(self)
   local bytes <const> = self.connection:read()
   if not bytes then error("the server hung up", 0) end
-  self.buffer = self.buffer .. bytes
+  self.buffer, self.at = self.buffer:sub(self.at) .. bytes, 1
 end
 
 local function take(self, size)
-  while #self.buffer < size do more(self) end
-  local bytes <const> = self.buffer:sub(1, size)
-  self.buffer = self.buffer:sub(size + 1)
-  return bytes
+  while #self.buffer < self.at + size - 1 do more(self) end
+  self.at = self.at + size
+  return self.buffer:sub(self.at - size, self.at - 1)
 end
 
 local function line(self)
-  while not self.buffer:find("\r\n", 1, true) do more(self) end
-  return take(self, self.buffer:find("\r\n", 1, true) + 1):sub(1, -3)
+  while not self.buffer:find("\r\n", self.at, true) do more(self) end
+  return take(self, self.buffer:find("\r\n", self.at, true) + 2 - self.at):sub(1, -3)
 end
 
 local function read(self)
@@ -117,6 +117,10 @@ function Client:line()
   return task.deadline(10, line, self) or error("no reply", 2)
 end
 
+--- Whether more input has been read from the socket.
+---@return boolean
+function Client:has_unread() return self.at <= #self.buffer end
+
 --- Sends a command, and returns its reply.
 ---@param ... string|integer
 ---@return string
@@ -131,7 +135,7 @@ end
 ---@return boolean
 function Client:is_over()
   return task.deadline(10, function()
-    while self.connection:read() do self.buffer = "" end
+    while self.connection:read() do self.buffer, self.at = "", 1 end
     return true
   end) == true
 end

@@ -118,3 +118,8 @@ if(MYCO_TESTS)
   # What was acknowledged at level object survives the loss of all nodes at any instant.
   add_test(NAME sim_object COMMAND mycorrizal sim --object --seeds 8 --seconds 9 --quiet --no-lua)
 endif()
+
+# The node that scripts/bench/cost measures. It needs the headers of Valgrind.
+if(MYCO_TESTS)
+  myco_program(bench_cost EXCLUDE_FROM_ALL scripts/bench/cost.d/host.c scripts/bench/cost.d/c_operations.c)
+endif()

@@ -6,6 +6,7 @@
 
 package.path = "./?.lua;scripts/bench/?.lua;" .. package.path
 
+local callgrind <const> = require "callgrind"
 local helper <const> = require "spec.support.helper"
 local resp <const> = require "spec.support.resp"
 local servers <const> = require "redis_server"
@@ -17,18 +18,10 @@ local SAMPLES <const>, PIPELINE <const>, KEYS <const> = 3, 16, 1000
 local RENAMES <const> = 200 -- per sample, so that one extra iteration of the node's loop does not matter
 local RENAME_AND_BACK <const> = resp.command { "rename", "large", "new" } .. resp.command { "rename", "new", "large" }
 
--- Callgrind counts each byte of a `rep movsb` as an instruction. How much realloc() copies depends on the layout of the
--- heap, and so on timing, which changed the count of LRANGE by half. These settings make glibc use vector instructions.
-local TUNABLES <const> =
-  "GLIBC_TUNABLES=glibc.cpu.x86_rep_movsb_threshold=0x40000000:glibc.cpu.x86_rep_stosb_threshold=0x40000000"
-
 -- Callgrind writes its counters to a new file whenever the node enters the function of LCS, which no workload uses.
-local function callgrind(folder)
-  return {
-    "env", TUNABLES,
-    "valgrind", "--tool=callgrind", "--callgrind-out-file=" .. folder .. "/counts", "--dump-before=redis_do_lcs",
-    "--toggle-collect=run_timers", "--collect-atstart=yes", "--dump-line=no",
-  }
+local function under_callgrind(folder)
+  return callgrind.command(folder,
+    { "--dump-before=redis_do_lcs", "--toggle-collect=run_timers", "--collect-atstart=yes" })
 end
 
 local Counter <const> = {}
@@ -39,7 +32,7 @@ function Counter:__close() self.server:__close() end
 local function start(kind)
   -- A node under callgrind is too slow for the default lease and slow log threshold.
   local self <const> = setmetatable({ dumps = 0 }, Counter)
-  self.server = servers.node(kind, { wrapper = callgrind, lease = "10s" })
+  self.server = servers.node(kind, { wrapper = under_callgrind, lease = "10s" })
   self.server:ask("config", "set", "slowlog-log-slower-than", 10000000)
   return self
 end
@@ -48,8 +41,7 @@ end
 function Counter:take()
   self.server:ask("lcs", "no-key", "no-key")
   self.dumps = self.dumps + 1
-  local file <close> = assert(io.open(("%s/counts.%d"):format(self.server.folder, self.dumps)))
-  return tonumber((assert(file:read("a"):match "\ntotals: (%d+)", "callgrind wrote no total")))
+  return callgrind.total(callgrind.take_dump(self.server.folder, self.dumps))
 end
 
 -- Returns the instructions per command of `run`, which returns its number of commands. `prepare` is not counted.

@@ -1,0 +1,64 @@
+/* A program with an embedded node, which scripts/bench/cost runs under callgrind:
+ *
+ *     bench_cost DIRECTORY CONFIGURATION SIZE
+ *
+ * It runs the commands on its standard input, and acknowledges each with a line. */
+#include <signal.h>
+#include <string.h>
+#include <valgrind/callgrind.h>
+
+#include "../bench.h"
+#include "c_operations.h"
+
+/* A node under callgrind is too slow for the default lease and timeout. */
+#define TIMEOUT_MS 60000
+
+static void on_log(
+    int level, const char *subsystem, const char *message, const char *fields, void *data)
+{
+    (void)level, (void)data;
+    fprintf(stderr, "%s: %s %s\n", subsystem, message, fields);
+}
+
+static struct myco *open_node(const char *directory, const char *configuration)
+{
+    struct myco_options options = MYCO_OPTIONS_INIT;
+    struct myco_err err = {0};
+    struct myco *node;
+    char data[256];
+    snprintf(data, sizeof data, "%s/data", directory);
+    options.name = "cost";
+    options.listen = "127.0.0.1:0";
+    options.data = data;
+    options.config = configuration;
+    options.lease_ms = options.timeout_ms = TIMEOUT_MS;
+    options.no_nap = 1;
+    options.log = on_log;
+    if (myco_open(&node, &options, &err) || myco_wait_ready(node, TIMEOUT_MS, &err))
+        fail(err.message);
+    return node;
+}
+
+int main(int argc, char **argv)
+{
+    char line[64];
+    if (argc != 4) fail("usage: bench_cost DIRECTORY CONFIGURATION SIZE");
+    signal(SIGPIPE, SIG_IGN);
+    struct myco *node = open_node(argv[1], argv[2]);
+    while (fgets(line, sizeof line, stdin)) {
+        line[strcspn(line, "\n")] = '\0';
+        if (strcmp(line, "start") == 0) {
+            c_operations_open(node, (unsigned)strtoul(argv[3], NULL, 10));
+            CALLGRIND_START_INSTRUMENTATION;
+        } else if (strcmp(line, "zero") == 0) {
+            CALLGRIND_ZERO_STATS;
+        } else if (strcmp(line, "dump") == 0) {
+            CALLGRIND_DUMP_STATS;
+        } else {
+            c_operations_run(line);
+        }
+        if (write(STDOUT_FILENO, "\n", 1) != 1) fail("cannot write to the standard output");
+    }
+    myco_close(node);
+    return 0;
+}

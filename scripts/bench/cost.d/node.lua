@@ -1,0 +1,168 @@
+-- A node under callgrind, and the cost of what it does.
+
+local callgrind <const> = require "callgrind"
+local cluster <const> = require "spec.support.cluster"
+local helper <const> = require "spec.support.helper"
+local socket <const> = require "mycorrizal.io.socket"
+local task <const> = require "mycorrizal.task"
+local uv <const> = require "luv"
+local wire <const> = require "wire"
+
+local M <const> = {}
+
+local BIN <const> = uv.exepath():match "^.*/"
+local CONFIGURATION <const> = [[
+return { workflows = { published = "any" }, modules = {
+  { "redis", listen = %q, timeout = "60s", gather = false }, { "nats", listen = %q },
+  { "control", listen = %q, rate = 0 }, { "./scripts/bench/cost.d/probe.lua", listen = %q } } }]]
+
+-- The timer callbacks that an idle node runs. They do not count. All others do, because an operation may continue in a
+-- timer. A callback that is missing here only makes some samples too high.
+local IDLE_TIMERS <const> = {
+  "tick", "core_lag_probe", "on_timeout", "on_tick", "on_timer", "on_second", "on_mark_timer", "sit", "look_soon",
+  "look_after",
+}
+
+---@class cost.node
+---@field size integer The number of keys, of messages, of jobs and so on.
+---@field folder string
+---@field address table<"redis"|"nats"|"http"|"probe", string>
+---@field held { close: function }[] Connections that hold a part of the state, such as subscriptions.
+---@field counters table<string, integer> For the placeholders of steps.
+---@field cookie string? Of the HTTP session.
+---@field private process myco.process
+---@field private probe cost.wire
+---@field private commands integer
+---@field private dumps integer
+local Node <const> = {}
+Node.__index = Node
+
+---@class cost.sample
+---@field instructions integer
+---@field bytes integer Passed to write() and its variants. That covers files, but not every socket.
+---@field dump string
+
+local function read(path)
+  local file <close> = io.open(path)
+  return file and file:read "a" or ""
+end
+
+function Node:__close()
+  for _, connection in ipairs(self.held) do connection:close() end
+  self.process:kill "sigkill"
+  self.process:wait_end()
+  helper.remove(self.folder)
+end
+
+---@return string
+function Node:log() return read(self.folder .. "/log") end
+
+--- Raises an error if the node has exited.
+function Node:check_running()
+  if self.process.status then error("the node exited: " .. self:log():sub(-600), 0) end
+end
+
+--- Runs a command of host.c.
+---@param command string
+function Node:command(command)
+  self.commands = self.commands + 1
+  self.process:write(command .. "\n")
+  while #self.process.out < self.commands do
+    self:check_running()
+    self.process:wait_event()
+  end
+end
+
+--- Runs a step in the node's Lua state.
+---@param step string
+function Node:lua(step)
+  self.probe:send(step .. "\n")
+  local failure <const> = self.probe:expect "^(.-)\n"
+  if failure ~= "" then error(failure, 0) end
+end
+
+-- Returns how often the threads have been scheduled, or nil if one of them is running or waiting for the disk.
+local function sleeping_since(self)
+  local threads <const>, switches = ("/proc/%d/task/"):format(self.process.pid), 0
+  for id in uv.fs_scandir_next, assert(uv.fs_scandir(threads)) do
+    if not read(threads .. id .. "/stat"):find "%) S " then return nil end
+    switches = switches + tonumber(read(threads .. id .. "/schedstat"):match "(%d+)\n" or 0)
+  end
+  return switches
+end
+
+--- Waits until all threads sleep at once, which means that the work that follows a response has ended too.
+function Node:settle()
+  for polls = 1, math.maxinteger do
+    self:check_running()
+    local switches <const> = sleeping_since(self)
+    if switches and switches == sleeping_since(self) then return end
+    task.sleep(math.min(polls, 10) .. "ms")
+  end
+end
+
+local function written(self) return tonumber(read(("/proc/%d/io"):format(self.process.pid)):match "wchar: (%d+)") end
+
+--- Returns the node's cost of what `run` asks of it.
+---@param run fun()
+---@return cost.sample
+function Node:measure(run)
+  self:settle()
+  self:command "zero"
+  local before <const> = written(self)
+  run()
+  self:settle()
+  local bytes <const> = written(self) - before
+  self:command "dump"
+  self.dumps = self.dumps + 1
+  local dump <const> = callgrind.take_dump(self.folder, self.dumps)
+  local instructions, timers <const> = callgrind.total(dump), callgrind.callees(dump, "run_timers")
+  for _, name in ipairs(IDLE_TIMERS) do instructions = instructions - (timers[name] or 0) end
+  return { instructions = instructions, bytes = bytes, dump = dump }
+end
+
+--- Waits until the node's modules accept connections.
+function Node:connect()
+  for _, address in pairs(self.address) do
+    local stream <const> = helper.wait_until(address, 120, function()
+      self:check_running()
+      return socket.connect(address)
+    end)
+    if address == self.address.probe then self.probe = wire.over(stream) else stream:close() end
+  end
+  self.held[1] = self.probe
+end
+
+--- Runs pulse, and raises an error if it fails.
+---@param words string[]
+---@param status_max integer?
+function Node:pulse(words, status_max)
+  local ran <const> =
+    helper.run_program { BIN .. "pulse", "--connect", self.folder .. "/data/pulse.sock", table.unpack(words) }
+  assert(ran.status <= (status_max or 0), ran.err .. ran.out)
+end
+
+--- Starts to count instructions. Stops Lua's garbage collector, because a cycle would span many samples.
+function Node:instrument()
+  self:pulse { "-e", 'collectgarbage() collectgarbage "stop"' }
+  self:command "start"
+end
+
+--- Starts a node, at first without instrumentation.
+---@param size integer
+---@return cost.node
+function M.start(size)
+  local folder <const>, ports <const> = helper.new_folder(), cluster.free_ports(4)
+  local address <const> = {}
+  for i, name in ipairs { "redis", "nats", "http", "probe" } do address[name] = "127.0.0.1:" .. ports[i] end
+  -- Without fair scheduling, Valgrind writes to a pipe at each system call.
+  local argv <const> = callgrind.command(folder, { "--instr-atstart=no", "--fair-sched=yes", "--vgdb=no", "--quiet" })
+  local configuration <const> = CONFIGURATION:format(address.redis, address.nats, address.http, address.probe)
+  table.move({ BIN .. "bench_cost", folder, configuration, tostring(size) }, 1, 4, #argv + 1, argv)
+  return setmetatable({
+    size = size, folder = folder, address = address, held = {}, counters = { n = 0, k = 0 }, commands = 0, dumps = 0,
+    process = helper.spawn(argv, { talk = true, log = folder .. "/log" }),
+  }, Node)
+end
+
+return M

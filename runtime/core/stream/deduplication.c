@@ -1,99 +1,200 @@
-/* The ids of a partition's latest messages: a publisher that does not know whether its message was
- * kept sends it again under the same id. */
-#include <string.h>
+/* See deduplication.h. The hashes are divided among several tables, so that rebuilding one does not
+ * stall the event loop. A forgotten ID keeps its cell until its table is rebuilt. */
+#include "core/stream/deduplication.h"
 
 #include "base/hash.h"
-#include "core/stream/stream.h"
+#include "base/mem.h"
 
-#define RING_MIN 64
+#define TABLES      64u
+#define CELLS_MIN   4u
+#define PERIOD_MS   50u /* IDs this close together expire together. */
+#define PERIODS_MIN 8u
+
+struct cell {
+    uint64_t hash;
+    uint64_t offset : 63, is_committed : 1; /* The offset of a free cell is 0. */
+};
+
+/* Uses linear probing, and always has a free cell. */
+struct core_id_table {
+    struct cell *cells;
+    uint32_t size, used;
+};
+
+/* The IDs after those of the previous period, up to the offset `last`. */
+struct core_id_period {
+    uint64_t last, count;
+    uint64_t time_ms, seen_ms; /* Of the newest. */
+};
+
+/* ── Tables ── */
+
+/* Returns the cell that has the hash, or the free cell where it belongs. */
+static struct cell *probe(const struct core_id_table *table, uint64_t hash)
+{
+    uint32_t at = (uint32_t)((hash >> 32) * table->size >> 32);
+    while (table->cells[at].offset && table->cells[at].hash != hash)
+        at = at + 1 < table->size ? at + 1 : 0;
+    return &table->cells[at];
+}
+
+/* Drops the forgotten IDs, and leaves the table 60 % full. */
+static void rebuild(struct core_id_table *table, uint64_t floor)
+{
+    struct core_id_table old = *table;
+    table->used = 0;
+    for (uint32_t i = 0; i < old.size; i++) table->used += old.cells[i].offset > floor;
+    table->size = table->used + table->used / 3 * 2 + CELLS_MIN;
+    table->cells = myco_alloc(table->size * sizeof *table->cells);
+    for (uint32_t i = 0; i < old.size; i++)
+        if (old.cells[i].offset > floor) *probe(table, old.cells[i].hash) = old.cells[i];
+    myco_free(old.cells);
+}
+
+/* Returns NULL if the ID is unknown or forgotten. */
+static struct cell *find(const struct core_ids *ids, uint64_t hash)
+{
+    if (!ids->tables || !ids->tables[hash % TABLES].size) return NULL;
+    struct cell *cell = probe(&ids->tables[hash % TABLES], hash);
+    return cell->offset > ids->floor ? cell : NULL;
+}
+
+static void put(struct core_ids *ids, const struct core_id *id, bool is_committed)
+{
+    if (!ids->tables) ids->tables = myco_alloc(TABLES * sizeof *ids->tables);
+    struct core_id_table *table = &ids->tables[id->hash % TABLES];
+    if (table->used + 1 >= table->size - table->size / 5) rebuild(table, ids->floor);
+    struct cell *cell = probe(table, id->hash);
+    table->used += !cell->offset;
+    *cell = (struct cell){id->hash, id->offset, is_committed};
+}
+
+/* ── Periods ── */
+
+static struct core_id_period *period_at(const struct core_ids *ids, uint32_t index)
+{
+    return &ids->periods[(ids->period_head + index) & (ids->period_capacity - 1)];
+}
+
+static void resize_periods(struct core_ids *ids, uint32_t capacity)
+{
+    struct core_id_period *periods = myco_alloc(capacity * sizeof *periods);
+    for (uint32_t i = 0; i < ids->period_count; i++) periods[i] = *period_at(ids, i);
+    myco_free(ids->periods);
+    ids->periods = periods;
+    ids->period_capacity = capacity;
+    ids->period_head = 0;
+}
+
+/* An offset is assigned again if its message was lost in a failover, and stored IDs are restored out
+ * of order. The offsets from this one on then join the newest period, so none expires early. */
+static void reopen(struct core_ids *ids, uint64_t offset)
+{
+    for (uint32_t i = ids->period_count; i && period_at(ids, i - 1)->last >= offset; i--)
+        period_at(ids, i - 1)->last = offset - 1;
+    if (ids->floor >= offset) ids->floor = offset - 1;
+}
+
+static void schedule_expiry(struct core_ids *ids, const struct core_id *id)
+{
+    reopen(ids, id->offset);
+    if (!ids->period_count ||
+        id->time_ms / PERIOD_MS > period_at(ids, ids->period_count - 1)->time_ms / PERIOD_MS) {
+        if (ids->period_count == ids->period_capacity)
+            resize_periods(ids, ids->period_count ? ids->period_count * 2 : PERIODS_MIN);
+        *period_at(ids, ids->period_count++) = (struct core_id_period){0};
+    }
+    struct core_id_period *period = period_at(ids, ids->period_count - 1);
+    if (id->offset > ids->last) ids->last = id->offset;
+    if (id->time_ms > period->time_ms) period->time_ms = id->time_ms;
+    period->seen_ms = id->seen_ms;
+    period->last = ids->last;
+    period->count++;
+    ids->count++;
+}
+
+/* ── IDs ── */
 
 void core_ids_free(struct core_ids *ids)
 {
-    myco_free(ids->ring);
-    myco_map_free(&ids->index);
+    for (unsigned i = 0; ids->tables && i < TABLES; i++) myco_free(ids->tables[i].cells);
+    myco_free(ids->tables);
+    myco_free(ids->periods);
     *ids = (struct core_ids){0};
-}
-
-static void drop_first(struct core_ids *ids)
-{
-    const struct core_id *id = &ids->ring[ids->head];
-    if (core_ids_has(ids, id)) myco_map_del(&ids->index, id->hash);
-    ids->head = (ids->head + 1) & (ids->size - 1);
-    ids->count--;
-}
-
-static void resize(struct core_ids *ids, uint32_t size)
-{
-    struct core_id *ring = myco_alloc(size * sizeof *ring);
-    for (uint32_t i = 0; i < ids->count; i++)
-        ring[i] = ids->ring[(ids->head + i) & (ids->size - 1)];
-    myco_free(ids->ring);
-    ids->ring = ring;
-    ids->size = size;
-    ids->head = 0;
-}
-
-static void push(struct core_ids *ids, const struct core_id *id, bool is_committed)
-{
-    if (ids->count == CORE_IDS_MAX) drop_first(ids);
-    if (ids->count == ids->size) resize(ids, ids->size ? ids->size * 2 : RING_MIN);
-    ids->ring[(ids->head + ids->count++) & (ids->size - 1)] = *id;
-    myco_map_put(&ids->index, id->hash, (void *)(uintptr_t)(id->offset * 2 + is_committed));
 }
 
 void core_ids_add(
     struct core_ids *ids, struct myco_slice id, uint64_t offset, uint64_t time_ms, uint64_t seen_ms)
 {
-    if (!id.size || core_ids_find(ids, id) == offset) return;
-    push(ids, &(struct core_id){myco_hash(id.data, id.size), offset, time_ms, seen_ms}, false);
+    if (!id.size) return;
+    struct core_id added = {myco_hash(id.data, id.size), offset, time_ms, seen_ms};
+    if (core_ids_has(ids, &added)) return;
+    schedule_expiry(ids, &added);
+    put(ids, &added, false);
 }
 
 void core_ids_restore(struct core_ids *ids, const struct core_id *id)
 {
-    push(ids, id, true);
+    const struct cell *cell = find(ids, id->hash);
+    if (cell && cell->offset >= id->offset) return;
+    schedule_expiry(ids, id);
+    put(ids, id, true);
 }
 
 bool core_ids_has(const struct core_ids *ids, const struct core_id *id)
 {
-    return (uintptr_t)myco_map_get(&ids->index, id->hash) / 2 == id->offset;
+    const struct cell *cell = find(ids, id->hash);
+    return cell && cell->offset == id->offset;
 }
 
 uint64_t core_ids_find(const struct core_ids *ids, struct myco_slice id)
 {
-    return (uintptr_t)myco_map_get(&ids->index, myco_hash(id.data, id.size)) / 2;
+    const struct cell *cell = find(ids, myco_hash(id.data, id.size));
+    return cell ? cell->offset : 0;
 }
 
 void core_ids_commit(struct core_ids *ids, struct myco_slice id, uint64_t offset)
 {
-    if (id.size)
-        myco_map_put(&ids->index, myco_hash(id.data, id.size), (void *)(uintptr_t)(offset * 2 + 1));
+    struct cell *cell = id.size ? find(ids, myco_hash(id.data, id.size)) : NULL;
+    if (cell && cell->offset == offset) cell->is_committed = true;
 }
 
 bool core_ids_committed(const struct core_ids *ids, struct myco_slice id)
 {
-    return (uintptr_t)myco_map_get(&ids->index, myco_hash(id.data, id.size)) % 2;
+    const struct cell *cell = find(ids, myco_hash(id.data, id.size));
+    return cell && cell->is_committed;
 }
 
-/* A map never shrinks, so the index is rebuilt. */
+/* Returns memory after a burst, one table at a time. */
 static void shrink(struct core_ids *ids)
 {
-    uint32_t size = ids->size;
-    while (size > RING_MIN && ids->count <= size / 4) size /= 2;
-    if (size == ids->size) return;
-    resize(ids, size);
-    struct myco_map index = {0};
-    uint64_t hash;
-    void *value;
-    for (uint32_t at = 0; (value = myco_map_next(&ids->index, &at, &hash));)
-        myco_map_put(&index, hash, value);
-    myco_map_free(&ids->index);
-    ids->index = index;
+    struct core_id_table *table = &ids->tables[ids->next_shrink++ % TABLES];
+    if (table->size / 4 > ids->count / TABLES + CELLS_MIN) rebuild(table, ids->floor);
+    if (ids->period_count <= ids->period_capacity / 4 && ids->period_capacity > PERIODS_MIN)
+        resize_periods(ids, ids->period_capacity / 2);
 }
 
 void core_ids_forget(struct core_ids *ids, uint64_t before_ms, uint64_t seen_before_ms)
 {
-    while (ids->count && ids->ring[ids->head].time_ms < before_ms &&
-           ids->ring[ids->head].seen_ms < seen_before_ms)
-        drop_first(ids);
-    shrink(ids);
+    for (; ids->period_count; ids->period_count--, ids->period_head++) {
+        const struct core_id_period *period = period_at(ids, 0);
+        if (period->time_ms >= before_ms || period->seen_ms >= seen_before_ms) break;
+        ids->floor = period->last;
+        ids->count -= period->count;
+    }
+    if (ids->count) {
+        shrink(ids);
+    } else {
+        uint64_t last = ids->last;
+        core_ids_free(ids);
+        ids->floor = ids->last = last;
+    }
+}
+
+size_t core_ids_bytes(const struct core_ids *ids)
+{
+    size_t bytes = ids->period_capacity * sizeof *ids->periods;
+    for (unsigned i = 0; ids->tables && i < TABLES; i++)
+        bytes += sizeof *ids->tables + ids->tables[i].size * sizeof(struct cell);
+    return bytes;
 }

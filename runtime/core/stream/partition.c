@@ -251,6 +251,7 @@ void core_part_free(struct core_hypha *copy)
     core_groups_close(part);
     core_ids_free(&part->ids);
     myco_offsets_free(&part->removed_ids.offsets);
+    myco_offsets_free(&part->removed_ids.saved);
     myco_map_free(&part->undecided);
     core_deadlines_free(part);
     core_index_free(part);

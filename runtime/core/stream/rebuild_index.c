@@ -103,8 +103,8 @@ static bool read_ids(struct core_part *part, uint64_t budget)
         if (!budget--) return false;
         if (find_message(part, at, &item) && myco_entry_read(item.value, &entry))
             core_part_know(part, at, &entry);
-        else
-            core_removed_id_load(part, at);
+        uint32_t loaded = core_removed_id_load(part, at);
+        budget -= loaded < budget ? loaded : budget;
         recount->next_id = at + 1;
     }
     return true;

@@ -1,9 +1,14 @@
-/* Stores the IDs of messages that are removed or offloaded within the deduplication window.
+/* Stores the IDs of messages that leave the table within the deduplication window.
  *
- * After a restart or a full sync, a replica rebuilds the partition's IDs from its table. So before
- * the primary logs the removal of a message, it logs the message's ID under the key 'i' and its
- * offset. If the removal then fails, that entry is merely redundant. The primary deletes the entry
- * once deduplication.c has forgotten the ID, so CORE_IDS_MAX also limits these entries. */
+ * After a restart or a full sync, a replica rebuilds the partition's IDs from its table. So before a
+ * message leaves the table, the primary logs its ID. If the message then stays, that is merely
+ * redundant. One entry holds a block of IDs, from the newest to the oldest:
+ *
+ *     'i' offset of the newest    u64 its hash, u64 its time, then of each older ID:
+ *                                 u8 distance from the previous offset, u64 hash
+ *
+ * Without the feature large_data, a block has one ID. The primary deletes an entry once
+ * deduplication.c has forgotten its newest ID. */
 #ifndef MYCO_CORE_STREAM_REMOVED_IDS_H
 #define MYCO_CORE_STREAM_REMOVED_IDS_H
 
@@ -14,10 +19,10 @@
 /* Logs the IDs of the `victims` in [first, last]. After an error, they must stay in the table. */
 int core_removed_ids_save(
     struct core_part *part, const struct myco_offsets *victims, uint64_t first, uint64_t last);
-/* Indexes an entry of the table, if it is an ID. `bytes` is its cost, or 0 if it was deleted. */
+/* Indexes an entry of the table, if it has IDs. `bytes` is its cost, or 0 if it was deleted. */
 void core_removed_id_stored(struct core_part *part, struct myco_slice key, size_t bytes);
-/* Adds the ID that is stored for `offset`, if any, to the partition's IDs. */
-void core_removed_id_load(struct core_part *part, uint64_t offset);
+/* Adds the block that is stored at `offset`, if any, to the partition's IDs. Returns its length. */
+uint32_t core_removed_id_load(struct core_part *part, uint64_t offset);
 
 bool core_removed_ids_have_work(const struct core_part *part);
 /* Deletes some of the forgotten IDs, at the primary. */

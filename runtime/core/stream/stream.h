@@ -38,6 +38,7 @@
 #include "base/hash.h"
 #include "core/internal.h"
 #include "core/serve/serve.h"
+#include "core/stream/deduplication.h"
 #include "core/stream/group_store.h"
 #include "core/stream/storage_state.h"
 #include "stream/entry.h"
@@ -83,7 +84,6 @@ void core_asked_forget(struct core_asked *asked);
 #define CORE_FETCH_SIZE_MAX  (256u * 1024)         /* of a page; a larger message goes alone */
 #define CORE_FETCH_WAIT_MS   10000u                /* a question is parked so long at most */
 #define CORE_GROUPS_MAX      4096u                 /* of a partition */
-#define CORE_IDS_MAX         262144u               /* remembered by a partition */
 #define CORE_NUMBERED_MAX    (MYCO_GROUP_MAX - 1u) /* messages at once, and the mark */
 
 /* What is asked of a partition: the first byte of a REQUEST's value. */
@@ -126,16 +126,6 @@ enum core_verb {
 
 enum core_verdict { CORE_SETTLE_ACK, CORE_SETTLE_NACK, CORE_SETTLE_WORKING, CORE_SETTLE_RETURN };
 
-/* Ids in the order of their messages; an index finds them by hash. */
-struct core_ids {
-    struct core_id {
-        uint64_t hash, offset, time_ms;
-        uint64_t seen_ms; /* here, by a clock that does not jump */
-    } * ring;
-    uint32_t size, head, count;
-    struct myco_map index; /* hash → twice the offset, plus 1 once it is committed */
-};
-
 struct core_part {
     struct core_hypha *copy;
     uint64_t first, last; /* kept and committed; first = last + 1: none */
@@ -172,6 +162,8 @@ struct core_part {
         struct myco_offsets offsets; /* The value of each is its size in the table. */
         uint64_t bytes;              /* The sum of those sizes. */
         uint64_t pruned;             /* This primary has logged their deletion up to this offset. */
+        struct myco_offsets saved;   /* The messages whose IDs this node has logged in `epoch`. */
+        uint64_t epoch;
     } removed_ids;
     struct core_recount *recount;   /* While it is set, the other fields are incomplete. */
     struct myco_map names;          /* hash → name, owned: the groups that the table has */
@@ -463,20 +455,5 @@ void core_consumer_fetch(
     struct core_consumer *consumer, unsigned count, unsigned wait_ms, myco_kept_cb cb, void *data);
 void core_consumer_close(struct core_consumer *consumer); /* also from its callback */
 void core_consumers_close(struct myco_core *core);
-
-/* ── core/stream/deduplication.c ── */
-void core_ids_free(struct core_ids *ids);
-void core_ids_add(struct core_ids *ids, struct myco_slice id, uint64_t offset, uint64_t time_ms,
-    uint64_t seen_ms);
-/* The newest message that may have it: look whether it does. 0: none. */
-uint64_t core_ids_find(const struct core_ids *ids, struct myco_slice id);
-/* A committed ID identifies duplicates even after its message was removed. */
-void core_ids_commit(struct core_ids *ids, struct myco_slice id, uint64_t offset);
-bool core_ids_committed(const struct core_ids *ids, struct myco_slice id);
-/* Adds a committed ID of which only the hash is known. */
-void core_ids_restore(struct core_ids *ids, const struct core_id *id);
-bool core_ids_has(const struct core_ids *ids, const struct core_id *id);
-/* Those that are older by both: a wall clock that jumps forgets nothing. */
-void core_ids_forget(struct core_ids *ids, uint64_t before_ms, uint64_t seen_before_ms);
 
 #endif

@@ -134,19 +134,6 @@ static void retention_keeps_pace(void)
     ok(peak <= 125000, "publishers that outrun retention wait: %zu of 360,000", peak);
 }
 
-static void expired_ids_return_memory(void)
-{
-    struct core_ids ids = {0};
-    for (uint64_t i = 1; i <= 10000; i++) core_ids_add(&ids, myco_bytes(&i, sizeof i), i, i, i);
-    core_ids_forget(&ids, 9991, 9991);
-    ok(ids.size <= 64 && ids.index.slot_count <= 128, "the deduplication window shrinks");
-    unsigned found = 0;
-    for (uint64_t i = 1; i <= 10000; i++)
-        found += core_ids_find(&ids, myco_bytes(&i, sizeof i)) == (i > 9990 ? i : 0);
-    is_int(found, 10000, "and still has exactly the recent IDs");
-    core_ids_free(&ids);
-}
-
 static void on_listed(
     int status, const char *message, const struct myco_object_info *infos, size_t count, void *data)
 {
@@ -238,7 +225,6 @@ static void uploads_reach_every_shard(void)
 int main(void)
 {
     retention_keeps_pace();
-    expired_ids_return_memory();
     old_segments_are_deleted(800, 50); /* Deletion follows about 200 s behind. */
     snapshot_keeps_pace();
     uploads_reach_every_shard();

@@ -1,0 +1,157 @@
+/* The deduplication window: first the IDs in memory, then a stream on three simulated nodes. */
+#include "core/shards/replicas.h"
+#include "core/stream/removed_ids.h"
+#include "core_kit.h"
+
+#define TIMEOUT_MS 60000
+
+static void add(struct core_ids *ids, uint64_t id, uint64_t offset, uint64_t time_ms)
+{
+    core_ids_add(ids, myco_bytes(&id, sizeof id), offset, time_ms, time_ms);
+}
+
+static uint64_t find(const struct core_ids *ids, uint64_t id)
+{
+    return core_ids_find(ids, myco_bytes(&id, sizeof id));
+}
+
+/* Counts the IDs up to `last` that are found although they are below `first`, or the reverse. */
+static unsigned count_wrong(const struct core_ids *ids, uint64_t first, uint64_t last)
+{
+    unsigned wrong = 0;
+    for (uint64_t i = 1; i <= last; i++) wrong += find(ids, i) != (i >= first ? i : 0);
+    return wrong;
+}
+
+static void window_has_any_size(void)
+{
+    enum { COUNT = 400000, PER_MS = 10, RECENT = COUNT - 1000 };
+    struct core_ids ids = {0};
+    for (uint64_t i = 1; i <= COUNT; i++) add(&ids, i, i, i / PER_MS);
+    is_int(count_wrong(&ids, 1, COUNT), 0, "all IDs of the window are remembered");
+    ok(core_ids_bytes(&ids) < COUNT * (size_t)28, "in %zu bytes each",
+        core_ids_bytes(&ids) / COUNT);
+    core_ids_forget(&ids, COUNT, 0);
+    is_int(find(&ids, 1), 1, "a wall clock that jumps forgets nothing");
+    for (int i = 0; i < 100; i++) core_ids_forget(&ids, RECENT / PER_MS, RECENT / PER_MS);
+    is_int(count_wrong(&ids, RECENT, COUNT), 0, "exactly the recent IDs remain");
+    ok(core_ids_bytes(&ids) < 100000, "and the memory of the others is returned");
+    core_ids_forget(&ids, COUNT, COUNT);
+    ok(!ids.count && !core_ids_bytes(&ids), "an empty window takes no memory");
+}
+
+/* Messages 2 and 3 are lost in a failover, and others get their offsets much later. */
+static void offsets_are_reused(void)
+{
+    struct core_ids ids = {0};
+    for (uint64_t i = 1; i <= 3; i++) add(&ids, i, i, 1000);
+    add(&ids, 20, 2, 5000);
+    core_ids_forget(&ids, 2000, 2000);
+    ok(!find(&ids, 1) && find(&ids, 20) == 2, "a reused offset has the window of its new message");
+    core_ids_forget(&ids, 6000, 6000);
+    add(&ids, 30, 3, 9000);
+    is_int(find(&ids, 30), 3, "also if it had already expired");
+    core_ids_free(&ids);
+}
+
+/* ── A stream ── */
+
+static struct {
+    struct core_trio trio;
+    uint64_t stream, pending, duplicates;
+    struct core_hypha *primary;
+} world;
+
+static void on_result(const struct myco_result *result, void *offset)
+{
+    if (result->status) bail_out("a request failed: %s", result->message);
+    if (!world.stream) world.stream = result->version;
+    world.duplicates += offset && result->version == (uintptr_t)offset;
+    world.pending--;
+}
+
+static bool is_settled(void *data)
+{
+    (void)data;
+    if (world.pending || !core_trio_ready(&world.trio)) return false;
+    int host = core_trio_primary(&world.trio, world.stream);
+    if (host < 0) return false;
+    world.primary = core_hypha_find(world.trio.nodes[host].core, world.stream, 0);
+    return core_part_of(world.primary);
+}
+
+static void settle(void)
+{
+    if (!myco_sim_run_until(world.trio.sim, is_settled, NULL, TIMEOUT_MS)) bail_out("it is stuck");
+}
+
+/* Returns how many of the IDs are answered with the offset of their first message. */
+static uint64_t append_ids(uintptr_t count)
+{
+    struct myco_core *core = world.primary->core;
+    world.duplicates = 0;
+    for (uintptr_t i = 1; i <= count; i++) {
+        struct core_append request = {.subject = myco_str("a"), .id = myco_bytes(&i, sizeof i)};
+        world.pending++;
+        core_stream_append(core, world.stream, &request, on_result, (void *)i);
+        if (i % 500 == 0) settle();
+    }
+    settle();
+    return world.duplicates;
+}
+
+static void restart_all(void)
+{
+    for (unsigned i = 0; i < CORE_TRIO; i++) myco_sim_crash(world.trio.sim, i, MYCO_SIM_POWER);
+    for (unsigned i = 0; i < CORE_TRIO; i++) myco_sim_start(world.trio.sim, i);
+    settle();
+}
+
+static void trim(uint64_t offset)
+{
+    world.pending++;
+    core_stream_trim(world.primary->core, world.stream, &(struct myco_position){.offset = offset},
+        0, on_result, NULL);
+    settle();
+}
+
+static void removed_ids_share_entries(void)
+{
+    enum { COUNT = 3000 };
+    core_trio_start(&world.trio, 1);
+    if (!myco_sim_run_until(world.trio.sim, core_trio_ready, &world.trio, TIMEOUT_MS))
+        bail_out("the nodes are not ready");
+    myco_sim_run(world.trio.sim, 3000);
+    world.pending++;
+    myco_core_stream(
+        world.trio.nodes[0].core, "events", "replicas=2 dedupe=90s", 0, on_result, NULL);
+    settle();
+    append_ids(COUNT);
+    /* These IDs are stored, but the newest of their messages are then not removed. */
+    struct core_part *part = world.primary->part;
+    is_int(core_removed_ids_save(part, &part->live, 1, 400), 0, "IDs are logged");
+    trim(301);
+    is_int(part->removed_ids.offsets.count, 1, "once, however often that is requested");
+    restart_all();
+    is_int(append_ids(COUNT), COUNT, "a block is loaded although its newest message remains");
+    trim(401);
+    trim(COUNT + 1);
+    part = world.primary->part;
+    ok(part->removed_ids.bytes < COUNT * UINT64_C(11), "%d IDs take %d entries and %d bytes", COUNT,
+        (int)part->removed_ids.offsets.count, (int)part->removed_ids.bytes);
+    restart_all();
+    is_int(append_ids(COUNT), COUNT, "a new primary has overwritten no block");
+    myco_sim_run(world.trio.sim, 160000);
+    settle();
+    is_int(
+        world.primary->part->removed_ids.offsets.count, 0, "blocks are deleted after the window");
+    myco_sim_free(world.trio.sim);
+}
+
+int main(void)
+{
+    window_has_any_size();
+    offsets_are_reused();
+    removed_ids_share_entries();
+    return plan_done();
+}

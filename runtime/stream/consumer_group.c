@@ -378,6 +378,11 @@ static void skip(struct myco_group *group, uint64_t last)
     if ((first - 1) / SKIPS_LOGGED != last / SKIPS_LOGGED) group->changes++;
 }
 
+void myco_group_skip(struct myco_group *group, uint64_t last)
+{
+    if (last >= group->cursor && in_reach(group, last)) skip(group, last);
+}
+
 /* Moves the cursor past offsets that need no look. Returns false if the cursor's offset needs one. */
 static bool pass_over(struct myco_group *group, const struct myco_group_world *world)
 {

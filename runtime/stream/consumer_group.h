@@ -101,6 +101,8 @@ struct myco_group_given {
 };
 bool myco_group_take(struct myco_group *group, const struct myco_group_world *world,
     uint64_t member, struct myco_group_given *given);
+/* The group wants none of the messages up to `last` that it has yet to look at. */
+void myco_group_skip(struct myco_group *group, uint64_t last);
 /* Whether the member gets nothing more, because it has a message that is delivered alone. */
 bool myco_group_is_blocked(const struct myco_group *group, uint64_t member);
 

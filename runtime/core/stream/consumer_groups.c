@@ -33,8 +33,14 @@ struct member {
 
 /* ── life ── */
 
-static void member_free(struct member *member)
+static uint64_t hash_of(const char *name)
 {
+    return myco_hash(name, strlen(name));
+}
+
+static void member_free(struct core_group *group, struct member *member)
+{
+    myco_map_del(&group->members_by_id, member->id);
     myco_list_remove(&member->link);
     myco_buf_free(&member->given);
     myco_free(member);
@@ -43,7 +49,12 @@ static void member_free(struct member *member)
 static void group_free(struct core_group *group)
 {
     core_asked_end(group->part, group);
-    MYCO_LIST_EACH (item, &group->members) member_free(MYCO_CONTAINER(item, struct member, link));
+    MYCO_LIST_EACH (item, &group->members)
+        member_free(group, MYCO_CONTAINER(item, struct member, link));
+    myco_map_free(&group->members_by_id);
+    myco_map_free(&group->fetches_by_member);
+    myco_map_del(&group->part->groups_by_name, hash_of(group->name));
+    core_waiter_close(&group->part->wakeups, &group->waiter);
     myco_timer_stop(&group->timer);
     group->part->group_count--;
     myco_list_remove(&group->link);
@@ -57,11 +68,26 @@ void core_groups_close(struct core_part *part)
     core_release_reset(part);
     part->unreadable_group = false;
     MYCO_LIST_EACH (item, &part->groups) group_free(MYCO_CONTAINER(item, struct core_group, link));
+    myco_map_free(&part->groups_by_name);
+    core_wakeups_clear(&part->wakeups);
+}
+
+void core_group_due(struct core_group *group)
+{
+    core_waiter_due(&group->part->wakeups, &group->waiter);
+    core_asked_due(group->part);
+}
+
+/* Skips the messages that were appended while the group slept. None of them matches its filter. */
+static void catch_up(struct core_group *group)
+{
+    if (group->waiter.is_asleep) myco_group_skip(group->machine, group->part->last);
+    if (group->waiter.woken_at) myco_group_skip(group->machine, group->waiter.woken_at - 1);
 }
 
 static void on_deadline(void *data)
 {
-    core_asked_due(data);
+    core_group_due(data);
 }
 
 void core_group_expire(struct core_group *group)
@@ -81,7 +107,11 @@ static struct core_group *group_add(struct core_part *part, const char *name,
     group->machine = machine;
     group->asked_ms = myco_now_ms(part->copy->core->env);
     myco_text_copy(group->name, sizeof group->name, name);
-    myco_timer_init(&group->timer, part->copy->core->env, on_deadline, part);
+    myco_timer_init(&group->timer, part->copy->core->env, on_deadline, group);
+    core_waiter_init(&group->waiter, true);
+    myco_list_init(&group->fetches);
+    myco_list_init(&group->commits);
+    myco_map_put(&part->groups_by_name, hash_of(name), group);
     myco_list_init(&group->members);
     myco_list_append(&part->groups, &group->link);
     part->group_count++;
@@ -93,11 +123,8 @@ static struct core_group *group_add(struct core_part *part, const char *name,
 
 static struct core_group *find(const struct core_part *part, const char *name)
 {
-    MYCO_LIST_EACH (item, &part->groups) {
-        struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
-        if (strcmp(group->name, name) == 0) return group;
-    }
-    return NULL;
+    struct core_group *group = myco_map_get(&part->groups_by_name, hash_of(name));
+    return group && strcmp(group->name, name) == 0 ? group : NULL;
 }
 
 static struct core_group *load(
@@ -118,15 +145,19 @@ int core_group_open(struct core_part *part, const char *name,
 {
     struct core_group_store store;
     *group = find(part, name);
+    if (!*group && myco_map_get(&part->groups_by_name, hash_of(name))) return MYCO_EEXISTS;
     if (!*group) *group = load(part, name, &store);
     if (!*group && !options) return MYCO_ENOTFOUND;
     if (!*group && part->group_count >= CORE_GROUPS_MAX) return MYCO_ETOOBIG;
     if (!*group) *group = group_add(part, name, myco_group_new(begin - 1), &store);
     struct myco_group *machine = (*group)->machine;
     if (core_part_has_index_feature(part)) myco_group_unbound(machine);
+    catch_up(*group);
     if (!options) return 0;
-    if (strcmp(options->filter, myco_group_options(machine)->filter) != 0)
+    if (strcmp(options->filter, myco_group_options(machine)->filter) != 0) {
+        core_waiter_interrupt(&part->wakeups, &(*group)->waiter);
         core_release_interest(part, part->first, part->last);
+    }
     myco_group_set(machine, options);
     return 0;
 }
@@ -163,10 +194,24 @@ void core_group_seek(struct core_group *group, uint64_t offset)
     struct core_part *part = group->part;
     uint64_t floor = (offset > part->first ? offset : part->first) - 1;
     if (floor > part->last) floor = part->last;
+    core_waiter_interrupt(&part->wakeups, &group->waiter);
     myco_group_seek(group->machine, floor);
     if (floor < group->floor) group->floor = floor;
     if (floor < group->floor_writing) group->floor_writing = floor;
     core_release_interest(part, part->first, floor);
+}
+
+void core_group_removed(struct core_group *group, uint64_t first, uint64_t last, bool is_dropped)
+{
+    if (is_dropped) {
+        catch_up(group);
+        uint64_t missed = myco_group_unsettled(group->machine, &group->part->live, first, last);
+        group->missed += missed;
+        group->unreported += missed;
+    }
+    uint64_t changes = myco_group_changes(group->machine);
+    myco_group_removed(group->machine, first, last);
+    if (myco_group_changes(group->machine) != changes) core_group_due(group);
 }
 
 uint64_t core_groups_have(const struct core_part *part)
@@ -188,11 +233,13 @@ void core_group_write(struct core_group *group)
     struct core_part *part = group->part;
     uint64_t changes = myco_group_changes(machine);
     if (group->writing || changes <= myco_group_kept_changes(machine)) return;
-    if (part->release.acknowledged.count) return; /* Their removal must be logged first. */
-    group->writing = changes;
-    group->floor_writing = myco_group_floor(machine);
-    if (core_group_store_save(part->copy, group->name, &group->store, machine))
-        group->writing = 0; /* again with the next tick */
+    if (!part->release.acknowledged.count) { /* Their removal must be logged first. */
+        group->writing = changes;
+        group->floor_writing = myco_group_floor(machine);
+        if (core_group_store_save(part->copy, group->name, &group->store, machine) == 0) return;
+        group->writing = 0;
+    }
+    core_waiter_due(&part->wakeups, &group->waiter); /* The next run or tick tries again. */
 }
 
 void core_group_committed(struct core_part *part, const struct myco_write *write)
@@ -207,18 +254,14 @@ void core_group_committed(struct core_part *part, const struct myco_write *write
     myco_group_kept(group->machine, group->writing);
     group->floor = group->floor_writing;
     group->writing = 0;
-    core_asked_due(part);
+    core_group_due(group);
 }
 
 /* ── members ── */
 
 static struct member *member_of(const struct core_group *group, uint64_t id)
 {
-    MYCO_LIST_EACH (item, &group->members) {
-        struct member *member = MYCO_CONTAINER(item, struct member, link);
-        if (member->id == id) return member;
-    }
-    return NULL;
+    return myco_map_get(&group->members_by_id, id);
 }
 
 void core_group_met(struct core_group *group, uint64_t id, uint64_t node)
@@ -229,6 +272,7 @@ void core_group_met(struct core_group *group, uint64_t id, uint64_t node)
         member->id = id;
         member->node = node;
         myco_list_append(&group->members, &member->link);
+        myco_map_put(&group->members_by_id, id, member);
     }
     member->met_ms = group->asked_ms = myco_now_ms(group->part->copy->core->env);
 }
@@ -247,8 +291,8 @@ void core_group_asked(struct core_group *group, uint64_t id, uint32_t question)
 static void remove_member(struct core_group *group, struct member *member, bool died)
 {
     myco_group_leave(group->machine, member->id, died, myco_now_ms(group->part->copy->core->env));
-    member_free(member);
-    core_asked_due(group->part);
+    member_free(group, member);
+    core_group_due(group);
 }
 
 void core_group_left(struct core_group *group, uint64_t id)
@@ -267,7 +311,7 @@ static void look_after_members(struct core_group *group)
         if (gone)
             remove_member(group, member, true);
         else if (member->met_ms + MEMBER_IDLE_MS <= now)
-            member_free(member); /* it may be at work: what it has is its own for `ack_ms` */
+            member_free(group, member); /* It retains its messages for `ack_ms`. */
     }
 }
 
@@ -320,7 +364,7 @@ static const struct myco_offsets *candidates_of(struct core_group *group, uint64
         return selected;
     if (!latest_at) return &part->live;
     *later = part->index.cursor ? part->index.cursor : part->first;
-    if (core_index_of(part)) core_asked_due(part); /* Each call builds a part of the view. */
+    if (core_index_of(part)) core_group_due(group); /* Each call builds a part of the view. */
     return NULL;
 }
 
@@ -340,6 +384,7 @@ uint32_t core_group_page(
     uint32_t got = 0;
     if (!myco_group_kept_changes(group->machine)) return 0; /* where it begins is not certain */
     if (myco_hypha_sealed(copy->hypha)) return 0;           /* the next primary gives them */
+    catch_up(group);
     world.candidates = candidates_of(group, later);
     if (!world.candidates) return 0;
     uint64_t unseen = world.last + 1 - myco_group_ahead(group->machine, world.last);
@@ -357,7 +402,10 @@ uint32_t core_group_page(
     core_release_interest(
         group->part, unseen, world.last - myco_group_ahead(group->machine, world.last));
     if (got) core_group_expire(group);
-    if (given.more) core_asked_due(group->part);
+    if (given.more) core_group_due(group);
+    if (!myco_group_ahead(group->machine, world.last))
+        core_waiter_sleep(&group->part->wakeups, &group->waiter,
+            myco_str(myco_group_options(group->machine)->filter));
     return got;
 }
 
@@ -426,7 +474,7 @@ static void buried(const struct myco_result *result, void *data)
             core_backup_note_move(copy, burial->target, CORE_MOVE_ANY_SHARD);
             myco_group_settle(group->machine, burial->offset);
             core_release_acknowledged(copy->part, burial->offset);
-            core_asked_due(copy->part);
+            core_group_due(group);
         }
     }
     myco_free(burial);
@@ -574,9 +622,16 @@ void core_groups_tick(struct core_part *part)
                 "group=%s count=%" PRIu64, group->name, lost);
         }
         look_after_members(group);
+        catch_up(group);
         myco_group_tick(group->machine, myco_now_ms(core->env));
         look_after_dead(group);
         core_group_write(group);
+        if (myco_group_pending(group->machine) || !group->waiter.is_asleep) core_group_due(group);
+    }
+    MYCO_LIST_EACH (item, &part->asked) {
+        struct core_asked *asked = MYCO_CONTAINER(item, struct core_asked, link);
+        if (asked->until_ms <= myco_now_ms(core->env))
+            core_waiter_due(&part->wakeups, &asked->waiter);
     }
     core_asked_due(part);
 }

@@ -236,6 +236,7 @@ struct core_part *core_part_of(struct core_hypha *copy)
         part->copy = copy;
         myco_list_init(&part->groups);
         myco_list_init(&part->asked);
+        core_wakeups_init(&part->wakeups);
         core_deadlines_init(part);
         core_storage_seal(part, read_offset(part, CORE_SEALED_KEY, 0));
         core_recount_start(part);
@@ -306,6 +307,7 @@ static void appended(struct core_part *part, uint64_t offset, struct myco_slice 
     core_storage_put(part, offset, value.size);
     core_part_know(part, offset, &entry);
     if (core_index_of(part)) myco_subject_index_add(core_index_of(part), offset, entry.subject);
+    core_wakeups_appended(&part->wakeups, offset, entry.subject);
     core_release_interest(part, offset, offset);
     core_asked_due(part);
     part->retention.count++;

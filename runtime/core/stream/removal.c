@@ -182,15 +182,9 @@ uint64_t core_removal_reach(const struct core_part *part, uint64_t first)
 
 void core_part_removed(struct core_part *part, uint64_t first, uint64_t last)
 {
-    MYCO_LIST_EACH (item, &part->groups) {
-        struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
-        if (last < part->dropping || last < part->evicting) {
-            uint64_t missed = myco_group_unsettled(group->machine, &part->live, first, last);
-            group->missed += missed;
-            group->unreported += missed;
-        }
-        myco_group_removed(group->machine, first, last);
-    }
+    MYCO_LIST_EACH (item, &part->groups)
+        core_group_removed(MYCO_CONTAINER(item, struct core_group, link), first, last,
+            last < part->dropping || last < part->evicting);
     core_deadlines_removed(part, first, last);
     core_storage_remove(part, first, last);
     myco_offsets_remove(&part->removing, first, last);

@@ -21,9 +21,14 @@
 
 static void end(struct core_asked *asked)
 {
+    struct core_group *group = asked->group;
     myco_list_remove(&asked->link);
+    myco_list_remove(&asked->peers);
+    core_waiter_close(&asked->part->wakeups, &asked->waiter);
     asked->part->asked_count--;
-    if (asked->group && asked->count) asked->group->waiting--;
+    if (group && asked->count) group->waiting--;
+    if (group && myco_map_get(&group->fetches_by_member, asked->member) == asked)
+        myco_map_del(&group->fetches_by_member, asked->member);
     myco_free(asked);
 }
 
@@ -80,7 +85,8 @@ static int read_page(struct core_asked *asked, struct myco_buf *out, uint32_t *g
     return core_query_page(asked, out, got);
 }
 
-static void answer(struct core_asked *asked)
+/* Returns false if the request remains parked. */
+static bool answer(struct core_asked *asked)
 {
     struct myco_buf out = {0};
     uint64_t kept = asked->group ? myco_group_kept_changes(asked->group->machine) : 0;
@@ -88,14 +94,14 @@ static void answer(struct core_asked *asked)
     uint32_t got = 0;
     if (asked->asker.node && !core_is_up(asked->part->copy->core, asked->asker.node)) {
         end(asked);
-        return;
+        return true;
     }
     if (!asked->group) {
         int rc = read_page(asked, &out, &got);
         if (rc) {
             say(asked, rc, myco_bytes(NULL, 0));
             end(asked);
-            return;
+            return true;
         }
     } else if (asked->count) {
         if (asked->counts_missed) myco_buf_u64(&out, asked->group->unreported);
@@ -104,15 +110,49 @@ static void answer(struct core_asked *asked)
     }
     bool late = asked->until_ms + (asked->loading ? CORE_FETCH_WAIT_MS : 0) <= now;
     bool committed = asked->change && kept >= asked->change;
-    if (!got && report_obstacle(asked, now)) {
-        end(asked);
-    } else if (got || committed || (late && !asked->change)) {
+    bool is_answered = !got && report_obstacle(asked, now);
+    if (!is_answered && (got || committed || (late && !asked->change))) {
         int status = out.failed ? MYCO_ENOMEM : asked->loading && !got ? MYCO_EUNAVAILABLE : 0;
         if (!status && asked->group && asked->counts_missed) asked->group->unreported = 0;
         say(asked, status, myco_buf_as_slice(&out));
-        end(asked);
+        is_answered = true;
     }
     myco_buf_free(&out);
+    if (is_answered)
+        end(asked);
+    else if (asked->loading) /* Each run examines it, so it needs no wakeup from the storage. */
+        core_waiter_due(
+            &asked->part->wakeups, asked->group ? &asked->group->waiter : &asked->waiter);
+    else if (!asked->group)
+        core_waiter_sleep(&asked->part->wakeups, &asked->waiter, asked->query.filter);
+    return is_answered;
+}
+
+/* If a request has to wait, so do the later ones, unless the reason is its member. */
+static void answer_in_order(struct core_group *group, struct myco_list *requests)
+{
+    MYCO_LIST_EACH (item, requests) {
+        struct core_asked *asked = MYCO_CONTAINER(item, struct core_asked, peers);
+        if (!answer(asked) && !myco_group_is_blocked(group->machine, asked->member)) return;
+    }
+}
+
+static void answer_due(struct core_part *part)
+{
+    struct myco_list end_mark, *due = &part->wakeups.due;
+    myco_list_append(due, &end_mark); /* What becomes due from here on waits for the next run. */
+    for (struct myco_list *item; (item = myco_list_pop(due)) != &end_mark;) {
+        struct core_waiter *waiter = MYCO_CONTAINER(item, struct core_waiter, due);
+        if (!waiter->is_group) {
+            answer(MYCO_CONTAINER(waiter, struct core_asked, waiter));
+            continue;
+        }
+        struct core_group *group = MYCO_CONTAINER(waiter, struct core_group, waiter);
+        core_group_expire(group);
+        core_group_write(group);
+        answer_in_order(group, &group->commits);
+        answer_in_order(group, &group->fetches);
+    }
 }
 
 static void run_due(void *data)
@@ -131,12 +171,7 @@ static void run_due(void *data)
         if (retains) core_part_retain(part, core_part_options(part));
         if (seals) core_sealing_run(part, core_part_options(part));
         core_release_run(part, core_part_options(part));
-        MYCO_LIST_EACH (item, &part->groups) {
-            struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
-            core_group_expire(group);
-            core_group_write(group);
-        }
-        MYCO_LIST_EACH (item, &part->asked) answer(MYCO_CONTAINER(item, struct core_asked, link));
+        answer_due(part);
     }
 }
 
@@ -167,7 +202,16 @@ static int park(struct core_part *part, const struct core_token *token, struct c
                       (wait_ms < CORE_FETCH_WAIT_MS ? wait_ms : CORE_FETCH_WAIT_MS);
     myco_list_append(&part->asked, &asked->link);
     part->asked_count++;
-    if (asked->group && asked->count) asked->group->waiting++;
+    myco_list_init(&asked->peers);
+    core_waiter_init(&asked->waiter, false);
+    struct core_group *group = asked->group;
+    if (group) {
+        myco_list_append(asked->count ? &group->fetches : &group->commits, &asked->peers);
+        if (asked->count) myco_map_put(&group->fetches_by_member, asked->member, asked);
+        group->waiting += asked->count > 0;
+        core_group_due(group);
+    }
+    core_waiter_due(&part->wakeups, &asked->waiter);
     if (given) *given = asked;
     core_asked_due(part);
     return 0;
@@ -211,11 +255,8 @@ static int serve_query(struct core_part *part, enum core_verb verb, struct myco_
 /* It asks again, and so hears no answer to what it asked before. */
 static void forget_former(struct core_group *group, uint64_t member)
 {
-    MYCO_LIST_EACH (item, &group->part->asked) {
-        struct core_asked *asked = MYCO_CONTAINER(item, struct core_asked, link);
-        if (asked->group == group && asked->member == member && asked->count && asked->asker.node)
-            end(asked);
-    }
+    struct core_asked *asked = myco_map_get(&group->fetches_by_member, member);
+    if (asked && asked->asker.node) end(asked);
 }
 
 static bool has_other_owner(const struct core_group *group, uint64_t owner)
@@ -342,12 +383,10 @@ static int serve_look(
 /* Else it would be given what comes next, and nobody would hear it. */
 static void end_member(struct core_group *group, uint64_t member)
 {
-    MYCO_LIST_EACH (item, &group->part->asked) {
-        struct core_asked *asked = MYCO_CONTAINER(item, struct core_asked, link);
-        if (asked->group != group || asked->member != member) continue;
-        say(asked, 0, myco_bytes(NULL, 0));
-        end(asked);
-    }
+    struct core_asked *asked = myco_map_get(&group->fetches_by_member, member);
+    if (!asked) return;
+    say(asked, 0, myco_bytes(NULL, 0));
+    end(asked);
 }
 
 static int serve_leave(

@@ -41,6 +41,7 @@
 #include "core/stream/deduplication.h"
 #include "core/stream/group_store.h"
 #include "core/stream/storage_state.h"
+#include "core/stream/wakeups.h"
 #include "stream/entry.h"
 
 struct core_streams {
@@ -156,6 +157,8 @@ struct core_part {
     } deadlines;
     uint64_t
         evicting; /* As `dropping`, for messages that appends push over the option `entries`. */
+    struct core_wakeups wakeups;
+    struct myco_map groups_by_name; /* By hash. */
     struct myco_map undecided; /* node → the lowest number of its appends that may be undecided */
     struct core_ids ids;
     struct core_removed_ids {
@@ -187,6 +190,9 @@ struct core_part {
 /* A consumer group at the primary. */
 struct core_group {
     struct myco_list link, members;
+    struct myco_list fetches, commits; /* Its parked requests, by what they wait for. */
+    struct myco_map members_by_id, fetches_by_member;
+    struct core_waiter waiter;
     uint32_t waiting; /* members that wait for messages */
     struct core_part *part;
     struct myco_group *machine;
@@ -212,7 +218,9 @@ struct core_query {
 
 /* Who is to be answered once there is something to say. */
 struct core_asked {
-    struct myco_list link; /* of the partition */
+    struct myco_list link;  /* of the partition */
+    struct myco_list peers; /* of the group */
+    struct core_waiter waiter;
     struct core_part *part;
     struct core_token asker;
     struct core_group *group; /* NULL: READ */
@@ -337,6 +345,10 @@ int core_group_open(struct core_part *part, const char *name,
     const struct myco_group_options *options, uint64_t begin, struct core_group **group);
 void core_group_forget(struct core_group *group); /* for good */
 void core_group_seek(struct core_group *group, uint64_t offset);
+/* Soon stores its changes and answers its requests. */
+void core_group_due(struct core_group *group);
+/* The stream is removing these messages. `is_dropped`: because of its limits. */
+void core_group_removed(struct core_group *group, uint64_t first, uint64_t last, bool is_dropped);
 /* Ends the deliveries and retry delays that are due, and sets the timer for the next. */
 void core_group_expire(struct core_group *group);
 /* All groups have what is up to there, and that is committed; 0: there is none. */

@@ -1,0 +1,77 @@
+/* See wakeups.h. */
+#include "core/stream/wakeups.h"
+
+#include "stream/filter.h"
+
+void core_wakeups_init(struct core_wakeups *wakeups)
+{
+    myco_list_init(&wakeups->due);
+    myco_list_init(&wakeups->unfiltered);
+}
+
+void core_wakeups_clear(struct core_wakeups *wakeups)
+{
+    myco_trie_free(wakeups->patterns);
+    wakeups->patterns = NULL;
+}
+
+/* The trie cannot be changed during a search, so the matches join the waiters without a filter. */
+static void on_match(void *value, void *data)
+{
+    struct core_waiter *waiter = value;
+    if (myco_list_empty(&waiter->sleep)) myco_list_append(data, &waiter->sleep);
+}
+
+void core_wakeups_appended(struct core_wakeups *wakeups, uint64_t offset, struct myco_slice subject)
+{
+    if (wakeups->patterns)
+        myco_trie_match(wakeups->patterns, subject, on_match, &wakeups->unfiltered);
+    MYCO_LIST_EACH (item, &wakeups->unfiltered) {
+        struct core_waiter *waiter = MYCO_CONTAINER(item, struct core_waiter, sleep);
+        core_waiter_interrupt(wakeups, waiter);
+        core_waiter_due(wakeups, waiter);
+        waiter->woken_at = offset;
+    }
+}
+
+void core_waiter_init(struct core_waiter *waiter, bool is_group)
+{
+    *waiter = (struct core_waiter){.is_group = is_group};
+    myco_list_init(&waiter->due);
+    myco_list_init(&waiter->sleep);
+}
+
+void core_waiter_close(struct core_wakeups *wakeups, struct core_waiter *waiter)
+{
+    core_waiter_interrupt(wakeups, waiter);
+    myco_list_remove(&waiter->due);
+}
+
+void core_waiter_due(struct core_wakeups *wakeups, struct core_waiter *waiter)
+{
+    if (myco_list_empty(&waiter->due)) myco_list_append(&wakeups->due, &waiter->due);
+}
+
+void core_waiter_sleep(
+    struct core_wakeups *wakeups, struct core_waiter *waiter, struct myco_slice filter)
+{
+    struct myco_slice pattern;
+    if (waiter->is_asleep) return;
+    waiter->is_asleep = true;
+    waiter->filter = filter;
+    if (!filter.size)
+        myco_list_append(&wakeups->unfiltered, &waiter->sleep);
+    else if (!wakeups->patterns)
+        wakeups->patterns = myco_trie_new();
+    while (myco_filter_next(&filter, &pattern)) myco_trie_add(wakeups->patterns, pattern, waiter);
+}
+
+void core_waiter_interrupt(struct core_wakeups *wakeups, struct core_waiter *waiter)
+{
+    struct myco_slice pattern;
+    while (myco_filter_next(&waiter->filter, &pattern))
+        myco_trie_remove(wakeups->patterns, pattern, waiter);
+    myco_list_remove(&waiter->sleep);
+    waiter->is_asleep = false;
+    waiter->woken_at = 0;
+}

@@ -1,0 +1,41 @@
+/* Tracks which consumer groups and parked requests of a partition need attention, so that the cost
+ * of a request or an append does not depend on how many others are waiting.
+ *
+ * A waiter that is due is examined when the partition next runs (requests.c). A waiter that has seen
+ * all messages sleeps, and becomes due when a message that matches its filter is appended. */
+#ifndef MYCO_CORE_STREAM_WAKEUPS_H
+#define MYCO_CORE_STREAM_WAKEUPS_H
+
+#include "base/list.h"
+#include "mycorrizal.h"
+
+/* A part of a struct core_group or a struct core_asked. */
+struct core_waiter {
+    struct myco_list due, sleep;
+    struct myco_slice filter; /* Borrowed while it sleeps. */
+    uint64_t woken_at;        /* The message that ended its last sleep, or 0. */
+    bool is_asleep, is_group;
+};
+
+struct core_wakeups {
+    struct myco_list due;
+    struct myco_list unfiltered; /* The waiters that sleep without a filter. */
+    struct myco_trie *patterns;  /* The others. NULL until there is one. */
+};
+
+void core_wakeups_init(struct core_wakeups *wakeups);
+/* No waiter may be left. The struct remains usable. */
+void core_wakeups_clear(struct core_wakeups *wakeups);
+void core_wakeups_appended(
+    struct core_wakeups *wakeups, uint64_t offset, struct myco_slice subject);
+
+void core_waiter_init(struct core_waiter *waiter, bool is_group);
+void core_waiter_close(struct core_wakeups *wakeups, struct core_waiter *waiter);
+/* This does not end its sleep, and does not schedule the partition: see core_asked_due(). */
+void core_waiter_due(struct core_wakeups *wakeups, struct core_waiter *waiter);
+void core_waiter_sleep(
+    struct core_wakeups *wakeups, struct core_waiter *waiter, struct myco_slice filter);
+/* Ends its sleep without a message, and without making it due. */
+void core_waiter_interrupt(struct core_wakeups *wakeups, struct core_waiter *waiter);
+
+#endif

@@ -1,0 +1,129 @@
+/* Parks a fetch and a read for each of many subjects. Checks that a message wakes only those that
+ * want it, that they do not wait for a tick, and that the other groups neither lag nor miss it. */
+#include "core/shards/replicas.h"
+#include "core/stream/query.h"
+#include "core_kit.h"
+
+#define SUBJECTS  50
+#define PROMPT_MS 40 /* A few round trips. Ticks are 250 ms apart. */
+
+static struct {
+    struct core_trio trio;
+    struct myco_core *core;
+    struct core_part *part;
+    struct core_consumer *consumers[SUBJECTS];
+    char filters[SUBJECTS][16];
+    uint64_t stream;
+    unsigned pending, received, missed;
+} world;
+
+static void on_result(const struct myco_result *result, void *data)
+{
+    (void)data;
+    if (result->status) bail_out("a request failed: %s", result->message);
+    if (!world.stream) world.stream = result->version;
+    world.pending--;
+}
+
+static void on_page(const struct myco_kept_page *page, void *consumer)
+{
+    world.received += (unsigned)page->count;
+    if (!consumer || page->status) return;
+    world.missed += (unsigned)page->next;
+    for (size_t i = 0; i < page->count; i++)
+        core_consumer_settle(consumer, &page->items[i].position, CORE_SETTLE_ACK, 0, NULL);
+}
+
+static bool is_settled(void *data)
+{
+    (void)data;
+    return !world.pending && core_trio_ready(&world.trio) &&
+           (!world.stream || core_trio_primary(&world.trio, world.stream) >= 0);
+}
+
+static void settle(void)
+{
+    if (!myco_sim_run_until(world.trio.sim, is_settled, NULL, 20000)) bail_out("it is stuck");
+}
+
+static void append(const char *subject)
+{
+    world.pending++;
+    core_stream_append(world.core, world.stream,
+        &(struct core_append){.subject = myco_str(subject)}, on_result, NULL);
+    settle();
+}
+
+static void park_all(void)
+{
+    for (unsigned i = 0; i < SUBJECTS; i++) {
+        snprintf(world.filters[i], sizeof world.filters[i], "a.%u.>", i);
+        struct myco_consume_options options = {.filter = world.filters[i]};
+        world.pending++;
+        world.consumers[i] =
+            core_consume(world.core, world.stream, NULL, &options, NULL, NULL, on_result, NULL);
+    }
+    settle();
+    for (unsigned i = 0; i < SUBJECTS; i++) {
+        struct myco_stream_query query = {.filter = world.filters[i], .wait_ms = 9000};
+        core_consumer_fetch(world.consumers[i], 1, 9000, on_page, world.consumers[i]);
+        core_stream_select(world.core, world.stream, &query, on_page, NULL);
+    }
+    myco_sim_run(world.trio.sim, 500);
+}
+
+/* Counts the waiters that a message on this subject makes due. */
+static unsigned count_woken(const char *subject)
+{
+    unsigned count = 0;
+    core_wakeups_appended(&world.part->wakeups, world.part->last + 1, myco_str(subject));
+    MYCO_LIST_EACH (item, &world.part->wakeups.due) count++;
+    core_asked_due(world.part);
+    myco_sim_run(world.trio.sim, 1);
+    return count;
+}
+
+static uint64_t total_lag(void)
+{
+    uint64_t lag = 0;
+    MYCO_LIST_EACH (item, &world.part->groups) {
+        const struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
+        lag += myco_group_unsettled(group->machine, &world.part->live, 1, world.part->last);
+    }
+    return lag;
+}
+
+int main(void)
+{
+    unsigned late = 0;
+    core_trio_start(&world.trio, 1);
+    settle();
+    myco_sim_run(world.trio.sim, 3000);
+    world.pending++;
+    myco_core_stream(world.trio.nodes[0].core, "events", "entries=2", 0, on_result, NULL);
+    settle();
+    world.core = world.trio.nodes[core_trio_primary(&world.trio, world.stream)].core;
+    park_all();
+    world.part = core_hypha_find(world.core, world.stream, 0)->part;
+    is_int(world.part->asked_count, 2 * SUBJECTS, "all requests are parked");
+    is_int(count_woken("b"), 0, "a message that nobody wants wakes nobody");
+    is_int(count_woken("a.7.x"), 2, "another wakes one group and one read");
+
+    for (unsigned i = 0; i < SUBJECTS / 2; i++) {
+        char subject[16];
+        snprintf(subject, sizeof subject, "a.%u.x", i);
+        append("b");
+        append("b");
+        append(subject);
+        myco_sim_run(world.trio.sim, PROMPT_MS);
+        late += world.received != 2 * (i + 1);
+    }
+    is_int(late, 0, "each message is delivered promptly");
+    is_int(world.missed, 0, "a group does not miss dropped messages that it does not want");
+    myco_sim_run(world.trio.sim, 500);
+    is_int(total_lag(), 0, "nor does it lag behind them");
+    myco_sim_run(world.trio.sim, 10000);
+    is_int(world.part->asked_count, 0, "the other requests end when their time is up");
+    myco_sim_free(world.trio.sim);
+    return plan_done();
+}

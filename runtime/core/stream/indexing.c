@@ -105,6 +105,13 @@ int core_index_require(struct core_part *part)
     return core_part_lost(part, index->cursor, &err) ? MYCO_ECORRUPT : MYCO_EUNAVAILABLE;
 }
 
+static void build_views(void *data)
+{
+    struct core_part *part = data;
+    if (myco_subject_index_build(part->index.subjects))
+        myco_defer(part->copy->core->env, &part->index.step, build_views, part);
+}
+
 int core_index_select(struct core_part *part, struct myco_slice filter, uint64_t latest_at,
     const struct myco_offsets **selected)
 {
@@ -115,7 +122,9 @@ int core_index_select(struct core_part *part, struct myco_slice filter, uint64_t
     if (latest_at > part->last) latest_at = part->last;
     *selected =
         myco_subject_index_select(part->index.subjects, filter, latest_at, part->index.used_ms);
-    return *selected ? 0 : MYCO_EUNAVAILABLE;
+    if (*selected) return 0;
+    myco_defer(part->copy->core->env, &part->index.step, build_views, part);
+    return MYCO_EUNAVAILABLE;
 }
 
 void core_index_tick(struct core_part *part, const struct myco_septum_options *options)

@@ -236,7 +236,9 @@ void core_group_write(struct core_group *group)
     if (!part->release.acknowledged.count) { /* Their removal must be logged first. */
         group->writing = changes;
         group->floor_writing = myco_group_floor(machine);
-        if (core_group_store_save(part->copy, group->name, &group->store, machine) == 0) return;
+        int rc = core_group_store_save(part->copy, group->name, &group->store, machine);
+        group->writing_at = myco_hypha_offset(part->copy->hypha);
+        if (rc == 0) return;
         group->writing = 0;
     }
     core_waiter_due(&part->wakeups, &group->waiter); /* The next run or tick tries again. */
@@ -250,7 +252,9 @@ void core_group_committed(struct core_part *part, const struct myco_write *write
     if (write->op != MYCO_OP_PUT || stored.size >= sizeof name) return;
     memcpy(name, stored.data, stored.size);
     struct core_group *group = find(part, name);
-    if (!group || !group->writing) return;
+    /* An earlier record can be that of a deleted group with the same name. */
+    if (!group || !group->writing || myco_hypha_committed(part->copy->hypha) < group->writing_at)
+        return;
     myco_group_kept(group->machine, group->writing);
     group->floor = group->floor_writing;
     group->writing = 0;
@@ -422,8 +426,14 @@ static bool accepts_ack(const struct core_group *group, uint64_t offset)
     /* A queue still holds settled messages: those out of attempts, and those of other groups. */
     struct looking looking = {.group = group};
     uint64_t key;
-    return myco_offsets_has(&group->part->live, offset) &&
-           look(offset, &key, &looking) == MYCO_GROUP_WANTS;
+    if (!myco_offsets_has(&group->part->live, offset)) return false;
+    enum myco_group_look verdict = look(offset, &key, &looking);
+    if (verdict != MYCO_GROUP_LATER) return verdict == MYCO_GROUP_WANTS;
+    const struct myco_subject_index *index = core_index_of(group->part);
+    const struct myco_indexed_subject *subject =
+        index ? myco_subject_index_at(index, offset) : NULL;
+    return !*options->filter ||
+           (subject && myco_filter_match(myco_str(options->filter), subject->name));
 }
 
 void core_group_settle(struct core_group *group, uint64_t member, struct myco_reader *in)

@@ -2,8 +2,12 @@
 #include "core/stream/query.h"
 
 #include "consensus/state/policy_docs.h"
+#include "core/shards/replicas.h"
 #include "core/stream/indexing.h"
 #include "core/stream/removal.h"
+#include "core/stream/segments.h"
+
+#define PAGE_WAIT_MS 250
 
 void core_query_write(const struct core_query *query, struct myco_buf *out)
 {
@@ -63,32 +67,44 @@ static uint64_t take(struct selection *found, bool highest)
     return at;
 }
 
+/* A page that has begun waits briefly for this node's disk, but not for the object store. */
+static bool waits_for_disk(struct core_asked *asked)
+{
+    const struct core_segment *segment = core_segment_at(asked->part, asked->at);
+    uint64_t now_ms = myco_now_ms(asked->part->copy->core->env);
+    if (!asked->page.until_ms) asked->page.until_ms = now_ms + PAGE_WAIT_MS;
+    return !segment->record.is_offloaded && !segment->failed_read && now_ms < asked->page.until_ms;
+}
+
 int core_query_page(struct core_asked *asked, struct myco_buf *out, uint32_t *got)
 {
     const struct core_query *query = &asked->query;
-    struct myco_buf page = {0};
+    struct core_page *page = &asked->page;
     struct selection found;
     int rc = resolve(asked->part, query, &found);
     if (rc) return rc;
+    if (page->count && query->reverse && found.last > asked->at) found.last = asked->at;
+    if (page->count && !query->reverse) found.first = asked->at;
     asked->loading = false;
-    while ((asked->at = take(&found, query->reverse)) && *got < query->count &&
-           page.size < CORE_FETCH_SIZE_MAX) {
+    while ((asked->at = take(&found, query->reverse)) && page->count < query->count &&
+           page->bytes.size < CORE_FETCH_SIZE_MAX) {
         struct myco_entry entry;
         struct myco_slice bytes;
         enum core_found there = core_part_find(asked->part, asked->at, &bytes, &entry);
         asked->loading = there == CORE_LATER;
         if (asked->loading) break;
         if (there == CORE_GONE) continue;
-        myco_buf_u64(&page, asked->at);
-        myco_buf_u32(&page, 0);
-        myco_buf_slice(&page, bytes);
-        ++*got;
+        myco_buf_u64(&page->bytes, asked->at);
+        myco_buf_u32(&page->bytes, 0);
+        myco_buf_slice(&page->bytes, bytes);
+        page->count++;
     }
+    if (asked->loading && (!page->count || waits_for_disk(asked))) return 0;
     uint64_t end = found.first > found.last ? found.first : found.last + 1;
     myco_buf_u64(out, asked->at || query->reverse ? asked->at : end);
-    myco_buf_bytes(out, page.data, page.size);
-    if (page.failed) out->failed = true;
-    myco_buf_free(&page);
+    myco_buf_bytes(out, page->bytes.data, page->bytes.size);
+    if (page->bytes.failed) out->failed = true;
+    *got = page->count;
     return 0;
 }
 

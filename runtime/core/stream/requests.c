@@ -14,8 +14,8 @@
 #include "core/stream/segments.h"
 
 #define ASKED_MAX 16384u /* parked at one partition */
-#define READ_GRACE_MS                                                                              \
-    200 /* Even a fetch that does not wait for messages waits this long for a segment. */
+/* Even a fetch that does not wait for messages waits this long for a segment. */
+#define READ_GRACE_MS 200
 
 /* ── answers ── */
 
@@ -29,6 +29,7 @@ static void end(struct core_asked *asked)
     if (group && asked->count) group->waiting--;
     if (group && myco_map_get(&group->fetches_by_member, asked->member) == asked)
         myco_map_del(&group->fetches_by_member, asked->member);
+    myco_buf_free(&asked->page.bytes);
     myco_free(asked);
 }
 

@@ -199,6 +199,7 @@ struct core_group {
     struct core_group_store store;
     struct myco_timer timer; /* Runs until its next redelivery, if that is near. */
     uint64_t writing;        /* the number of the change that is on its way into the log; 0: none */
+    uint64_t writing_at;     /* its offset in the log */
     uint64_t floor, floor_writing; /* settled up to there: committed, and in that change */
     uint64_t burying;              /* the dead message that is being put aside; 0: none */
     uint64_t asked_ms;             /* last */
@@ -229,6 +230,11 @@ struct core_asked {
     struct core_query query;  /* READ and SELECT. Its filter follows this struct. */
     uint64_t start_ms;        /* READ from a time that no message had reached, or 0. */
     uint64_t at;              /* while `loading` */
+    struct core_page {
+        struct myco_buf bytes;
+        uint32_t count;
+        uint64_t until_ms;
+    } page; /* READ and SELECT: the messages before `at`. */
     uint32_t count;
     uint64_t until_ms;
     bool counts_missed; /* FETCH: the reply starts with the group's `unreported`. */

@@ -178,6 +178,19 @@ static void finds_offsets_by_time(void)
     myco_sim_free(world.trio.sim);
 }
 
+static void pages_are_full(void)
+{
+    start(4, false, "replicas=2");
+    append(1000, 200);
+    pass(20000);
+    struct myco_stream_query query = {.filter = "a.2", .count = 150};
+    world.next_read = 1;
+    core_stream_select(any_node(), world.stream, &query, on_page, (void *)query.filter);
+    await(1);
+    ok(world.result.count == 150 && !world.wrong, "a page is full although it spans several files");
+    myco_sim_free(world.trio.sim);
+}
+
 /* ── Backups ── */
 
 static void backups_are_incremental(void)
@@ -231,6 +244,7 @@ int main(void)
     messages_expire_on_time("replicas=2 ttl=20s");
     messages_expire_on_time("replicas=2 ttl=20s memory=80000");
     finds_offsets_by_time();
+    pages_are_full();
     backups_are_incremental();
     deleted_stream_leaves_no_file();
     return plan_done();

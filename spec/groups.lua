@@ -248,6 +248,7 @@ return {
     covers = "scripts/bench/ scripts/soak",
     setup = "scripts/setup --bench",
     commands = {
+      { "scripts/bench/jetstream-storage --scale 1 subjects replay acks", report = "\npostponed%-ack%-sync%-us " },
       { "scripts/bench/backup-cost 2 4 2 2", report = "requests" },
       { "scripts/bench/batching '' 1" },
       { "scripts/bench/bus 1" },

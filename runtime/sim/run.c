@@ -9,7 +9,7 @@
 #include "sim/scale_in.h"
 #include "sim/world.h"
 
-#define SEGMENT_SIZE 2048 /* Small, so that every stream has segments. */
+#define SEGMENT_SIZE 4096 /* Small, so that every stream has segments. */
 #define CHECK_NS     (2 * MYCO_SIM_MS)
 #define FORM_MS_MAX  30000 /* a cluster that nothing disturbs is there by then */
 #define REST_MS      3000  /* from the last operation until everything is the same everywhere */

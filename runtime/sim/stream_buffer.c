@@ -201,7 +201,9 @@ static void act(void *data)
                 core, buffer->septum, 0, MYCO_FROM_OFFSET, buffer->at, PAGE, 0, came, buffer);
         }
     }
-    myco_sim_at(world->sim, THINK_MS * MYCO_SIM_MS, act, buffer);
+    /* A page ends with an offloaded segment, so reading the rest takes many requests. */
+    bool catches_up = buffer->stopped && buffer->unread;
+    myco_sim_at(world->sim, (catches_up ? 2 : THINK_MS) * MYCO_SIM_MS, act, buffer);
 }
 
 static void buffer_start(struct sim_world *world)

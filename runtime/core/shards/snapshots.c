@@ -13,7 +13,8 @@
 #define GROWTH_SHARE  2 /* See core_save_is_due(). */
 #define ROOM_FACTOR   3
 #define TURN_MS       1
-#define REST          4                         /* times as long as it worked */
+#define REST          4 /* times as long as it worked */
+#define REST_MS_MAX   5 /* Writes wait for a snapshot that is behind, so it must not sleep long. */
 #define TURN_SIZE_MAX ((size_t)4 * 1024 * 1024) /* Also when writes are further ahead. */
 
 /* The one that is being written. */
@@ -123,6 +124,7 @@ static void turn(void *data)
     }
     saves->matched += done < owed ? done : owed;
     uint64_t rest_ms = (myco_now_ns(saves->core->env) - began_ns) * REST / 1000000;
+    if (rest_ms > REST_MS_MAX) rest_ms = REST_MS_MAX;
     bool behind = done < owed || has_backlog(saves);
     if (behind && !stuck && !waits_for_disk(saves)) myco_timer_start(&saves->timer, 0, TURN_MS);
     if (!behind && !overtime && rest_ms > TURN_MS)

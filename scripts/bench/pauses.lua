@@ -47,7 +47,7 @@ end
 
 -- Writes until is_done() has been true for two seconds, which covers the deletion of old files.
 local function measure(is_done)
-  local result <const> = { longest_ms = 0, written = 0, peak = { a = 0, b = 0 } }
+  local result <const> = { longest_ms = 0, long_count = 0, written = 0, peak = { a = 0, b = 0 } }
   local began_ms <const>, running = now_ms(), true
   local writer <const> = task.spawn(function()
     local client <const> = resp.connect(address)
@@ -65,7 +65,9 @@ local function measure(is_done)
     while running do
       local sent_ms <const> = now_ms()
       assert(client:ask("SET", "probe", "1") == "+OK")
-      result.longest_ms = math.max(result.longest_ms, now_ms() - sent_ms)
+      local waited_ms <const> = now_ms() - sent_ms
+      result.longest_ms = math.max(result.longest_ms, waited_ms)
+      if waited_ms > WAIT_GOAL_MS then result.long_count = result.long_count + 1 end
       for name, peak in pairs(result.peak) do result.peak[name] = math.max(peak, memory_of(name)) end
       task.sleep "5ms"
     end
@@ -84,9 +86,9 @@ end
 local function report(what, result)
   task.sleep "3s" -- The nodes return freed buffers to the operating system.
   local extra <const> = { a = result.peak.a - memory_of "a", b = result.peak.b - memory_of "b" }
-  print(("%-8s %5.1f s at %3.0f MiB/s of writes: longest wait %4.0f ms; beyond the data: %.0f MB on a, %.0f MB on b")
-    :format(what, result.seconds, result.written / result.seconds / 2 ^ 20, result.longest_ms, extra.a / 1e6,
-      extra.b / 1e6))
+  print(("%-8s %5.1f s at %3.0f MiB/s: longest wait %4.0f ms, %d over %d ms; beyond the data: a %.0f MB, b %.0f MB")
+    :format(what, result.seconds, result.written / result.seconds / 2 ^ 20, result.longest_ms, result.long_count,
+      WAIT_GOAL_MS, extra.a / 1e6, extra.b / 1e6))
   return result.longest_ms <= WAIT_GOAL_MS and math.max(extra.a, extra.b) <= MEMORY_GOAL
 end
 
@@ -105,6 +107,10 @@ local is_good = report("snapshot", measure(function()
   local inode, size = snapshot_of "a"
   return inode ~= before and size >= SIZE
 end))
+
+-- The control shows what the machine adds. The next snapshot is due only after half of the data was overwritten.
+local control_ms <const> = now_ms() + SIZE / 3 / RATE * 1000
+report("control", measure(function() return now_ms() > control_ms end))
 
 is_good = report("copy", measure(function()
   if not cluster.nodes.b.process then cluster:spawn "b" end

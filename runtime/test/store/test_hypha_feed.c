@@ -89,7 +89,7 @@ static void edit(const char *key, enum myco_type type, unsigned steps, const cha
     myco_edits_begin(&edits, type);
     if (source != NULL) myco_edit_from(&edits, myco_str(source));
     for (unsigned i = 0; i < steps; i++) {
-        if (steps < FIELDS && roll(3000) == 0)
+        if (steps < FIELDS && roll(20000) == 0)
             myco_edit_clear(&edits);
         else if (steps < FIELDS && has_places && roll(8) == 0)
             myco_edit_remove(&edits, (int64_t)roll(2 * FIELDS) - FIELDS, roll(6));
@@ -108,7 +108,8 @@ static void edit(const char *key, enum myco_type type, unsigned steps, const cha
 static void change_something(void)
 {
     char small[16], large[16];
-    size_t index = roll(SMALL_KEYS), kind = roll(TYPES);
+    /* One collection gets most edits, so that many arrive while it is partly written. */
+    size_t index = roll(SMALL_KEYS), kind = roll(6) > 0 ? world->seed % TYPES : roll(TYPES);
     snprintf(small, sizeof(small), "s%zu", index);
     snprintf(large, sizeof(large), "L%zu", kind);
     struct myco_write put = {.op = MYCO_OP_PUT,
@@ -124,7 +125,7 @@ static void change_something(void)
     else if (dice < 5)
         submit((struct myco_write){.op = MYCO_OP_DEL, .key = myco_str(large)});
     else if (dice < 500)
-        edit(large, types[kind], 1 + (unsigned)roll(6), NULL);
+        edit(large, types[kind], 1 + (unsigned)roll(30), NULL);
     else if (dice < 700)
         edit(small, types[index % TYPES], 1 + (unsigned)roll(3), NULL);
     else if (dice < 780)

@@ -39,6 +39,32 @@ static struct myco *open_node(const char *directory, const char *configuration)
     return node;
 }
 
+static void acknowledge(void)
+{
+    if (write(STDOUT_FILENO, "\n", 1) != 1) fail("cannot write to the standard output");
+}
+
+static void zero(const struct myco_result *result, void *data)
+{
+    (void)result, (void)data;
+    CALLGRIND_ZERO_STATS;
+    acknowledge();
+}
+
+static void dump(const struct myco_result *result, void *data)
+{
+    (void)result, (void)data;
+    CALLGRIND_DUMP_STATS;
+    acknowledge();
+}
+
+/* A sample begins and ends on the event loop, so that no timer callback is partly inside it. The
+ * unknown topic makes the call itself cheap. */
+static void run_on_loop(struct myco *node, myco_result_cb cb)
+{
+    if (myco_inspect_async(node, "", cb, NULL)) fail("cannot reach the event loop");
+}
+
 int main(int argc, char **argv)
 {
     char line[64];
@@ -47,17 +73,18 @@ int main(int argc, char **argv)
     struct myco *node = open_node(argv[1], argv[2]);
     while (fgets(line, sizeof line, stdin)) {
         line[strcspn(line, "\n")] = '\0';
-        if (strcmp(line, "start") == 0) {
+        if (strcmp(line, "zero") == 0) {
+            run_on_loop(node, zero);
+        } else if (strcmp(line, "dump") == 0) {
+            run_on_loop(node, dump);
+        } else if (strcmp(line, "start") == 0) {
             c_operations_open(node, (unsigned)strtoul(argv[3], NULL, 10));
             CALLGRIND_START_INSTRUMENTATION;
-        } else if (strcmp(line, "zero") == 0) {
-            CALLGRIND_ZERO_STATS;
-        } else if (strcmp(line, "dump") == 0) {
-            CALLGRIND_DUMP_STATS;
+            acknowledge();
         } else {
             c_operations_run(line);
+            acknowledge();
         }
-        if (write(STDOUT_FILENO, "\n", 1) != 1) fail("cannot write to the standard output");
     }
     myco_close(node);
     return 0;

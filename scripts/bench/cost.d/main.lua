@@ -13,7 +13,7 @@ local task <const> = require "mycorrizal.task"
 
 local SMALL <const>, FACTOR <const> = 100, 100
 local RATIO_MAX <const> = 2
-local LISTED_RATIO_MAX <const> = 4 * FACTOR -- No exception is worse than O(n log n).
+local LOGARITHMIC_RATIO_MAX <const>, LISTED_RATIO_MAX <const> = 4, 4 * FACTOR -- No exception is worse than O(n log n).
 local LISTED_RATIO_MIN <const> = 1.25 -- Below it, an exception is obsolete.
 local SMALL_SAMPLES <const>, LARGE_SAMPLES_MAX <const> = 2, 10
 local MARGIN <const> = 0.8 -- Above this share of the limit, sampling continues, so that the reported ratio is exact.
@@ -99,10 +99,15 @@ local function measure_small(node, it)
   it.small = lowest(node, it.interface, it.row, function(_, count) return count == SMALL_SAMPLES end)
 end
 
+local function limit_of(exception)
+  if not exception then return RATIO_MAX end
+  return exception.group.complexity == "O(log n)" and LOGARITHMIC_RATIO_MAX or LISTED_RATIO_MAX
+end
+
 local function measure_large(node, it)
   local exception <const>, small <const> = exceptions[it.row.listed_as or it.name], it.small
+  local limit <const> = limit_of(exception)
   node:lua "reset()"
-  local limit <const> = exception and LISTED_RATIO_MAX or RATIO_MAX
   local large <const> = lowest(node, it.interface, it.row, function(cost, count)
     return ratio(small, cost) <= limit * MARGIN or count == LARGE_SAMPLES_MAX
   end)

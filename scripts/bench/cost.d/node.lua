@@ -118,6 +118,7 @@ function Node:measure(run)
   local dump <const> = callgrind.take_dump(self.folder, self.dumps)
   local instructions, timers <const> = callgrind.total(dump), callgrind.callees(dump, "run_timers")
   for _, name in ipairs(IDLE_TIMERS) do instructions = instructions - (timers[name] or 0) end
+  assert(instructions > 0, "the idle timers exceed the total")
   return { instructions = instructions, bytes = bytes, dump = dump }
 end
 

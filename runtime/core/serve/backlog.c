@@ -66,17 +66,23 @@ static int delete_old_cursors(struct core_hypha *copy)
     return 0;
 }
 
-/* Each new cursor first deletes those of removed writers, so they cannot accumulate. */
-static int start_cursor(struct core_hypha *copy, uint64_t writer)
+static struct core_backlog_index *index_for(
+    struct core_hypha *copy, const struct myco_writer *writer);
+
+/* Each new cursor first deletes those of removed writers, so they cannot accumulate. No entry of the
+ * table is newer than a new cursor, so the writer's index is complete without a walk. */
+static int start_cursor(struct core_hypha *copy, const struct myco_writer *writer)
 {
     char name[CURSOR_NAME_SIZE];
-    if (cursor_of(copy, writer)) return 0;
+    if (cursor_of(copy, writer->id)) return 0;
     int rc = delete_old_cursors(copy);
     if (rc) return rc;
     struct myco_write write = {.op = MYCO_OP_NOOP,
-        .fence = cursor_name(writer, name),
+        .fence = cursor_name(writer->id, name),
         .fence_epoch = myco_hypha_offset(copy->hypha) + 1};
-    return myco_hypha_write(copy->hypha, &write, 0);
+    rc = myco_hypha_write(copy->hypha, &write, 0);
+    if (!rc) index_for(copy, writer)->stage = CORE_INDEX_COMPLETE;
+    return rc;
 }
 
 static bool follows(const struct myco_writer *writer, struct myco_slice key)
@@ -151,7 +157,7 @@ int core_backlog_prepare(struct core_hypha *copy, const struct myco_septum_recor
 {
     *replaced = NULL;
     for (uint32_t i = 0; i < septum->writer_count; i++) {
-        int rc = start_cursor(copy, septum->writers[i].id);
+        int rc = start_cursor(copy, &septum->writers[i]);
         if (rc) return rc;
     }
     for (size_t i = 0; i < count; i++) {
@@ -321,7 +327,7 @@ static int find_writer(struct core_hypha *copy, uint64_t id, const struct myco_w
 {
     const struct myco_septum_record *septum = septum_of(copy);
     *writer = septum ? myco_writer_by_id(septum, id) : NULL;
-    return *writer ? start_cursor(copy, id) : MYCO_EUNAVAILABLE;
+    return *writer ? start_cursor(copy, *writer) : MYCO_EUNAVAILABLE;
 }
 
 int core_backlog_open(struct core_hypha *copy, uint64_t id, const struct core_token *token)

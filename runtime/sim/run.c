@@ -127,6 +127,7 @@ static int open_core(struct sim_node *node, struct myco_err *err)
         .labels = labels,
         .lease_ms = world->options.lease_ms,
         .segment_size = SEGMENT_SIZE,
+        .memory_max = world->options.moves ? 2 << 20 : 0, /* It scales down buffers and segments. */
         .features_masked = node->older ? ~UINT64_C(0) : 0,
         .voters_apart = world->options.topology && world->options.seed % 2,
         .expect = world->options.nodes < 5 ? world->options.nodes : 5};

@@ -73,6 +73,29 @@ local FAULTS = {
     repair = start_as_advised "c", verify = function(cluster) pulse(cluster, "a", "put", "carts", "k1", "w") end,
   },
   {
+    name = "a replica that fits on no node", nodes = { "a", "b" }, options = { expect = 1 },
+    start = function(cluster) cluster:start { "a" } end,
+    prepare = function(cluster)
+      local line = ('{"key":"k%%d","value":"%s"}\n'):format(("v"):rep(500000))
+      local lines = {}
+      for i = 1, 100 do lines[i] = line:format(i) end
+      pulse(cluster, "a", "septum", "create", "carts", "--hyphae", "1")
+      assert.equal(0, helper.pulse(cluster.nodes.a, { "load", "carts", "-" }, table.concat(lines)).status)
+    end,
+    inject = function(cluster)
+      cluster:start({ "b" }, { expect = false, args = { "--memory", "64MiB" } })
+      assert.matches("b needs 47%.%d MiB of memory and has", cluster:pulse("a", "drain", "a", "--no-wait").err)
+    end,
+    code = "replica_no_space", finding = "^carts: 1 of 1 hyphae need .* b needs 47%.%d MiB of memory",
+    metric = { name = "mycorrizal_members_alive", shows = function(alive) return alive == 2 end },
+    repair = function(cluster, finding)
+      assert.matches("raise %-%-memory", finding.advice)
+      cluster:stop "b"
+      cluster:start({ "b" }, { expect = false })
+    end,
+    verify = has_all_keys,
+  },
+  {
     name = "a septum at its size limit", nodes = { "a" },
     prepare = septum("--hyphae", "1", "--replicas", "0", "--entries", "100"),
     inject = function(cluster) assert.not_equal(0, cluster:pulse("a", "put", "carts", "k101", "v").status) end,

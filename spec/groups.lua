@@ -249,6 +249,7 @@ return {
     setup = "scripts/setup --bench",
     commands = {
       { "scripts/bench/jetstream-storage --scale 1 subjects replay acks", report = "\npostponed%-ack%-sync%-us " },
+      { "scripts/bench/pauses 16 1000 20 || [ $? = 1 ]", report = "\ncopy " },
       { "scripts/bench/backup-cost 2 4 2 2", report = "requests" },
       { "scripts/bench/batching '' 1" },
       { "scripts/bench/bus 1" },

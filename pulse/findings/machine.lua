@@ -44,6 +44,16 @@ function M.node.data_files_lost(report, node)
       .. "the only node, first add a node to receive the data")
 end
 
+function M.node.stream_files_lost(report, node)
+  local metrics = node.said and node.said.metrics or {}
+  local count = metrics.mycorrizal_stream_files_lost or 0
+  if count == 0 then return end
+  report("problem", ("a stream has lost messages: no node or backup has %d of its segment files"):format(count),
+    "search the node's log for \"messages of a stream are lost\", which names the stream, the messages and the file. "
+      .. "Put the file back on any replica. To discard those messages and all earlier ones instead, run pulse stream "
+      .. "trim STREAM OFFSET --partition N with the offset after the last lost message")
+end
+
 function M.node.memory_limit(report, node)
   local metrics = node.said and node.said.metrics or {}
   local used, limit = metrics.mycorrizal_memory_used_bytes, metrics.mycorrizal_memory_limit_bytes

@@ -19,6 +19,7 @@
 #include "base/mem.h"
 #include "store/hash_expiry.h"
 #include "store/shard_internal.h"
+#include "store/shard_prefix.h"
 #include "store/table_internal.h"
 #include "store/table_lookup.h"
 
@@ -193,54 +194,6 @@ static bool write_item(const struct myco_table_item *item, void *data)
 
 /* ── Edits of the open collection ── */
 
-/* `bytes` is the edit that made `after` of the open collection. Writes the edits that keep the reader's
- * elements equal to the first open_count elements of the collection. */
-static void project(struct myco_feed *feed, const struct myco__step *step, struct myco_slice bytes,
-    const struct myco_container *after, struct myco_buf *out)
-{
-    const struct myco_container *before = feed->open;
-    uint64_t *count = &feed->open_count, place, removed;
-    struct myco__element element;
-    switch (step->what) {
-    case MYCO__EDIT_PUT:
-    case MYCO__EDIT_PUT_EXPIRING:
-    case MYCO__EDIT_DROP: {
-        struct myco_slice key = step->element.key;
-        bool had = myco_container_find(before, key, &element, &place) && place < *count;
-        bool has = myco_container_find(after, key, &element, &place) && place < *count;
-        if (has) myco_buf_bytes(out, bytes.data, bytes.size);
-        if (had && !has) myco_edit_drop(out, key);
-        *count = *count + has - had;
-        break;
-    }
-    case MYCO__EDIT_INSERT:
-        place = myco__place_of(step->place, after->count);
-        if (place >= *count) break;
-        myco_edit_insert(out, (int64_t)place, step->element.value);
-        ++*count;
-        break;
-    case MYCO__EDIT_SET:
-        place = myco__place_of(step->place, after->count);
-        if (place < *count && myco_container_at(after, place, &element))
-            myco_edit_set(out, (int64_t)place, element.value);
-        break;
-    case MYCO__EDIT_REMOVE:
-        myco__step_range(step, before->count, &place, &removed);
-        if (place >= *count || removed == 0) break;
-        if (removed > *count - place) removed = *count - place;
-        myco_edit_remove(out, (int64_t)place, removed);
-        *count -= removed;
-        break;
-    case MYCO__EDIT_PATCH: /* Bytes beyond the reader's pages are overwritten later. */
-        if ((uint64_t)step->place < *count * MYCO__PAGE_SIZE)
-            myco_buf_bytes(out, bytes.data, bytes.size);
-        break;
-    case MYCO__EDIT_SPREAD: break; /* A collection of several parts is spread already. */
-    case MYCO__EDIT_CLEAR:
-    case MYCO__EDIT_FROM: *count = 0; break;
-    }
-}
-
 /* Applies the edit at feed->byte to the open collection. */
 static void follow_step(struct writer *writer, struct myco_slice edits, struct myco_buf *scratch)
 {
@@ -256,7 +209,9 @@ static void follow_step(struct writer *writer, struct myco_slice edits, struct m
     if (scratch->failed ||
         myco_hypha_edit(feed->hypha, feed->open, myco_buf_as_slice(scratch), &after))
         feed->failed = true;
-    if (after != NULL) project(feed, &step, bytes, after, writer->out);
+    if (after != NULL)
+        feed->open_count =
+            myco__prefix_step(feed->open, after, &step, bytes, feed->open_count, writer->out);
     set_open(feed, after);
     if (feed->open_count == 0) set_open(feed, NULL);
     if (writer->out->size == before) {

@@ -11,8 +11,7 @@ static bool is_in_prefix(
     return myco_container_find(container, key, &element, &place) && place < count;
 }
 
-/* `bytes` are those of the step. Returns the new length of the prefix. */
-static uint64_t follow_step(const struct myco_container *before, const struct myco_container *after,
+uint64_t myco__prefix_step(const struct myco_container *before, const struct myco_container *after,
     const struct myco__step *step, struct myco_slice bytes, uint64_t count, struct myco_buf *out)
 {
     struct myco__element element;
@@ -75,7 +74,7 @@ int myco_prefix_follow(struct myco_hypha *hypha, const struct myco_container *be
                             : myco_hypha_edit(hypha, before, myco_buf_as_slice(&one), &next);
         }
         const struct myco_container *result = at < end ? next : after;
-        *count = result ? follow_step(before, result, &step, bytes, *count, out) : 0;
+        *count = result ? myco__prefix_step(before, result, &step, bytes, *count, out) : 0;
         myco_hypha_let_go(hypha, held);
         before = held = next;
     }

@@ -13,4 +13,9 @@ int myco_prefix_follow(struct myco_hypha *hypha, const struct myco_container *be
     const struct myco_container *after, struct myco_slice edits, uint64_t *count,
     struct myco_buf *out);
 
+struct myco__step;
+/* The same for one step, whose encoding is `bytes`. Returns the new count. */
+uint64_t myco__prefix_step(const struct myco_container *before, const struct myco_container *after,
+    const struct myco__step *step, struct myco_slice bytes, uint64_t count, struct myco_buf *out);
+
 #endif

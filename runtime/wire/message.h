@@ -45,7 +45,7 @@
         "Reports the last log offset of each shard after a restart, so that replicas can be "      \
         "compared")                                                                                \
     X(SHARD_LOAD, 125, DATA, POLICY_TRAITS,                                                        \
-        "Reports the size and load of shards, for the placement policy")                           \
+        "Reports the size and load of shards, and a node's free space, for their placement")       \
     X(SEGMENT, 27, BULK, LARGE_DATA, "Requests or carries a part of a stream's segment file")      \
     X(PERSIST, 40, CONTROL, NONE,                                                                  \
         "Reports completed backup uploads to the node that coordinates backups, or carries the "   \

@@ -79,6 +79,23 @@ local FAULTS <const> = {
     end,
     verify = has_all_keys,
   },
+  {
+    name = "a lost segment file of a stream", nodes = { "a" },
+    prepare = function(cluster)
+      pulse(cluster, "a", "-e", [[
+        local stream = assert(cytoplasm:stream("events", { replicas = 0 }))
+        for _ = 1, 60 do assert(stream:publish("events", ("x"):rep(100000))) end
+        while stream:look()[1].files < 1 do task.sleep("50ms") end]])
+      assert.equal(0, cluster:stop "a")
+      cluster:start { "a" }
+    end,
+    inject = function(cluster) run("rm", "-r", cluster.nodes.a.data .. "/streams") end,
+    code = "stream_files_lost", metric = { name = "mycorrizal_stream_files_lost" },
+    repair = function(cluster)
+      local last = cluster:log "a":match "stream=events partition=0 first=1 last=(%d+)"
+      pulse(cluster, "a", "stream", "trim", "events", tostring(last + 1), "--partition", "0")
+    end,
+  },
 }
 
 describe("pulse doctor, on faults of disks,", function()

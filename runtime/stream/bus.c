@@ -168,26 +168,51 @@ void myco_bus_costs_changed(struct myco_bus *bus)
     bus->cost_turn++;
 }
 
-static void tell_interests(const struct myco_map *set, uint64_t node,
-    void (*cb)(const struct myco_bus_interest *interest, void *data), void *data)
+struct interest_visit {
+    const struct myco_bus *bus;
+    void (*cb)(const struct myco_bus_interest *interest, void *data);
+    void *data;
+};
+
+static void visit_interest(void *value, void *data)
+{
+    const struct myco__interest *interest = value;
+    const struct interest_visit *visit = data;
+    struct myco_bus_interest shown = {interest->peer ? interest->peer->id : visit->bus->self,
+        myco__interest_pattern(interest), myco__group_name(interest->group), interest->subs,
+        interest->load, interest->dropped, interest->blocked > 0};
+    if (interest->peer || interest->subs) visit->cb(&shown, visit->data);
+}
+
+/* The local trie holds subscriptions. The first one of an interest stands for all of them. */
+static void visit_subscription(void *value, void *data)
+{
+    struct myco_bus_sub *sub = value;
+    if (sub->interest->members.next == &sub->member) visit_interest(sub->interest, data);
+}
+
+static void visit_interests(const struct myco_map *set, struct interest_visit *visit)
 {
     MYCO_MAP_EACH (struct myco__interest, first, set) {
-        for (struct myco__interest *interest = first; interest; interest = interest->next) {
-            struct myco_bus_interest told = {node, myco__interest_pattern(interest),
-                myco__group_name(interest->group), interest->subs, interest->load,
-                interest->dropped, interest->blocked > 0};
-            if (interest->peer || interest->subs) cb(&told, data);
-        }
+        for (struct myco__interest *interest = first; interest; interest = interest->next)
+            visit_interest(interest, visit);
     }
 }
 
 void myco_bus_interests(const struct myco_bus *bus,
     void (*cb)(const struct myco_bus_interest *interest, void *data), void *data)
 {
-    tell_interests(&bus->ours, bus->self, cb, data);
-    MYCO_MAP_EACH (struct myco__peer, peer, &bus->peers) {
-        tell_interests(&peer->wishes, peer->id, cb, data);
-    }
+    struct interest_visit visit = {bus, cb, data};
+    visit_interests(&bus->ours, &visit);
+    MYCO_MAP_EACH (struct myco__peer, peer, &bus->peers) visit_interests(&peer->wishes, &visit);
+}
+
+void myco_bus_interests_in(const struct myco_bus *bus, struct myco_slice subject,
+    void (*cb)(const struct myco_bus_interest *interest, void *data), void *data)
+{
+    struct interest_visit visit = {bus, cb, data};
+    myco_trie_match(bus->local, subject, visit_subscription, &visit);
+    myco_trie_match(bus->remote, subject, visit_interest, &visit);
 }
 
 void myco_bus_receive(struct myco_bus *bus, uint64_t from, uint8_t type, struct myco_slice payload)

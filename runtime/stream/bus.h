@@ -89,6 +89,9 @@ void myco_bus_costs_changed(struct myco_bus *bus);
 /* All interest that is known here, its own and that of the nodes that are up. */
 void myco_bus_interests(const struct myco_bus *bus,
     void (*cb)(const struct myco_bus_interest *interest, void *data), void *data);
+/* The same, but only the interest in `subject`. The callback must not use the bus. */
+void myco_bus_interests_in(const struct myco_bus *bus, struct myco_slice subject,
+    void (*cb)(const struct myco_bus_interest *interest, void *data), void *data);
 /* How many want a subject: subscriptions here, and interests of other nodes. */
 size_t myco_bus_wanted(const struct myco_bus *bus, struct myco_slice subject);
 /* No callback after it; may be called from one. */

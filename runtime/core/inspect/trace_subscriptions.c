@@ -38,7 +38,6 @@ struct reach {
 
 struct listing {
     const struct myco_core *core;
-    struct myco_slice subject;
     struct myco_buf *out;
     uint32_t count;
 };
@@ -46,9 +45,7 @@ struct listing {
 static void list_own(const struct myco_bus_interest *interest, void *data)
 {
     struct listing *listing = data;
-    if (interest->node != listing->core->identity.id || listing->count == ENTRIES_MAX ||
-        !myco_subject_match(interest->pattern, listing->subject))
-        return;
+    if (interest->node != listing->core->identity.id || listing->count == ENTRIES_MAX) return;
     listing->count++;
     myco_buf_slice(listing->out, interest->pattern);
     myco_buf_slice(listing->out, interest->queue);
@@ -60,8 +57,8 @@ static void list_own(const struct myco_bus_interest *interest, void *data)
 
 static uint32_t list(struct myco_core *core, struct myco_slice subject, struct myco_buf *out)
 {
-    struct listing listing = {core, subject, out, 0};
-    myco_bus_interests(core->bus, list_own, &listing);
+    struct listing listing = {core, out, 0};
+    myco_bus_interests_in(core->bus, subject, list_own, &listing);
     return listing.count;
 }
 
@@ -207,9 +204,7 @@ void core_reach_answer(
 static void add_place(const struct myco_bus_interest *interest, void *data)
 {
     struct reach *reach = data;
-    if (!myco_subject_match(interest->pattern, myco_buf_as_slice(&reach->subject)) ||
-        myco_map_get(&reach->places, interest->node))
-        return;
+    if (myco_map_get(&reach->places, interest->node)) return;
     struct place *place = myco_alloc(sizeof *place);
     *place = (struct place){.node = interest->node};
     myco_map_put(&reach->places, interest->node, place);
@@ -253,7 +248,7 @@ void myco_core_reach(
     myco_buf_bytes(&reach->subject, subject.data, subject.size);
     myco_timer_init(&reach->timer, core->env, look, reach);
     myco_list_append(&core->look->reaches, &reach->link);
-    myco_bus_interests(core->bus, add_place, reach);
+    myco_bus_interests_in(core->bus, subject, add_place, reach);
     ask_all(reach);
     myco_timer_start(&reach->timer, 0, LOOK_MS);
 }

@@ -244,6 +244,13 @@ return {
     },
   },
   {
+    name = "sizes", minutes = 5, about = "The cost of every public operation on a small node and on a large one",
+    covers = "runtime/ lua/ modules/ pulse/ scripts/bench/cost docs/limits.md",
+    commands = {
+      { "scripts/bench/cost", tap = true },
+    },
+  },
+  {
     name = "benchmarks", minutes = 4, about = "A short form of each benchmark of the core; no speed is judged",
     covers = "scripts/bench/ scripts/soak",
     setup = "scripts/setup --bench",

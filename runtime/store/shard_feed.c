@@ -9,6 +9,8 @@
  *                         by an edit that starts from another key, or by an eviction. The live
  *                         value is written as soon as the feed has caught up.
  *     large               It is behind the walk, and its value is written a part at a time.
+ *     deferred            It is large, and was replaced as a whole, as by RENAME. That may happen
+ *                         again, so it is written last. After a few such rounds, writes wait.
  *     open                The large collection that is being written. The reader has its first
  *                         elements, and gets the effect that each edit has on them.
  *
@@ -31,6 +33,7 @@
  * it needs little more of its link than the writes will need afterwards. */
 #define COPY_SHARE 8
 #define OWED_MAX   4 /* times options.backlog_size_max */
+#define ROUNDS_MAX 3 /* of deferred keys. Writes wait during the last one. */
 
 struct key_set {
     struct myco_table *table; /* NULL until it is needed */
@@ -52,7 +55,8 @@ struct myco_feed {
 
     uint64_t at; /* Places before this one are behind the walk. */
     bool walked;
-    struct key_set stale, large;
+    struct key_set stale, large, deferred;
+    unsigned rounds;
 
     struct myco_buf key;         /* the one that was last taken from `large` */
     struct myco_container *open; /* held; its value as of `offset`, or NULL */
@@ -116,6 +120,12 @@ static bool set_pick(struct myco_feed *feed, struct key_set *set, struct myco_bu
     set->cursor = myco_table_sample(set->table, set->cursor, 1, copy_key, key);
     feed->failed |= key->failed;
     return !key->failed;
+}
+
+static void defer_large(struct myco_feed *feed, struct myco_slice key)
+{
+    set_add(feed, &feed->deferred, key);
+    myco_table_del(feed->large.table, key);
 }
 
 static bool is_behind_walk(const struct myco_feed *feed, struct myco_slice key)
@@ -277,18 +287,24 @@ static bool follow_part(struct writer *writer, const struct myco__record *record
     uint64_t time_ms = resumes ? 0 : record->time_ms;
     if (feed->byte == 0) feed->byte = 1; /* The first byte of edits is their type. */
     writer->cost += KEY_COST;
+    bool has_source = write->op == MYCO_OP_EDIT && myco_edits_source(write->value, &source);
     if (is_open(feed, key)) {
-        if (write->op == MYCO_OP_EDIT && myco_edits_type(write->value) == feed->open->type &&
+        if (write->op == MYCO_OP_EDIT && !has_source &&
+            myco_edits_type(write->value) == feed->open->type &&
             !myco__expired(myco_key_deadline(feed->open, feed->open_expires_ms), time_ms))
             return follow_open(writer, &change);
         set_open(feed, NULL);
+        defer_large(feed, key);
     }
-    if (!is_behind_walk(feed, key) || set_has(&feed->stale, key) || set_has(&feed->large, key))
+    if (write->op != MYCO_OP_EDIT && set_has(&feed->deferred, key))
+        myco_table_del(feed->deferred.table, key);
+    if (!is_behind_walk(feed, key) || set_has(&feed->stale, key) || set_has(&feed->large, key) ||
+        set_has(&feed->deferred, key))
         owe(feed, KEY_COST + key.size + write->value.size);
     else if (write->op != MYCO_OP_EDIT)
         write_entry(
             writer->out, write->op == MYCO_OP_PUT ? MYCO__FEED_PUT : MYCO__FEED_DELETE, &change);
-    else if (myco_edits_source(write->value, &source))
+    else if (has_source)
         set_add(feed, &feed->stale, key);
     else
         return forward_edits(writer, &change, time_ms);
@@ -345,7 +361,7 @@ static void write_stale(struct writer *writer)
             write_item(&item, writer);
         else
             write_entry(writer->out, MYCO__FEED_DELETE, &item);
-        if (set_has(&feed->large, item.key)) owe(feed, myco_table_item_bytes(&item));
+        if (set_has(&feed->large, item.key)) defer_large(feed, item.key);
         myco_table_del(feed->stale.table, myco_buf_as_slice(&key));
     }
     myco_buf_free(&key);
@@ -380,13 +396,22 @@ static void write_large(struct writer *writer)
 
 static bool has_walked(const struct myco_feed *feed)
 {
-    return feed->walked && set_is_empty(&feed->large);
+    return feed->walked && set_is_empty(&feed->large) && set_is_empty(&feed->deferred);
+}
+
+static void begin_round(struct myco_feed *feed)
+{
+    struct key_set empty = feed->large;
+    feed->large = feed->deferred;
+    feed->deferred = empty;
+    feed->rounds++;
 }
 
 static void walk(struct writer *writer)
 {
     struct myco_feed *feed = writer->feed;
     size_t work = work_done(writer), size = writer->out->size;
+    if (feed->walked && set_is_empty(&feed->large)) begin_round(feed);
     if (!set_is_empty(&feed->large)) {
         write_large(writer);
     } else {
@@ -457,6 +482,8 @@ int myco_feed_read(struct myco_feed *feed, size_t size, struct myco_buf *out, bo
         *whole = has_walked(feed) && set_is_empty(&feed->stale);
     }
     if (*whole) write_end(feed, out);
+    if (feed->rounds >= ROUNDS_MAX && !*whole)
+        owe(feed, OWED_MAX * feed->hypha->options.backlog_size_max);
     release_acknowledgement(feed);
     if (feed->failed || out->failed) return MYCO_ENOMEM;
     return work_done(&writer) > 0 ? 0 : MYCO_EBUSY;
@@ -490,6 +517,7 @@ static void detach(struct myco_feed *feed)
     set_open(feed, NULL);
     myco_table_free(feed->stale.table);
     myco_table_free(feed->large.table);
+    myco_table_free(feed->deferred.table);
     myco_buf_free(&feed->key);
     myco_list_remove(&feed->link);
     feed->hypha = NULL;

@@ -257,6 +257,40 @@ static void test_backpressure(unsigned node)
     world_free(world);
 }
 
+/* The collection gets a new name or is copied again before a read can reach its end. */
+static void test_replaced_collection(bool renames)
+{
+    struct myco_buf state = {0};
+    char name[16] = "L", next[16];
+    bool whole = false;
+    begin(1, 1, 200000);
+    for (unsigned i = 0; i < 100; i++) {
+        put_key(i);
+        world_run(world, 1);
+    }
+    for (unsigned i = 0; i < 10; i++) {
+        edit(name, MYCO_TYPE_LIST, FIELDS, NULL);
+        world_run(world, 5);
+    }
+    size_t size = myco_table_bytes(hypha->table);
+    struct myco_feed *feed = myco_feed_save(hypha, &state);
+    for (unsigned i = 0; !whole && state.size < 4 * size; i++) {
+        struct myco_write write = {.op = MYCO_OP_DEL, .key = myco_str(name)};
+        uint64_t before = hypha->log.last;
+        snprintf(next, sizeof(next), "L%u", renames ? i : 0);
+        edit(next, MYCO_TYPE_LIST, 0, name);
+        if (renames && hypha->log.last > before && submit(write) == 0) strcpy(name, next);
+        world_run(world, 1);
+        myco_feed_read(feed, 200000, &state, &whole);
+    }
+    myco_feed_free(feed);
+    ok(whole && loads_as_the_table(&state),
+        "a feed ends while a collection is %s: %zu bytes for a table of %zu",
+        renames ? "renamed" : "copied", state.size, size);
+    myco_buf_free(&state);
+    world_free(world);
+}
+
 int main(int argc, char **argv)
 {
     uint64_t first = argc > 1 ? strtoull(argv[1], NULL, 10) : 1;
@@ -266,5 +300,7 @@ int main(int argc, char **argv)
     is_int(failed, 0, "every feed loads as its table, after %u changes in all", changes);
     test_backpressure(0);
     test_backpressure(1);
+    test_replaced_collection(true);
+    test_replaced_collection(false);
     return plan_done();
 }

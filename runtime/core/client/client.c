@@ -262,15 +262,21 @@ static bool store_value(struct core_op *op, const struct myco_septum_options *op
     return rc == 0;
 }
 
-/* An operation on a key follows its key to the new shards. An operation on a given shard fails with
- * ECOMPACTED, and this returns false. Only a watch can still read an old shard, while that exists. */
+/* An operation on a key follows its key to the new shards, and Redis commands go to the only shard.
+ * An operation on a given shard fails with ECOMPACTED, and this returns false. Only a watch can
+ * still read an old shard, while that exists. */
 static bool follow_resharding(struct core_op *op)
 {
     const struct myco_state *state = op->core->state;
     const struct myco_septum_record *current = myco_state_septum_current(state, op->origin);
     if (!current || current->id == op->septum || op->what == MYCO_REQUEST_IMPORT) return true;
     if (op->what == MYCO_REQUEST_WATCH && myco_state_septum(state, op->septum)) return true;
-    if (!op->keyed) {
+    if (op->what == MYCO_REQUEST_REDIS && current->options.hyphae != 1) {
+        core_op_fail(op, MYCO_EINVAL,
+            "a Redis database needs one shard: run pulse septum reshard with --hyphae 1");
+        return false;
+    }
+    if (!op->keyed && op->what != MYCO_REQUEST_REDIS) {
         core_op_fail(op, MYCO_ECOMPACTED, "the septum was resharded during the operation: retry");
         return false;
     }

@@ -22,18 +22,25 @@ static bool is_led(void *data)
     return leader() >= 0;
 }
 
+static unsigned slow_nodes(void)
+{
+    unsigned count = 0;
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        count += trio.nodes[host].core->member->lag.slow;
+    return count;
+}
+
 /* How long nobody leads after the leader's death. */
 static unsigned gap_ms(uint64_t seed, unsigned *slow)
 {
     dead = -1;
     core_trio_start(&trio, seed);
     if (!myco_sim_run_until(trio.sim, core_trio_ready, &trio, 20000)) bail_out("no cluster");
-    for (int i = 0; i < 12; i++) {
+    for (int i = 0; i < 100 && slow_nodes() < CORE_TRIO; i++) {
         for (unsigned host = 0; host < CORE_TRIO; host++) myco_sim_pause(trio.sim, host, 95);
         myco_sim_run(trio.sim, 400);
     }
-    for (unsigned host = 0; host < CORE_TRIO; host++)
-        *slow += trio.nodes[host].core->member->lag.slow;
+    *slow += slow_nodes();
     if (!myco_sim_run_until(trio.sim, is_led, NULL, 20000)) bail_out("nobody leads");
     int last = leader();
     dead = last;

@@ -97,10 +97,12 @@ function M.node.store_load_failing(report, node)
   for _, load in ipairs(store_of(node).failing_loads or {}) do
     if not reported[load.septum] then
       reported[load.septum] = true
+      local lacks_space <const> = load.error:find("--memory", 1, true) or load.error:find("free some space", 1, true)
+      local advice <const> = lacks_space and "give the node more memory or disk space; loading then resumes"
+        or ("repair the object store or restore the missing object; loading then resumes automatically. To accept the "
+          .. "loss of the data instead, run pulse hypha accept-loss %s --all-lost --without-store"):format(load.septum)
       report("problem", ("%s: hypha (shard) %d cannot be loaded from the object store: %s")
-        :format(load.septum, load.hypha, load.error),
-        ("repair the object store or restore the missing object; loading then resumes automatically. To accept the "
-          .. "loss of the data instead, run pulse hypha accept-loss %s --all-lost --without-store"):format(load.septum))
+        :format(load.septum, load.hypha, load.error), advice)
     end
   end
 end

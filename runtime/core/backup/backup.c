@@ -166,7 +166,9 @@ static void count_section(struct persist_uploaded *known, const struct persist_s
 {
     const struct myco_section *section = &added->section;
     bool appends = !section->snapshot && !added->replaces;
-    if (section->snapshot) known->appended = 0;
+    uint64_t memory = (uint64_t)section->memory_kib << 10;
+    if (section->snapshot) known->appended = known->peak = 0;
+    if (memory > known->peak) known->peak = memory;
     if (appends) known->appended += section->size;
     if (appends && !known->run_sections) known->run_from = section->from, known->run_bytes = 0;
     bool is_short = !added->part && section->size < PERSIST_SMALL_SIZE / 4;

@@ -130,6 +130,7 @@ struct persist_uploaded {
     uint64_t epoch; /* The epoch of the record at `to`, or 0 if the leader does not send it. */
     uint32_t sections;
     uint64_t appended; /* bytes that this node uploaded since the last whole one, as it knows */
+    uint64_t peak;     /* The most memory that the shard has taken since then. */
     /* The last sections, which this node uploaded and can merge into one. */
     uint64_t run_from, run_bytes;
     uint32_t run_sections;

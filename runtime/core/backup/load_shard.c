@@ -291,11 +291,13 @@ static void restore_some(struct persist_load *load, struct core_hypha *copy)
 {
     struct core_persist *persist = load->persist;
     struct myco_err err = {0};
-    if (myco_hypha_restore_some(
-            copy->hypha, restored_offset(load), MYCO_TURN_SIZE, &load->restored, &err)) {
+    int rc = myco_hypha_restore_some(
+        copy->hypha, restored_offset(load), MYCO_TURN_SIZE, &load->restored, &err);
+    if (rc == MYCO_EFULL) /* Under a memory limit, the journal accepts less than a window. */
+        load->again_ms = myco_now_ms(persist->core->env) + 1;
+    else if (rc)
         fail(load, "restore", err.message);
-        return;
-    }
+    if (rc) return;
     load->failure[0] = '\0';
     persist->window_size += MYCO_TURN_SIZE;
     if (persist->window_size < WINDOW_SIZE) return;

@@ -4,6 +4,7 @@
 #include "core/backup/maintenance.h"
 #include "core/backup/moves.h"
 #include "core/shards/active.h"
+#include "core/shards/capacity.h"
 #include "core/stream/stream.h"
 #include "store/shard_compare.h"
 
@@ -11,9 +12,10 @@
 #define SEGMENTS_FACTOR 16   /* Times the plan's sections: then a snapshot is due at any size. */
 #define RECORD_COST     512  /* More than a record takes in memory besides its keys and values. */
 #define ITEM_COST       9    /* What an item takes in a snapshot beyond its size in the table. */
-#define INDEX_COST      20   /* And what it takes in the table's index. */
 #define ROUND_MS        5000 /* A late export waits at most this long for its plan. */
 #define BACKOFF_MS      1000
+#define SHRINK_MIN      ((uint64_t)16 << 20) /* A shard that shrinks by this much, */
+#define SHRINK_SHARE    8 /* and by this part of what remains, gets a new snapshot. */
 
 struct persist_outbox {
     uint64_t septum, epoch;
@@ -26,6 +28,11 @@ struct persist_outbox {
 static uint64_t key_of(const struct core_hypha *copy)
 {
     return persist_hypha_key(copy->septum, copy->index);
+}
+
+static uint64_t memory_of(const struct core_hypha *copy)
+{
+    return core_table_memory(myco_hypha_table(copy->hypha));
 }
 
 struct core_hypha *persist_primary_copy(
@@ -169,6 +176,7 @@ void persist_outbox_committed(
         myco_list_empty(&persist->exports) ? NULL : find_outbox(persist, copy);
     if (outbox && outbox->snapshot && outbox->snapshot->image)
         charge_image(persist, outbox->snapshot, write);
+    if (memory_of(copy) > known->peak) known->peak = memory_of(copy);
     known->uncopied += write->key.size + write->value.size + RECORD_COST;
     if (known->uncopied < persist_spool_chunk_size(persist->spool) / 2) return;
     known->uncopied = 0;
@@ -219,9 +227,8 @@ static bool is_large(const struct core_persist *persist, uint64_t size)
 /* A restore checks these sizes before it starts. Small shards are left out of the manifest. */
 static void note_space(struct myco_section *section, const struct core_hypha *copy)
 {
-    const struct myco_table *table = myco_hypha_table(copy->hypha);
-    uint64_t memory = myco_table_bytes(table) + (uint64_t)INDEX_COST * myco_table_count(table);
-    uint64_t disk = myco_table_bytes(table) + copy->file_bytes;
+    uint64_t memory = memory_of(copy);
+    uint64_t disk = myco_table_bytes(myco_hypha_table(copy->hypha)) + copy->file_bytes;
     if (memory < PERSIST_SMALL_SIZE && disk < PERSIST_SMALL_SIZE) return;
     section->memory_kib = (uint32_t)(memory >> 10);
     section->disk_kib = (uint32_t)(disk >> 10);
@@ -360,11 +367,14 @@ static void request_snapshot(
 }
 
 /* A snapshot is due when the sections are many and as large as the table, so that the uploads stay
- * in proportion to the writes. A new primary does not know their size, and so waits longer. */
+ * in proportion to the writes. A new primary does not know their size, and so waits longer.
+ * One is also due when the shard has shrunk, because a restore passes through its largest size. */
 static bool is_snapshot_due(
     const struct core_hypha *copy, const struct persist_uploaded *known, uint32_t segments)
 {
-    uint64_t table = myco_table_bytes(myco_hypha_table(copy->hypha));
+    uint64_t table = myco_table_bytes(myco_hypha_table(copy->hypha)), memory = memory_of(copy);
+    if (known->peak > memory + SHRINK_MIN && known->peak > memory + memory / SHRINK_SHARE)
+        return true;
     return known->sections >= segments &&
            (known->appended >= table || known->sections >= SEGMENTS_FACTOR * segments);
 }

@@ -50,6 +50,8 @@ static uint32_t find_candidates(
             free = (struct myco_space){
                 add_space(free.memory, size.memory), add_space(free.disk, size.disk)};
         }
+        uint64_t most = myco_capacity_headroom(&core->council->capacity, member->id).soft.memory;
+        if (free.memory > most) free.memory = most; /* Copies of a collection share memory. */
         candidates[count++] = (struct candidate){member, free, 0};
     }
     return count;

@@ -41,6 +41,7 @@
 #define BACKLOG_SCALES_BELOW  (UINT64_C(2) << 30) /* Likewise. */
 #define CATCH_UP_SHARE        64
 #define CATCH_UP_SCALES_BELOW (UINT64_C(256) << 20) /* Likewise. */
+#define PROCESS_BYTES         (UINT64_C(8) << 20) /* What a node uses besides its data, at least. */
 #define MIB_SHIFT             20
 
 /* By enum core_pressure. */
@@ -108,7 +109,7 @@ static void measure(struct myco_core *core, bool trimmed)
     usage.used -= reusable < usage.used ? reusable : usage.used;
     /* Copies of a collection share memory only until the next restart, so they count in full. */
     if (memory->copied || usage.used < memory->data_bytes) count_data(core);
-    if (usage.used < memory->data_bytes) usage.used = memory->data_bytes;
+    if (usage.used < memory->data_bytes) usage.used = memory->data_bytes + PROCESS_BYTES;
     memory->usage = usage;
 
     uint64_t mark = usage.limit ? percent_of(usage.limit, EVICT_PERCENT) : UINT64_MAX;

@@ -7,21 +7,25 @@
 #include "core/shards/replicas.h"
 #include "store/shard_load.h"
 
-#define REPORT_MS         500
-#define CHANGE_SHARE      32 /* A change is noticeable if it exceeds this part of the value, */
-#define SIZE_STEP         (UINT64_C(64) << 10) /* and this for a shard */
-#define HEADROOM_STEP     (UINT64_C(1) << 20)  /* or this for a node. */
-#define INDEX_ENTRY_BYTES 20 /* of memory for each key, which the table's size does not count */
+#define REPORT_MS     500
+#define CHANGE_SHARE  32 /* A change is noticeable if it exceeds this part of the value, */
+#define SIZE_STEP     (UINT64_C(64) << 10) /* and this for a shard */
+#define HEADROOM_STEP (UINT64_C(1) << 20)  /* or this for a node. */
+#define KEY_OVERHEAD  40 /* Bytes of index and allocator, which the table's size omits. */
 
 /* ── Measuring ── */
+
+uint64_t core_table_memory(const struct myco_table *table)
+{
+    return myco_table_bytes(table) + (uint64_t)KEY_OVERHEAD * myco_table_count(table);
+}
 
 static void add_table(
     struct myco_space *size, const struct core_hypha *copy, const struct myco_table *table)
 {
     if (!table) return;
-    uint64_t bytes = myco_table_bytes(table);
-    size->memory += bytes + myco_table_count(table) * INDEX_ENTRY_BYTES;
-    if (core_hypha_journals(copy)) size->disk += bytes;
+    size->memory += core_table_memory(table);
+    if (core_hypha_journals(copy)) size->disk += myco_table_bytes(table);
 }
 
 static struct myco_space size_of(const struct core_hypha *copy)

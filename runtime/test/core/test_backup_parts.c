@@ -3,6 +3,7 @@
  * deleted too early or never, records that wait for a snapshot or that it removes, and a section of
  * an earlier release that is downloaded in one piece. */
 #include "backup_kit.h"
+#include "core/backup/manifest_source.h"
 #include "core/backup/spool.h"
 #include "core/client/client_internal.h"
 #include "core/shards/replicas.h"
@@ -279,6 +280,29 @@ static void test_corrupt_section(void)
     backup_kit_stop();
 }
 
+static void test_shrunk(void)
+{
+    struct backup_reply reply = {0};
+    static const char large[1 << 20];
+    begin();
+    for (char key = 0; key < 20; key++) {
+        myco_core_put(core(), septum, myco_bytes(&key, 1), myco_bytes(large, sizeof large), NULL,
+            backup_kit_on_reply, &reply);
+        if (backup_kit_wait(&reply)) bail_out("a put failed: %s", reply.message);
+    }
+    backup_kit_await(is_stored, NULL, "the backup");
+    for (char key = 0; key < 20; key++) {
+        myco_core_del(core(), septum, myco_bytes(&key, 1), NULL, backup_kit_on_reply, &reply);
+        if (backup_kit_wait(&reply)) bail_out("a delete failed: %s", reply.message);
+    }
+    myco_sim_run(kit.sim, MINUTE_MS);
+    uint64_t needed = persist_shard_space(stored_shard()).memory;
+    ok(needed < 2 * TABLE_SIZE, "a restore needs no memory for deleted data: %.0f bytes",
+        (double)needed);
+    ok(restores(), "and has all other values");
+    backup_kit_stop();
+}
+
 int main(void)
 {
     test_parts();
@@ -287,6 +311,7 @@ int main(void)
     test_stalled();
     test_written_while_stalled();
     test_abandoned();
+    test_shrunk();
     test_earlier_release();
     test_corrupt_section();
     return plan_done();

@@ -18,7 +18,7 @@ static const enum myco_type types[] = {
     MYCO_TYPE_HASH, MYCO_TYPE_SET, MYCO_TYPE_SORTED, MYCO_TYPE_LIST};
 #define TYPE_COUNT (sizeof types / sizeof *types)
 
-static uint64_t memory_limit, memory_peak;
+static uint64_t memory_limit, memory_peak, shared_bytes;
 
 static struct myco_core *core(void)
 {
@@ -60,7 +60,8 @@ static uint64_t data_bytes(void)
 static bool measure_memory(uint64_t configured, struct myco_memory_usage *usage)
 {
     (void)configured;
-    *usage = (struct myco_memory_usage){BASE + data_bytes(), memory_limit, "--memory"};
+    *usage =
+        (struct myco_memory_usage){BASE + data_bytes() - shared_bytes, memory_limit, "--memory"};
     return true;
 }
 
@@ -310,6 +311,10 @@ static void test_septum_restore_refused(void)
     limit_memory(BASE + 2 * DATA);
     is_int(restore("s", &reply), 0, "the memory of a septum that it replaces counts as free");
     is_int(count_keys("s"), 256, "and the keys are restored");
+    shared_bytes = DATA;
+    limit_memory((DATA + 4 * MIB) * 4 / 3);
+    is_int(restore("s", &reply), MYCO_ENOMEM, "but not memory that its collections share");
+    shared_bytes = 0;
     backup_kit_stop();
 }
 

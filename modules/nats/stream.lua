@@ -129,6 +129,13 @@ end
 
 local function last_of(self, filters) return self:select { filter = filters, reverse = true, count = 1 }[1] end
 
+-- A stream that has lost a segment file must still report its state, or no stream could be listed.
+local function last_if_readable(self)
+  if unindexed.applies(self.node) then return last_of(self, {}) end
+  local page <const>, message <const>, code <const> = self.stream:select { reverse = true, count = 1, bytes = true }
+  if code ~= "ECORRUPT" then return must(page, message, code)[1] end
+end
+
 --- The number of a consumer's messages after an offset.
 ---@param consumer nats.consumer
 ---@param offset integer
@@ -176,10 +183,10 @@ end
 ---@param asked table the fields of a STREAM.INFO request
 ---@return table
 function Stream:state(asked)
-  local part <const>, last <const> = self:look(), last_of(self, {})
+  local part <const>, last <const> = self:look(), last_if_readable(self)
   local span <const> = part.last + 1 - part.first
   local state <const> = {
-    messages = part.messages or span, bytes = last and part.bytes + part.stored or 0,
+    messages = part.messages or span, bytes = (part.messages or span) > 0 and part.bytes + part.stored or 0,
     first_seq = part.last > 0 and part.first or 0, first_ts = wire.time(part.first_ms),
     last_seq = part.last, last_ts = wire.time(last and last.time_ms or 0), num_deleted = span - (part.messages or span),
   }
@@ -190,8 +197,11 @@ function Stream:state(asked)
   local is_cheap <const> = text.size_bytes(self.options.memory) == 0 and not unindexed.applies(self.node)
     and (state.messages <= INDEXED_MAX or self.config.max_msgs_per_subject > 0)
   if last and (asked.subjects_filter or is_cheap) then
-    local subjects -- Without a filter, only the total is wanted, which is the same for any filter.
-    subjects, state.num_subjects = must(self.stream:count_subjects { filter = asked.subjects_filter or "_none" })
+    -- Without a filter, only the total is wanted, which is the same for any filter.
+    local subjects <const>, total <const>, code <const> =
+      self.stream:count_subjects { filter = asked.subjects_filter or "_none" }
+    if not subjects and code == "ECORRUPT" and not asked.subjects_filter then return state end
+    state.num_subjects = select(2, must(subjects, total, code))
     state.subjects = asked.subjects_filter and next(subjects) and subjects or nil
   end
   return state

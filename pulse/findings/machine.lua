@@ -50,8 +50,8 @@ function M.node.stream_files_lost(report, node)
   if count == 0 then return end
   report("problem", ("a stream has lost messages: no node or backup has %d of its segment files"):format(count),
     "search the node's log for \"messages of a stream are lost\", which names the stream, the messages and the file. "
-      .. "Put the file back on any replica. To discard those messages and all earlier ones instead, run pulse stream "
-      .. "trim STREAM OFFSET --partition N with the offset after the last lost message")
+      .. "Put the file back on any replica. To discard those messages instead, run "
+      .. "pulse -e 'cytoplasm:stream(\"STREAM\"):purge { partition = N, first = FIRST, last = LAST }'")
 end
 
 function M.node.memory_limit(report, node)

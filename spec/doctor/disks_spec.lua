@@ -84,16 +84,14 @@ local FAULTS <const> = {
     prepare = function(cluster)
       pulse(cluster, "a", "-e", [[
         local stream = assert(cytoplasm:stream("events", { replicas = 0 }))
-        for _ = 1, 60 do assert(stream:publish("events", ("x"):rep(100000))) end
-        while stream:look()[1].files < 1 do task.sleep("50ms") end]])
-      assert.equal(0, cluster:stop "a")
-      cluster:start { "a" }
+        for _ = 1, 200 do assert(stream:publish("events", ("x"):rep(100000))) end
+        while stream:look()[1].files < 4 do task.sleep("50ms") end]])
     end,
     inject = function(cluster) run("rm", "-r", cluster.nodes.a.data .. "/streams") end,
     code = "stream_files_lost", metric = { name = "mycorrizal_stream_files_lost" },
     repair = function(cluster)
-      local last = cluster:log "a":match "stream=events partition=0 first=1 last=(%d+)"
-      pulse(cluster, "a", "stream", "trim", "events", tostring(last + 1), "--partition", "0")
+      assert.matches("stream=events partition=0 first=%d+ last=%d+ file=", cluster:log "a")
+      pulse(cluster, "a", "-e", 'assert(cytoplasm:stream("events"):purge { first = 1, last = 200 })')
     end,
   },
 }

@@ -201,6 +201,18 @@ describe("a stream", function()
       dead.headers["Dead-Group"], dead.headers["Dead-Offset"] })
   end)
 
+  it("moves many dead letters without holding up the messages behind them", function()
+    local stream, batch, has_good = assert(cytoplasm:stream("poison", {})), {}, false
+    for i = 1, 300 do batch[i] = { "poison.x", i } end
+    assert(stream:publish_many(batch))
+    local options = { retries = 0, pending = 10, dead_letters = "poison-dead" }
+    local _ <close> = assert(stream:consume("work", options, function(msg)
+      if msg.data < 300 then msg:nack() else has_good = true end
+    end))
+    helper.wait_until("the last message", 40, function() return has_good end)
+    helper.wait_until("the dead letters", 10, function() return cytoplasm:stream("poison-dead"):count() == 299 end)
+  end)
+
   it("keeps the order of each key while several work on it", function()
     local stream = assert(cytoplasm:stream("keys", { partitions = 2 }))
     for i = 1, 40 do stream:publish("k", i, { key = "k" .. i % 4 }) end

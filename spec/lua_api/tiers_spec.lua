@@ -1,4 +1,5 @@
 local helper = require "spec.support.helper"
+local task = require "mycorrizal.task"
 
 local COUNT <const> = 400
 local WORDS <const> = ("x"):rep(1000)
@@ -56,6 +57,17 @@ describe("a stream that keeps little in memory", function()
     check_all(read(stream, { from = "start" }))
     check_all(read(stream, { since = "1h" }))
     assert.same({ COUNT }, read(stream, { from = COUNT }))
+  end)
+
+  it("reports the time of its first message after a purge", function()
+    local stream = assert(node.cytoplasm:stream("timed", { memory = "64KiB" }))
+    assert(stream:publish("timed.0", { 0, WORDS }))
+    task.sleep "5ms"
+    fill "timed"
+    assert.equal(1, stream:purge { last = 1 })
+    helper.wait_until("the time of message 2", 10, function()
+      return stream:look()[1].first_ms == stream:read { from = 2, count = 1 }[1].time_ms
+    end)
   end)
 
   it("gives them to consumers, each once, and those that a filter lets through", function()

@@ -21,11 +21,12 @@ end
 --- A node with the module, and where that listens.
 ---@param folder string
 ---@param options string? of the module, as in a configuration
+---@param ... string more arguments of the node
 ---@return table node
 ---@return string address
-function M.start(folder, options)
+function M.start(folder, options, ...)
   local config <const> = ('return { modules = { { "nats", listen = "127.0.0.1:0", %s } } }'):format(options or "")
-  local node <const> = helper.start_node(folder, "--config", helper.write(folder .. "/config.lua", config))
+  local node <const> = helper.start_node(folder, "--config", helper.write(folder .. "/config.lua", config), ...)
   return node, address_of(node)
 end
 

@@ -471,6 +471,8 @@ struct burial {
     char group[MYCO_STATE_NAME_MAX + 1];
 };
 
+static void look_after_dead(struct core_group *group);
+
 static void buried(const struct myco_result *result, void *data)
 {
     struct burial *burial = data;
@@ -484,6 +486,7 @@ static void buried(const struct myco_result *result, void *data)
             core_backup_note_move(copy, burial->target, CORE_MOVE_ANY_SHARD);
             myco_group_settle(group->machine, burial->offset);
             core_release_acknowledged(copy->part, burial->offset);
+            look_after_dead(group);
             core_group_due(group);
         }
     }

@@ -52,21 +52,11 @@ static void pack_groups(msgpack_packer *pack, struct core_part *part, const char
     }
 }
 
-/* A look does not download an offloaded segment for the time of one message. */
-static bool find_oldest(struct core_part *part, uint64_t *time_ms)
-{
-    const struct core_segment *segment = core_segment_at(part, part->first);
-    if (!segment || !segment->record.is_offloaded || part->oldest.offset == part->first)
-        return core_part_oldest(part, time_ms);
-    *time_ms = segment->record.first_ms;
-    return true;
-}
-
 bool core_part_look_waits(struct core_part *part)
 {
     uint64_t now_ms = myco_now_ms(part->copy->core->env) + 1, time_ms;
     uint64_t *since_ms = &part->oldest.awaited_ms;
-    if (find_oldest(part, &time_ms) && !core_segments_count(part, CORE_UNMEASURED) &&
+    if (core_part_oldest(part, &time_ms) && !core_segments_count(part, CORE_UNMEASURED) &&
         !core_segments_count(part, CORE_EMPTY))
         *since_ms = 0;
     else if (!*since_ms || *since_ms + 10 * LOOK_WAIT_MS < now_ms)
@@ -79,7 +69,7 @@ void core_part_look(struct core_part *part, const char *only_group, struct myco_
     msgpack_packer pack;
     const struct core_storage *storage = &part->storage;
     uint64_t files = core_segments_count(part, CORE_LOCAL), first_ms;
-    find_oldest(part, &first_ms);
+    core_part_oldest(part, &first_ms);
     myco_pack_init(&pack, out);
     msgpack_pack_map(&pack, 13);
     myco_pack_key_u64(&pack, "partition", part->copy->index);

@@ -85,9 +85,12 @@ int core_query_page(struct core_asked *asked, struct myco_buf *out, uint32_t *go
     if (rc) return rc;
     if (page->count && query->reverse && found.last > asked->at) found.last = asked->at;
     if (page->count && !query->reverse) found.first = asked->at;
+    if (!page->count) page->last = asked->part->last;
+    /* A message that arrived while the page waited may have replaced one that it has not read. */
+    bool is_outdated = query->latest_at && page->last != asked->part->last;
     asked->loading = false;
-    while ((asked->at = take(&found, query->reverse)) && page->count < query->count &&
-           page->bytes.size < CORE_FETCH_SIZE_MAX) {
+    while (!is_outdated && (asked->at = take(&found, query->reverse)) &&
+           page->count < query->count && page->bytes.size < CORE_FETCH_SIZE_MAX) {
         struct myco_entry entry;
         struct myco_slice bytes;
         enum core_found there = core_part_find(asked->part, asked->at, &bytes, &entry);

@@ -53,7 +53,7 @@ static void report_loss(const struct core_segment *segment)
     core_segment_path(segment->record.name, path);
     MYCO_ERROR(copy->core->env->log, "cytoplasm",
         "messages of a stream are lost: no replica or backup has their segment file. Put the file "
-        "back, or trim the stream",
+        "back, or purge these offsets",
         "stream=%s partition=%u first=%llu last=%llu file=%s", stream ? stream->name : "?",
         copy->index, (unsigned long long)segment->record.first,
         (unsigned long long)segment->record.last, path);

@@ -233,8 +233,8 @@ struct core_asked {
     struct core_page {
         struct myco_buf bytes;
         uint32_t count;
-        uint64_t until_ms;
-    } page; /* READ and SELECT: the messages before `at`. */
+        uint64_t until_ms, last; /* `last` is the partition's when the page was begun. */
+    } page;                      /* READ and SELECT: the messages before `at`. */
     uint32_t count;
     uint64_t until_ms;
     bool counts_missed; /* FETCH: the reply starts with the group's `unreported`. */

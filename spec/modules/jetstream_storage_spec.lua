@@ -1,0 +1,62 @@
+-- JetStream on messages that are offloaded, or whose segment file is lost.
+
+local Client <const> = require "spec.nats.requests"
+local helper <const> = require "spec.support.helper"
+local plain <const> = require "spec.nats.plain"
+local uv <const> = require "luv"
+
+describe("JetStream, with messages in segments,", function()
+  local folder, node, address
+
+  local function pulse(...)
+    local done <const> = helper.pulse(node, { ... })
+    assert.equal(0, done.status, done.err)
+    return done.out
+  end
+
+  before_each(function() folder = helper.new_folder() end)
+
+  after_each(function()
+    helper.stop_node(node)
+    helper.remove(folder)
+  end)
+
+  it("returns every key of multi_last while some are overwritten", function()
+    node, address = plain.start(folder, nil, "--store", "file:" .. folder .. "/store")
+    local reader <close>, value <const> = Client.connect(address), ("x"):rep(1000)
+    local writer <close> = Client.connect(address)
+    local config <const> = { subjects = { "s.*" }, allow_direct = true, max_msgs_per_subject = 1 }
+    assert.is_nil(reader:api("STREAM.CREATE.s", config).error)
+    pulse("septum", "alter", "s", "memory=64KiB")
+    for key = 1, 600 do assert(writer:publish("s." .. key, value).seq) end
+    helper.wait_until("offloaded segments", 20, function()
+      return pulse("-e", 'print(cytoplasm:stream("s"):look()[1].segments > 8)'):find "true"
+    end)
+    for round = 1, 15 do
+      local subjects <const>, found = {}, 0
+      for i = 0, 19 do subjects[#subjects + 1] = "s." .. 30 * i + round end
+      reader:send("$JS.API.DIRECT.GET.s", { multi_last = subjects })
+      for i = 1, 5 do writer:send(subjects[i], value) end
+      while not reader:receive().headers:find "^NATS/1.0 %d" do found = found + 1 end
+      for _ = 1, 5 do writer:receive() end
+      assert.equal(#subjects, found)
+    end
+  end)
+
+  it("lists a stream that has lost a segment file", function()
+    node, address = plain.start(folder)
+    pulse("-e", [[
+      local stream = assert(cytoplasm:stream("events", { replicas = 0, subjects = { "events" } }))
+      for _ = 1, 300 do assert(stream:publish("events", ("x"):rep(100000))) end
+      while stream:look()[1].files < 6 do task.sleep("50ms") end]])
+    helper.stop_node(node)
+    local directory <const> = folder .. "/api-1.myco/streams"
+    assert(uv.fs_rename(directory, folder .. "/lost"))
+    node, address = plain.start(folder)
+    local client <close> = Client.connect(address)
+    helper.wait_until("the loss", 30, function()
+      return helper.pulse(node, { "doctor" }).out:find "a stream has lost messages"
+    end)
+    assert.equal(300, client:api("STREAM.LIST", {}).streams[1].state.messages)
+  end)
+end)

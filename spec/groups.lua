@@ -27,7 +27,7 @@ return {
     tests = "check:tidy check:cppcheck check:musl check:types check:go",
   },
   {
-    name = "simulator", minutes = 4, about = "The simulator's other fixed seeds, and a short campaign",
+    name = "simulator", minutes = 5, about = "The simulator's other fixed seeds, and a short campaign",
     covers = "runtime/ spec/seeds.txt scripts/sim-campaign",
     tests = "sim:*",
     commands = {

@@ -4,6 +4,7 @@
 local Stream <const> = require "nats.stream"
 local fields <const> = require "nats.request_fields"
 local refusal <const> = require "nats.api_errors"
+local task <const> = require "mycorrizal.task"
 local unindexed <const> = require "nats.unindexed"
 local wire <const> = require "nats.wire"
 
@@ -13,6 +14,7 @@ local M <const> = {}
 
 local PAGE_MAX <const>, SUBJECTS_MAX <const>, PASSES_MAX <const> = 1024, 1024, 32
 local BYTES_MAX <const> = 64 * 1024 * 1024 -- Of one response.
+local SMALL_SNAPSHOT <const> = 1024 * 1024
 local FRAMING_MAX <const> = 64 -- The protocol's bytes around a message, without its subject.
 local NOT_FOUND <const>, NO_RESULTS <const> = "404 Message Not Found", "404 No Results"
 local EXCLUSIVE <const> = {
@@ -96,21 +98,32 @@ local function merge(snapshot, page)
   return snapshot.count <= SUBJECTS_MAX and snapshot.size <= BYTES_MAX
 end
 
+-- A snapshot is held in memory, so a node builds only one large snapshot at a time.
+local large_snapshot
+local Snapshot <const> = { __close = function(self) if large_snapshot == self then large_snapshot = nil end end }
+
+local function await_turn(snapshot)
+  if snapshot.size < SMALL_SNAPSHOT then return end
+  while large_snapshot and large_snapshot ~= snapshot do task.sleep "5ms" end
+  large_snapshot = snapshot
+end
+
 -- A message can be replaced before it is read, and its subject would then be missing. So without `up_to`, a pass also
 -- reads the messages that have arrived meanwhile. Only a single page is read atomically, so a pass of several pages is
--- followed by another over the newer messages. Returns nil if there are too many results.
-local function take_snapshot(source, filter, up_to)
+-- followed by another over the newer messages. Returns false if there are too many results.
+local function fill_snapshot(snapshot, source, filter, up_to)
   local latest_at <const>, first = up_to or source:look().last, 1
-  local snapshot <const> = { entries = {}, count = 0, size = 0, up_to = latest_at }
+  snapshot.up_to = latest_at
   for _ = 1, PASSES_MAX do
     local last, pages = up_to, 0
     repeat
+      await_turn(snapshot)
       local page <const> =
         source:select { filter = filter, latest_at = latest_at, first = first, last = last, reverse = true }
-      if not merge(snapshot, page) then return nil end
+      if not merge(snapshot, page) then return false end
       last, pages = page.next, pages + 1
     until last == 0
-    if up_to or pages == 1 then return snapshot end
+    if up_to or pages == 1 then return true end
     first = snapshot.up_to + 1
   end
   raise("bad_request", "the subjects of multi_last change faster than they can be read: set up_to_seq")
@@ -121,8 +134,10 @@ local function get_latest(request, query)
   if up_to == 0 or query.up_to_seq and up_to > request.source:look().last then
     return finish(request, NO_RESULTS)
   end
-  local snapshot <const>, entries <const> = take_snapshot(request.source, query.multi_last, up_to), {}
-  if not snapshot then return finish(request, "413 Too Many Results") end
+  local snapshot <close>, entries <const> = setmetatable({ entries = {}, count = 0, size = 0 }, Snapshot), {}
+  if not fill_snapshot(snapshot, request.source, query.multi_last, up_to) then
+    return finish(request, "413 Too Many Results")
+  end
   if snapshot.count == 0 then return finish(request, NO_RESULTS) end
   for _, entry in pairs(snapshot.entries) do
     if entry.offset >= (query.seq or 1) then entries[#entries + 1] = entry end

@@ -43,6 +43,22 @@ describe("JetStream, with messages in segments,", function()
     end
   end)
 
+  it("answers concurrent multi_last requests that together exceed the memory of Lua", function()
+    node, address = plain.start(folder)
+    local client <close>, readers <const> = Client.connect(address), {}
+    assert.is_nil(client:api("STREAM.CREATE.s", { subjects = { "s.*" }, allow_direct = true }).error)
+    assert(client:publish("s.0", "first").seq)
+    for key = 1, 200 do assert(client:publish("s." .. key, ("x"):rep(200000)).seq) end
+    for i = 1, 10 do
+      readers[i] = Client.connect(address)
+      readers[i]:send("$JS.API.DIRECT.GET.s", { multi_last = { "s.*" }, batch = 1 })
+    end
+    for _, reader in ipairs(readers) do
+      assert.equal("first", reader:receive().data)
+      reader:close()
+    end
+  end)
+
   it("lists a stream that has lost a segment file", function()
     node, address = plain.start(folder)
     pulse("-e", [[

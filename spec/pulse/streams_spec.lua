@@ -69,4 +69,45 @@ describe("pulse on streams", function()
     assert.same({}, ask("dlq", "list", "hard-dead"))
     assert.equal("work", ask("consumers", "hard")[1].group)
   end)
+
+  -- Publishes a message that the group "work" rejects, and waits until the dead-letter stream has `count` messages.
+  local function poison(name, options, count)
+    pulse("-e", ([[
+      local stream, dead = assert(cytoplasm:stream("%s", %s)), assert(cytoplasm:stream("%s-dead", {}))
+      local _ <close> = stream:consume("work", { retries = 0, dead_letters = dead.name }, function(m) m:nack() end)
+      assert(stream:publish("job", "old"))
+      assert(task.deadline("20s", function()
+        while dead:count() < %d or stream:look()[1].groups[1].lag > 0 do task.sleep "10ms" end
+        return true
+      end))]]):format(name, options, name, count))
+  end
+
+  local function count(name) return tonumber(pulse("-e", ('print(cytoplasm:stream("%s"):count())'):format(name))) end
+
+  it("does not mistake the messages of a recreated stream for duplicates", function()
+    poison("again", '{ keep = "queue" }', 1)
+    pulse("stream", "delete", "again", "--yes")
+    poison("again", '{ keep = "queue" }', 2)
+    pulse("dlq", "retry", "again-dead")
+    pulse("stream", "delete", "again-dead", "--yes")
+    poison("again", '{ keep = "queue" }', 3)
+    pulse("dlq", "retry", "again-dead")
+    assert.equal(3, count "again")
+  end)
+
+  it("does not retry a dead letter that would replace a newer value", function()
+    poison("latest", "{ per_subject = 1 }", 1)
+    pulse("dlq", "retry", "latest-dead")
+    poison("latest", "{ per_subject = 1 }", 1)
+    pulse("stream", "publish", "latest", "job", "new")
+    assert.matches("would replace a newer message on job", helper.pulse(node, { "dlq", "retry", "latest-dead" }).err)
+    assert.matches("new", pulse("-e", 'print(cytoplasm:stream("latest"):select()[1].data)'))
+  end)
+
+  it("does not retry a dead letter that the stream would discard", function()
+    poison("wanted", '{ keep = "interest" }', 1)
+    pulse("stream", "forget", "wanted", "work")
+    assert.matches("no longer has the group work", helper.pulse(node, { "dlq", "retry", "wanted-dead" }).err)
+    assert.equal(1, count "wanted-dead")
+  end)
 end)

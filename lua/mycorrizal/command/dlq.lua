@@ -17,6 +17,52 @@ local function dead(context, args)
   return { value = rows, columns = { "offset", "subject", "stream", "group", "attempts", "reason" } }
 end
 
+local function refuse(msg, reason, ...)
+  return nil, ("cannot retry offset %d: " .. reason .. ". Retry the others with --offset"):format(msg.offset, ...),
+    "ECONFLICT"
+end
+
+local function has_group(part, name)
+  for _, group in ipairs(part.groups) do
+    if group.name == name then return true end
+  end
+  return false
+end
+
+local function options_of(context, stream)
+  local options <const> = {}
+  for _, row in ipairs(assert(context.node:inspect("septa/" .. stream.name)).options) do
+    options[row.option] = row.value
+  end
+  return options
+end
+
+-- A retry appends the message again. The stream must not discard it, and it must not replace a newer message.
+-- Returns the options that the append needs for that.
+local function check_retry(context, origin, msg)
+  local headers <const>, options <const> = msg.headers, options_of(context, origin)
+  local partition <const> = math.tointeger(headers["Dead-Partition"]) or 0
+  if options.keep == "interest" or options.keep == "unread" then
+    local parts <const>, message <const>, code <const> = origin:look()
+    if not parts then return nil, message, code end
+    if not has_group(parts[partition + 1] or parts[1], headers["Dead-Group"]) then
+      return refuse(msg, "stream %s no longer has the group %s, and would discard the message", origin.name,
+        headers["Dead-Group"])
+    end
+  end
+  if (tonumber(options.per_subject) or 0) == 0 and not headers["Nats-Rollup"] and not headers["Nats-Incr"] then
+    return {}
+  end
+  local page <const>, message <const>, code <const> =
+    origin:select { partition = partition, filter = msg.subject, reverse = true, count = 1, bytes = true }
+  if not page then return nil, message, code end
+  local last <const> = page[1] and page[1].offset or 0
+  if last > (math.tointeger(headers["Dead-Offset"]) or 0) then
+    return refuse(msg, "it would replace a newer message on %s in stream %s", msg.subject, origin.name)
+  end
+  return { if_subject_last = last }
+end
+
 -- Back to where it came from, for the group that gave it up alone; its id keeps it from being there twice.
 local function send_back(context, stream, msg)
   local headers, kept = msg.headers or {}, {}
@@ -31,10 +77,12 @@ local function send_back(context, stream, msg)
     if not name:find("^Dead%-") then kept[name] = field end
   end
   kept["For-Group"] = headers["Dead-Group"]
-  local id = ("retry/%s/%d/%d"):format(stream.name, msg.partition, msg.offset)
-  local offset
-  offset, message, code = origin:publish(
-    msg.subject, msg.data, { bytes = true, key = msg.key, headers = kept, id = id })
+  local options, offset
+  options, message, code = check_retry(context, origin, msg)
+  if not options then return nil, message, code end
+  options.bytes, options.key, options.headers = true, msg.key, kept
+  options.id = ("retry/%s/%d/%d/%d"):format(stream.name, msg.partition, msg.offset, msg.time_ms)
+  offset, message, code = origin:publish(msg.subject, msg.data, options)
   if not offset then return nil, message, code end
   return stream:drop(msg.offset, msg.partition)
 end

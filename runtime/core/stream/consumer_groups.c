@@ -525,7 +525,9 @@ static void bury(struct core_group *group, const struct myco_septum_record *to, 
     myco_text_copy(burial->group, sizeof burial->group, group->name);
     struct myco_buf headers = {0};
     char id[MYCO_ENTRY_TEXT_MAX + 1];
-    snprintf(id, sizeof id, "%s/%u/%" PRIu64 "/%s", from->name, copy->index, offset, group->name);
+    /* The time tells the message apart from one of a deleted stream with the same name. */
+    snprintf(id, sizeof id, "%s/%u/%" PRIu64 "/%" PRIu64 "/%s", from->name, copy->index, offset,
+        entry.time_ms, group->name);
     myco_buf_bytes(&headers, entry.headers.data, entry.headers.size);
     explain(group, from->name, offset, attempts, reason, &headers);
     struct core_append ask = {.subject = entry.subject,

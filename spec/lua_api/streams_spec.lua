@@ -213,6 +213,15 @@ describe("a stream", function()
     helper.wait_until("the dead letters", 10, function() return cytoplasm:stream("poison-dead"):count() == 299 end)
   end)
 
+  it("consumes every partition, however many there are", function()
+    for partitions, in_flight in pairs { [8] = 256, [6] = 2 } do
+      local stream, count = assert(cytoplasm:stream("wide" .. partitions, { partitions = partitions })), 0
+      for i = 1, 60 do assert(stream:publish("wide", i, { key = "k" .. i })) end
+      local _ <close> = assert(stream:consume("all", { in_flight = in_flight }, function() count = count + 1 end))
+      helper.wait_until("all messages", 20, function() return count == 60 end)
+    end
+  end)
+
   it("keeps the order of each key while several work on it", function()
     local stream = assert(cytoplasm:stream("keys", { partitions = 2 }))
     for i = 1, 40 do stream:publish("k", i, { key = "k" .. i % 4 }) end

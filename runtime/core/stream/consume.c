@@ -13,6 +13,7 @@
 
 #define ACK_MS    30000 /* as stream/consumer_groups.c has it */
 #define IN_FLIGHT 256
+#define TURN_MS   50  /* A fetch waits this long if there are more partitions than `in_flight`. */
 #define LOOK_MS   500 /* between looks at what was not settled, and at partitions that failed */
 
 static void on_fetched(const struct myco_result *result, void *data);
@@ -71,24 +72,29 @@ static void send_settled(struct core_consumer_part *part)
         core_stream_ask(consumer->core, consumer->septum, part->index, &asked, 0, on_settled, part);
 }
 
-/* Whatever can be asked or told now. */
+/* Sends what can be asked or settled now. The partitions take turns, because there may not be room
+ * for all of them. */
 static void run(void *data)
 {
     struct core_consumer *consumer = data;
     uint32_t share = consumer->in_flight / consumer->count, least = consumer->in_flight / 4;
     bool rests = myco_now_ms(consumer->core->env) < consumer->rests_until_ms;
+    uint32_t wait_ms = share ? CORE_FETCH_WAIT_MS : TURN_MS, first = consumer->next_fetch;
     if (share == 0) share = 1;
+    if (least > share) least = share;
     for (uint32_t i = 0; i < consumer->count; i++) {
-        struct core_consumer_part *part = &consumer->parts[i];
+        struct core_consumer_part *part = &consumer->parts[(first + i) % consumer->count];
         uint32_t taken = consumer->out.count + consumer->asking;
         uint32_t room = taken < consumer->in_flight ? consumer->in_flight - taken : 0;
         send_settled(part);
         if (part->fetch || part->again || part->gone) continue;
-        if (!part->joined)
+        if (!part->joined) {
             core_consumer_ask(part, 0, 0);
-        else if (consumer->cb && !rests && room && room >= least &&
-                 consumer->joined == consumer->count)
-            core_consumer_ask(part, room < share ? room : share, CORE_FETCH_WAIT_MS);
+        } else if (consumer->cb && !rests && room && room >= least &&
+                   consumer->joined == consumer->count) {
+            consumer->next_fetch = part->index + 1;
+            core_consumer_ask(part, room < share ? room : share, wait_ms);
+        }
     }
     if (!consumer->cb) core_pull_run(consumer);
 }

@@ -41,6 +41,7 @@ struct core_consumer {
     char name[MYCO_STATE_NAME_MAX + 1];
     bool own; /* the group ends with it */
     uint32_t in_flight, asking;
+    uint32_t next_fetch;     /* The partition whose turn it is. */
     uint64_t rests_until_ms; /* it put messages back: with a callback it asks for none until then */
     struct myco_map out;     /* handed over and not settled → until when it is ours */
     myco_consume_cb cb;      /* NULL: it fetches */

@@ -30,11 +30,6 @@ static uint64_t key_of(const struct core_hypha *copy)
     return persist_hypha_key(copy->septum, copy->index);
 }
 
-static uint64_t memory_of(const struct core_hypha *copy)
-{
-    return core_table_memory(myco_hypha_table(copy->hypha));
-}
-
 struct core_hypha *persist_primary_copy(
     struct core_persist *persist, uint64_t septum, uint32_t hypha, uint64_t epoch)
 {
@@ -176,7 +171,7 @@ void persist_outbox_committed(
         myco_list_empty(&persist->exports) ? NULL : find_outbox(persist, copy);
     if (outbox && outbox->snapshot && outbox->snapshot->image)
         charge_image(persist, outbox->snapshot, write);
-    if (memory_of(copy) > known->peak) known->peak = memory_of(copy);
+    if (core_shard_memory(copy) > known->peak) known->peak = core_shard_memory(copy);
     known->uncopied += write->key.size + write->value.size + RECORD_COST;
     if (known->uncopied < persist_spool_chunk_size(persist->spool) / 2) return;
     known->uncopied = 0;
@@ -227,7 +222,7 @@ static bool is_large(const struct core_persist *persist, uint64_t size)
 /* A restore checks these sizes before it starts. Small shards are left out of the manifest. */
 static void note_space(struct myco_section *section, const struct core_hypha *copy)
 {
-    uint64_t memory = memory_of(copy);
+    uint64_t memory = core_shard_memory(copy);
     uint64_t disk = myco_table_bytes(myco_hypha_table(copy->hypha)) + copy->file_bytes;
     if (memory < PERSIST_SMALL_SIZE && disk < PERSIST_SMALL_SIZE) return;
     section->memory_kib = (uint32_t)(memory >> 10);
@@ -372,7 +367,8 @@ static void request_snapshot(
 static bool is_snapshot_due(
     const struct core_hypha *copy, const struct persist_uploaded *known, uint32_t segments)
 {
-    uint64_t table = myco_table_bytes(myco_hypha_table(copy->hypha)), memory = memory_of(copy);
+    uint64_t table = myco_table_bytes(myco_hypha_table(copy->hypha)),
+             memory = core_shard_memory(copy);
     if (known->peak > memory + SHRINK_MIN && known->peak > memory + memory / SHRINK_SHARE)
         return true;
     return known->sections >= segments &&

@@ -232,8 +232,8 @@ void core_collections_send(struct core_sender *sender, struct core_round *round)
     struct myco_list *last = sender->unsent.prev, *link = NULL;
     while (link != last && !myco_list_empty(&sender->unsent) && !sender->failure &&
            round->size < CORE_ROUND_SIZE && round->count < MYCO_GROUP_MAX / 2) {
-        struct collection *collection =
-            MYCO_CONTAINER(link = sender->unsent.next, struct collection, link);
+        link = sender->unsent.next;
+        struct collection *collection = MYCO_CONTAINER(link, struct collection, link);
         if (collection->item.container && collection->pending.size < CORE_ROUND_SIZE)
             add_part(sender, collection);
         if (!send_pending(sender, collection, round)) return;

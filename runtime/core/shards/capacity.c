@@ -5,34 +5,42 @@
 #include "core/serve/memory.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
+#include "core/stream/stream.h"
 #include "store/shard_load.h"
+#include "stream/subject_index.h"
 
-#define REPORT_MS     500
-#define CHANGE_SHARE  32 /* A change is noticeable if it exceeds this part of the value, */
-#define SIZE_STEP     (UINT64_C(64) << 10) /* and this for a shard */
-#define HEADROOM_STEP (UINT64_C(1) << 20)  /* or this for a node. */
-#define KEY_OVERHEAD  40 /* Bytes of index and allocator, which the table's size omits. */
+#define REPORT_MS             500
+#define CHANGE_SHARE          32 /* A change is noticeable if it exceeds this part of the value, */
+#define SIZE_STEP             (UINT64_C(64) << 10) /* and this for a shard */
+#define HEADROOM_STEP         (UINT64_C(1) << 20)  /* or this for a node. */
+#define SUBJECT_BYTES         140                  /* in the subject index of a stream */
+#define INDEXED_MESSAGE_BYTES 10
+#define KEY_OVERHEAD          40 /* Bytes of index and allocator, which the table's size omits. */
 
 /* ── Measuring ── */
 
-uint64_t core_table_memory(const struct myco_table *table)
+static uint64_t table_memory(const struct myco_table *table)
 {
     return myco_table_bytes(table) + (uint64_t)KEY_OVERHEAD * myco_table_count(table);
 }
 
-static void add_table(
-    struct myco_space *size, const struct core_hypha *copy, const struct myco_table *table)
+uint64_t core_shard_memory(const struct core_hypha *copy)
 {
-    if (!table) return;
-    size->memory += core_table_memory(table);
-    if (core_hypha_journals(copy)) size->disk += myco_table_bytes(table);
+    uint64_t size = table_memory(myco_hypha_table(copy->hypha));
+    const struct core_part *part = copy->part;
+    if (!part || !part->index.subjects) return size;
+    return size + SUBJECT_BYTES * myco_subject_index_subjects(part->index.subjects) +
+           INDEXED_MESSAGE_BYTES * part->live.count;
 }
 
 static struct myco_space size_of(const struct core_hypha *copy)
 {
-    struct myco_space size = {.disk = copy->file_bytes};
-    add_table(&size, copy, myco_hypha_table(copy->hypha));
-    add_table(&size, copy, myco_hypha_staged(copy->hypha));
+    const struct myco_table *staged = myco_hypha_staged(copy->hypha);
+    struct myco_space size = {.memory = core_shard_memory(copy), .disk = copy->file_bytes};
+    if (staged) size.memory += table_memory(staged);
+    if (!core_hypha_journals(copy)) return size;
+    size.disk += myco_table_bytes(myco_hypha_table(copy->hypha));
+    if (staged) size.disk += myco_table_bytes(staged);
     return size;
 }
 

@@ -6,8 +6,8 @@
 #include "consensus/leader/capacity.h"
 #include "core/internal.h"
 
-/* An estimate of the memory that a table takes. */
-uint64_t core_table_memory(const struct myco_table *table);
+/* An estimate of the memory that this node's replica of a shard takes. */
+uint64_t core_shard_memory(const struct core_hypha *copy);
 /* What one replica of the shard takes, to within 3 %. A cache that evicts needs no memory,
  * because it shrinks to what its nodes can hold. */
 struct myco_space core_capacity_shard(struct myco_core *core, uint64_t septum, uint32_t index);

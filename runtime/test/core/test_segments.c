@@ -1,6 +1,7 @@
 /* Streams in segments: their contents, size, expiry, compaction and backup. SEGMENT_SEEDS sets the
  * number of seeds of the random test. */
 #include "core/client/client_internal.h"
+#include "core/shards/capacity.h"
 #include "segment_world.h"
 
 #define ROUNDS 24
@@ -231,8 +232,20 @@ static void deleted_stream_leaves_no_file(void)
     myco_sim_free(world.trio.sim);
 }
 
+static void index_counts_as_memory(void)
+{
+    start(1, false, "replicas=0");
+    append(2000, 100);
+    pass(20000);
+    uint64_t before = core_shard_memory(served()->copy);
+    ok(reads_as_model(1, subject_of(1)) && core_shard_memory(served()->copy) >= before + 2000 * 8,
+        "the checks for free memory count the subject index");
+    myco_sim_free(world.trio.sim);
+}
+
 int main(void)
 {
+    index_counts_as_memory();
     const char *seeds = getenv("SEGMENT_SEEDS");
     for (uint64_t seed = 1; seed <= (seeds ? strtoull(seeds, NULL, 10) : 3); seed++)
         follows_the_model(seed);

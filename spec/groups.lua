@@ -203,6 +203,7 @@ return {
   {
     name = "manual", minutes = 3, about = "The examples of the other pages of the manual",
     covers = "docs/ scripts/manual/",
+    setup = "scripts/tools/kubernetes install", -- docs/kubernetes.md runs without a network.
     tests = "docs/*.md spec/docs/manual_tools_spec.lua",
   },
   {

@@ -7,6 +7,7 @@
 
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/hash.h"
 #include "base/list.h"
 #include "base/map.h"
@@ -330,8 +331,9 @@ static void change_view(void *value, void *data)
 
 static void change_views(struct change change)
 {
-    if (change.index->views.count)
-        myco_trie_match(change.index->patterns, change.subject->name, change_view, &change);
+    if (!change.index->views.count) return;
+    MYCO_ASSERT(change.subject);
+    myco_trie_match(change.index->patterns, change.subject->name, change_view, &change);
 }
 
 const struct myco_indexed_subject *myco_subject_index_add(

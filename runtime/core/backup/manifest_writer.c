@@ -84,7 +84,7 @@ static uint32_t sections_up_to(const struct myco_manifest_hypha *hypha, uint64_t
 static bool is_overtaken(
     const struct myco_manifest_hypha *hypha, const struct myco_section *section)
 {
-    return section->snapshot && held_to(hypha) >= section->to &&
+    return section->snapshot && hypha && hypha->section_count && held_to(hypha) >= section->to &&
            section->epoch == persist_stored_epoch(hypha) &&
            (!hypha->sections[0].snapshot || hypha->sections[0].to <= section->to);
 }

@@ -5,6 +5,7 @@
  * read by the block, or in larger steps if the reads are sequential. An object is read whole, because
  * requests to the store are slow and have a price. A failed read stays in the cache too, so that it
  * is repeated with a backoff. */
+#include "base/assert.h"
 #include "base/err.h"
 #include "core/backup/backup.h"
 #include "core/shards/active.h"
@@ -59,6 +60,7 @@ static void cover(struct extent *extent, uint32_t size)
 static void drop(struct extent *extent)
 {
     struct core_segment *segment = extent->io.segment;
+    MYCO_ASSERT(segment);
     cover(extent, 0);
     extent->io.segment = NULL;
     if (segment->failed_read == extent) segment->failed_read = NULL;
@@ -212,6 +214,7 @@ static void loaded(int status, const char *message, struct myco_buf *bytes, void
     struct extent *extent = data;
     struct myco_core *core = extent->io.core;
     struct core_segment *segment = extent->io.segment;
+    MYCO_ASSERT(core || !segment);
     if (core) core->streams->storage.cache.reads[extent->is_from_store]--;
     if (segment && status == MYCO_ECANCELED) drop(extent);
     if (!extent->io.segment) {

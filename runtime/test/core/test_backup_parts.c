@@ -168,7 +168,7 @@ static void test_busy(void)
         (unsigned)((kit.counted.bytes - before) / 1000), (unsigned)(written / 1000));
     myco_sim_shared_cut(kit.sim, 0, true);
     before = kit.counted.bytes;
-    written = write_for(8);
+    write_for(8);
     myco_sim_shared_cut(kit.sim, 0, false);
     backup_kit_await(is_stored, NULL, "the backup");
     ok(kit.counted.bytes - before < TABLE_SIZE, "also after an outage of the store");

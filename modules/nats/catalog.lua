@@ -189,19 +189,6 @@ end
 ---@return nats.stream|nats.bucket?
 function Catalog:recall(name) return self.opened[name] or self:find(name) end
 
---- As find(), but without a write to the consensus log if the stream's note shows that no JetStream client has changed
---- or deleted it. Options that were changed in another way can be out of date.
----@param name string
----@return nats.stream|nats.bucket?
-function Catalog:confirm(name)
-  local source <const> = self.opened[name]
-  if source and source.stream and source.note then
-    local note <const>, version <const> = must(self:notes():get(source.key))
-    if note and version == source.note_version then return source end
-  end
-  return self:find(name)
-end
-
 --- Lets go of those that were changed or deleted.
 function Catalog:renew()
   if not next(self.opened) then return end

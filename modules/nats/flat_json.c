@@ -1,6 +1,7 @@
 /* See flat_json.h. */
 #include "nats/flat_json.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/buf.h"
@@ -21,12 +22,26 @@ static bool take(struct myco_reader *in, const char *token)
 }
 
 /* Accepts only printable ASCII, so that an error can quote a name in a status line. */
+/* Returns 0 unless the escape stands for an ASCII character. Go writes ">" as \u003e. */
+static uint8_t read_escape(struct myco_reader *in)
+{
+    uint8_t byte = myco_read_u8(in);
+    if (byte != 'u') return byte == '"' || byte == '\\' || byte == '/' ? byte : 0;
+    char digits[5] = "";
+    for (int i = 0; i < 4; i++) digits[i] = (char)myco_read_u8(in);
+    unsigned long code =
+        strspn(digits, "0123456789abcdefABCDEF") == 4 ? strtoul(digits, NULL, 16) : 0;
+    return code < 128 ? (uint8_t)code : 0;
+}
+
 static bool read_text(struct myco_reader *in, char *text, size_t capacity)
 {
     size_t size = 0;
     if (!take(in, "\"")) return false;
-    for (uint8_t byte; (byte = myco_read_u8(in)) != '"'; text[size++] = (char)byte)
+    for (uint8_t byte; (byte = myco_read_u8(in)) != '"'; text[size++] = (char)byte) {
+        if (byte == '\\') byte = read_escape(in);
         if (byte < ' ' || byte > '~' || size == capacity - 1) return false;
+    }
     text[size] = 0;
     return true;
 }

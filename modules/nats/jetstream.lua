@@ -27,7 +27,6 @@ local TIDY_TICKS <const> = 10
 ---@field right "read"|"write"|"manage"|nil on that stream; nil: it names none
 ---@field type string? of its answer in JSON; nil: it is no request of that kind, and is refused by a status
 ---@field is_frequent boolean? the stream may be as it was last seen
----@field trusts_note boolean? the stream may be as it was last seen, if its note is unchanged
 ---@field may_be_absent boolean?
 
 ---@type table<string, nats.route>
@@ -38,7 +37,7 @@ local ROUTES <const> = {
   ["API.STREAM.CREATE"] = { run = streams.create, type = "stream_create", may_be_absent = true },
   ["API.STREAM.UPDATE"] = { run = streams.update, type = "stream_update" },
   ["API.STREAM.DELETE"] = { run = streams.delete, type = "stream_delete" },
-  ["API.STREAM.PURGE"] = { run = streams.purge, type = "stream_purge", trusts_note = true },
+  ["API.STREAM.PURGE"] = { run = streams.purge, type = "stream_purge" },
   ["API.STREAM.INFO"] = { run = streams.info, type = "stream_info" },
   ["API.STREAM.MSG.DELETE"] = { run = streams.drop, type = "stream_msg_delete" },
   ["API.STREAM.MSG.GET"] = { run = streams.get, type = "stream_msg_get", is_frequent = true },
@@ -80,7 +79,7 @@ local UNKNOWN <const> = {
 ---@field who_of fun(name: string, since: integer): myco.who
 ---@field buckets "auto"|"septum"|"stream" the form of new buckets
 ---@field unread_max integer the option `unread`, in bytes
----@field counts { total: integer, errors: integer } of management requests, as in nats-server
+---@field private counts { total: integer, errors: integer }
 ---@field scheduler myco.worker? runs message schedules
 ---@field private lines table<integer, nats.request[]> what waits to be begun, by client
 ---@field private tasks table<myco.task, true>
@@ -211,8 +210,7 @@ local function prepare(request, is_anew)
   else
     request:need(route.right)
   end
-  local cached <const> = route.is_frequent and catalog.recall or route.trusts_note and catalog.confirm
-  request.source = (not is_anew and cached or catalog.find)(catalog, request.name)
+  request.source = (route.is_frequent and not is_anew and catalog.recall or catalog.find)(catalog, request.name)
   if not request.source and not route.may_be_absent then refusal.raise "no_stream" end
 end
 
@@ -235,7 +233,7 @@ local function finish(request, refused)
     self.server:done(request.client, #request.headers + #request.data)
   end)
   refused = refused or refusal.catch(run, request)
-  if refused and refused.cause == "ECLOSED" and (request.route.is_frequent or request.route.trusts_note) then
+  if refused and refused.cause == "ECLOSED" and request.route.is_frequent then
     refused = refusal.catch(run_anew, request)
   end
   if refused then refuse(request, refused) end
@@ -280,6 +278,13 @@ function JetStream:request(client, user, since, subject, reply, headers, data)
   if self.lines[client] then return table.insert(self.lines[client], request) end
   self.lines[client] = { request }
   self:start(work, self, client)
+end
+
+--- Returns the numbers of management requests and of their errors, as nats-server reports them.
+---@return { total: integer, errors: integer }
+function JetStream:api_counts()
+  local purges <const>, failed <const> = self.server:purges()
+  return { total = self.counts.total + purges, errors = self.counts.errors + failed }
 end
 
 -- ── Its life ──
@@ -340,6 +345,15 @@ local function note_bucket(self, name, source)
   self.server:bucket(own, nil, core.septum_pointer(source.septum.handle), most > 0 and most or math.maxinteger)
 end
 
+-- See purge.c.
+local function note_purgeable(self, name, source)
+  if not self.server then return end
+  local allows <const> = source and source.stream and not source.config.sealed and not source.config.deny_purge
+  if not allows then return self.server:purgeable(name, nil) end
+  self.server:purgeable(name, core.stream_pointer(source.stream.handle),
+    core.septum_pointer(self.catalog:notes().handle), source.key, source.note_version)
+end
+
 ---@param node myco.node
 ---@param server any
 ---@param who_of fun(name: string, since: integer): myco.who
@@ -351,7 +365,10 @@ function JetStream.open(node, server, who_of, buckets, unread_max)
     node = node, server = server, who_of = who_of, lines = {}, tasks = {}, counts = { total = 0, errors = 0 },
     buckets = buckets, unread_max = unread_max,
   }, JetStream)
-  self.catalog = Catalog.new(node, function(...) note_bucket(self, ...) end)
+  self.catalog = Catalog.new(node, function(...)
+    note_bucket(self, ...)
+    note_purgeable(self, ...)
+  end)
   self.served = Served.new(self)
   self:start(look_after, self)
   return self

@@ -103,26 +103,14 @@ static bool read_condition(struct myco_slice headers, struct myco_put_options *o
     return skip(&headers, number) && is_same(headers, myco_str("\r\n\r\n"));
 }
 
-static struct myco_slice copy(char **to, struct myco_slice from)
-{
-    struct myco_slice kept = myco_bytes(*to, from.size);
-    if (from.size) memcpy(*to, from.data, from.size);
-    *to += from.size;
-    return kept;
-}
-
 static struct asked *ask(struct nats_client *client, const struct myco_msg *msg)
 {
     size_t size = msg->subject.size + msg->reply.size + msg->headers.size + msg->data.size;
     struct asked *asked = myco_try_alloc(sizeof *asked + size);
     bool is_put;
     if (!asked) return NULL;
-    char *to = asked->bytes;
     *asked = (struct asked){.server = client->server, .client = client->door.id};
-    asked->msg.subject = copy(&to, msg->subject);
-    asked->msg.reply = copy(&to, msg->reply);
-    asked->msg.headers = copy(&to, msg->headers);
-    asked->msg.data = copy(&to, msg->data);
+    nats_copy_request(&asked->msg, asked->bytes, msg);
     read_subject(asked->msg.subject, &is_put, &asked->bucket, &asked->key);
     door_keep(client->server->door);
     return asked;

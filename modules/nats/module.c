@@ -356,6 +356,15 @@ static int push_counts(lua_State *L)
     return 1;
 }
 
+/* purges(): how many purge.c has answered, and how many of those have failed */
+static int push_purges(lua_State *L)
+{
+    const struct nats_server *server = nats_check_server(L);
+    lua_pushinteger(L, (lua_Integer)server->counts.purges);
+    lua_pushinteger(L, (lua_Integer)server->counts.failed_purges);
+    return 2;
+}
+
 /* ── Clients ── */
 
 /* NULL: it is gone. */
@@ -463,6 +472,18 @@ static int note_bucket(lua_State *L)
     return 0;
 }
 
+/* purgeable(name, stream or nil, septum of the notes, key of its note, version of its note) */
+static int note_purgeable(lua_State *L)
+{
+    struct nats_purgeable stream = {.stream = lua_touserdata(L, 3),
+        .notes = lua_touserdata(L, 4),
+        .note_version = (uint64_t)luaL_optinteger(L, 6, 0)};
+    snprintf(stream.note_key, sizeof stream.note_key, "%s", luaL_optstring(L, 5, ""));
+    nats_note_purgeable(
+        nats_check_server(L), luaL_checkstring(L, 2), stream.stream ? &stream : NULL);
+    return 0;
+}
+
 /* put(id, bucket, subject, reply, headers, data): as nats_put() */
 static int put(lua_State *L)
 {
@@ -549,10 +570,11 @@ int luaopen_nats(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"address", push_address}, {"inform", inform},
         {"listen_websocket", listen_websocket}, {"stop_listening", stop_listening},
-        {"dismiss", dismiss}, {"counts", push_counts}, {"admit", admit}, {"refuse", refuse},
-        {"judge", judge}, {"clients", push_clients}, {"done", done}, {"begun", note_begun},
-        {"put", put}, {"bucket", note_bucket}, {"deny", deny}, {"listener", push_listener},
-        {"reply", send_reply}, {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
+        {"dismiss", dismiss}, {"counts", push_counts}, {"purges", push_purges}, {"admit", admit},
+        {"refuse", refuse}, {"judge", judge}, {"clients", push_clients}, {"done", done},
+        {"begun", note_begun}, {"put", put}, {"bucket", note_bucket}, {"purgeable", note_purgeable},
+        {"deny", deny}, {"listener", push_listener}, {"reply", send_reply}, {"close", close_server},
+        {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {{"open", open_server}, {"is_subject", is_subject},
         {"requires_newer_api", requires_newer_api}, {"overlap", overlap},
         {"group_name", group_name}, {"message_id", message_id}, {NULL, NULL}};

@@ -92,7 +92,7 @@ local function jsz(self, query)
   local infos <const> = list_all(self, streams.list, "streams")
   local report <const> = {
     server_id = self.nats.info.server_id, now = wire.time(wall_ms()), accounts = 1, total = 1,
-    api = self.nats.jetstream.counts, streams = #infos, consumers = 0, messages = 0, memory = 0, storage = 0,
+    api = self.nats.jetstream:api_counts(), streams = #infos, consumers = 0, messages = 0, memory = 0, storage = 0,
   }
   for _, info in ipairs(infos) do
     local kind <const> = info.config.storage == "memory" and "memory" or "storage"
@@ -137,7 +137,7 @@ local function varz(self)
     connections = counts.open, total_connections = counts.connections, subscriptions = counts.subscriptions,
     in_msgs = counts.received, in_bytes = counts.received_bytes, out_msgs = counts.sent, out_bytes = counts.sent_bytes,
     slow_consumers = counts.slow, stalled_clients = counts.stalls,
-    jetstream = { stats = { accounts = 1, api = nats.jetstream.counts } },
+    jetstream = { stats = { accounts = 1, api = nats.jetstream:api_counts() } },
     websocket = websocket and { host = websocket.host, port = websocket.port, no_tls = not nats.info.tls_required },
   }
   for name in ("server_id server_name version proto host port max_payload"):gmatch "%S+" do

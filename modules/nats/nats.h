@@ -4,6 +4,7 @@
  *     door → protocol.c ── PUB ──→ the bus ──→ deliver.c → door
  *               ├── PUB that a stream keeps ──→ jetstream_publish.c
  *               ├── PUB that puts or gets a key ──→ kv_get_put.c
+ *               ├── PUB that purges by filter ──→ purge.c
  *               ├── PUB that pulls or acknowledges ──→ consumer.h
  *               ├── PUB on $JS.… and $KV.… ──→ jetstream.lua
  *               └── CONNECT, rights ──→ init.lua
@@ -59,6 +60,7 @@ struct nats_counts {
     uint64_t in, out, dropped;    /* messages; the last: without room */
     uint64_t in_bytes, out_bytes; /* of their headers and data */
     uint64_t slow, stalls; /* clients that were too slow; times that a publisher waited for one */
+    uint64_t purges, failed_purges; /* that purge.c has answered */
 };
 
 struct nats_server {
@@ -74,6 +76,7 @@ struct nats_server {
     struct myco_buf headers;        /* of the message that is being published, ours */
     struct myco_buf block;          /* of the one that is being delivered, theirs */
     struct myco_map buckets;        /* that kv_get_put.c serves, by the hash of their names */
+    struct myco_map purgeable;      /* the same for purge.c */
     struct myco_map consumers; /* that consumer_request.c serves, by the hash of their addresses */
     uint64_t mark;             /* of this server: who wants no echo */
     bool secured;              /* clients have to say who they are */
@@ -167,6 +170,8 @@ bool nats_put(struct nats_server *server, struct nats_client *client, struct myc
 
 /* To jetstream.lua; it was begun. */
 void nats_request(struct nats_client *client, const struct myco_msg *msg);
+/* Copies a request's subject, reply, headers and data to `bytes`, and points `copy` to them. */
+void nats_copy_request(struct myco_msg *copy, char *bytes, const struct myco_msg *msg);
 
 void nats_deny(
     struct nats_client *client, struct myco_slice subject); /* it may not publish there */
@@ -196,6 +201,21 @@ void nats_note_bucket(struct nats_server *server, const char *name, struct myco_
 void nats_forget_buckets(struct nats_server *server);
 /* A request that was begun, its headers as NATS writes them. false: it is for jetstream.lua. */
 bool nats_take_key(struct nats_client *client, const struct myco_msg *msg);
+
+/* ── purge.c ── */
+
+struct nats_purgeable {
+    struct myco_stream *stream;
+    struct myco_septum *notes;
+    uint64_t note_version; /* 0 if the stream has no note. */
+    char name[NATS_NAME_MAX], note_key[24];
+};
+/* Copies `stream`. If it is NULL, purge.c forgets the name. */
+void nats_note_purgeable(
+    struct nats_server *server, const char *name, const struct nats_purgeable *stream);
+void nats_forget_purgeable(struct nats_server *server);
+/* As nats_take_key(). */
+bool nats_take_purge(struct nats_client *client, const struct myco_msg *msg);
 
 /* ── consumer_request.c ── */
 

@@ -57,6 +57,22 @@ void nats_request(struct nats_client *client, const struct myco_msg *msg)
     client->server->events.request(client, msg, client->server->events.data);
 }
 
+static struct myco_slice copy_bytes(char **to, struct myco_slice from)
+{
+    struct myco_slice kept = myco_bytes(*to, from.size);
+    if (from.size) memcpy(*to, from.data, from.size);
+    *to += from.size;
+    return kept;
+}
+
+void nats_copy_request(struct myco_msg *copy, char *bytes, const struct myco_msg *msg)
+{
+    copy->subject = copy_bytes(&bytes, msg->subject);
+    copy->reply = copy_bytes(&bytes, msg->reply);
+    copy->headers = copy_bytes(&bytes, msg->headers);
+    copy->data = copy_bytes(&bytes, msg->data);
+}
+
 /* ── Waiting for room ── */
 
 struct waiting {
@@ -225,7 +241,8 @@ void nats_publish(struct nats_client *client, struct myco_slice subject, struct 
         nats_agree(client);
         if (nats_take_consumer_request(client, &msg)) return;
         nats_begin(client, headers.size + data.size, false);
-        if (!nats_take_key(client, &msg)) nats_request(client, &msg);
+        if (!nats_take_key(client, &msg) && !nats_take_purge(client, &msg))
+            nats_request(client, &msg);
         return;
     }
     if (!nats_may(client, true, subject)) {

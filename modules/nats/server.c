@@ -79,6 +79,7 @@ static void on_over(void *data)
     myco_buf_free(&server->headers);
     myco_buf_free(&server->block);
     nats_forget_buckets(server);
+    nats_forget_purgeable(server);
     myco_free(server);
     if (events.closed) events.closed(events.data);
 }

@@ -94,11 +94,10 @@ function M.account(request)
   for _, one in ipairs(found) do
     bytes, count = bytes + one.record.here.bytes, count + request.jetstream.served:count(one.record.id)
   end
+  local counts <const> = request.jetstream:api_counts()
   return {
     memory = 0, storage = bytes, streams = #found, consumers = count,
-    api = {
-      level = version.API_LEVEL, total = request.jetstream.counts.total, errors = request.jetstream.counts.errors,
-    },
+    api = { level = version.API_LEVEL, total = counts.total, errors = counts.errors },
     limits = {
       max_memory = -1, max_storage = -1, max_streams = -1, max_consumers = -1, max_ack_pending = -1,
       memory_max_stream_bytes = -1, storage_max_stream_bytes = -1, max_bytes_required = false,

@@ -44,6 +44,10 @@ struct myco_nats_calls {
     int (*keep_batch)(struct myco *node, const char *name,
         const struct myco_relay_message *messages, size_t count, myco_result_cb cb, void *data,
         struct myco_err *err);
+    int (*purge)(struct myco_stream *stream, const struct myco_stream_query *query,
+        myco_result_cb cb, void *data);
+    int (*get_now)(struct myco_septum *septum, struct myco_slice key, struct myco_value *value);
+    void (*value_release)(struct myco_value *value);
 };
 
 #endif

@@ -1,5 +1,5 @@
 -- The longest wait of a client during a snapshot and a copy of one shard. Run by scripts/bench/pauses in the top
--- directory: pauses.lua MIB VALUE_SIZE MIB_PER_S
+-- directory: pauses.lua MIB VALUE_SIZE MIB_PER_S [DIRECTORY]
 
 package.path = "./?.lua;" .. package.path
 
@@ -16,7 +16,12 @@ local WAIT_GOAL_MS <const>, MEMORY_GOAL <const> = 100, 32e6
 local PHASE_S <const> = 300
 
 local cluster <const> = cluster_module.new({ "a", "b" }, { args = { "--lease", "3s" } })
-local _ <close> = setmetatable({}, { __close = function() cluster:close() end })
+local replica_folder <const> = arg[4] and assert(uv.fs_mkdtemp(arg[4] .. "/pauses-XXXXXX"))
+local _ <close> = setmetatable({}, { __close = function()
+  cluster:close()
+  if replica_folder then helper.remove(replica_folder) end
+end })
+if replica_folder then cluster.nodes.b.data = replica_folder .. "/b.myco" end
 local address <const> = "127.0.0.1:" .. cluster_module.free_ports(1)[1]
 
 local function now_ms() return uv.hrtime() / 1e6 end

@@ -2,6 +2,7 @@
 
 local Client <const> = require "spec.nats.requests"
 local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
 local plain <const> = require "spec.nats.plain"
 local pulse <const> = require "pulse.client"
 
@@ -39,6 +40,14 @@ describe("a JetStream purge", function()
     local config <const> = { name = stream, subjects = { stream .. ".*" }, deny_purge = true }
     assert.is_nil(client:api("STREAM.UPDATE." .. stream, config).error)
     assert.equal(10110, purge("b").error.err_code)
+  end)
+
+  it("decodes the escapes of a filter, and counts as an API request", function()
+    local before <const> = client:api("INFO").api.total
+    local reply <const> = client:request("$JS.API.STREAM.PURGE." .. stream, ('{"filter":"%s.\\u003e"}'):format(stream))
+    assert.same({ purged = 1, success = true, type = "io.nats.jetstream.api.v1.stream_purge_response" },
+      json.decode(reply.data))
+    assert.equal(before + 2, client:api("INFO").api.total)
   end)
 
   it("applies to a stream that Lua has replaced", function()

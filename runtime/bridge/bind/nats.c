@@ -10,7 +10,7 @@ static const struct myco_nats_calls calls = {sizeof calls, myco_publish_now, myc
     myco_stream_relay_settings, myco_publish_kept_with, myco_put_async, myco_get_async,
     myco_stream_select_async, myco_stream_count_async, myco_stream_read_async, myco_fetch_async,
     myco_ack, myco_stream_settle_many_async, myco_stream_settle_through_async, myco_access_version,
-    myco_stream_relay_batch};
+    myco_stream_relay_batch, myco_stream_purge_async, myco_get_now, myco_value_release};
 
 /* nats_calls(node): struct myco_nats_calls *, struct myco *, and the loop on which they may be called */
 static int nats_calls(lua_State *L)

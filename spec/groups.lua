@@ -256,6 +256,7 @@ return {
     covers = "scripts/bench/ scripts/soak",
     setup = "scripts/setup --bench",
     commands = {
+      { "scripts/bench/embedded --scale 1 --rounds 1 --time 50", report = "\n3 +scan " },
       { "scripts/bench/jetstream-storage --scale 1 subjects replay acks", report = "\npostponed%-ack%-sync%-us " },
       { "scripts/bench/pauses 16 1000 20 || [ $? = 1 ]", report = "\ncopy " },
       { "scripts/bench/backup-cost 2 4 2 2", report = "requests" },

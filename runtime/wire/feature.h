@@ -124,7 +124,10 @@
     X(POLICY_IF, 56, 1, "policy_if",                                                               \
         "Lets a policy change require a specific current version (compare-and-set)")               \
     X(LARGE_DATA, 28, 1, "large_data",                                                             \
-        "Stores streams in segment files, and transfers shards of any size in bounded memory")
+        "Stores streams in segment files, and transfers shards of any size in bounded memory")     \
+    X(DIRECT_ACCESS, 15, 1, "direct_access",                                                       \
+        "Adds linearizable reads on replicas, requests that application threads send on their "    \
+        "own connections, and scans by range")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

@@ -270,6 +270,7 @@ return {
       { "scripts/bench/failover --kills 2", report = "\n{.*}\n$" },
       { "scripts/bench/get 1 500" },
       { "scripts/bench/go -rounds 1 -time 10ms" },
+      { "scripts/bench/hazelcast --scale 1 --rounds 1 --time 50 --warm-up 0", report = "\n3 +lock +16 " },
       { "scripts/bench/idle 1", report = "\nidle_rss_mb: " },
       { "scripts/bench/jetstream 1", report = "\ncreate%-500 " },
       { "scripts/bench/journal '' 1" },

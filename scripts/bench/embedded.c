@@ -1,6 +1,10 @@
-/* The client and embedded node of scripts/bench/embedded, which describes the method.
+/* The client and embedded node of scripts/bench/embedded and scripts/bench/hazelcast, which
+ * describe the method.
  *
  *     embedded DIRECTORY PORT NODES THREADS ROUNDS TIME_MS SCALE "PID..." [OPERATION...]
+ *
+ * If HAZELCAST_PIDS is set, the peer is HazelcastMember.java instead of Valkey. It receives
+ * requests from file descriptor 3 and replies to file descriptor 4.
  */
 #include <hiredis/hiredis.h>
 #include <math.h>
@@ -40,7 +44,7 @@ static struct dataset cache = {"cache", "kind=cache", NULL},
                       everywhere = {"everywhere", "kind=durable replicas=2", NULL},
                       ordered = {"ordered", "kind=durable", NULL};
 static struct myco *node;
-static const char *server_pids;
+static const char *server_pids, *hazelcast_pids;
 static int port, node_count, rounds, time_ms;
 static unsigned key_count;
 static double *zipf_sums;
@@ -204,6 +208,12 @@ static const struct operation operations[] = {
     {"scan", scan, &ordered, CACHE_PORT, {1.5, 0.5}, 0},
 };
 
+static const struct operation hazelcast_operations[] = {
+    {"cache-get", get, &cache, 0, {0, 2.5}, 0},
+    {"cache-put", put, &cache, 0, {0, 2.5}, 0},
+    {"lock", lock_and_unlock, NULL, 0, {0, 0}, 0},
+};
+
 /* ── Data ── */
 
 static void load_valkey(int offset, bool is_ordered)
@@ -258,16 +268,21 @@ static double clock_us(clockid_t clock)
     return (double)time.tv_sec * 1e6 + (double)time.tv_nsec / 1e3;
 }
 
-static double all_cpu_us(void)
+static double cpu_us_of(const char *pids)
 {
-    double sum = clock_us(CLOCK_PROCESS_CPUTIME_ID);
+    double sum = 0;
     char *end;
-    for (long pid = strtol(server_pids, &end, 10); pid; pid = strtol(end, &end, 10)) {
+    for (long pid = strtol(pids, &end, 10); pid; pid = strtol(end, &end, 10)) {
         clockid_t clock;
         if (clock_getcpuclockid((pid_t)pid, &clock)) fail("a server has exited");
         sum += clock_us(clock);
     }
     return sum;
+}
+
+static double all_cpu_us(void)
+{
+    return clock_us(CLOCK_PROCESS_CPUTIME_ID) + cpu_us_of(server_pids);
 }
 
 static void *run_caller(void *data)
@@ -309,13 +324,29 @@ static void run_round(
     *cpu_us = (all_cpu_us() - used_us) / calls;
 }
 
+static void run_hazelcast_round(const char *name, int threads, double *rate, double *cpu_us)
+{
+    char reply[32] = "";
+    double began_us = clock_us(CLOCK_MONOTONIC), used_us = cpu_us_of(hazelcast_pids);
+    if (dprintf(3, "%s %d %d\n", name, threads, time_ms) < 0 ||
+        read(4, reply, sizeof reply - 1) <= 0)
+        fail("Hazelcast has exited");
+    double calls = strtod(reply, NULL);
+    *rate = calls * 1e6 / (clock_us(CLOCK_MONOTONIC) - began_us);
+    *cpu_us = (cpu_us_of(hazelcast_pids) - used_us) / calls;
+}
+
 /* Prints one row, and returns whether its goals were met. */
 static bool measure(const struct operation *operation, int threads, bool has_goals)
 {
     double rates[2][ROUNDS_MAX], cpus[2][ROUNDS_MAX], rate[2], cpu[2];
     for (int round = 0; round < rounds; round++)
         for (int side = 0; side < 2; side++)
-            run_round(operation, threads, side, &rates[side][round], &cpus[side][round]);
+            if (side && hazelcast_pids)
+                run_hazelcast_round(
+                    operation->name, threads, &rates[side][round], &cpus[side][round]);
+            else
+                run_round(operation, threads, side, &rates[side][round], &cpus[side][round]);
     for (int side = 0; side < 2; side++) {
         rate[side] = median(rates[side], (size_t)rounds);
         cpu[side] = median(cpus[side], (size_t)rounds);
@@ -357,10 +388,11 @@ static void open_node(const char *directory)
     check(myco_open(&node, &options, &err) || myco_wait_ready(node, 30000, &err), &err);
 }
 
-static const struct operation *find_operation(const char *name)
+static const struct operation *find_operation(
+    const struct operation *all, size_t count, const char *name)
 {
-    for (size_t i = 0; i < sizeof operations / sizeof *operations; i++)
-        if (strcmp(operations[i].name, name) == 0) return &operations[i];
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(all[i].name, name) == 0) return &all[i];
     fail("unknown operation: see --help");
 }
 
@@ -375,15 +407,20 @@ int main(int argc, char **argv)
     time_ms = number(argv[6], 1, 60000);
     key_count = (unsigned)scale * LOAD_BATCH;
     server_pids = argv[8];
+    hazelcast_pids = getenv("HAZELCAST_PIDS");
+    const struct operation *all = hazelcast_pids ? hazelcast_operations : operations;
+    size_t count = (hazelcast_pids ? sizeof hazelcast_operations : sizeof operations) / sizeof *all;
     size_t named = (size_t)argc - FIRST_OPERATION;
     bool is_met = true;
     open_node(argv[1]);
     prepare_zipf();
-    load_valkey(CACHE_PORT, false);
-    load_valkey(DURABLE_PORT, false);
-    for (size_t i = 0; i < (named ? named : sizeof operations / sizeof *operations); i++) {
+    if (!hazelcast_pids) {
+        load_valkey(CACHE_PORT, false);
+        load_valkey(DURABLE_PORT, false);
+    }
+    for (size_t i = 0; i < (named ? named : count); i++) {
         const struct operation *operation =
-            named ? find_operation(argv[FIRST_OPERATION + i]) : &operations[i];
+            named ? find_operation(all, count, argv[FIRST_OPERATION + i]) : &all[i];
         load(operation->dataset);
         is_met &= measure(operation, only_threads ? only_threads : 1, scale == 100);
         if (!only_threads && operation->call != scan)

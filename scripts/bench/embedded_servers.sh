@@ -8,6 +8,17 @@
 directory=$(mktemp -d) port=$((20000 + $$ % 1200 * 8)) servers=()
 trap 'stop_servers; rm -rf "$directory"' EXIT
 
+# Builds $directory/embedded, and sets PREFIX if it is unset.
+build_benchmark() {
+  if [ -z "${PREFIX:-}" ]; then
+    PREFIX=${top:?}/build/bench-embedded
+    build release installed
+    cmake --install build/release --prefix "$PREFIX" >/dev/null
+  fi
+  cc -O2 -I"$PREFIX/include" scripts/bench/embedded.c -L"$PREFIX/lib" -Wl,-rpath,"$PREFIX/lib" -lmycorrizal -lhiredis -lm \
+    -pthread -o "$directory/embedded" || die "cannot build the benchmark: run scripts/setup --bench"
+}
+
 # start_valkey OFFSET [OPTION...]
 start_valkey() {
   mkdir -p "$directory/servers/$1"
@@ -35,6 +46,12 @@ start_servers() {
   start_valkey 5 --replicaof 127.0.0.1 $((port + 3))
   start_valkey 6 --replicaof 127.0.0.1 $((port + 4)) "${durable[@]}"
   for i in 5 6; do await_valkey $i "sync: Finished with success"; done
+  start_nodes
+}
+
+start_nodes() {
+  local i
+  mkdir -p "$directory/servers"
   for i in 1 2; do
     "$PREFIX/bin/mycorrizal" run --name n$i --data "$directory/servers/n$i" --listen 127.0.0.1:$((port + i)) --expect 3 \
       --join "127.0.0.1:$port,127.0.0.1:$((port + 1)),127.0.0.1:$((port + 2))" >"$directory/servers/n$i.log" 2>&1 &

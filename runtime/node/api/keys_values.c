@@ -9,16 +9,11 @@
 struct op {
     struct node_ask ask;
     struct myco_septum *septum;
-    struct myco_slice key, value; /* point into bytes; of a scan: prefix and cursor */
+    struct myco_slice key, value; /* point into bytes */
     struct myco_put_options put;
     uint64_t version_min; /* get */
     unsigned timeout_ms;
     bool is_stored; /* put: the value was compressed */
-    /* of a scan */
-    unsigned limit;
-    bool keys_only;
-    myco_page_cb page_cb;
-    void *page_data;
     char bytes[];
 };
 
@@ -168,59 +163,6 @@ int myco_get_async(struct myco_septum *septum, struct myco_slice key, unsigned t
         septum, key, &(struct myco_get_options){.timeout_ms = timeout_ms}, cb, data);
 }
 
-/* ── counting, scanning ── */
-
-static void begin_count(struct myco *node, struct node_ask *ask)
-{
-    const struct op *op = op_of(ask);
-    myco_core_count(node->core, op->septum->id, op->key, op->timeout_ms, ask->cb, ask->data);
-}
-
-int myco_count_prefix_async(struct myco_septum *septum, struct myco_slice prefix,
-    unsigned timeout_ms, myco_result_cb cb, void *data)
-{
-    if (prefix.size > MYCO_KEY_SIZE_MAX)
-        return node_refuse(MYCO_ETOOBIG, "the prefix exceeds the maximum key size");
-    struct op *op = make_op(septum, begin_count, prefix, myco_bytes(NULL, 0), cb, data);
-    if (op) op->timeout_ms = timeout_ms;
-    return submit(op, septum);
-}
-
-int myco_count_async(struct myco_septum *septum, unsigned timeout_ms, myco_result_cb cb, void *data)
-{
-    return myco_count_prefix_async(septum, myco_bytes(NULL, 0), timeout_ms, cb, data);
-}
-
-static void begin_scan(struct myco *node, struct node_ask *ask)
-{
-    const struct op *op = op_of(ask);
-    myco_core_scan(node->core, op->septum->id, op->key, op->value, op->limit, op->keys_only,
-        op->timeout_ms, op->page_cb, op->page_data);
-}
-
-static void refuse_page(const struct myco_result *result, void *data)
-{
-    const struct op *op = data;
-    struct myco_page page = {.status = result->status, .message = result->message};
-    op->page_cb(&page, op->page_data);
-}
-
-int myco_scan_async(struct myco_septum *septum, struct myco_slice prefix, struct myco_slice cursor,
-    unsigned limit, bool keys_only, unsigned timeout_ms, myco_page_cb cb, void *data)
-{
-    NODE_REQUIRE(cb, myco_err_said());
-    struct op *op = make_op(septum, begin_scan, prefix, cursor, refuse_page, NULL);
-    if (op) {
-        op->limit = limit;
-        op->keys_only = keys_only;
-        op->timeout_ms = timeout_ms;
-        op->ask.data = op;
-        op->page_cb = cb;
-        op->page_data = data;
-    }
-    return submit(op, septum);
-}
-
 /* ── giving up ── */
 
 static void begin_cancel(struct myco *node, struct node_ask *ask)
@@ -313,22 +255,4 @@ int myco_del(struct myco_septum *septum, struct myco_slice key,
     node_waiter_init(&waiter, septum->node, err, NULL);
     rc = myco_del_async(septum, key, options, node_waiter_wake, &waiter);
     return node_waiter_wait(&waiter, rc, "del");
-}
-
-int myco_count(struct myco_septum *septum, uint64_t *count, struct myco_err *err)
-{
-    return myco_count_prefix(septum, myco_bytes(NULL, 0), count, err);
-}
-
-int myco_count_prefix(
-    struct myco_septum *septum, struct myco_slice prefix, uint64_t *count, struct myco_err *err)
-{
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(septum->node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, septum->node, err, NULL);
-    rc = node_waiter_wait(
-        &waiter, myco_count_prefix_async(septum, prefix, 0, node_waiter_wake, &waiter), "count");
-    if (rc == 0) *count = waiter.result.count;
-    return rc;
 }

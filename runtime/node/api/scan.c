@@ -1,6 +1,106 @@
-/* The blocking form of a scan, which copies the page for its caller. */
+/* The public functions that count and scan keys. */
 #include "base/mem.h"
 #include "node/call.h"
+
+/* ── Counting ── */
+
+struct count_call {
+    struct node_ask ask;
+    struct myco_septum *septum;
+    struct myco_slice prefix;
+    unsigned timeout_ms;
+    char bytes[];
+};
+
+static void begin_count(struct myco *node, struct node_ask *ask)
+{
+    const struct count_call *call = MYCO_CONTAINER(ask, struct count_call, ask);
+    myco_core_count(
+        node->core, call->septum->id, call->prefix, call->timeout_ms, ask->cb, ask->data);
+}
+
+int myco_count_prefix_async(struct myco_septum *septum, struct myco_slice prefix,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    if (prefix.size > MYCO_KEY_SIZE_MAX)
+        return node_refuse(MYCO_ETOOBIG, "the prefix exceeds the maximum key size");
+    struct count_call *call = myco_alloc(sizeof *call + prefix.size);
+    char *at = call->bytes;
+    call->ask = (struct node_ask){.begin = begin_count, .cb = cb, .data = data};
+    call->septum = septum;
+    call->prefix = node_copy(&at, prefix);
+    call->timeout_ms = timeout_ms;
+    return node_ask(septum->node, &call->ask);
+}
+
+int myco_count_async(struct myco_septum *septum, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    return myco_count_prefix_async(septum, myco_bytes(NULL, 0), timeout_ms, cb, data);
+}
+
+int myco_count(struct myco_septum *septum, uint64_t *count, struct myco_err *err)
+{
+    return myco_count_prefix(septum, myco_bytes(NULL, 0), count, err);
+}
+
+int myco_count_prefix(
+    struct myco_septum *septum, struct myco_slice prefix, uint64_t *count, struct myco_err *err)
+{
+    struct node_waiter waiter;
+    int rc = node_refuse_on_loop(septum->node, err);
+    if (rc) return rc;
+    node_waiter_init(&waiter, septum->node, err, NULL);
+    rc = node_waiter_wait(
+        &waiter, myco_count_prefix_async(septum, prefix, 0, node_waiter_wake, &waiter), "count");
+    if (rc == 0) *count = waiter.result.count;
+    return rc;
+}
+
+/* ── Scanning ── */
+
+struct scan_call {
+    struct node_ask ask;
+    struct myco_septum *septum;
+    struct myco_slice prefix, cursor;
+    unsigned limit, timeout_ms;
+    bool keys_only;
+    myco_page_cb cb;
+    void *data;
+    char bytes[];
+};
+
+static void begin_scan(struct myco *node, struct node_ask *ask)
+{
+    const struct scan_call *call = MYCO_CONTAINER(ask, struct scan_call, ask);
+    myco_core_scan(node->core, call->septum->id, call->prefix, call->cursor, call->limit,
+        call->keys_only, call->timeout_ms, call->cb, call->data);
+}
+
+static void refuse_page(const struct myco_result *result, void *data)
+{
+    const struct scan_call *call = data;
+    struct myco_page page = {.status = result->status, .message = result->message};
+    call->cb(&page, call->data);
+}
+
+int myco_scan_async(struct myco_septum *septum, struct myco_slice prefix, struct myco_slice cursor,
+    unsigned limit, bool keys_only, unsigned timeout_ms, myco_page_cb cb, void *data)
+{
+    NODE_REQUIRE(cb, myco_err_said());
+    struct scan_call *call = myco_try_alloc(sizeof *call + prefix.size + cursor.size);
+    if (!call) return MYCO_ENOMEM;
+    char *at = call->bytes;
+    *call = (struct scan_call){.ask = {.begin = begin_scan, .cb = refuse_page, .data = call},
+        .septum = septum,
+        .limit = limit,
+        .timeout_ms = timeout_ms,
+        .keys_only = keys_only,
+        .cb = cb,
+        .data = data};
+    call->prefix = node_copy(&at, prefix);
+    call->cursor = node_copy(&at, cursor);
+    return node_ask(septum->node, &call->ask);
+}
 
 struct scan {
     struct node_waiter waiter;

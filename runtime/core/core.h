@@ -211,9 +211,9 @@ void myco_core_watch_token(const struct core_watch *watch, struct myco_buf *out)
 void myco_core_unwatch(struct core_watch *watch); /* no callback after it */
 void myco_core_count(struct myco_core *core, uint64_t septum, struct myco_slice prefix,
     unsigned timeout_ms, myco_result_cb cb, void *data);
-void myco_core_scan(struct myco_core *core, uint64_t septum, struct myco_slice prefix,
-    struct myco_slice cursor, unsigned limit, bool keys_only, unsigned timeout_ms, myco_page_cb cb,
-    void *data);
+/* The options are copied, and their `size` is ignored. */
+void myco_core_scan(struct myco_core *core, uint64_t septum,
+    const struct myco_scan_options *options, myco_page_cb cb, void *data);
 
 /* ── Streams ── more in core/stream/stream.h */
 

@@ -308,7 +308,7 @@ typedef void (*myco_page_cb)(const struct myco_page *page, void *data);
  * empty `cursor` for the first page, and the previous page's cursor afterwards. A cursor remains
  * valid when shards move. If `keys_only` is true, the page contains no values.
  *
- * A page has at most `limit` keys and about 4 MiB. A `limit` of 0 means 1,000, and the maximum is
+ * A page has at most `limit` keys and about 4 MiB. Only an empty cursor marks the last page. A `limit` of 0 means 1,000, and the maximum is
  * 10,000. If `timeout_ms` is 0, the node's default timeout applies. May be called from any thread.
  * The callback runs once on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_scan_async(struct myco_septum *septum, struct myco_slice prefix,
@@ -323,7 +323,50 @@ MYCO_API int myco_scan(struct myco_septum *septum, struct myco_slice prefix,
     struct myco_slice cursor, unsigned limit, bool keys_only, unsigned timeout_ms,
     struct myco_page *page, struct myco_err *err);
 
-/* Frees a page that myco_scan() returned, and zeroes the struct. It does nothing if the page is
+/* Options for myco_scan_with() and myco_scan_with_async(). The scan returns the keys that match
+ * `prefix`, `start` and `end` together. Keys are compared byte by byte. */
+struct myco_scan_options {
+    /* Size of this struct, set by the initialiser. */
+    size_t size;
+    /* Selects the keys that start with these bytes. */
+    struct myco_slice prefix;
+    /* If it is not empty, selects this key and greater keys, and implies `sorted`. */
+    struct myco_slice start;
+    /* If it is not empty, selects the keys that are less than this key, and implies `sorted`. */
+    struct myco_slice end;
+    /* The maximum number of keys in the page, up to 10,000. 0 means 1,000. */
+    unsigned limit;
+    /* The timeout in milliseconds, or 0 for the node's default. */
+    unsigned timeout_ms;
+    /* If true, the page contains no values. */
+    bool keys_only;
+    /* If true, keys are in ascending order across all shards, and the cursor remains valid when the
+     * septum is resharded. */
+    bool sorted;
+    /* If true, keys are in descending order. It implies `sorted`, and does not swap the bounds. */
+    bool reverse;
+    /* Empty for the first page, and the previous page's cursor afterwards. */
+    struct myco_slice cursor;
+};
+
+/* Initialiser for `struct myco_scan_options`. It sets the `size` field, and gives every option its
+ * default. */
+#define MYCO_SCAN_OPTIONS_INIT MYCO_SIZED(struct myco_scan_options)
+
+/* Function form of MYCO_SCAN_OPTIONS_INIT. See myco_options_init(). */
+MYCO_API void myco_scan_options_init(struct myco_scan_options *options, size_t size);
+
+/* Like myco_scan_async(), with options for key ranges and sorted results. The options are copied,
+ * and may be NULL. A sorted scan fails with MYCO_EVERSION while a member runs a version without the
+ * cluster feature `direct_access`. A cursor from a scan in another order fails with MYCO_EINVAL. */
+MYCO_API int myco_scan_with_async(struct myco_septum *septum,
+    const struct myco_scan_options *options, myco_page_cb cb, void *data);
+
+/* Blocking form of myco_scan_with_async(). The rules of myco_scan() apply to `*page`. */
+MYCO_API int myco_scan_with(struct myco_septum *septum, const struct myco_scan_options *options,
+    struct myco_page *page, struct myco_err *err);
+
+/* Frees a page that myco_scan() or myco_scan_with() returned, and zeroes the struct. It does nothing if the page is
  * zeroed. Do not call it for a page that was passed to a callback. */
 MYCO_API void myco_page_release(struct myco_page *page);
 

@@ -365,8 +365,11 @@ static void got_page(const struct myco_page *result, void *data)
 static void ask_page(struct sim_page *page)
 {
     struct sim_clients *clients = page->clients;
-    myco_core_scan(clients->world->nodes[0].core, clients->septum, myco_str("k"),
-        myco_buf_as_slice(&page->cursor), 5, false, TIMEOUT_MS, got_page, page);
+    struct myco_scan_options options = {.prefix = myco_str("k"),
+        .cursor = myco_buf_as_slice(&page->cursor),
+        .limit = 5,
+        .timeout_ms = TIMEOUT_MS};
+    myco_core_scan(clients->world->nodes[0].core, clients->septum, &options, got_page, page);
 }
 
 bool sim_clients_scanned(struct sim_world *world)

@@ -85,6 +85,7 @@ static int put(struct myco_table *table, struct myco_slice key, struct myco_slic
         return MYCO_ENOMEM;
     }
     table_account(table, entry, 1);
+    if (place.entry == NULL && table->order != NULL) myco__order_added(table, entry, hash);
     if (place.entry == NULL) myco__index_grow(table);
     if (had != NULL) *had = place.entry != NULL;
     myco__domain_settle(table->domain);
@@ -115,8 +116,10 @@ bool myco_table_contained(const struct myco_table *table)
 
 bool myco_table_del(struct myco_table *table, struct myco_slice key)
 {
-    struct myco__place place = myco__index_find(table, key, myco__index_hash(key));
+    uint64_t hash = myco__index_hash(key);
+    struct myco__place place = myco__index_find(table, key, hash);
     if (place.entry == NULL) return false;
+    if (table->order != NULL) myco__order_removing(table, key, hash);
     table_account(table, place.entry, -1);
     myco__index_remove(table, &place);
     myco__index_shrink(table);
@@ -186,7 +189,7 @@ struct myco_table *myco__table_shell(struct myco_domain *domain)
 
 struct myco_table *myco_table_new(struct myco_domain *domain)
 {
-    _Static_assert(sizeof(struct myco_table) <= 288,
+    _Static_assert(sizeof(struct myco_table) <= 296,
         "the struct of an empty table must take less than 300 bytes");
     return myco__table_shell(domain);
 }
@@ -195,6 +198,7 @@ struct myco_table *myco_table_new(struct myco_domain *domain)
 void myco_table_clear(struct myco_table *table)
 {
     if (table->index.bucket_count == 0) return;
+    if (table->order != NULL) myco__order_drop(table);
     struct myco_table *shell = myco__table_shell(table->domain);
     shell->index = table->index;
     shell->count = table->count;
@@ -213,5 +217,7 @@ void myco_table_clear(struct myco_table *table)
 
 void myco_table_free(struct myco_table *table)
 {
-    if (table != NULL) myco__domain_retire_table(table->domain, table);
+    if (table == NULL) return;
+    if (table->order != NULL) myco__order_drop(table);
+    myco__domain_retire_table(table->domain, table);
 }

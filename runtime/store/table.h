@@ -104,11 +104,6 @@ int myco_table_read(const struct myco_table *table, struct myco_slice key, uint6
  * false. */
 typedef bool (*myco_table_cb)(const struct myco_table_item *item, void *data);
 void myco_table_each(const struct myco_table *table, myco_table_cb cb, void *data);
-/* The first `limit` items in byte order of keys, with `prefix`, after `after` (exclusive; NULL
- * data: from the start), not expired at now_ms. Costs one pass over the table. Returns how many the
- * callback got. */
-size_t myco_table_page(const struct myco_table *table, struct myco_slice prefix,
-    struct myco_slice after, size_t limit, uint64_t now_ms, myco_table_cb cb, void *data);
 /* Looks at up to `budget` buckets from where the last call stopped, and calls back for each expired
  * item; the callback (may be NULL) may write to the table, and ends the sweep by returning false.
  * Also moves what lies in slabs that are nearly empty, so that their memory becomes free: call it

@@ -298,6 +298,7 @@ static void segment_forget(struct myco_table *table, unsigned segment, struct my
 
 bool myco__index_free_some(struct myco_table *table, size_t *budget)
 {
+    if (table->order != NULL && !myco__order_free_some(table, budget)) return false;
     struct myco__index *index = &table->index;
     unsigned beyond =
         myco__segment_of(index->bucket_count); /* made for a bucket that was not added */

@@ -120,4 +120,14 @@ void myco__index_shrink(struct myco_table *table); /* one step, if it is due */
  * True once all is gone, the table with it. */
 bool myco__index_free_some(struct myco_table *table, size_t *budget);
 
+/* ── Ordered index: table_order.c ── These are for tables whose `order` is not NULL. */
+
+/* The table must contain the key during both calls. */
+void myco__order_added(struct myco_table *table, const struct myco__entry *entry, uint64_t hash);
+void myco__order_removing(struct myco_table *table, struct myco_slice key, uint64_t hash);
+/* Detaches all tables from this table's index, and retires the index. */
+void myco__order_drop(struct myco_table *table);
+/* Frees up to *budget nodes of a retired index. Returns true once the index is gone. */
+bool myco__order_free_some(struct myco_table *shell, size_t *budget);
+
 #endif

@@ -1,7 +1,6 @@
-/* Going through a table: all of it, a page in the order of keys, or a few buckets at a time. */
+/* Going through a table: all of it, or a few buckets at a time. */
 #include "store/table_scan.h"
 
-#include "base/mem.h"
 #include "store/btree.h"
 #include "store/hash_expiry.h"
 #include "store/table_internal.h"
@@ -109,116 +108,6 @@ size_t myco_table_count_live(const struct myco_table *table, uint64_t now_ms)
     struct live_count live = {now_ms, 0};
     myco_table_each(table, count_live, &live);
     return live.count;
-}
-
-/* ── Pages ──────────────────────────────────────────────────────────────────────────────────────
- * The smallest keys are kept in a heap with the largest of them on top, while everything passes by.
- * When there is no memory for a heap of the page's size, several passes with a small one do. */
-
-#define SMALL_HEAP 64
-
-struct page {
-    struct myco_slice prefix, after;
-    bool has_after;
-    uint64_t now_ms;
-    struct myco_table_item *heap;
-    size_t count, capacity;
-};
-
-static int key_compare(struct myco_slice a, struct myco_slice b)
-{
-    size_t size = a.size < b.size ? a.size : b.size;
-    int order = size > 0 ? memcmp(a.data, b.data, size) : 0;
-    if (order != 0) return order;
-    return (a.size > b.size) - (a.size < b.size);
-}
-
-static bool page_wants(const struct page *page, const struct myco_table_item *item)
-{
-    if (item->key.size < page->prefix.size) return false;
-    if (page->prefix.size > 0 && memcmp(item->key.data, page->prefix.data, page->prefix.size) != 0)
-        return false;
-    if (myco_item_expired(item, page->now_ms)) return false;
-    if (page->has_after && key_compare(item->key, page->after) <= 0) return false;
-    return page->count < page->capacity || key_compare(item->key, page->heap[0].key) < 0;
-}
-
-static void heap_sink(struct myco_table_item *heap, size_t count, struct myco_table_item item)
-{
-    size_t at = 0;
-    for (size_t child; (child = at * 2 + 1) < count; at = child) {
-        if (child + 1 < count && key_compare(heap[child].key, heap[child + 1].key) < 0) child++;
-        if (key_compare(item.key, heap[child].key) >= 0) break;
-        heap[at] = heap[child];
-    }
-    heap[at] = item;
-}
-
-static void heap_rise(struct myco_table_item *heap, size_t at, struct myco_table_item item)
-{
-    for (; at > 0 && key_compare(heap[(at - 1) / 2].key, item.key) < 0; at = (at - 1) / 2) {
-        heap[at] = heap[(at - 1) / 2];
-    }
-    heap[at] = item;
-}
-
-static bool page_take(const struct myco_table_item *item, void *data)
-{
-    struct page *page = data;
-    if (!page_wants(page, item)) return true;
-    if (page->count < page->capacity) {
-        heap_rise(page->heap, page->count++, *item);
-    } else {
-        heap_sink(page->heap, page->count, *item);
-    }
-    return true;
-}
-
-static void heap_sort(struct myco_table_item *heap, size_t count)
-{
-    while (count > 1) {
-        struct myco_table_item largest = heap[0];
-        count--;
-        heap_sink(heap, count, heap[count]);
-        heap[count] = largest;
-    }
-}
-
-/* One pass; true when there may be more. */
-static bool page_pass(
-    const struct myco_table *table, struct page *page, myco_table_cb cb, void *data, size_t *given)
-{
-    page->count = 0;
-    myco_table_each(table, page_take, page);
-    heap_sort(page->heap, page->count);
-    for (size_t i = 0; i < page->count; i++) {
-        ++*given;
-        if (!cb(&page->heap[i], data)) return false;
-    }
-    if (page->count < page->capacity) return false;
-    page->after = page->heap[page->count - 1].key;
-    page->has_after = true;
-    return true;
-}
-
-size_t myco_table_page(const struct myco_table *table, struct myco_slice prefix,
-    struct myco_slice after, size_t limit, uint64_t now_ms, myco_table_cb cb, void *data)
-{
-    struct myco_table_item small[SMALL_HEAP], *large = NULL;
-    struct page page = {prefix, after, after.data != NULL, now_ms, small, 0, SMALL_HEAP};
-    if (limit > table->count) limit = table->count;
-    if (limit > SMALL_HEAP) large = myco_try_alloc(limit * sizeof(*large));
-    if (large != NULL) {
-        page.heap = large;
-        page.capacity = limit;
-    }
-    size_t given = 0;
-    while (given < limit) {
-        if (page.capacity > limit - given) page.capacity = limit - given;
-        if (!page_pass(table, &page, cb, data, &given)) break;
-    }
-    myco_free(large);
-    return given;
 }
 
 /* ── Sweeping ────────────────────────────────────────────────────────────────────────────────── */

@@ -116,10 +116,19 @@ uint32_t myco_sharding_shard(const struct myco_sharding *table, struct myco_slic
     return hash_shard(table, key);
 }
 
+/* Only the first pair of braces counts, so all keys with such a prefix have the same tag. */
+static bool has_hash_tag(struct myco_slice prefix)
+{
+    const char *open = prefix.size ? memchr(prefix.data, '{', prefix.size) : NULL;
+    if (!open) return false;
+    const char *close = memchr(open, '}', prefix.size - (size_t)(open - (const char *)prefix.data));
+    return close && close > open + 1;
+}
+
 static void select_unpinned(
     const struct myco_sharding *table, struct myco_slice prefix, bool *selected)
 {
-    bool is_complete = false;
+    bool is_complete = has_hash_tag(prefix);
     if (table->strategy == RANGE) {
         uint32_t range = rank(table->splits, table->split_count, prefix);
         selected[range_shard(table, range)] = true;
@@ -140,7 +149,10 @@ bool *myco_sharding_select(
 {
     bool *selected = myco_alloc(shards * sizeof *selected);
     if (!table) {
-        for (uint32_t i = 0; i < shards; i++) selected[i] = true;
+        if (has_hash_tag(prefix))
+            selected[myco__hypha_tagged(shards, prefix, 0)] = true;
+        else
+            memset(selected, true, shards);
         return selected;
     }
     for (uint32_t i = rank(table->pins, table->pin_count, prefix);

@@ -188,9 +188,10 @@ static void look_up(struct myco_core *core, const char *name, const char *tag, b
     const struct myco_septum_record *septum =
         myco_state_septum_named(core->state, CORE_SERVICES_SEPTUM);
     static const struct myco_page nothing = {.message = ""};
+    struct myco_scan_options options = {
+        .prefix = myco_str(prefix), .limit = FOUND_MAX, .timeout_ms = timeout_ms};
     if (septum)
-        myco_core_scan(core, septum->id, myco_str(prefix), myco_bytes(NULL, 0), FOUND_MAX, false,
-            timeout_ms, found, lookup);
+        myco_core_scan(core, septum->id, &options, found, lookup);
     else
         found(&nothing, lookup);
 }

@@ -11,6 +11,7 @@
 #include "core/serve/backing.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/key_update.h"
+#include "core/serve/scan.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
 #include "core/stream/stream.h"
@@ -105,16 +106,10 @@ static int get(struct core_op *op, struct core_hypha *copy)
     return 0;
 }
 
-static int count(struct core_op *op, struct core_hypha *copy)
-{
-    struct core_token token = {.answered = answered, .op = op, .number = &op->token};
-    return core_serve_count(copy, myco_buf_as_slice(&op->key), &token);
-}
-
 static int scan(struct core_op *op, struct core_hypha *copy)
 {
     struct core_token token = {.answered = answered, .op = op, .number = &op->token};
-    return core_serve_scan(copy, myco_buf_as_slice(&op->key), myco_buf_as_slice(&op->value),
+    return core_serve_scan(copy, op->what, myco_buf_as_slice(&op->key), myco_buf_as_slice(&op->value),
         op->limit, op->keys_only, op->put.if_absent, &token);
 }
 
@@ -206,9 +201,10 @@ void core_op_here(struct core_op *op)
     static const struct kind kinds[] = {[MYCO_REQUEST_GET] = {get},
         [MYCO_REQUEST_PUT] = {put_or_del},
         [MYCO_REQUEST_DEL] = {put_or_del},
-        [MYCO_REQUEST_COUNT] = {count},
-        [MYCO_REQUEST_COUNT_PREFIX] = {count},
+        [MYCO_REQUEST_COUNT] = {scan},
+        [MYCO_REQUEST_COUNT_PREFIX] = {scan},
         [MYCO_REQUEST_SCAN] = {scan},
+        [MYCO_REQUEST_RANGE] = {scan},
         [MYCO_REQUEST_CHANGE] = {change},
         [MYCO_REQUEST_MANY] = {many, true},
         [MYCO_REQUEST_WATCH] = {watch, true},

@@ -1,267 +1,483 @@
-/* Operations over all hyphae of a septum: their keys counted, or scanned page by page. */
+/* Counts and scans, which read many shards of a septum. core/serve/scan.h has their requests.
+ *
+ * A count, and each page of a sorted scan, sends one request to each node that has a selected shard.
+ * The cursor of a sorted scan is the last key, so it survives resharding.
+ *
+ * Other scans are ordered by shard and then by key. The first page starts with the same requests, as
+ * a probe. If a node has too many keys to send them all, the scan reads one shard after the other.
+ *
+ * A cursor is: u16 shard, u16 layout of the septum, and the last key. In a sorted scan, the shard is
+ * SORTED_SHARD, and the layout is FORWARD or BACKWARD. */
 #include <stdio.h>
-#include <string.h>
+#include <stdlib.h>
 
 #include "core/client/op.h"
-#include "core/serve/serve.h"
+#include "core/serve/scan.h"
+#include "store/key_range.h"
 
 #define OUTDATED       "the septum was resharded during the scan: start it again without a cursor"
+#define MALFORMED      "the reply to a scan is malformed"
 #define SCAN_LIMIT     1000
-#define SCAN_LIMIT_MAX 10000
 #define SCAN_BYTES_MAX (4u * 1024 * 1024)
+#define ITEM_SIZE_MIN  16
+#define SHARE_SLACK    32 /* Keys that a node is asked for beyond twice its share of the limit. */
 
-/* Gives, for each shard, whether it can hold the prefix. An unknown septum counts as one shard. */
-static bool *select_shards(const struct myco_septum_record *record, struct myco_slice prefix)
-{
-    return record ? myco_sharding_select(record->sharding, record->options.hyphae, prefix)
-                  : myco_sharding_select(NULL, 1, prefix);
-}
+enum { SORTED_SHARD = 0xffff, FORWARD = 0xffff, BACKWARD = 0xfffe };
 
-/* Returns the ID to send requests to. Without a record, they fail: with ECLOSED if the septum was
- * deleted, and otherwise with EINVAL once this node has joined. */
-static uint64_t target_of(
-    const struct myco_core *core, const struct myco_septum_record *record, uint64_t origin)
-{
-    if (record) return record->id;
-    return myco_state_septum_gone(core->state, origin) ? origin : 0;
-}
+enum mode { COUNT, SORTED, PROBE, BY_SHARD };
 
-/* ── counting: every hypha's primary, added up ── */
-
-struct count {
-    struct myco_core *core;
-    uint64_t origin;
-    struct myco_buf prefix;
-    unsigned timeout_ms;
-    uint32_t left;
-    uint64_t sum;
-    int status;
-    char message[160];
-    myco_result_cb cb;
-    void *data;
+struct item {
+    struct myco_scan_item found;
+    uint64_t expires_in_ms;
+    uint32_t position; /* In the order of arrival. */
+    uint16_t shard;
+    uint8_t type;
 };
 
-static void counted(const struct myco_result *result, void *data)
+struct request {
+    struct request *next;
+    struct scan *scan;
+    uint64_t node;
+    uint32_t first_shard;
+    struct myco_buf shards; /* u16 each */
+    struct myco_buf page;   /* The scan's items point into it. */
+};
+
+struct scan {
+    struct myco_core *core;
+    enum mode mode;
+    uint64_t origin, septum, started_ns, deadline_ns;
+    struct myco_buf prefix;      /* All keys of the range start with it. */
+    struct myco_key_range range; /* Unused in mode BY_SHARD. */
+    uint32_t limit;
+    bool keys_only, reverse;
+    myco_result_cb on_count;
+    myco_page_cb on_page;
+    void *data;
+
+    uint32_t shard_count, selected_count;
+    uint16_t layout;
+    bool *selected; /* For each shard, whether it can hold the prefix. */
+
+    bool has_cursor;
+    uint32_t shard;          /* Where a scan by shard continues. It has ended at shard_count. */
+    struct myco_slice after; /* Likewise. It points into `cursor` or into a page. */
+    struct myco_buf cursor;
+
+    struct request *requests;
+    uint32_t pending;
+    int status;
+    char message[160];
+    uint64_t sum;
+    struct item *items;
+    size_t count, bytes;
+    bool more, waited;       /* Some page had that flag. */
+    struct myco_slice bound; /* With `more`: all nodes have sent their keys up to this one. */
+};
+
+static void start(struct scan *scan);
+
+/* ── Results ── */
+
+static void set_error(struct scan *scan, int status, const char *message)
 {
-    struct count *count = data;
-    count->sum += result->count;
-    if (result->status && !count->status) {
-        count->status = result->status;
-        snprintf(count->message, sizeof count->message, "%s", result->message);
+    if (scan->status) return;
+    scan->status = status;
+    snprintf(scan->message, sizeof scan->message, "%s", message ? message : myco_strerror(status));
+}
+
+static void discard_results(struct scan *scan)
+{
+    while (scan->requests) {
+        struct request *request = scan->requests;
+        scan->requests = request->next;
+        myco_buf_free(&request->shards);
+        myco_buf_free(&request->page);
+        myco_free(request);
     }
-    if (--count->left) return;
+    scan->sum = scan->count = scan->bytes = 0;
+    scan->more = false;
+}
+
+static void write_cursor(const struct scan *scan, struct myco_buf *out)
+{
+    bool sorted = scan->mode == SORTED;
+    if (sorted ? !scan->more : scan->shard >= scan->shard_count) return;
+    myco_buf_u16(out, sorted ? SORTED_SHARD : (uint16_t)scan->shard);
+    myco_buf_u16(out, !sorted ? scan->layout : scan->reverse ? BACKWARD : FORWARD);
+    myco_buf_bytes(out, scan->after.data, scan->after.size);
+}
+
+static void deliver_page(struct scan *scan)
+{
+    struct myco_buf cursor = {0};
+    if (!scan->status) write_cursor(scan, &cursor);
+    if (cursor.failed) set_error(scan, MYCO_ENOMEM, NULL);
+    size_t count = scan->status ? 0 : scan->count;
+    struct myco_scan_item *items = myco_alloc(count * (sizeof *items + sizeof(uint64_t) + 1) + 1);
+    uint64_t *expires_in_ms = (uint64_t *)&items[count];
+    uint8_t *types = (uint8_t *)&expires_in_ms[count];
+    for (size_t i = 0; i < count; i++) {
+        items[i] = scan->items[i].found;
+        expires_in_ms[i] = scan->items[i].expires_in_ms;
+        types[i] = scan->items[i].type;
+    }
+    struct myco_page page = {scan->status, scan->message, items, count, myco_buf_as_slice(&cursor),
+        expires_in_ms, types};
+    scan->on_page(&page, scan->data);
+    myco_free(items);
+    myco_buf_free(&cursor);
+}
+
+static void finish(struct scan *scan)
+{
     struct myco_result total = {
-        .status = count->status, .message = count->message, .count = count->sum};
-    if (count->status == MYCO_ECOMPACTED)
-        myco_core_count(count->core, count->origin, myco_buf_as_slice(&count->prefix),
-            count->timeout_ms, count->cb, count->data);
+        .status = scan->status, .message = scan->message, .count = scan->sum};
+    if (scan->mode == COUNT)
+        scan->on_count(&total, scan->data);
     else
-        count->cb(&total, count->data);
-    myco_buf_free(&count->prefix);
-    myco_free(count);
+        deliver_page(scan);
+    discard_results(scan);
+    myco_buf_free(&scan->prefix);
+    myco_buf_free(&scan->cursor);
+    myco_key_range_free(&scan->range);
+    myco_free(scan->selected);
+    myco_free(scan->items);
+    myco_free(scan);
+}
+
+/* Compares in the direction of the scan. */
+static bool is_beyond(const struct scan *scan, struct myco_slice key, struct myco_slice bound)
+{
+    return (scan->reverse ? myco_key_compare(bound, key) : myco_key_compare(key, bound)) > 0;
+}
+
+static void read_page(struct request *request, struct myco_slice page)
+{
+    struct scan *scan = request->scan;
+    myco_buf_bytes(&request->page, page.data, page.size);
+    struct myco_reader in = myco_reader(request->page.data, request->page.size);
+    uint32_t count = myco_read_u32(&in);
+    uint8_t flags = myco_read_u8(&in);
+    if (request->page.failed) set_error(scan, MYCO_ENOMEM, NULL);
+    if (count > CORE_SCAN_LIMIT_MAX || (flags & CORE_SCAN_MORE && !count && scan->mode != PROBE))
+        set_error(scan, MYCO_EPROTO, MALFORMED);
+    if (scan->status) return;
+    struct myco_slice last = {NULL, 0};
+    if (count) scan->items = myco_realloc(scan->items, (scan->count + count) * sizeof *scan->items);
+    for (; count > 0; count--, scan->count++) {
+        struct item *item = &scan->items[scan->count];
+        item->position = (uint32_t)scan->count;
+        item->found.key = last = myco_read_slice(&in);
+        item->found.value = myco_read_slice(&in);
+        item->found.version = myco_read_u64(&in);
+        item->expires_in_ms = flags & CORE_SCAN_EXPIRIES ? myco_read_u64(&in) : 0;
+        item->type = flags & CORE_SCAN_TYPES ? myco_read_u8(&in) : 0;
+        item->shard = flags & CORE_SCAN_SHARDS ? myco_read_u16(&in) : 0;
+    }
+    if (!myco_read_done(&in)) set_error(scan, MYCO_EPROTO, MALFORMED);
+    scan->bytes += page.size;
+    scan->waited |= flags & CORE_SCAN_WAITED;
+    if (!(flags & CORE_SCAN_MORE)) return;
+    if (!scan->more || is_beyond(scan, scan->bound, last)) scan->bound = last;
+    scan->more = true;
+}
+
+static int by_key(const void *a, const void *b)
+{
+    return myco_key_compare(((const struct item *)a)->found.key, ((const struct item *)b)->found.key);
+}
+
+static int by_key_descending(const void *a, const void *b)
+{
+    return by_key(b, a);
+}
+
+/* The keys of one shard arrive in order. */
+static int by_shard(const void *a, const void *b)
+{
+    const struct item *x = a, *y = b;
+    return x->shard != y->shard ? x->shard - y->shard : (int)x->position - (int)y->position;
+}
+
+/* Sorts the items of all nodes, and keeps those that form the page. */
+static void merge(struct scan *scan)
+{
+    size_t count = 0, bytes = 0;
+    scan->shard = scan->shard_count;
+    if (!scan->count) return;
+    qsort(scan->items, scan->count, sizeof *scan->items,
+        scan->mode == PROBE ? by_shard
+        : scan->reverse     ? by_key_descending
+                            : by_key);
+    for (; count < scan->count && count < scan->limit && bytes < SCAN_BYTES_MAX; count++) {
+        const struct myco_scan_item *found = &scan->items[count].found;
+        if (scan->more && is_beyond(scan, found->key, scan->bound)) break;
+        bytes += ITEM_SIZE_MIN + found->key.size + found->value.size;
+    }
+    scan->more |= count < scan->count;
+    scan->count = count;
+    scan->after = scan->items[count - 1].found.key;
+    if (scan->more) scan->shard = scan->items[count - 1].shard;
+}
+
+/* ── Requests ── */
+
+static void on_response(const struct myco_result *result, void *data);
+
+static struct request *request_new(struct scan *scan, uint32_t first_shard)
+{
+    struct request *request = myco_alloc(sizeof *request);
+    *request = (struct request){.next = scan->requests, .scan = scan, .first_shard = first_shard};
+    return scan->requests = request;
+}
+
+static void write_range(const struct request *request, struct core_op *op)
+{
+    const struct scan *scan = request->scan;
+    size_t shards = request->shards.size ? request->shards.size / sizeof(uint16_t) : 1;
+    size_t share = 2 * shards * scan->limit / scan->selected_count + SHARE_SLACK;
+    op->needs = MYCO_FEATURE_DIRECT_ACCESS;
+    if (share < op->limit) op->limit = (uint32_t)share;
+    myco_buf_bytes(&op->key, scan->range.low.data, scan->range.low.size);
+    myco_buf_u8(&op->value, scan->mode == COUNT   ? CORE_RANGE_COUNT
+                            : scan->mode == PROBE ? CORE_RANGE_NO_WAIT
+                            : scan->reverse       ? CORE_RANGE_REVERSE
+                                                  : 0);
+    myco_buf_slice(&op->value, myco_buf_as_slice(&scan->range.high));
+    myco_buf_bytes(&op->value, request->shards.data, request->shards.size);
+    op->value.failed |= request->shards.failed;
+}
+
+static bool has_ranges(const struct scan *scan)
+{
+    return myco_state_feature(scan->core->state, MYCO_FEATURE_DIRECT_ACCESS);
+}
+
+static enum myco_request request_kind(const struct scan *scan)
+{
+    if (scan->mode == BY_SHARD) return MYCO_REQUEST_SCAN;
+    if (scan->mode != COUNT || has_ranges(scan)) return MYCO_REQUEST_RANGE;
+    return scan->prefix.size ? MYCO_REQUEST_COUNT_PREFIX : MYCO_REQUEST_COUNT;
+}
+
+/* The request goes to the primary of its first shard. Its callback runs after this has returned. */
+static void send_request(struct request *request)
+{
+    struct scan *scan = request->scan;
+    uint64_t now = myco_now_ns(scan->core->env);
+    uint64_t left_ms = scan->deadline_ns > now ? (scan->deadline_ns - now) / 1000000 : 0;
+    struct core_op *op = core_op_new(scan->core, request_kind(scan), scan->septum,
+        left_ms ? (unsigned)left_ms : 1, on_response, request);
+    scan->pending++;
+    op->hypha = request->first_shard;
+    op->asker = scan->data;
+    op->limit = scan->limit - (scan->mode == BY_SHARD ? (uint32_t)scan->count : 0);
+    op->keys_only = scan->keys_only;
+    op->put.if_absent = true; /* This asks for the TTLs. */
+    if (op->what == MYCO_REQUEST_RANGE) {
+        write_range(request, op);
+    } else {
+        myco_buf_bytes(&op->key, scan->prefix.data, scan->prefix.size);
+        myco_buf_bytes(&op->value, scan->after.data, scan->after.size);
+    }
+    if (scan->status)
+        core_op_refuse(op, scan->status, scan->message);
+    else
+        core_op_start(op);
+}
+
+static void send_to_primaries(struct scan *scan, const struct myco_septum_record *record)
+{
+    bool groups = record && has_ranges(scan);
+    for (uint32_t shard = 0; shard < scan->shard_count; shard++) {
+        if (!scan->selected[shard]) continue;
+        uint64_t node = groups ? record->hyphae[shard].set.primary : 0;
+        struct request *request = node ? scan->requests : NULL;
+        while (request && request->node != node) request = request->next;
+        if (!request) request = request_new(scan, shard);
+        request->node = node;
+        myco_buf_u16(&request->shards, (uint16_t)shard);
+    }
+    for (struct request *request = scan->requests; request; request = request->next)
+        send_request(request);
+}
+
+/* The node does not serve all of the request's shards. A request for one shard follows its primary,
+ * and waits for it if necessary. */
+static void send_separately(const struct request *request)
+{
+    struct myco_reader in = myco_reader(request->shards.data, request->shards.size);
+    while (myco_read_left(&in)) send_request(request_new(request->scan, myco_read_u16(&in)));
+}
+
+static void skip_unselected(struct scan *scan)
+{
+    while (scan->shard < scan->shard_count && !scan->selected[scan->shard]) scan->shard++;
+}
+
+/* While indexes are being built, the page ends early enough not to time out. */
+static void continue_by_shard(struct scan *scan)
+{
+    uint64_t halfway_ns = scan->started_ns + (scan->deadline_ns - scan->started_ns) / 2;
+    scan->after = scan->more ? scan->bound : myco_bytes(NULL, 0);
+    scan->shard += !scan->more;
+    scan->more = false;
+    skip_unselected(scan);
+    if (scan->shard >= scan->shard_count || scan->count >= scan->limit ||
+        scan->bytes >= SCAN_BYTES_MAX || (scan->waited && myco_now_ns(scan->core->env) > halfway_ns))
+        finish(scan);
+    else
+        send_request(request_new(scan, scan->shard));
+}
+
+/* Starts the page again. The caller has not seen any of its keys. */
+static void restart(struct scan *scan)
+{
+    discard_results(scan);
+    scan->status = 0;
+    scan->message[0] = '\0';
+    scan->shard = 0;
+    scan->after = myco_bytes(NULL, 0);
+    start(scan);
+}
+
+static void on_all_responses(struct scan *scan)
+{
+    if (scan->status == MYCO_ECOMPACTED && scan->mode == BY_SHARD && scan->has_cursor) {
+        snprintf(scan->message, sizeof scan->message, OUTDATED);
+        finish(scan);
+    } else if (scan->status == MYCO_ECOMPACTED) {
+        restart(scan);
+    } else if (scan->status || scan->mode == COUNT) {
+        finish(scan);
+    } else if (scan->mode == BY_SHARD) {
+        continue_by_shard(scan);
+    } else if (scan->mode == PROBE && scan->more) {
+        scan->mode = BY_SHARD;
+        restart(scan);
+    } else {
+        merge(scan);
+        finish(scan);
+    }
+}
+
+static void on_response(const struct myco_result *result, void *data)
+{
+    struct request *request = data;
+    struct scan *scan = request->scan;
+    bool is_misrouted = result->status == MYCO_ECONFLICT && request->shards.size > sizeof(uint16_t);
+    if (is_misrouted && !scan->status)
+        send_separately(request);
+    else if (result->status)
+        set_error(scan, result->status, result->message);
+    else if (scan->mode == COUNT)
+        scan->sum += result->count;
+    else
+        read_page(request, result->value);
+    if (!--scan->pending) on_all_responses(scan);
+}
+
+/* ── Starting ── */
+
+/* An unknown septum counts as one shard. Its request fails with ECLOSED if the septum was deleted,
+ * and otherwise with EINVAL once this node has joined. */
+static void start(struct scan *scan)
+{
+    const struct myco_state *state = scan->core->state;
+    const struct myco_septum_record *record = myco_state_septum_current(state, scan->origin);
+    scan->septum = record                                        ? record->id
+                   : myco_state_septum_gone(state, scan->origin) ? scan->origin
+                                                                 : 0;
+    scan->shard_count = record ? record->options.hyphae : 1;
+    scan->layout = record ? (uint16_t)record->layout : 0;
+    myco_free(scan->selected);
+    scan->selected = myco_sharding_select(
+        record ? record->sharding : NULL, scan->shard_count, myco_buf_as_slice(&scan->prefix));
+    scan->selected_count = 0;
+    for (uint32_t i = 0; i < scan->shard_count; i++) scan->selected_count += scan->selected[i];
+    if (scan->prefix.failed || scan->cursor.failed || myco_key_range_failed(&scan->range))
+        set_error(scan, MYCO_ENOMEM, NULL);
+    if (scan->mode == PROBE && (scan->selected_count == 1 || !has_ranges(scan)))
+        scan->mode = BY_SHARD;
+    if (scan->mode != BY_SHARD) {
+        send_to_primaries(scan, record);
+        return;
+    }
+    skip_unselected(scan);
+    if (scan->shard >= scan->shard_count) scan->shard = scan->shard_count - 1;
+    send_request(request_new(scan, scan->shard));
+}
+
+static struct scan *scan_new(struct myco_core *core, enum mode mode, uint64_t septum,
+    struct myco_slice prefix, unsigned timeout_ms, void *data)
+{
+    struct scan *scan = myco_alloc(sizeof *scan);
+    scan->core = core;
+    scan->mode = mode;
+    scan->origin = septum;
+    scan->data = data;
+    scan->started_ns = myco_now_ns(core->env);
+    scan->deadline_ns =
+        scan->started_ns + (uint64_t)(timeout_ms ? timeout_ms : core->options.timeout_ms) * 1000000;
+    myco_buf_bytes(&scan->prefix, prefix.data, prefix.size);
+    myco_key_range_prefix(&scan->range, prefix);
+    return scan;
 }
 
 void myco_core_count(struct myco_core *core, uint64_t septum, struct myco_slice prefix,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    const struct myco_septum_record *record = myco_state_septum_current(core->state, septum);
-    struct count *count = myco_alloc(sizeof *count);
-    uint32_t shards = record ? record->options.hyphae : 1;
-    bool *selected = select_shards(record, prefix);
-    for (uint32_t h = 0; h < shards; h++) count->left += selected[h];
-    enum myco_request what = prefix.size ? MYCO_REQUEST_COUNT_PREFIX : MYCO_REQUEST_COUNT;
-    count->core = core;
-    count->origin = septum;
-    count->timeout_ms = timeout_ms;
-    myco_buf_bytes(&count->prefix, prefix.data, prefix.size);
-    count->cb = cb;
-    count->data = data;
-    for (uint32_t h = 0; h < shards; h++) {
-        if (!selected[h]) continue;
-        struct core_op *op =
-            core_op_new(core, what, target_of(core, record, septum), timeout_ms, counted, count);
-        op->hypha = h;
-        op->asker = data;
-        myco_buf_bytes(&op->key, prefix.data, prefix.size);
-        core_op_start(op);
-    }
-    myco_free(selected);
+    struct scan *scan = scan_new(core, COUNT, septum, prefix, timeout_ms, data);
+    scan->on_count = cb;
+    start(scan);
 }
 
-/* ── scanning: hypha by hypha ── the cursor is u16 shard, u16 layout of the septum, and the last key */
-
-struct scan {
-    struct myco_core *core;
-    uint64_t septum, deadline_ns;
-    struct myco_buf prefix, after, items;
-    uint32_t hypha, hyphae, limit, count;
-    uint64_t origin;
-    uint16_t layout;
-    bool is_invalid;
-    bool has_cursor, is_outdated; /* The cursor belongs to shards that no longer serve. */
-    bool *selected;               /* For each shard, whether it can hold the prefix. */
-    bool keys_only;
-    myco_page_cb cb;
-    void *data;
-};
-
-static void scan_next(struct scan *scan);
-
-static void skip_unselected(struct scan *scan)
+/* Returns false if the cursor cannot come from this kind of scan. */
+static bool read_cursor(struct scan *scan, struct myco_slice cursor)
 {
-    while (scan->hypha < scan->hyphae && !scan->selected[scan->hypha]) scan->hypha++;
+    struct myco_reader in = myco_reader(cursor.data, cursor.size);
+    uint16_t shard = myco_read_u16(&in), layout = myco_read_u16(&in);
+    struct myco_slice key = {in.at, myco_read_left(&in)};
+    if (in.bad) return scan->mode != SORTED; /* Released versions ignore a truncated cursor. */
+    if (scan->mode == SORTED) {
+        (scan->reverse ? myco_key_range_before : myco_key_range_after)(&scan->range, key);
+        return shard == SORTED_SHARD && layout == (scan->reverse ? BACKWARD : FORWARD) && key.size;
+    }
+    scan->mode = BY_SHARD;
+    scan->has_cursor = true;
+    scan->shard = shard;
+    myco_buf_bytes(&scan->cursor, key.data, key.size);
+    scan->after = myco_buf_as_slice(&scan->cursor);
+    const struct myco_septum_record *record =
+        myco_state_septum_current(scan->core->state, scan->origin);
+    /* The cursor's node may have applied one more resharding than this one. */
+    if (record && layout > record->layout + 1) return false;
+    if (record && layout != (uint16_t)record->layout) set_error(scan, MYCO_ECOMPACTED, OUTDATED);
+    return true;
 }
 
-static void scan_end(struct scan *scan, int status, const char *message)
+void myco_core_scan(struct myco_core *core, uint64_t septum,
+    const struct myco_scan_options *options, myco_page_cb cb, void *data)
 {
-    struct myco_reader in = myco_reader(scan->items.data, scan->items.size);
-    struct myco_scan_item *items = myco_alloc((scan->count + 1) * sizeof *items);
-    uint64_t *expires_in_ms = myco_alloc((scan->count + 1) * sizeof *expires_in_ms);
-    uint8_t *types = myco_alloc(scan->count + 1);
-    for (uint32_t i = 0; i < scan->count; i++) {
-        items[i].key = myco_read_slice(&in);
-        items[i].value = myco_read_slice(&in);
-        items[i].version = myco_read_u64(&in);
-        expires_in_ms[i] = myco_read_u64(&in);
-        types[i] = myco_read_u8(&in);
+    bool sorted = options->sorted || options->reverse || options->start.size || options->end.size;
+    struct scan *scan =
+        scan_new(core, sorted ? SORTED : PROBE, septum, options->prefix, options->timeout_ms, data);
+    scan->limit = !options->limit                        ? SCAN_LIMIT
+                  : options->limit < CORE_SCAN_LIMIT_MAX ? options->limit
+                                                         : CORE_SCAN_LIMIT_MAX;
+    scan->keys_only = options->keys_only;
+    scan->reverse = options->reverse;
+    scan->on_page = cb;
+    myco_key_range_from(&scan->range, options->start);
+    myco_key_range_before(&scan->range, options->end);
+    size_t common = myco_key_common(options->start, options->end);
+    if (common > scan->prefix.size) { /* A longer prefix may select fewer shards. */
+        myco_buf_clear(&scan->prefix);
+        myco_buf_bytes(&scan->prefix, options->start.data, common);
     }
-    struct myco_buf cursor = {0};
-    if (scan->hypha < scan->hyphae && !status) {
-        myco_buf_u16(&cursor, (uint16_t)scan->hypha);
-        myco_buf_u16(&cursor, scan->layout);
-        myco_buf_bytes(&cursor, scan->after.data, scan->after.size);
-    }
-    struct myco_page page = {status, message, items, status ? 0 : scan->count,
-        myco_buf_as_slice(&cursor), expires_in_ms, types};
-    scan->cb(&page, scan->data);
-    myco_free(items);
-    myco_free(expires_in_ms);
-    myco_free(types);
-    myco_buf_free(&cursor);
-    myco_buf_free(&scan->prefix);
-    myco_buf_free(&scan->after);
-    myco_buf_free(&scan->items);
-    myco_free(scan->selected);
-    myco_free(scan);
-}
-
-static void use_layout(struct scan *scan, const struct myco_septum_record *record)
-{
-    scan->septum = target_of(scan->core, record, scan->origin);
-    scan->hyphae = record ? record->options.hyphae : 1;
-    scan->layout = record ? (uint16_t)record->layout : 0;
-    myco_free(scan->selected);
-    scan->selected = select_shards(record, myco_buf_as_slice(&scan->prefix));
-    skip_unselected(scan);
-    if (scan->hypha >= scan->hyphae) scan->hypha = scan->hyphae - 1;
-}
-
-/* A first page can start again, because the caller has not seen any key yet. */
-static void on_resharded(struct scan *scan)
-{
-    if (scan->has_cursor) {
-        scan_end(scan, MYCO_ECOMPACTED, OUTDATED);
-        return;
-    }
-    scan->hypha = scan->count = 0;
-    myco_buf_clear(&scan->after);
-    myco_buf_clear(&scan->items);
-    use_layout(scan, myco_state_septum_current(scan->core->state, scan->origin));
-    scan_next(scan);
-}
-
-/* A page of one hypha: u32 count, u8 flags, then items: slice key, slice value, u64 version, and
- * with CORE_SCAN_EXPIRIES u64 expires_in_ms, which earlier versions don't say; with
- * CORE_SCAN_TYPES u8 type. */
-static void scanned(const struct myco_result *result, void *data)
-{
-    struct scan *scan = data;
-    if (result->status == MYCO_ECOMPACTED) {
-        on_resharded(scan);
-        return;
-    }
-    if (result->status) {
-        scan_end(scan, result->status, result->message);
-        return;
-    }
-    struct myco_reader in = myco_reader(result->value.data, result->value.size);
-    uint32_t count = myco_read_u32(&in);
-    uint8_t flags = myco_read_u8(&in);
-    struct myco_slice last = {NULL, 0};
-    for (uint32_t i = 0; i < count; i++) {
-        last = myco_read_slice(&in);
-        myco_buf_slice(&scan->items, last);
-        myco_buf_slice(&scan->items, myco_read_slice(&in));
-        myco_buf_u64(&scan->items, myco_read_u64(&in));
-        myco_buf_u64(&scan->items, flags & CORE_SCAN_EXPIRIES ? myco_read_u64(&in) : 0);
-        myco_buf_u8(&scan->items, flags & CORE_SCAN_TYPES ? myco_read_u8(&in) : 0);
-        if (in.bad) break;
-    }
-    if (!myco_read_done(&in) || scan->items.failed) {
-        scan_end(scan, MYCO_EPROTO, "the reply to a scan is malformed");
-        return;
-    }
-    scan->count += count;
-    myco_buf_clear(&scan->after);
-    if (flags & CORE_SCAN_MORE) {
-        myco_buf_bytes(&scan->after, last.data, last.size);
-    } else {
-        scan->hypha++;
-        skip_unselected(scan);
-    }
-    if (scan->hypha >= scan->hyphae || scan->count >= scan->limit ||
-        scan->items.size >= SCAN_BYTES_MAX)
-        scan_end(scan, 0, "");
-    else
-        scan_next(scan);
-}
-
-static void scan_next(struct scan *scan)
-{
-    uint64_t now = myco_now_ns(scan->core->env);
-    uint64_t left_ms = scan->deadline_ns > now ? (scan->deadline_ns - now) / 1000000 : 0;
-    struct core_op *op = core_op_new(scan->core, MYCO_REQUEST_SCAN, scan->septum,
-        left_ms ? (unsigned)left_ms : 1, scanned, scan);
-    op->hypha = scan->hypha;
-    op->asker = scan->data;
-    op->limit = scan->limit - scan->count;
-    op->keys_only = scan->keys_only;
-    op->put.if_absent = true; /* and when each expires */
-    myco_buf_bytes(&op->key, scan->prefix.data, scan->prefix.size);
-    myco_buf_bytes(&op->value, scan->after.data, scan->after.size);
-    if (scan->is_invalid)
-        core_op_refuse(op, MYCO_EINVAL, "the cursor is not valid: pass one that a scan returned");
-    else if (scan->is_outdated)
-        core_op_refuse(op, MYCO_ECOMPACTED, OUTDATED);
-    else
-        core_op_start(op);
-}
-
-void myco_core_scan(struct myco_core *core, uint64_t septum, struct myco_slice prefix,
-    struct myco_slice cursor, unsigned limit, bool keys_only, unsigned timeout_ms, myco_page_cb cb,
-    void *data)
-{
-    const struct myco_septum_record *record = myco_state_septum_current(core->state, septum);
-    struct scan *scan = myco_alloc(sizeof *scan);
-    scan->core = core;
-    scan->origin = septum;
-    scan->limit = limit == 0 ? SCAN_LIMIT : limit > SCAN_LIMIT_MAX ? SCAN_LIMIT_MAX : limit;
-    scan->keys_only = keys_only;
-    scan->cb = cb;
-    scan->data = data;
-    scan->deadline_ns = myco_now_ns(core->env) +
-                        (uint64_t)(timeout_ms ? timeout_ms : core->options.timeout_ms) * 1000000;
-    myco_buf_bytes(&scan->prefix, prefix.data, prefix.size);
-    if (cursor.size >= 4) {
-        struct myco_reader in = myco_reader(cursor.data, cursor.size);
-        scan->has_cursor = true;
-        scan->hypha = myco_read_u16(&in);
-        uint16_t layout = myco_read_u16(&in);
-        scan->is_outdated = record && layout != (uint16_t)record->layout;
-        /* The cursor's node may have applied one more resharding than this one. */
-        scan->is_invalid = record && layout > record->layout + 1;
-        myco_buf_bytes(&scan->after, in.at, myco_read_left(&in));
-    }
-    use_layout(scan, record);
-    scan_next(scan);
+    if (options->cursor.size && !read_cursor(scan, options->cursor))
+        set_error(scan, MYCO_EINVAL,
+            "the cursor is not valid: pass one that a scan with the same order returned");
+    start(scan);
 }

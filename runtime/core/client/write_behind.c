@@ -301,8 +301,10 @@ static void scan(struct duty *duty)
     struct core_behind *behind = duty->behind;
     duty->stage = SCANS;
     duty->under_way = true;
-    myco_core_scan(behind->core, behind->septum, behind->options.prefix,
-        myco_buf_as_slice(&duty->cursor), behind->options.count_max, false, 0, scanned, duty);
+    struct myco_scan_options options = {.prefix = behind->options.prefix,
+        .cursor = myco_buf_as_slice(&duty->cursor),
+        .limit = behind->options.count_max};
+    myco_core_scan(behind->core, behind->septum, &options, scanned, duty);
 }
 
 static void deliver(struct duty *duty)

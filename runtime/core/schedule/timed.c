@@ -239,9 +239,8 @@ static int list(
 {
     struct myco_buf page = {0};
     struct myco_result result = {.message = ""};
-    if (ask->verb == MYCO_TIMED_LIST && core_pass_needed(copy))
-        return core_timed_list_in_steps(copy, ask, token);
-    result.count = core_timed_list(copy, copy->agenda->items, ask, &page);
+    if (ask->verb == MYCO_TIMED_LIST) return core_timed_list(copy, ask, token);
+    result.count = core_timed_queues(copy->agenda->items, &page);
     result.value = myco_buf_as_slice(&page);
     if (!page.failed) token->answered(token, &result);
     myco_buf_free(&page);

@@ -49,11 +49,10 @@ const struct myco_zone *core_timed_zone(const char *name, struct myco_err *err, 
 /* backup/upload_plan.c: reads the file of a zone. NULL: with the reason. */
 struct myco_zone *core_zone_read(const char *name, struct myco_err *err);
 
-/* schedule/timed_list.c: what is there, as MessagePack maps one after the other; returns how many. */
-uint32_t core_timed_list(struct core_hypha *copy, struct myco_agenda *agenda,
-    const struct myco_timed_ask *ask, struct myco_buf *out);
-/* Lists a large table over several event-loop iterations, and then answers the token. */
-int core_timed_list_in_steps(
+/* schedule/timed_list.c: listings are MessagePack maps, one after the other. */
+uint32_t core_timed_queues(struct myco_agenda *agenda, struct myco_buf *out); /* Returns how many. */
+/* Returns 0 if the token was or will be answered. */
+int core_timed_list(
     struct core_hypha *copy, const struct myco_timed_ask *ask, const struct core_token *token);
 
 /* schedule/timed_client.c: false: the operation waits for the septum, or has ended. */

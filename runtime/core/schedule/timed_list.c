@@ -13,9 +13,6 @@
 
 struct page {
     msgpack_packer pack;
-    const struct myco_state *state;
-    uint8_t states;
-    uint32_t count, limit;
     uint64_t ahead_ms; /* the log's time, of the wall clock, which people go by */
 };
 
@@ -82,15 +79,24 @@ static void pack_names(msgpack_packer *pack, struct myco_slice key)
     pack_text(pack, "id", myco_bytes((const char *)key.data + skip, key.size - skip));
 }
 
-static bool pack_item(const struct myco_table_item *item, void *data)
+static uint64_t ahead_ms(const struct core_hypha *copy)
 {
-    struct page *page = data;
+    struct myco_env *env = copy->core->env;
+    uint64_t now_ms = core_expiry_now(copy), wall_ms = env->ops->wall_ms(env);
+    return now_ms > wall_ms + AHEAD_MS_MIN ? now_ms - wall_ms : 0;
+}
+
+static bool pack_item(
+    struct core_pass *pass, struct core_hypha *copy, const struct myco_table_item *item)
+{
     struct myco_timed timed;
+    uint32_t states = pass->query.flags;
     if (!myco_timed_read(item->value, &timed)) return true;
-    if (timed.kind == MYCO_TIMED_JOB && page->states && !(page->states >> timed.state & 1))
-        return true;
-    if (page->count == page->limit) return false;
-    page->count++;
+    if (timed.kind == MYCO_TIMED_JOB && states && !(states >> timed.state & 1)) return true;
+    if (pass->reply->count == pass->query.limit) return false;
+    pass->reply->count++;
+    struct page *page = &(struct page){.ahead_ms = ahead_ms(copy)};
+    myco_pack_init(&page->pack, &pass->reply->value);
     msgpack_pack_map(&page->pack, timed.kind == MYCO_TIMED_DELAYED ? 6
                                   : timed.kind == MYCO_TIMED_CRON  ? 12u + timed.pushes
                                                                    : 13);
@@ -100,68 +106,33 @@ static bool pack_item(const struct myco_table_item *item, void *data)
     pack_data(&page->pack, timed.data);
     if (timed.kind == MYCO_TIMED_DELAYED) pack_text(&page->pack, "subject", timed.subject);
     if (timed.kind == MYCO_TIMED_CRON) pack_cron(page, &timed);
-    if (timed.kind == MYCO_TIMED_JOB) pack_job(&page->pack, &timed, page->state);
+    if (timed.kind == MYCO_TIMED_JOB) pack_job(&page->pack, &timed, copy->core->state);
     return true;
 }
 
-static uint64_t ahead_ms(const struct core_hypha *copy)
-{
-    struct myco_env *env = copy->core->env;
-    uint64_t now_ms = core_expiry_now(copy), wall_ms = env->ops->wall_ms(env);
-    return now_ms > wall_ms + AHEAD_MS_MIN ? now_ms - wall_ms : 0;
-}
-
-static bool has_state(const struct myco_table_item *item, uint32_t states)
-{
-    struct myco_timed timed;
-    if (!states) return true;
-    return myco_timed_read(item->value, &timed) &&
-           (timed.kind != MYCO_TIMED_JOB || states >> timed.state & 1);
-}
-
-static void finish_list(const struct core_pass *pass, struct core_hypha *copy,
-    const struct core_pass_query *query, struct core_reply *reply)
-{
-    struct page page = {
-        .state = copy->core->state, .limit = query->limit, .ahead_ms = ahead_ms(copy)};
-    myco_pack_init(&page.pack, &reply->value);
-    core_pass_each(pass, pack_item, &page);
-    reply->count = page.count;
-    if (reply->value.failed) reply->status = MYCO_ENOMEM;
-}
-
-int core_timed_list_in_steps(
+int core_timed_list(
     struct core_hypha *copy, const struct myco_timed_ask *ask, const struct core_token *token)
 {
-    struct core_pass_query query = {.prefix = ask->key,
+    struct core_pass_query query = {
         .limit = ask->limit < CORE_TIMED_LIST_MAX ? ask->limit : CORE_TIMED_LIST_MAX,
         .flags = ask->states,
-        .matches = has_state,
-        .finish = finish_list};
+        .visit = pack_item};
+    myco_key_range_prefix(&query.range, ask->key);
     return core_pass_start(copy, &query, token);
 }
 
-uint32_t core_timed_list(struct core_hypha *copy, struct myco_agenda *agenda,
-    const struct myco_timed_ask *ask, struct myco_buf *out)
+uint32_t core_timed_queues(struct myco_agenda *agenda, struct myco_buf *out)
 {
-    struct page page = {.state = copy->core->state,
-        .states = ask->states,
-        .limit = ask->limit,
-        .ahead_ms = ahead_ms(copy)};
+    msgpack_packer pack;
     struct myco_agenda_queue queue;
-    uint32_t cursor = 0;
-    myco_pack_init(&page.pack, out);
-    if (ask->verb == MYCO_TIMED_LIST)
-        myco_table_page(myco_hypha_table(copy->hypha), ask->key, myco_bytes(NULL, 0),
-            ask->states ? SIZE_MAX / 2 : (size_t)ask->limit, core_expiry_now(copy), pack_item,
-            &page);
-    while (ask->verb == MYCO_TIMED_QUEUES && myco_agenda_queue(agenda, &cursor, &queue)) {
-        page.count++;
-        msgpack_pack_map(&page.pack, 4);
-        myco_pack_key_str(&page.pack, "queue", queue.name);
-        myco_pack_key_u64(&page.pack, "waiting", queue.waiting);
-        myco_pack_key_u64(&page.pack, "running", queue.running);
-        myco_pack_key_u64(&page.pack, "dead", queue.dead);
+    uint32_t cursor = 0, count = 0;
+    myco_pack_init(&pack, out);
+    for (; myco_agenda_queue(agenda, &cursor, &queue); count++) {
+        msgpack_pack_map(&pack, 4);
+        myco_pack_key_str(&pack, "queue", queue.name);
+        myco_pack_key_u64(&pack, "waiting", queue.waiting);
+        myco_pack_key_u64(&pack, "running", queue.running);
+        myco_pack_key_u64(&pack, "dead", queue.dead);
     }
-    return page.count;
+    return count;
 }

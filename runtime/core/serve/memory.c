@@ -14,6 +14,7 @@
 #include "core/member/member.h"
 #include "core/serve/serve.h"
 #include "core/shards/active.h"
+#include "store/table_order.h"
 #include "store/table_slab.h"
 
 /* Percentages of the limit. What lies above FULL is for buffers, replies and recovery. */
@@ -88,7 +89,7 @@ static void count_data(struct myco_core *core)
     memory->data_bytes = memory->cache_bytes = 0;
     MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
         uint64_t bytes = myco_table_bytes(myco_hypha_table(copy->hypha));
-        memory->data_bytes += bytes;
+        memory->data_bytes += bytes + myco_order_bytes(myco_hypha_table(copy->hypha));
         if (myco_hypha_serving(copy->hypha) && core_limits_evicts(copy))
             memory->cache_bytes += bytes;
     }

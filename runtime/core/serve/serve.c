@@ -14,6 +14,7 @@
 #include "core/serve/hot_keys.h"
 #include "core/serve/key_update.h"
 #include "core/serve/maintenance.h"
+#include "core/serve/scan.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
 #include "core/shards/active.h"
@@ -270,11 +271,8 @@ static void serve_read(const struct core_token *token, enum myco_request what,
             result.status = MYCO_ENOTFOUND;
             result.message = myco_strerror(MYCO_ENOTFOUND);
         }
-    } else if (what == MYCO_REQUEST_COUNT || what == MYCO_REQUEST_COUNT_PREFIX) {
-        result.status = core_serve_count(copy, key, token);
-        if (!result.status) return;
     } else {
-        result.status = core_serve_scan(copy, key, value, limit, keys_only, expiries, token);
+        result.status = core_serve_scan(copy, what, key, value, limit, keys_only, expiries, token);
         if (!result.status) return;
     }
     respond(token, &result);
@@ -335,7 +333,8 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
     bool known = (what >= MYCO_REQUEST_GET && what <= MYCO_REQUEST_LAST) ||
                  what == MYCO_REQUEST_TIMED || what == MYCO_REQUEST_STREAM ||
                  what == MYCO_REQUEST_TRACE || what == MYCO_REQUEST_REDIS ||
-                 what == MYCO_REQUEST_IMPORT || what == MYCO_REQUEST_BACKING;
+                 what == MYCO_REQUEST_IMPORT || what == MYCO_REQUEST_BACKING ||
+                 what == MYCO_REQUEST_RANGE;
     if (!myco_read_done(&in) || !known) {
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
         return;

@@ -98,13 +98,6 @@ int core_serve_for(struct myco_core *core, enum myco_request what, uint64_t sept
 /* The same, for who only looks whether there is anything to do: it ends no nap. */
 int core_serve_peek(
     struct myco_core *core, uint64_t septum, uint32_t index, struct core_hypha **copy);
-/* One page, lent by `out`: u32 count, u8 more, then items: slice key, slice value, u64 version. */
-enum { CORE_SCAN_MORE = 1, CORE_SCAN_EXPIRIES = 2, CORE_SCAN_TYPES = 4 }; /* of a page */
-/* Both return 0 if the token was or will be answered, and otherwise an error. */
-int core_serve_scan(struct core_hypha *copy, struct myco_slice prefix, struct myco_slice after,
-    uint32_t limit, bool keys_only, bool expiries, const struct core_token *token);
-int core_serve_count(
-    struct core_hypha *copy, struct myco_slice prefix, const struct core_token *token);
 void core_serve_sweep(struct myco_core *core);
 uint64_t core_expiry_now(const struct core_hypha *copy);
 int core_give_token(struct myco_core *core, struct core_hypha *copy, const struct myco_write *write,

@@ -1,159 +1,223 @@
-/* Table passes in steps (table_scan.h). They run one at a time, so only one holds selected keys. */
+/* See table_scan.h. Passes that need several steps take turns. */
 #include "core/serve/table_scan.h"
 
-#include <stdlib.h>
-#include <string.h>
+#include <stdio.h>
 
 #include "core/shards/replicas.h"
 #include "store/hash_expiry.h"
+#include "store/table_order.h"
 
-#define STEP_BUCKETS 2048
-#define PASSES_MAX   1024
+#define STEP_BUDGET ((size_t)1024 * MYCO_ORDER_BUILD_COST) /* About half a millisecond. */
+#define PASSES_MAX  256
 
-struct core_pass {
-    struct myco_list link;
-    struct core_pass_query query;
-    struct myco_buf prefix, after;
-    struct core_hypha *copy; /* Valid during a step. */
-    uint64_t septum, epoch, token, cursor, now_ms, count;
-    uint32_t index;
-    struct myco_buf *keys; /* Room for twice the limit. */
-    size_t key_count;
-    bool truncated, failed; /* If truncated, keys[limit - 1] bounds the selection. */
+/* The state of one step. The arrays have an element for each shard of the septum. */
+struct step {
+    struct core_pass *pass;
+    size_t *budget;
+    struct shard {
+        struct core_hypha *copy;
+        uint64_t now_ms; /* 0 until an expiring key needs it. */
+    } *shards;
+    uint8_t *modes;
 };
 
-static int compare(struct myco_slice a, struct myco_slice b)
+static uint32_t shard_count(const struct core_pass *pass)
 {
-    size_t size = a.size < b.size ? a.size : b.size;
-    int order = size ? memcmp(a.data, b.data, size) : 0;
-    return order ? order : (a.size > b.size) - (a.size < b.size);
+    return (uint32_t)(pass->query.shards.size / sizeof(uint16_t));
 }
 
-static int by_key(const void *a, const void *b)
+static uint32_t shard_at(const struct core_pass *pass, uint32_t at)
 {
-    return compare(myco_buf_as_slice(a), myco_buf_as_slice(b));
+    const uint8_t *bytes = pass->query.shards.data + at * sizeof(uint16_t);
+    return bytes[0] | (uint32_t)bytes[1] << 8;
 }
 
-static void keep_first(struct core_pass *pass, size_t count)
+/* Ends the pass: returns true. */
+static bool fail(struct core_pass *pass, int status, const char *message)
 {
-    while (pass->key_count > count) myco_buf_free(&pass->keys[--pass->key_count]);
-}
-
-static void keep_smallest(struct core_pass *pass)
-{
-    if (pass->key_count) qsort(pass->keys, pass->key_count, sizeof *pass->keys, by_key);
-    pass->truncated |= pass->key_count > pass->query.limit;
-    keep_first(pass, pass->query.limit);
-}
-
-static bool matches(const struct core_pass *pass, const struct myco_table_item *item)
-{
-    const struct myco_buf *prefix = &pass->prefix;
-    if (myco_item_expired(item, pass->now_ms)) return false;
-    if (item->key.size < prefix->size) return false;
-    if (prefix->size && memcmp(item->key.data, prefix->data, prefix->size) != 0) return false;
-    if (compare(item->key, myco_buf_as_slice(&pass->after)) <= 0) return false;
-    return !pass->query.matches || pass->query.matches(item, pass->query.flags);
-}
-
-static bool select_key(const struct myco_table_item *item, void *data)
-{
-    struct core_pass *pass = data;
-    size_t limit = pass->query.limit;
-    if (pass->truncated && compare(item->key, myco_buf_as_slice(&pass->keys[limit - 1])) > 0)
-        return true;
-    if (!matches(pass, item)) return true;
-    pass->count++;
-    if (!limit) return true;
-    if (!pass->keys) pass->keys = myco_alloc(2 * limit * sizeof *pass->keys);
-    struct myco_buf *key = &pass->keys[pass->key_count++];
-    *key = (struct myco_buf){0};
-    myco_buf_bytes(key, item->key.data, item->key.size);
-    pass->failed |= key->failed;
-    if (pass->key_count == 2 * limit) keep_smallest(pass);
+    pass->reply->status = status;
+    snprintf(pass->reply->message, sizeof pass->reply->message, "%s",
+        message ? message : myco_strerror(status));
     return true;
 }
 
-bool core_pass_each(const struct core_pass *pass, myco_table_cb cb, void *data)
+static bool visit(const struct myco_table_item *item, uint32_t index, void *data)
 {
-    const struct myco_table *table = myco_hypha_table(pass->copy->hypha);
-    struct myco_table_item item;
-    for (size_t i = 0; i < pass->key_count; i++) {
-        bool found = myco_table_find(table, myco_buf_as_slice(&pass->keys[i]), &item);
-        if (found && matches(pass, &item) && !cb(&item, data)) break;
+    const struct step *step = data;
+    struct core_pass *pass = step->pass;
+    struct shard *shard = &step->shards[index];
+    if (myco_item_deadline(item)) {
+        if (!shard->now_ms) shard->now_ms = core_expiry_now(shard->copy);
+        pass->now_ms = shard->now_ms;
+        if (myco_item_expired(item, pass->now_ms)) return true;
     }
-    return pass->truncated;
+    if (pass->query.visit)
+        pass->stopped = !pass->query.visit(pass, shard->copy, item);
+    else
+        pass->reply->count++;
+    return !pass->stopped;
 }
 
-static bool note_found(const struct myco_table_item *item, void *data)
+/* ── Counting all keys, which needs no index ── */
+
+static bool count_item(const struct myco_table_item *item, void *data)
 {
-    (void)item;
-    *(bool *)data = true;
-    return false;
+    const struct step *step = data;
+    return visit(item, shard_at(step->pass, step->pass->counted_shards), data);
 }
 
-/* An empty page cannot say where to continue. If every selected key has been deleted since, the
- * pass starts again behind them. */
-static bool restart_if_empty(struct core_pass *pass)
+static bool count_all(struct step *step)
 {
-    bool found = false;
-    if (!core_pass_each(pass, note_found, &found) || found) return false;
-    myco_buf_move(&pass->after, &pass->keys[pass->key_count - 1]);
-    keep_first(pass, 0);
-    pass->truncated = false;
+    struct core_pass *pass = step->pass;
+    const size_t bucket_cost = 4 * MYCO_ORDER_VISIT_COST;
+    for (; pass->counted_shards < shard_count(pass); pass->counted_shards++) {
+        const struct core_hypha *copy = step->shards[shard_at(pass, pass->counted_shards)].copy;
+        const struct myco_table *table = myco_hypha_table(copy->hypha);
+        if (!pass->cursor && !core_expire_is_due(copy)) {
+            pass->reply->count += myco_table_count(table);
+            continue;
+        }
+        do {
+            if (*step->budget < bucket_cost) return false;
+            *step->budget -= bucket_cost;
+            pass->cursor = myco_table_walk(table, pass->cursor, count_item, step);
+        } while (pass->cursor);
+    }
     return true;
 }
 
-static void pass_free(struct myco_core *core, struct core_pass *pass)
+/* ── Walking the index ── */
+
+static const struct myco_table *find_indexed_table(const struct core_pass *pass)
+{
+    for (uint32_t index = 0; index < pass->septum->options.hyphae; index++) {
+        const struct core_hypha *copy = core_hypha_find(pass->core, pass->septum_id, index);
+        if (copy && myco_order_has(myco_hypha_table(copy->hypha)))
+            return myco_hypha_table(copy->hypha);
+    }
+    return NULL;
+}
+
+/* The index of a shard is missing, and one step was not enough to build it. */
+static bool await_index(struct core_pass *pass)
+{
+    if (pass->query.gives_up) return pass->stopped = true;
+    pass->waited = true;
+    if (pass->core->serve->memory.pressure < CORE_PRESSURE_CRITICAL) return false;
+    return fail(pass, MYCO_ENOMEM,
+        "the node is too close to its memory limit to build the index for a scan: delete data, or "
+        "raise --memory");
+}
+
+static bool walk_index(struct step *step)
+{
+    struct core_pass *pass = step->pass;
+    const struct myco_table *indexed = NULL;
+    for (uint32_t i = 0; i < shard_count(pass); i++) {
+        uint32_t index = shard_at(pass, i);
+        const struct core_hypha *copy = step->shards[index].copy;
+        struct myco_table *table = myco_hypha_table(copy->hypha);
+        if (!myco_order_has(table))
+            myco_order_join(table, index, pass->septum->options.hyphae,
+                indexed ? indexed : find_indexed_table(pass));
+        if (!myco_order_build(table, step->budget)) return await_index(pass);
+        bool reads_items = pass->query.visit || core_expire_is_due(copy);
+        step->modes[index] = reads_items ? MYCO_ORDER_VISIT : MYCO_ORDER_COUNT;
+        indexed = table;
+    }
+    if (!*step->budget) return false;
+    struct myco_order_walk walk = {.range = &pass->query.range,
+        .reverse = pass->query.reverse,
+        .modes = step->modes,
+        .budget = *step->budget,
+        .visit = visit,
+        .data = step};
+    bool done = myco_order_walk(indexed, &walk);
+    *step->budget = walk.budget;
+    pass->reply->count += walk.count;
+    return myco_key_range_failed(walk.range) ? fail(pass, MYCO_ENOMEM, NULL) : done;
+}
+
+/* ── Steps ── */
+
+static bool find_shards(struct step *step)
+{
+    const struct core_pass *pass = step->pass;
+    for (uint32_t i = 0; i < shard_count(pass); i++) {
+        uint32_t index = shard_at(pass, i);
+        if (index >= pass->septum->options.hyphae ||
+            core_serve_table(pass->core, pass->septum_id, index, &step->shards[index].copy))
+            return false;
+    }
+    return true;
+}
+
+/* Returns true if the reply is complete. */
+static bool advance(struct core_pass *pass, size_t *budget)
+{
+    const struct core_pass_query *query = &pass->query;
+    int unserved = shard_count(pass) > 1 ? MYCO_ECONFLICT : MYCO_EUNAVAILABLE;
+    pass->septum = myco_state_septum(pass->core->state, pass->septum_id);
+    if (!pass->septum) return fail(pass, unserved, NULL);
+    uint32_t shards = pass->septum->options.hyphae;
+    struct step step = {pass, budget, myco_alloc(shards * (sizeof *step.shards + 1)), NULL};
+    step.modes = (uint8_t *)&step.shards[shards];
+    bool counts_all = !query->visit && !query->range.low.size && !query->range.high.size;
+    bool done = !find_shards(&step) ? fail(pass, unserved, NULL)
+                : counts_all        ? count_all(&step)
+                                    : walk_index(&step);
+    myco_free(step.shards);
+    if (done && !pass->reply->status && query->finish) query->finish(pass);
+    return pass->reply->value.failed ? fail(pass, MYCO_ENOMEM, NULL) : done;
+}
+
+static void query_free(struct core_pass_query *query)
+{
+    myco_key_range_free(&query->range);
+    myco_buf_free(&query->shards);
+}
+
+static void pass_free(struct core_pass *pass)
 {
     myco_list_remove(&pass->link);
-    core->copies->maintenance.pass_count--;
-    keep_first(pass, 0);
-    myco_free(pass->keys);
-    myco_buf_free(&pass->prefix);
-    myco_buf_free(&pass->after);
+    pass->core->copies->maintenance.pass_count--;
+    query_free(&pass->query);
     myco_free(pass);
 }
 
-/* Returns false if the pass needs another step. The reply is that of a read, which
- * core_serve_complete() delivers for the status ECONFLICT. */
-static bool advance(struct myco_core *core, struct core_pass *pass, size_t *budget, int *status)
-{
-    const struct core_token *token = myco_map_get(&core->serve->tokens, pass->token);
-    *status = MYCO_EUNAVAILABLE;
-    if (!token->answered || core_serve_table(core, pass->septum, pass->index, &pass->copy) ||
-        myco_hypha_set(pass->copy->hypha)->epoch != pass->epoch)
-        return true;
-    pass->now_ms = core_expiry_now(pass->copy);
-    const struct myco_table *table = myco_hypha_table(pass->copy->hypha);
-    do {
-        pass->cursor = myco_table_walk(table, pass->cursor, select_key, pass);
-    } while (--*budget && pass->cursor);
-    if (pass->cursor) return false;
-    keep_smallest(pass);
-    *status = pass->failed ? MYCO_ENOMEM : MYCO_ECONFLICT;
-    if (pass->failed) return true;
-    if (restart_if_empty(pass)) return false;
-    if (pass->query.finish)
-        pass->query.finish(pass, pass->copy, &pass->query, token->reply);
-    else
-        token->reply->count = pass->count;
-    return true;
-}
-
-static void step(void *data)
+static void run_passes(void *data)
 {
     struct myco_core *core = data;
     struct core_maintenance *state = &core->copies->maintenance;
-    for (size_t budget = STEP_BUCKETS; budget > 0 && state->pass_count;) {
+    for (size_t budget = STEP_BUDGET; budget > 0 && state->pass_count;) {
         struct core_pass *pass = MYCO_CONTAINER(state->passes.next, struct core_pass, link);
-        uint64_t token = pass->token;
-        int status;
-        if (!advance(core, pass, &budget, &status)) break;
-        pass_free(core, pass);
-        core_serve_complete(core, token, status, 0);
+        uint64_t number = pass->token;
+        const struct core_token *token = myco_map_get(&core->serve->tokens, number);
+        if (token->answered && !advance(pass, &budget)) {
+            myco_list_remove(&pass->link);
+            myco_list_append(&state->passes, &pass->link);
+            break;
+        }
+        pass_free(pass);
+        /* This status delivers the reply of a read. */
+        core_serve_complete(core, number, MYCO_ECONFLICT, 0);
     }
-    if (state->pass_count) myco_defer(core->env, &state->pass_step, step, core);
+    if (state->pass_count) myco_defer(core->env, &state->pass_step, run_passes, core);
+}
+
+static void enqueue(const struct core_pass *begun, const struct core_token *token)
+{
+    struct myco_core *core = begun->core;
+    struct core_maintenance *state = &core->copies->maintenance;
+    struct core_pass *pass = myco_memdup(begun, sizeof *begun);
+    struct core_token *kept = myco_memdup(token, sizeof *token);
+    kept->reply = pass->reply = myco_memdup(begun->reply, sizeof *begun->reply);
+    pass->token = ++core->serve->next_token;
+    if (token->number) *token->number = pass->token;
+    myco_map_put(&core->serve->tokens, pass->token, kept);
+    myco_list_append(&state->passes, &pass->link);
+    state->pass_count++;
+    myco_defer(core->env, &state->pass_step, run_passes, core);
 }
 
 bool core_pass_needed(const struct core_hypha *copy)
@@ -161,34 +225,32 @@ bool core_pass_needed(const struct core_hypha *copy)
     return myco_table_count(myco_hypha_table(copy->hypha)) > CORE_PASS_KEYS_MIN;
 }
 
+/* The first step runs in this call, unless other passes are waiting. Otherwise, a burst of long
+ * requests would run all their first steps in one event-loop iteration. */
 int core_pass_start(
-    struct core_hypha *copy, const struct core_pass_query *query, const struct core_token *token)
+    struct core_hypha *copy, struct core_pass_query *query, const struct core_token *token)
 {
-    struct myco_core *core = copy->core;
-    struct core_maintenance *state = &core->copies->maintenance;
-    if (state->pass_count >= PASSES_MAX) return MYCO_EFULL;
-    struct core_pass *pass = myco_alloc(sizeof *pass);
-    *pass = (struct core_pass){.query = *query,
-        .septum = copy->septum,
-        .index = copy->index,
-        .epoch = myco_hypha_set(copy->hypha)->epoch,
-        .token = ++core->serve->next_token};
-    myco_list_append(&state->passes, &pass->link);
-    state->pass_count++;
-    myco_buf_bytes(&pass->prefix, query->prefix.data, query->prefix.size);
-    myco_buf_bytes(&pass->after, query->after.data, query->after.size);
-    pass->query.prefix = myco_buf_as_slice(&pass->prefix);
-    pass->query.after = myco_bytes(NULL, 0);
-    if (pass->prefix.failed || pass->after.failed) {
-        pass_free(core, pass);
-        return MYCO_ENOMEM;
+    uint32_t waiting = copy->core->copies->maintenance.pass_count;
+    if (!query->shards.size) myco_buf_u16(&query->shards, (uint16_t)copy->index);
+    bool failed = query->shards.failed || myco_key_range_failed(&query->range);
+    if (failed || waiting >= PASSES_MAX) {
+        query_free(query);
+        return failed ? MYCO_ENOMEM : MYCO_EFULL;
     }
-    struct core_token *kept = myco_memdup(token, sizeof *token);
-    kept->reply = myco_alloc(sizeof *kept->reply);
-    kept->reply->look = true;
-    if (token->number) *token->number = pass->token;
-    myco_map_put(&core->serve->tokens, pass->token, kept);
-    myco_defer(core->env, &state->pass_step, step, core);
+    struct core_reply reply = {.look = true};
+    struct core_pass pass = {
+        .query = *query, .reply = &reply, .core = copy->core, .septum_id = copy->septum};
+    size_t budget = STEP_BUDGET;
+    if (waiting || !advance(&pass, &budget)) {
+        enqueue(&pass, token);
+        return 0;
+    }
+    token->answered(token, &(struct myco_result){.status = reply.status,
+                               .message = reply.message,
+                               .value = myco_buf_as_slice(&reply.value),
+                               .count = reply.count});
+    myco_buf_free(&reply.value);
+    query_free(&pass.query);
     return 0;
 }
 
@@ -196,6 +258,5 @@ void core_passes_close(struct myco_core *core)
 {
     struct core_maintenance *state = &core->copies->maintenance;
     myco_defer_cancel(&state->pass_step);
-    MYCO_LIST_EACH (item, &state->passes)
-        pass_free(core, MYCO_CONTAINER(item, struct core_pass, link));
+    MYCO_LIST_EACH (item, &state->passes) pass_free(MYCO_CONTAINER(item, struct core_pass, link));
 }

@@ -1,30 +1,51 @@
-/* Requests that read a whole table: counts, scan pages and job listings. The pass runs in short
- * steps, so it is not a snapshot. It sees every key that exists from its start to its end. */
+/* Passes over a key range of this node's primaries of one septum: counts, scan pages and job
+ * listings. A pass uses the ordered index (store/table_order.h), and first builds what is missing of
+ * it. A long pass runs in short steps, so it is not a snapshot. It sees every key that exists from
+ * its start to its end. */
 #ifndef MYCO_CORE_SERVE_PASS_H
 #define MYCO_CORE_SERVE_PASS_H
 
 #include "core/serve/serve.h"
+#include "store/key_range.h"
 
-#define CORE_PASS_KEYS_MIN 2048 /* Smaller tables are read at once. */
+#define CORE_PASS_KEYS_MIN 2048 /* A table of this size can be read in one step. */
 
 struct core_pass;
 
 struct core_pass_query {
-    struct myco_slice prefix, after;
-    uint32_t limit; /* Selects this many of the smallest matching keys. */
-    uint32_t flags; /* For the callbacks. */
-    bool (*matches)(const struct myco_table_item *item, uint32_t flags); /* May be NULL. */
-    /* Fills in the reply. If it is NULL, the reply is the number of matching keys. */
-    void (*finish)(const struct core_pass *pass, struct core_hypha *copy,
-        const struct core_pass_query *query, struct core_reply *reply);
+    struct myco_key_range range;
+    struct myco_buf shards; /* Ascending u16 numbers. If it is empty, the pass reads one shard. */
+    bool reverse;
+    bool gives_up; /* Rather than wait for the index, the pass finishes without any key. */
+    uint32_t limit, flags; /* For the callbacks. */
+    /* Adds an unexpired item to the reply, or returns false to end the pass. If it is NULL, the
+     * reply is the number of keys. */
+    bool (*visit)(
+        struct core_pass *pass, struct core_hypha *copy, const struct myco_table_item *item);
+    void (*finish)(struct core_pass *pass); /* May be NULL. */
 };
 
+struct core_pass {
+    struct core_pass_query query;
+    struct core_reply *reply;
+    const struct myco_septum_record *septum; /* Valid in callbacks. */
+    uint64_t now_ms;                         /* The time at which the visited item was unexpired. */
+    bool stopped;                            /* visit() ended the pass, or the pass gave up. */
+    bool waited;                             /* The index took more than one step to build. */
+    /* The rest is private. */
+    struct myco_list link;
+    struct myco_core *core;
+    uint64_t septum_id, token, cursor;
+    uint32_t counted_shards;
+};
+
+/* Returns true if the shard is too large to read in one step. */
 bool core_pass_needed(const struct core_hypha *copy);
-/* Copies the query. Returns 0 if the token will be answered later, or else EFULL or ENOMEM. */
+/* Takes the query's buffers. Returns 0 if the token was or will be answered, and otherwise EFULL or
+ * ENOMEM. If a shard is not served here, the answer is EUNAVAILABLE for a pass over one shard, and
+ * ECONFLICT for a pass over several. */
 int core_pass_start(
-    struct core_hypha *copy, const struct core_pass_query *query, const struct core_token *token);
-/* Visits the selected items in key order. Returns true if more keys match than were selected. */
-bool core_pass_each(const struct core_pass *pass, myco_table_cb cb, void *data);
+    struct core_hypha *copy, struct core_pass_query *query, const struct core_token *token);
 void core_passes_close(struct myco_core *core);
 
 #endif

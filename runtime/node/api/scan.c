@@ -61,9 +61,7 @@ int myco_count_prefix(
 struct scan_call {
     struct node_ask ask;
     struct myco_septum *septum;
-    struct myco_slice prefix, cursor;
-    unsigned limit, timeout_ms;
-    bool keys_only;
+    struct myco_scan_options options;
     myco_page_cb cb;
     void *data;
     char bytes[];
@@ -72,8 +70,7 @@ struct scan_call {
 static void begin_scan(struct myco *node, struct node_ask *ask)
 {
     const struct scan_call *call = MYCO_CONTAINER(ask, struct scan_call, ask);
-    myco_core_scan(node->core, call->septum->id, call->prefix, call->cursor, call->limit,
-        call->keys_only, call->timeout_ms, call->cb, call->data);
+    myco_core_scan(node->core, call->septum->id, &call->options, call->cb, call->data);
 }
 
 static void refuse_page(const struct myco_result *result, void *data)
@@ -83,23 +80,38 @@ static void refuse_page(const struct myco_result *result, void *data)
     call->cb(&page, call->data);
 }
 
-int myco_scan_async(struct myco_septum *septum, struct myco_slice prefix, struct myco_slice cursor,
-    unsigned limit, bool keys_only, unsigned timeout_ms, myco_page_cb cb, void *data)
+int myco_scan_with_async(struct myco_septum *septum, const struct myco_scan_options *given,
+    myco_page_cb cb, void *data)
 {
+    struct myco_scan_options options;
     NODE_REQUIRE(cb, myco_err_said());
-    struct scan_call *call = myco_try_alloc(sizeof *call + prefix.size + cursor.size);
+    int rc = NODE_GIVEN(options, myco_scan_options, given, myco_err_said());
+    if (rc) return rc;
+    if (options.start.size > MYCO_KEY_SIZE_MAX + 1 || options.end.size > MYCO_KEY_SIZE_MAX + 1)
+        return node_refuse(MYCO_ETOOBIG, "a bound of the range exceeds the maximum key size");
+    struct scan_call *call = myco_try_alloc(sizeof *call + options.prefix.size +
+                                            options.start.size + options.end.size + options.cursor.size);
     if (!call) return MYCO_ENOMEM;
     char *at = call->bytes;
     *call = (struct scan_call){.ask = {.begin = begin_scan, .cb = refuse_page, .data = call},
         .septum = septum,
-        .limit = limit,
-        .timeout_ms = timeout_ms,
-        .keys_only = keys_only,
+        .options = options,
         .cb = cb,
         .data = data};
-    call->prefix = node_copy(&at, prefix);
-    call->cursor = node_copy(&at, cursor);
+    call->options.prefix = node_copy(&at, options.prefix);
+    call->options.start = node_copy(&at, options.start);
+    call->options.end = node_copy(&at, options.end);
+    call->options.cursor = node_copy(&at, options.cursor);
     return node_ask(septum->node, &call->ask);
+}
+
+int myco_scan_async(struct myco_septum *septum, struct myco_slice prefix, struct myco_slice cursor,
+    unsigned limit, bool keys_only, unsigned timeout_ms, myco_page_cb cb, void *data)
+{
+    NODE_REQUIRE(cb, myco_err_said());
+    struct myco_scan_options options = {sizeof options, .prefix = prefix, .cursor = cursor,
+        .limit = limit, .timeout_ms = timeout_ms, .keys_only = keys_only};
+    return myco_scan_with_async(septum, &options, cb, data);
 }
 
 struct scan {
@@ -139,17 +151,25 @@ static void on_page(const struct myco_page *page, void *data)
     node_waiter_wake(&result, &scan->waiter);
 }
 
-int myco_scan(struct myco_septum *septum, struct myco_slice prefix, struct myco_slice cursor,
-    unsigned limit, bool keys_only, unsigned timeout_ms, struct myco_page *page,
-    struct myco_err *err)
+int myco_scan_with(struct myco_septum *septum, const struct myco_scan_options *options,
+    struct myco_page *page, struct myco_err *err)
 {
     struct scan scan = {.page = page};
     *page = (struct myco_page){0};
     int rc = node_refuse_on_loop(septum->node, err);
     if (rc) return rc;
     node_waiter_init(&scan.waiter, septum->node, err, NULL);
-    rc = myco_scan_async(septum, prefix, cursor, limit, keys_only, timeout_ms, on_page, &scan);
+    rc = myco_scan_with_async(septum, options, on_page, &scan);
     return node_waiter_wait(&scan.waiter, rc, "scan");
+}
+
+int myco_scan(struct myco_septum *septum, struct myco_slice prefix, struct myco_slice cursor,
+    unsigned limit, bool keys_only, unsigned timeout_ms, struct myco_page *page,
+    struct myco_err *err)
+{
+    struct myco_scan_options options = {sizeof options, .prefix = prefix, .cursor = cursor,
+        .limit = limit, .timeout_ms = timeout_ms, .keys_only = keys_only};
+    return myco_scan_with(septum, &options, page, err);
 }
 
 void myco_page_release(struct myco_page *page)

@@ -81,7 +81,7 @@ int main(void)
     myco_core_get(core, septum, key, 0, on_result, &get);
     myco_core_get(core, septum, key, 0, on_result, &other);
     myco_core_put(core, septum, key, key, NULL, on_result, &put);
-    myco_core_scan(core, septum, none, none, 0, false, 0, on_page, &scan);
+    myco_core_scan(core, septum, &(struct myco_scan_options){0}, on_page, &scan);
     myco_core_count(core, septum, none, 0, on_result, &count);
     myco_core_many(core, septum, myco_buf_as_slice(&changes), 0, NULL, on_results, &many);
     struct myco_core_request ask = {.subject = myco_str("quiet"), .answers = 1, .done = on_result};

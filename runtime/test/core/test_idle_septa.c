@@ -187,8 +187,9 @@ static void large_tables_are_read_in_steps(void)
         seen_keys = 0;
         do {
             pending++;
-            myco_core_scan(core, septum, myco_str("k"), myco_buf_as_slice(&cursor), 2500, true,
-                5000, on_page, NULL);
+            struct myco_scan_options options = {
+                .prefix = myco_str("k"), .cursor = myco_buf_as_slice(&cursor), .limit = 2500};
+            myco_core_scan(core, septum, &options, on_page, NULL);
             await_answers();
         } while (cursor.size);
         is_int(seen_keys, 12000, "a scan returns every key once, in order");

@@ -225,78 +225,26 @@ static void test_model(uint64_t reserved)
     myco_free(f);
 }
 
-/* ── Pages ───────────────────────────────────────────────────────────────────────────────────── */
+/* ── Count ───────────────────────────────────────────────────────────────────────────────────── */
 
-struct pager {
-    struct fixture *f;
-    uint8_t last[400];
-    struct myco_slice after, prefix;
-    size_t given, wrong;
-};
-
-static int compare(struct myco_slice a, struct myco_slice b)
-{
-    int order = memcmp(a.data, b.data, a.size < b.size ? a.size : b.size);
-    return order != 0 ? order : (a.size > b.size) - (a.size < b.size);
-}
-
-static bool page_item(const struct myco_table_item *item, void *data)
-{
-    struct pager *pager = data;
-    if (!item_right(pager->f, item)) pager->wrong++;
-    if (pager->after.data != NULL && compare(item->key, pager->after) <= 0) pager->wrong++;
-    if (memcmp(item->key.data, pager->prefix.data, pager->prefix.size) != 0) pager->wrong++;
-    memcpy(pager->last, item->key.data, item->key.size);
-    pager->after = myco_bytes(pager->last, item->key.size);
-    pager->given++;
-    return true;
-}
-
-static size_t model_live(const struct fixture *f, struct myco_slice prefix)
+static size_t model_live(const struct fixture *f)
 {
     size_t live = 0;
     for (unsigned number = 0; number < KEYS; number++) {
-        uint8_t key[400];
         const struct model_item *item = &f->model[number];
-        struct myco_slice slice = key_of(number, key);
         if (!item->there || (item->expires_ms != 0 && item->expires_ms <= f->now_ms)) continue;
-        if (slice.size < prefix.size || memcmp(slice.data, prefix.data, prefix.size) != 0) continue;
         live++;
     }
     return live;
 }
 
-static void check_pages(struct fixture *f, struct myco_slice prefix, size_t limit, bool starve)
-{
-    struct pager pager = {.f = f, .prefix = prefix};
-    size_t got;
-    do {
-        uint8_t from[400];
-        struct myco_slice after = pager.after;
-        if (after.data != NULL) memcpy(from, after.data, after.size);
-        if (after.data != NULL) after.data = from;
-        if (starve) myco_mem_fail_nth(1);
-        got = myco_table_page(f->table, prefix, after, limit, f->now_ms, page_item, &pager);
-        myco_mem_fail_nth(0);
-        if (got > limit) pager.wrong++;
-    } while (got == limit);
-    is_int(
-        pager.wrong, 0, "pages of %zu with a prefix of %zu: order and content", limit, prefix.size);
-    is_int(pager.given, model_live(f, prefix), "they hold everything that lives");
-}
-
-static void test_pages(void)
+static void test_count_live(void)
 {
     struct fixture *f = myco_alloc(sizeof(*f));
     fixture_init(f);
     for (unsigned number = 0; number < KEYS; number++) do_put(f, number);
     f->now_ms += 2500; /* some have expired */
-    check_pages(f, myco_str(""), 7, false);
-    check_pages(f, myco_str(""), 1000, false);
-    check_pages(f, myco_str("keykkkkkk"), 100, false);
-    check_pages(f, myco_str("other"), 10, false);
-    check_pages(f, myco_str(""), 1000, true);
-    is_int(myco_table_count_live(f->table, f->now_ms), model_live(f, myco_str("")), "count_live");
+    is_int(myco_table_count_live(f->table, f->now_ms), model_live(f), "count_live");
     fixture_close(f);
     myco_free(f);
 }
@@ -320,7 +268,7 @@ static void test_sweep(void)
     fixture_init(f);
     for (unsigned number = 0; number < KEYS; number++) do_put(f, number);
     f->now_ms += 3000;
-    size_t live = model_live(f, myco_str("")), dead = f->count - live;
+    size_t live = model_live(f), dead = f->count - live;
     uint64_t buckets = f->table->index.bucket_count;
     for (uint64_t i = 0; i < buckets; i += 16) {
         myco_table_sweep(f->table, f->now_ms, 16, sweep_del, f);
@@ -510,7 +458,7 @@ int main(void)
         sizeof(struct myco_table));
     test_model(0);
     test_model(KEYS * 10);
-    test_pages();
+    test_count_live();
     test_sweep();
     test_sweep_writes();
     test_allocation_failures();

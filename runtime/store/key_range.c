@@ -1,0 +1,60 @@
+/* See key_range.h. */
+#include "store/key_range.h"
+
+size_t myco_key_common(struct myco_slice a, struct myco_slice b)
+{
+    const uint8_t *x = a.data, *y = b.data;
+    size_t size = 0;
+    while (size < a.size && size < b.size && x[size] == y[size]) size++;
+    return size;
+}
+
+static void set_bound(struct myco_buf *bound, struct myco_slice key)
+{
+    bound->size = 0; /* Unlike myco_buf_clear(), this preserves an earlier failure. */
+    myco_buf_bytes(bound, key.data, key.size);
+}
+
+void myco_key_range_from(struct myco_key_range *range, struct myco_slice key)
+{
+    if (myco_key_compare(key, myco_buf_as_slice(&range->low)) > 0) set_bound(&range->low, key);
+}
+
+void myco_key_range_after(struct myco_key_range *range, struct myco_slice key)
+{
+    if (!key.size || myco_key_compare(key, myco_buf_as_slice(&range->low)) < 0) return;
+    set_bound(&range->low, key);
+    myco_buf_u8(&range->low, 0);
+}
+
+void myco_key_range_before(struct myco_key_range *range, struct myco_slice key)
+{
+    struct myco_slice high = myco_buf_as_slice(&range->high);
+    if (key.size && (!high.size || myco_key_compare(key, high) < 0)) set_bound(&range->high, key);
+}
+
+/* The upper bound is the prefix plus one, read as a number in base 256. */
+void myco_key_range_prefix(struct myco_key_range *range, struct myco_slice prefix)
+{
+    const uint8_t *bytes = prefix.data;
+    struct myco_buf next = {0};
+    myco_key_range_from(range, prefix);
+    while (prefix.size && bytes[prefix.size - 1] == UINT8_MAX) prefix.size--;
+    if (!prefix.size) return;
+    myco_buf_bytes(&next, bytes, prefix.size - 1);
+    myco_buf_u8(&next, (uint8_t)(bytes[prefix.size - 1] + 1));
+    myco_key_range_before(range, myco_buf_as_slice(&next));
+    range->high.failed |= next.failed;
+    myco_buf_free(&next);
+}
+
+bool myco_key_range_failed(const struct myco_key_range *range)
+{
+    return range->low.failed || range->high.failed;
+}
+
+void myco_key_range_free(struct myco_key_range *range)
+{
+    myco_buf_free(&range->low);
+    myco_buf_free(&range->high);
+}

@@ -1,0 +1,35 @@
+/* Byte order of keys, and ranges in that order. */
+#ifndef MYCO_STORE_KEY_RANGE_H
+#define MYCO_STORE_KEY_RANGE_H
+
+#include <string.h>
+
+#include "base/buf.h"
+
+static inline int myco_key_compare(struct myco_slice a, struct myco_slice b)
+{
+    size_t size = a.size < b.size ? a.size : b.size;
+    int order = size ? memcmp(a.data, b.data, size) : 0;
+    return order ? order : (a.size > b.size) - (a.size < b.size);
+}
+
+/* Returns the length of the longest common prefix. */
+size_t myco_key_common(struct myco_slice a, struct myco_slice b);
+
+/* The keys from `low` (inclusive) to `high` (exclusive). An empty bound sets no limit, so a zeroed
+ * range contains all keys. */
+struct myco_key_range {
+    struct myco_buf low, high;
+};
+
+/* These functions only ever narrow the range. They ignore an empty key. */
+void myco_key_range_from(struct myco_key_range *range, struct myco_slice key);
+void myco_key_range_after(struct myco_key_range *range, struct myco_slice key);
+void myco_key_range_before(struct myco_key_range *range, struct myco_slice key);
+void myco_key_range_prefix(struct myco_key_range *range, struct myco_slice prefix);
+
+/* Returns true if there was no memory for a bound. */
+bool myco_key_range_failed(const struct myco_key_range *range);
+void myco_key_range_free(struct myco_key_range *range);
+
+#endif

@@ -1,0 +1,597 @@
+/* The ordered index (table_order.h) is a B+ tree that does not store the keys.
+ *
+ * A slot of a leaf refers to a key by its shard and 42 bits of its hash, which are enough to find the
+ * entry in the shard's table. An overwrite replaces the entry but not the hash, so it does not touch
+ * the tree. If two keys of a table share those bits, their slots point to copies of the keys instead.
+ *
+ * Each node stores the prefix that its keys share, and each slot has the next four bytes of its key,
+ * called the head. A search reads a key from a table only when the heads are equal. Nodes are
+ * reallocated as they grow and shrink, so a key takes little more than its 12-byte slot. */
+#include "store/table_order.h"
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "store/table_internal.h"
+
+#define SLOTS_MIN       24 /* A node with fewer slots is merged with a sibling. */
+#define SLOTS_MAX       95
+#define MERGED_MAX      72 /* More slots than this are divided between two nodes. */
+#define SLOTS_STEP      8
+#define MALLOC_OVERHEAD 16
+#define BATCH_MAX       32 /* Entries that a walk loads from memory at the same time. */
+
+/* The reference in a leaf: | shard 12 | copied 1 | fingerprint, or pointer to a key_copy 51 | */
+#define SHARD_SHIFT 52
+#define COPIED      (UINT64_C(1) << 51)
+#define BUCKET_BITS (MYCO__INDEX_SEGMENTS - 1)
+
+struct __attribute__((packed)) slot {
+    uint32_t head;
+    uint64_t ref; /* In an inner node, a pointer to a child. The key is that child's lower bound. */
+};
+
+struct node {
+    uint8_t level, count, capacity; /* Leaves have level 0. */
+    uint32_t low_size, prefix_size, bytes_size;
+    /* The inclusive lower bound, the prefix unless the bound starts with it, and the slots. */
+    uint8_t bytes[];
+};
+
+struct key_copy {
+    size_t size;
+    uint8_t bytes[];
+};
+
+struct myco__order_member {
+    struct order *order;
+    struct myco_table *table; /* NULL until the shard joins. */
+    uint64_t cursor; /* Keys before this position of myco_table_walk() are indexed. */
+    bool complete, is_creator;
+};
+
+struct order {
+    struct node *root;
+    size_t bytes;
+    uint32_t shards;
+    struct myco__order_member members[];
+};
+
+/* ── References ── */
+
+/* The bits of the hash that select the bucket, and the tag. */
+static uint64_t fingerprint(uint64_t hash)
+{
+    return (hash & ((UINT64_C(1) << BUCKET_BITS) - 1)) | (uint64_t)myco__tag_of(hash) << BUCKET_BITS;
+}
+
+static uint64_t make_ref(const struct myco__order_member *member, uint64_t payload)
+{
+    return (uint64_t)(member - member->order->members) << SHARD_SHIFT | payload;
+}
+
+static void *pointer_of(uint64_t ref)
+{
+    return (void *)(uintptr_t)(ref & (COPIED - 1));
+}
+
+static struct myco_slice entry_key(const struct myco__entry *entry)
+{
+    return myco_bytes(myco__entry_key(entry), myco__entry_head(entry).key_size);
+}
+
+static const struct myco__bucket *home_of(const struct order *order, uint64_t ref)
+{
+    const struct myco__index *index = &order->members[ref >> SHARD_SHIFT].table->index;
+    return myco__index_home(index, index->bucket_count, ref);
+}
+
+/* Returns an entry other than `except` that has the reference's tag, or NULL. If `exact` is true,
+ * the whole fingerprint must match. */
+static const struct myco__entry *find_entry(
+    const struct myco__bucket *bucket, uint64_t ref, const struct myco__entry *except, bool exact)
+{
+    for (; bucket; bucket = bucket->next) {
+        unsigned match = myco__bucket_match(bucket, (uint16_t)(ref >> BUCKET_BITS));
+        for (; match; match &= match - 1) {
+            const struct myco__entry *entry = myco__slot_entry(bucket->slots[__builtin_ctz(match)]);
+            if (!entry || entry == except) continue;
+            if (!exact || fingerprint(myco__index_hash(entry_key(entry))) == (ref & (COPIED - 1)))
+                return entry;
+        }
+    }
+    return NULL;
+}
+
+static const struct myco__entry *resolve(const struct order *order, uint64_t ref)
+{
+    if (ref & COPIED) {
+        const struct key_copy *copy = pointer_of(ref);
+        struct myco_slice key = myco_bytes(copy->bytes, copy->size);
+        const struct myco_table *table = order->members[ref >> SHARD_SHIFT].table;
+        return myco__index_find(table, key, myco__index_hash(key)).entry;
+    }
+    const struct myco__bucket *home = home_of(order, ref);
+    const struct myco__entry *entry = find_entry(home, ref, NULL, false);
+    return find_entry(home, ref, entry, false) ? find_entry(home, ref, NULL, true) : entry;
+}
+
+static uint64_t copy_key(const struct myco__order_member *member, struct myco_slice key)
+{
+    struct key_copy *copy = myco_alloc(sizeof *copy + key.size);
+    copy->size = key.size;
+    memcpy(copy->bytes, key.data, key.size);
+    member->order->bytes += sizeof *copy + key.size;
+    return make_ref(member, COPIED | (uintptr_t)copy);
+}
+
+static void release_ref(struct order *order, uint64_t ref)
+{
+    if (!(ref & COPIED)) return;
+    struct key_copy *copy = pointer_of(ref);
+    order->bytes -= sizeof *copy + copy->size;
+    myco_free(copy);
+}
+
+/* ── Nodes ── */
+
+static struct slot *slots_of(const struct node *node)
+{
+    return (struct slot *)(uintptr_t)(node->bytes + node->bytes_size);
+}
+
+static struct node *child_of(const struct node *node, unsigned at)
+{
+    return pointer_of(slots_of(node)[at].ref);
+}
+
+static struct myco_slice low_of(const struct node *node)
+{
+    return myco_bytes(node->bytes, node->low_size);
+}
+
+static struct myco_slice prefix_of(const struct node *node)
+{
+    size_t at = node->bytes_size > node->low_size ? node->low_size : 0;
+    return myco_bytes(node->bytes + at, node->prefix_size);
+}
+
+static struct myco_slice key_of(const struct order *order, unsigned level, uint64_t ref)
+{
+    return level ? low_of(pointer_of(ref)) : entry_key(resolve(order, ref));
+}
+
+static uint32_t head_of(struct myco_slice key, size_t from)
+{
+    const uint8_t *bytes = key.data;
+    uint32_t head = 0;
+    for (size_t at = from; at < from + 4; at++) head = head << 8 | (at < key.size ? bytes[at] : 0);
+    return head;
+}
+
+static size_t node_size(size_t bytes_size, unsigned capacity)
+{
+    return sizeof(struct node) + bytes_size + capacity * sizeof(struct slot);
+}
+
+static void node_prefetch(const struct node *node)
+{
+    for (size_t at = 0; at < node_size(0, MERGED_MAX); at += 64)
+        __builtin_prefetch((const uint8_t *)node + at);
+}
+
+static void node_free(struct order *order, struct node *node)
+{
+    order->bytes -= node_size(node->bytes_size, node->capacity) + MALLOC_OVERHEAD;
+    myco_free(node);
+}
+
+static struct node *node_resize(struct order *order, struct node *node, unsigned capacity)
+{
+    order->bytes -= node->capacity * sizeof(struct slot);
+    order->bytes += capacity * sizeof(struct slot);
+    node->capacity = (uint8_t)capacity;
+    return myco_realloc(node, node_size(node->bytes_size, capacity));
+}
+
+/* Starts to load the entries, so that their cache misses overlap. */
+static void prefetch_entries(const struct order *order, const struct slot *slots, unsigned count)
+{
+    const struct myco__bucket *homes[SLOTS_MAX];
+    for (unsigned i = 0; i < count; i++) __builtin_prefetch(homes[i] = home_of(order, slots[i].ref));
+    for (unsigned i = 0; i < count; i++) {
+        const uint8_t *entry = (const uint8_t *)find_entry(homes[i], slots[i].ref, NULL, false);
+        if (!entry) continue;
+        __builtin_prefetch(entry);
+        __builtin_prefetch(entry + 48);
+    }
+}
+
+/* The slots of a new node. Their heads follow a prefix of `prefix_size` bytes, or are not valid if
+ * that is SIZE_MAX. */
+struct contents {
+    unsigned level, count;
+    struct myco_slice low;
+    const struct slot *slots;
+    size_t prefix_size;
+};
+
+/* Searches never compare with the first slot of an inner node, so the prefix excludes that slot. */
+static struct node *node_new(struct order *order, struct contents from)
+{
+    unsigned first = from.level > 0, capacity = from.count + SLOTS_STEP / 2;
+    struct myco_slice prefix = {"", 0};
+    if (from.count > first) {
+        prefix = key_of(order, from.level, from.slots[first].ref);
+        prefix.size =
+            myco_key_common(prefix, key_of(order, from.level, from.slots[from.count - 1].ref));
+    }
+    size_t extra = myco_key_common(prefix, from.low) == prefix.size ? 0 : prefix.size;
+    size_t size = node_size(from.low.size + extra, capacity);
+    struct node *node = myco_alloc(size);
+    order->bytes += size + MALLOC_OVERHEAD;
+    *node = (struct node){(uint8_t)from.level, (uint8_t)from.count, (uint8_t)capacity,
+        (uint32_t)from.low.size, (uint32_t)prefix.size, (uint32_t)(from.low.size + extra)};
+    if (from.low.size) memcpy(node->bytes, from.low.data, from.low.size);
+    memcpy(node->bytes + from.low.size, prefix.data, extra);
+    struct slot *slots = slots_of(node);
+    for (unsigned i = 0; i < from.count; i++) slots[i] = from.slots[i];
+    if (prefix.size == from.prefix_size) return node;
+    if (!from.level) prefetch_entries(order, slots, from.count);
+    for (unsigned i = first; i < from.count; i++)
+        slots[i].head = head_of(key_of(order, from.level, slots[i].ref), prefix.size);
+    return node;
+}
+
+/* Returns the lower half, and stores the upper half in *right. */
+static struct node *node_new_pair(struct order *order, struct contents from, struct node **right)
+{
+    struct contents upper = from;
+    from.count /= 2;
+    upper.count -= from.count;
+    upper.slots += from.count;
+    upper.low = key_of(order, from.level, upper.slots[0].ref);
+    if (!from.level)
+        upper.low.size = myco_key_common(upper.low, key_of(order, 0, upper.slots[-1].ref)) + 1;
+    *right = node_new(order, upper);
+    return node_new(order, from);
+}
+
+/* Returns the number of slots that sort before the key. In an inner node, that includes an equal
+ * slot. `own` is the key's reference or UINT64_MAX, and saves reading the key from its table. */
+static unsigned search(
+    const struct order *order, const struct node *node, struct myco_slice key, uint64_t own)
+{
+    const struct slot *slots = slots_of(node);
+    unsigned low = node->level > 0, high = node->count;
+    struct myco_slice start = {key.data, key.size < node->prefix_size ? key.size : node->prefix_size};
+    int side = myco_key_compare(start, prefix_of(node));
+    if (side || low == high) return side < 0 ? low : high;
+    uint32_t head = head_of(key, node->prefix_size);
+    for (unsigned left = high - low; left > 1; left -= left / 2) /* This loop does not branch. */
+        low += slots[low + left / 2 - 1].head < head ? left / 2 : 0;
+    low += slots[low].head < head;
+    for (high = low; high < node->count && slots[high].head == head; high++)
+        if (slots[high].ref == own) return high;
+    while (low < high) {
+        unsigned middle = (low + high) / 2;
+        int order_of_slot = myco_key_compare(key_of(order, node->level, slots[middle].ref), key);
+        if (order_of_slot < (node->level > 0))
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+/* The bytes that leave the prefix move into the heads. */
+static void shorten_prefix(struct node *node, size_t size)
+{
+    struct slot *slots = slots_of(node);
+    size_t moved = node->prefix_size - size;
+    uint32_t front = head_of(prefix_of(node), size);
+    for (unsigned i = 0; i < node->count; i++)
+        slots[i].head = front | (moved < 4 ? slots[i].head >> 8 * moved : 0);
+    node->prefix_size = (uint32_t)size;
+}
+
+static struct node *insert_slot(
+    struct order *order, struct node *node, unsigned at, struct myco_slice key, uint64_t ref)
+{
+    bool is_outermost = at == (node->level > 0) || at == node->count;
+    size_t common = is_outermost ? myco_key_common(prefix_of(node), key) : node->prefix_size;
+    if (common < node->prefix_size) shorten_prefix(node, common);
+    if (node->count == node->capacity) node = node_resize(order, node, node->count + SLOTS_STEP);
+    struct slot *slots = slots_of(node);
+    memmove(&slots[at + 1], &slots[at], (node->count++ - at) * sizeof *slots);
+    slots[at] = (struct slot){head_of(key, common), ref};
+    return node;
+}
+
+static struct node *remove_slot(struct order *order, struct node *node, unsigned at)
+{
+    struct slot *slots = slots_of(node);
+    memmove(&slots[at], &slots[at + 1], (--node->count - at) * sizeof *slots);
+    bool is_sparse = node->capacity - node->count > SLOTS_STEP;
+    return is_sparse ? node_resize(order, node, node->count + SLOTS_STEP / 2) : node;
+}
+
+/* ── The tree ── Functions that change a node return its new address. */
+
+/* If the node splits, *right receives the upper half. */
+static struct node *insert(struct order *order, struct node *node, struct myco_slice key,
+    uint64_t ref, struct node **right)
+{
+    if (!node->level) node_prefetch(node);
+    unsigned at = search(order, node, key, UINT64_MAX);
+    if (node->level) {
+        struct node *added = NULL;
+        slots_of(node)[at - 1].ref =
+            (uintptr_t)insert(order, child_of(node, at - 1), key, ref, &added);
+        if (!added) return node;
+        key = low_of(added);
+        ref = (uintptr_t)added;
+    }
+    node = insert_slot(order, node, at, key, ref);
+    if (node->count <= SLOTS_MAX) return node;
+    struct contents all = {
+        node->level, node->count, low_of(node), slots_of(node), node->prefix_size};
+    struct node *left = node_new_pair(order, all, right);
+    node_free(order, node);
+    return left;
+}
+
+/* Merges the children `at` and `at + 1`, or divides their slots evenly. */
+static struct node *rebalance(struct order *order, struct node *node, unsigned at)
+{
+    struct node *left = child_of(node, at), *right = child_of(node, at + 1), *added = NULL;
+    struct slot slots[SLOTS_MAX + SLOTS_MIN];
+    struct contents all = {left->level, left->count + right->count, low_of(left), slots, SIZE_MAX};
+    if (!left->level && !myco_key_compare(prefix_of(left), prefix_of(right)))
+        all.prefix_size = left->prefix_size;
+    memcpy(slots, slots_of(left), left->count * sizeof *slots);
+    memcpy(slots + left->count, slots_of(right), right->count * sizeof *slots);
+    slots_of(node)[at].ref = (uintptr_t)(all.count > MERGED_MAX ? node_new_pair(order, all, &added)
+                                                                : node_new(order, all));
+    node_free(order, left);
+    node_free(order, right);
+    node = remove_slot(order, node, at + 1);
+    return added ? insert_slot(order, node, at + 1, low_of(added), (uintptr_t)added) : node;
+}
+
+static struct node *erase(struct order *order, struct node *node, struct myco_slice key, uint64_t own)
+{
+    if (!node->level) node_prefetch(node);
+    unsigned at = search(order, node, key, own);
+    if (!node->level) {
+        MYCO_ASSERT(at < node->count);
+        uint64_t ref = slots_of(node)[at].ref;
+        MYCO_ASSERT(ref == own || ref & COPIED);
+        release_ref(order, ref);
+        return remove_slot(order, node, at);
+    }
+    struct node *child = erase(order, child_of(node, --at), key, own);
+    slots_of(node)[at].ref = (uintptr_t)child;
+    return child->count < SLOTS_MIN ? rebalance(order, node, at ? at - 1 : 0) : node;
+}
+
+/* The key's fingerprint has become ambiguous. Its slot may have a copy already, or not exist yet. */
+static void disambiguate(
+    const struct myco__order_member *member, struct myco_slice key, uint64_t ref)
+{
+    const struct node *node = member->order->root;
+    while (node->level) node = child_of(node, search(member->order, node, key, UINT64_MAX) - 1);
+    for (struct slot *slot = slots_of(node); slot < slots_of(node) + node->count; slot++)
+        if (slot->ref == ref) slot->ref = copy_key(member, key);
+}
+
+static void add_entry(
+    const struct myco__order_member *member, const struct myco__entry *entry, uint64_t hash)
+{
+    struct order *order = member->order;
+    struct myco_slice key = entry_key(entry);
+    uint64_t ref = make_ref(member, fingerprint(hash));
+    const struct myco__entry *collision = find_entry(home_of(order, ref), ref, entry, true);
+    if (collision) {
+        disambiguate(member, entry_key(collision), ref);
+        ref = copy_key(member, key);
+    }
+    struct node *right = NULL, *left = order->root = insert(order, order->root, key, ref, &right);
+    if (!right) return;
+    struct slot children[] = {{0, (uintptr_t)left}, {0, (uintptr_t)right}};
+    order->root = node_new(order, (struct contents){left->level + 1u, 2, {0}, children, SIZE_MAX});
+}
+
+/* ── Changes of the tables ── */
+
+static bool is_indexed(const struct myco__order_member *member, struct myco_slice key)
+{
+    return member->complete || myco_table_place(key) < member->cursor;
+}
+
+void myco__order_added(struct myco_table *table, const struct myco__entry *entry, uint64_t hash)
+{
+    if (is_indexed(table->order, entry_key(entry))) add_entry(table->order, entry, hash);
+}
+
+void myco__order_removing(struct myco_table *table, struct myco_slice key, uint64_t hash)
+{
+    struct order *order = table->order->order;
+    if (!is_indexed(table->order, key)) return;
+    struct node *root = order->root =
+        erase(order, order->root, key, make_ref(table->order, fingerprint(hash)));
+    if (!root->level || root->count > 1) return;
+    order->root = child_of(root, 0);
+    node_free(order, root);
+}
+
+/* An empty table carries the index to the domain, which calls myco__order_free_some(). */
+void myco__order_drop(struct myco_table *table)
+{
+    struct myco_table *shell = myco__table_shell(table->domain);
+    struct order *order = table->order->order;
+    shell->order = table->order;
+    for (uint32_t i = 0; i < order->shards; i++)
+        if (order->members[i].table) order->members[i].table->order = NULL;
+    myco__domain_retire_table(table->domain, shell);
+}
+
+static bool free_subtree(struct order *order, struct node *node, size_t *budget)
+{
+    if (!*budget) return false;
+    for (; node->count; node->count--) {
+        uint64_t ref = slots_of(node)[node->count - 1].ref;
+        if (node->level && !free_subtree(order, pointer_of(ref), budget)) return false;
+        release_ref(order, ref);
+    }
+    node_free(order, node);
+    *budget -= *budget > 0;
+    return true;
+}
+
+bool myco__order_free_some(struct myco_table *shell, size_t *budget)
+{
+    struct order *order = shell->order->order;
+    if (!free_subtree(order, order->root, budget)) return false;
+    myco_free(order);
+    shell->order = NULL;
+    return true;
+}
+
+/* ── Building ── */
+
+static void spend(size_t *budget, size_t cost)
+{
+    *budget -= cost < *budget ? cost : *budget;
+}
+
+bool myco_order_has(const struct myco_table *table)
+{
+    return table->order != NULL;
+}
+
+void myco_order_join(
+    struct myco_table *table, uint32_t shard, uint32_t shards, const struct myco_table *sibling)
+{
+    size_t size = sizeof(struct order) + shards * sizeof(struct myco__order_member);
+    struct order *order = sibling ? sibling->order->order : myco_alloc(size);
+    if (!sibling) {
+        order->shards = shards;
+        order->bytes = size;
+        order->root = node_new(order, (struct contents){0});
+    }
+    MYCO_ASSERT(shard < order->shards && shard >> (64 - SHARD_SHIFT) == 0);
+    MYCO_ASSERT(!table->order && !order->members[shard].table);
+    table->order = &order->members[shard];
+    *table->order =
+        (struct myco__order_member){.order = order, .table = table, .is_creator = !sibling};
+}
+
+struct build {
+    struct myco_table *table;
+    size_t *budget;
+};
+
+static bool add_item(const struct myco_table_item *item, void *data)
+{
+    const struct build *build = data;
+    uint64_t hash = myco__index_hash(item->key);
+    add_entry(build->table->order, myco__index_find(build->table, item->key, hash).entry, hash);
+    spend(build->budget, MYCO_ORDER_BUILD_COST);
+    return true;
+}
+
+bool myco_order_build(struct myco_table *table, size_t *budget)
+{
+    struct myco__order_member *member = table->order;
+    struct build build = {table, budget};
+    while (!member->complete && *budget) {
+        member->cursor = myco_table_walk(table, member->cursor, add_item, &build);
+        member->complete = member->cursor == 0;
+        spend(budget, MYCO_ORDER_VISIT_COST);
+    }
+    return member->complete;
+}
+
+size_t myco_order_bytes(const struct myco_table *table)
+{
+    return table->order && table->order->is_creator ? table->order->order->bytes : 0;
+}
+
+/* ── Walking ── */
+
+enum progress { CONTINUE, PAUSED, STOPPED };
+
+struct walker {
+    const struct order *order;
+    struct myco_order_walk *walk;
+    unsigned count;
+    struct slot batch[BATCH_MAX];
+};
+
+/* Returns false if the callback ended the walk. */
+static bool visit_batch(struct walker *walker)
+{
+    unsigned count = walker->count;
+    walker->count = 0;
+    spend(&walker->walk->budget, (size_t)count * MYCO_ORDER_VISIT_COST);
+    prefetch_entries(walker->order, walker->batch, count);
+    for (unsigned i = 0; i < count; i++) {
+        struct myco_table_item item;
+        uint64_t ref = walker->batch[i].ref;
+        myco__entry_item(resolve(walker->order, ref), &item);
+        if (!walker->walk->visit(&item, (uint32_t)(ref >> SHARD_SHIFT), walker->walk->data))
+            return false;
+    }
+    return true;
+}
+
+static enum progress walk_leaf(
+    struct walker *walker, const struct node *leaf, unsigned from, unsigned to)
+{
+    struct myco_order_walk *walk = walker->walk;
+    const struct slot *slots = slots_of(leaf);
+    for (unsigned i = from; i < to; i++) {
+        struct slot slot = slots[walk->reverse ? to - 1 - (i - from) : i];
+        uint8_t mode = walk->modes[slot.ref >> SHARD_SHIFT];
+        walk->count += mode == MYCO_ORDER_COUNT;
+        if (mode != MYCO_ORDER_VISIT) continue;
+        walker->batch[walker->count++] = slot;
+        if (walker->count == BATCH_MAX && !visit_batch(walker)) return STOPPED;
+    }
+    spend(&walk->budget, from < to ? to - from : 0);
+    return CONTINUE;
+}
+
+/* The flags tell whether the range's bounds can lie within this node. */
+static enum progress walk_node(
+    struct walker *walker, const struct node *node, bool has_low, bool has_high)
+{
+    struct myco_order_walk *walk = walker->walk;
+    struct myco_slice low = myco_buf_as_slice(&walk->range->low);
+    struct myco_slice high = myco_buf_as_slice(&walk->range->high);
+    node_prefetch(node);
+    unsigned from = has_low ? search(walker->order, node, low, UINT64_MAX) - (node->level > 0) : 0;
+    unsigned to = has_high ? search(walker->order, node, high, UINT64_MAX) : node->count;
+    if (!node->level) return walk_leaf(walker, node, from, to);
+    for (unsigned i = from; i < to; i++) {
+        unsigned at = walk->reverse ? to - 1 - (i - from) : i;
+        if (!walk->budget && walk->reverse)
+            myco_key_range_before(walk->range, low_of(child_of(node, at + 1)));
+        else if (!walk->budget)
+            myco_key_range_from(walk->range, low_of(child_of(node, at)));
+        if (!walk->budget) return PAUSED;
+        enum progress progress =
+            walk_node(walker, child_of(node, at), has_low && at == from, has_high && at == to - 1);
+        if (progress != CONTINUE) return progress;
+    }
+    return CONTINUE;
+}
+
+bool myco_order_walk(const struct myco_table *table, struct myco_order_walk *walk)
+{
+    struct walker walker = {.order = table->order->order, .walk = walk};
+    MYCO_ASSERT(walk->budget > 0);
+    enum progress progress =
+        walk_node(&walker, walker.order->root, walk->range->low.size, walk->range->high.size);
+    return progress == STOPPED || !visit_batch(&walker) || progress == CONTINUE;
+}

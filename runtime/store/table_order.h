@@ -1,0 +1,44 @@
+/* An ordered index of the keys of several tables, which are a node's shards of one septum. Only the
+ * tables' writer uses it.
+ *
+ * A table joins an index, and its keys are then added in steps. From then on, the table updates the
+ * index when a key is added or deleted. When one of the tables is freed or cleared, the whole index
+ * is dropped, and the domain frees it in steps. */
+#ifndef MYCO_STORE_TABLE_ORDER_H
+#define MYCO_STORE_TABLE_ORDER_H
+
+#include "store/key_range.h"
+#include "store/table.h"
+
+/* Costs of the work that a budget pays for. The unit is one indexed key that a walk passes. */
+enum { MYCO_ORDER_VISIT_COST = 32, MYCO_ORDER_BUILD_COST = 256 };
+
+bool myco_order_has(const struct myco_table *table);
+/* Adds the table to the index of `sibling`. If `sibling` is NULL, creates an index for `shards`
+ * tables. */
+void myco_order_join(
+    struct myco_table *table, uint32_t shard, uint32_t shards, const struct myco_table *sibling);
+/* Indexes keys until *budget is spent. Returns true if all keys of the table are indexed. */
+bool myco_order_build(struct myco_table *table, size_t *budget);
+/* Returns the size of the index for the table that created it, and 0 for any other table. */
+size_t myco_order_bytes(const struct myco_table *table);
+
+/* What a walk does with the keys of a shard. Counting does not read the table. */
+enum myco_order_mode { MYCO_ORDER_SKIP, MYCO_ORDER_COUNT, MYCO_ORDER_VISIT };
+
+struct myco_order_walk {
+    struct myco_key_range *range;
+    bool reverse;
+    const uint8_t *modes; /* By shard. A shard that is not completely indexed must be skipped. */
+    size_t budget;        /* Greater than 0. The walk reduces it. */
+    uint64_t count;       /* The walk adds the keys that it counts. */
+    /* Also receives expired items. It must not write, and returns false to end the walk. */
+    bool (*visit)(const struct myco_table_item *item, uint32_t shard, void *data);
+    void *data;
+};
+
+/* Walks the index that the table belongs to. Returns false if the budget ran out, after narrowing
+ * the range to the keys that remain. */
+bool myco_order_walk(const struct myco_table *table, struct myco_order_walk *walk);
+
+#endif

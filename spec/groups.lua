@@ -283,6 +283,7 @@ return {
       { "scripts/bench/steady --seconds 2 strings jobs", report = "\nstrings [^\n]* m%a+\njobs [^\n]* m%a+\n" },
       { "scripts/bench/streams --rounds 1 --one 20 --many 500" },
       { "scripts/bench/swaps 20" },
+      { "scripts/bench/ordered 10000 1" },
       { "scripts/bench/table 1" },
       { "scripts/bench/transport 1 500" },
       { "scripts/bench/turns 4" },

@@ -19,7 +19,7 @@ local check_delete <const> = known("delete_septum", {}, { "timeout" }, {})
 local check_get <const> = known("get", { "fence", "version_min" }, { "timeout" })
 local check_del <const> = known("del", { "if_version", "fence" }, { "if_present", "timeout" }, {})
 local check_count <const> = known("count", {}, { "timeout" })
-local check_scan <const> = known("scan", {}, { "limit", "keys_only", "timeout" })
+local check_scan <const> = known("scan", { "from", "before", "sorted", "reverse" }, { "limit", "keys_only", "timeout" })
 
 --- A handle for a septum (a key-value bucket), as `mycel:septum()` returns it.
 ---@class myco.septum
@@ -336,6 +336,10 @@ end
 ---@field limit integer? Number of records per page. (default: 512)
 ---@field keys_only boolean? If true, the scan returns only the keys, without their values.
 ---@field timeout number|string? Timeout for each page.
+---@field from string? Selects this key and greater keys. It implies `sorted`.
+---@field before string? Selects the keys that are less than this key. It implies `sorted`.
+---@field sorted boolean? If true, keys are in ascending byte order across all shards.
+---@field reverse boolean? If true, keys are in descending order. It implies `sorted`.
 
 --- Returns one page of a prefix scan. The first result is a flat list with three elements per entry: key, value bytes
 --- and version. The second result is the cursor of the next page, or "" after the last page. The third result maps keys
@@ -350,13 +354,14 @@ end
 ---@return table<string, string>? types the types by key
 function Septum:page(prefix, cursor, options)
   check_scan(options)
-  local limit, keys_only = options and options.limit or PAGE_SIZE, options and options.keys_only or false
-  local timeout_ms = text.optional_ms(options, "timeout")
-  return task.await(core.scan, self.handle, prefix or "", cursor or "", limit, keys_only, timeout_ms)
+  options = options or {}
+  return task.await(core.scan, self.handle, prefix or "", cursor or "", options.limit or PAGE_SIZE,
+    options.keys_only or false, text.optional_ms(options, "timeout"), options.from or "", options.before or "",
+    options.sorted or false, options.reverse or false)
 end
 
 --- Iterates over the keys with a prefix: for key, value, version in septum:scan("u:") do … end. Entries are ordered by
---- shard, and then by key. Raises an error if a page cannot be read.
+--- shard, and then by key, unless the scan is `sorted`. Raises an error if a page cannot be read.
 ---@param prefix string? Selects the keys that start with this string. (default: all keys)
 ---@param options myco.scan.options? Options of the scan: see `scan.options`.
 ---@return fun(): string?, any, integer? next an iterator that yields each key with its value and version

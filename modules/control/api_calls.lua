@@ -85,7 +85,10 @@ return {
   { "GET", "/septa/:name", "septum" },
   { "PATCH", "/septa/:name", "septum alter" },
   { "DELETE", "/septa/:name", "septum delete" },
-  { "GET", "/septa/:septum/keys", "scan", most = "limit", only = { limit = true, cursor = true } },
+  {
+    "GET", "/septa/:septum/keys", "scan", most = "limit",
+    only = { limit = true, cursor = true, from = true, before = true, sorted = true, reverse = true },
+  },
   { "GET", "/septa/:septum/keys/*key", "get", only = { version = true } },
   { "PUT", "/septa/:septum/keys/*key", "put", only = { ttl = true, ["if-absent"] = true, ["if-version"] = true } },
   { "DELETE", "/septa/:septum/keys/*key", "del", only = { ["if-version"] = true } },

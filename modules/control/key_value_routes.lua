@@ -182,7 +182,10 @@ end
 local function page_of(septum, query, limit)
   local cursor, items, size = text.from_hex(query.after or ""), {}, 0
   if not cursor then return nil, "the parameter 'after' must be the `next` cursor of a previous page", "EINVAL" end
-  local options <const> = { keys_only = query.keys == "true" }
+  local options <const> = {
+    keys_only = query.keys == "true", from = query.from, before = query.before, sorted = query.sorted == "true",
+    reverse = query.reverse == "true",
+  }
   repeat
     options.limit = limit - #items
     local page, next_cursor, expires_ms = septum:page(query.prefix, cursor, options)

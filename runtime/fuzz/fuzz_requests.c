@@ -10,6 +10,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "core/client/batch.h"
+#include "core/serve/scan.h"
 #include "core/schedule/timed.h"
 #include "core/serve/key_update.h"
 #include "core/serve/serve.h"
@@ -276,7 +277,7 @@ static void stream_value(struct myco_buf *out, enum core_verb verb)
 }
 
 #define VERBS  7u
-#define OTHERS 8u
+#define OTHERS 9u
 
 static void timed_value(struct myco_buf *out)
 {
@@ -306,7 +307,7 @@ static void sample(struct myco_buf *out, unsigned n)
 {
     static const enum myco_request kinds[OTHERS] = {MYCO_REQUEST_PUT, MYCO_REQUEST_GET,
         MYCO_REQUEST_SCAN, MYCO_REQUEST_CHANGE, MYCO_REQUEST_MANY, MYCO_REQUEST_COMMIT,
-        MYCO_REQUEST_WATCH, MYCO_REQUEST_TIMED};
+        MYCO_REQUEST_WATCH, MYCO_REQUEST_TIMED, MYCO_REQUEST_RANGE};
     struct myco_buf value = {0};
     if (n < VERBS) {
         stream_value(&value, (enum core_verb)(CORE_VERB_APPEND + n));
@@ -316,6 +317,8 @@ static void sample(struct myco_buf *out, unsigned n)
         if (kind == MYCO_REQUEST_TIMED) timed_value(&value);
         if (kind == MYCO_REQUEST_CHANGE) changes_value(&value, false);
         if (kind == MYCO_REQUEST_MANY || kind == MYCO_REQUEST_COMMIT) changes_value(&value, true);
+        if (kind == MYCO_REQUEST_RANGE)
+            myco_buf_u8(&value, CORE_RANGE_REVERSE), myco_buf_str(&value, "z"), myco_buf_u16(&value, 0);
         if (kind == MYCO_REQUEST_WATCH)
             myco_buf_u64(&value, 0), myco_buf_u64(&value, 0), myco_buf_u32(&value, 100);
         put_request(out, kind, kind == MYCO_REQUEST_TIMED ? 2 : 1, "key", &value);

@@ -7,6 +7,7 @@ static const struct sim_actor *const actors[] = {
     &sim_changes_actor,
     &sim_containers_actor,
     &sim_collections_actor,
+    &sim_scans_actor,
     &sim_cache_actor,
     &sim_nearby_actor,
     &sim_deletion_actor,

@@ -22,7 +22,7 @@ struct sim_reshard {
 };
 
 static const char *const names[] = {
-    "registers", "registers", "changes", "fenced", "containers", "nearby", "cache"};
+    "registers", "registers", "changes", "fenced", "containers", "nearby", "cache", "scans"};
 
 static bool is_calm(const struct sim_reshard *reshard)
 {

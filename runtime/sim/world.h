@@ -14,6 +14,7 @@
  *   cache.c      those who use a cache; events.c those who publish, listen and campaign
  *   containers.c those who use hashes and lists, by their elements
  *   collections.c Redis transactions that edit, rename and copy collections
+ *   scans.c       scans by range and in sorted order, and counts
  *   near_cache.c     those who read from copies and near caches what they wrote
  *   deletion.c   those who delete a septum while others write to it, and make it anew
  *   stream_buffer.c     those who append batches, and let go what they have read
@@ -98,6 +99,7 @@ struct sim_world {
     struct sim_changes *changes;
     struct sim_containers *containers;
     struct sim_collections *collections;
+    struct sim_scans *scans;
     struct sim_cache *cache;
     struct sim_nearby *nearby;
     struct sim_deletion *deletion;
@@ -145,7 +147,7 @@ extern const struct sim_actor sim_acts_actor, sim_buffer_actor, sim_cache_actor,
     sim_chronicle_actor, sim_clients_actor, sim_collections_actor, sim_containers_actor,
     sim_deletion_actor, sim_disks_actor, sim_events_actor, sim_fence_actor, sim_latency_actor,
     sim_locks_actor, sim_nearby_actor, sim_policy_actor, sim_producer_actor, sim_streams_actor,
-    sim_reshard_actor, sim_timed_actor, sim_topology_actor, sim_voters_actor;
+    sim_reshard_actor, sim_scans_actor, sim_timed_actor, sim_topology_actor, sim_voters_actor;
 
 struct sim_outcome {
     bool ok;

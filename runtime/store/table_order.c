@@ -18,7 +18,7 @@
 #define MERGED_MAX      72 /* More slots than this are divided between two nodes. */
 #define SLOTS_STEP      8
 #define MALLOC_OVERHEAD 16
-#define BATCH_MAX       32 /* Entries that a walk loads from memory at the same time. */
+#define BATCH_MAX       64 /* Entries that a walk loads from memory at the same time. */
 
 /* The reference in a leaf: | shard 12 | copied 1 | fingerprint, or pointer to a key_copy 51 | */
 #define SHARD_SHIFT 52
@@ -85,23 +85,27 @@ static const struct myco__bucket *home_of(const struct order *order, uint64_t re
     return myco__index_home(index, index->bucket_count, ref);
 }
 
-/* Returns an entry other than `except` that has the reference's tag, or NULL. If `exact` is true,
- * the whole fingerprint must match. */
+static unsigned match_tag(const struct myco__bucket *bucket, uint64_t ref)
+{
+    return myco__bucket_match(bucket, (uint16_t)(ref >> BUCKET_BITS));
+}
+
+/* Returns an entry other than `except` that has the reference's fingerprint, or NULL. */
 static const struct myco__entry *find_entry(
-    const struct myco__bucket *bucket, uint64_t ref, const struct myco__entry *except, bool exact)
+    const struct myco__bucket *bucket, uint64_t ref, const struct myco__entry *except)
 {
     for (; bucket; bucket = bucket->next) {
-        unsigned match = myco__bucket_match(bucket, (uint16_t)(ref >> BUCKET_BITS));
-        for (; match; match &= match - 1) {
+        for (unsigned match = match_tag(bucket, ref); match; match &= match - 1) {
             const struct myco__entry *entry = myco__slot_entry(bucket->slots[__builtin_ctz(match)]);
             if (!entry || entry == except) continue;
-            if (!exact || fingerprint(myco__index_hash(entry_key(entry))) == (ref & (COPIED - 1)))
+            if (fingerprint(myco__index_hash(entry_key(entry))) == (ref & (COPIED - 1)))
                 return entry;
         }
     }
     return NULL;
 }
 
+/* Usually only one entry of the bucket has the tag, and then the entry is not read. */
 static const struct myco__entry *resolve(const struct order *order, uint64_t ref)
 {
     if (ref & COPIED) {
@@ -111,8 +115,14 @@ static const struct myco__entry *resolve(const struct order *order, uint64_t ref
         return myco__index_find(table, key, myco__index_hash(key)).entry;
     }
     const struct myco__bucket *home = home_of(order, ref);
-    const struct myco__entry *entry = find_entry(home, ref, NULL, false);
-    return find_entry(home, ref, entry, false) ? find_entry(home, ref, NULL, true) : entry;
+    const struct myco__entry *entry = NULL;
+    for (const struct myco__bucket *bucket = home; bucket; bucket = bucket->next) {
+        unsigned match = match_tag(bucket, ref);
+        if (!match) continue;
+        if (entry || match & (match - 1)) return find_entry(home, ref, NULL);
+        entry = myco__slot_entry(bucket->slots[__builtin_ctz(match)]);
+    }
+    return entry;
 }
 
 static uint64_t copy_key(const struct myco__order_member *member, struct myco_slice key)
@@ -193,16 +203,17 @@ static struct node *node_resize(struct order *order, struct node *node, unsigned
     return myco_realloc(node, node_size(node->bytes_size, capacity));
 }
 
-/* Starts to load the entries, so that their cache misses overlap. */
-static void prefetch_entries(const struct order *order, const struct slot *slots, unsigned count)
+/* Works in phases, so that the cache misses of all slots overlap. */
+static void resolve_all(const struct order *order, const struct slot *slots, unsigned count,
+    const struct myco__entry **entries)
 {
     const struct myco__bucket *homes[SLOTS_MAX];
     for (unsigned i = 0; i < count; i++) __builtin_prefetch(homes[i] = home_of(order, slots[i].ref));
+    for (unsigned i = 0; i < count; i++) __builtin_prefetch(homes[i]->next);
     for (unsigned i = 0; i < count; i++) {
-        const uint8_t *entry = (const uint8_t *)find_entry(homes[i], slots[i].ref, NULL, false);
-        if (!entry) continue;
-        __builtin_prefetch(entry);
-        __builtin_prefetch(entry + 48);
+        entries[i] = resolve(order, slots[i].ref);
+        __builtin_prefetch(entries[i]);
+        __builtin_prefetch((const uint8_t *)entries[i] + 40);
     }
 }
 
@@ -236,9 +247,11 @@ static struct node *node_new(struct order *order, struct contents from)
     struct slot *slots = slots_of(node);
     for (unsigned i = 0; i < from.count; i++) slots[i] = from.slots[i];
     if (prefix.size == from.prefix_size) return node;
-    if (!from.level) prefetch_entries(order, slots, from.count);
+    const struct myco__entry *entries[SLOTS_MAX];
+    if (!from.level) resolve_all(order, slots, from.count, entries);
     for (unsigned i = first; i < from.count; i++)
-        slots[i].head = head_of(key_of(order, from.level, slots[i].ref), prefix.size);
+        slots[i].head =
+            head_of(from.level ? low_of(child_of(node, i)) : entry_key(entries[i]), prefix.size);
     return node;
 }
 
@@ -390,7 +403,7 @@ static void add_entry(
     struct order *order = member->order;
     struct myco_slice key = entry_key(entry);
     uint64_t ref = make_ref(member, fingerprint(hash));
-    const struct myco__entry *collision = find_entry(home_of(order, ref), ref, entry, true);
+    const struct myco__entry *collision = find_entry(home_of(order, ref), ref, entry);
     if (collision) {
         disambiguate(member, entry_key(collision), ref);
         ref = copy_key(member, key);
@@ -534,11 +547,12 @@ static bool visit_batch(struct walker *walker)
     unsigned count = walker->count;
     walker->count = 0;
     spend(&walker->walk->budget, (size_t)count * MYCO_ORDER_VISIT_COST);
-    prefetch_entries(walker->order, walker->batch, count);
+    const struct myco__entry *entries[BATCH_MAX];
+    resolve_all(walker->order, walker->batch, count, entries);
     for (unsigned i = 0; i < count; i++) {
         struct myco_table_item item;
         uint64_t ref = walker->batch[i].ref;
-        myco__entry_item(resolve(walker->order, ref), &item);
+        myco__entry_item(entries[i], &item);
         if (!walker->walk->visit(&item, (uint32_t)(ref >> SHARD_SHIFT), walker->walk->data))
             return false;
     }

@@ -159,13 +159,20 @@ local function emit_page(context, septum, page, expires_ms, types)
   return #page // 3, size
 end
 
+-- The flags that select a range and an order. They have the same names as the options of septum:page().
+local function order_of(flags)
+  return { from = flags.from, before = flags.before, sorted = flags.sorted, reverse = flags.reverse }
+end
+
 local function scan_part(context, args, flags)
   local septum, message, code = open(context, args)
   if not septum then return nil, message, code end
   local left, size, cursor = math.max(flags.limit or SCAN_LIMIT, 1), 0, text.from_hex(flags.cursor or "")
   if not cursor then return nil, "--cursor: invalid cursor; use one that `pulse scan` printed", "EINVAL" end
+  local options <const> = order_of(flags)
   repeat
-    local page, next_cursor, expires_ms, types = septum:page(args.prefix, cursor, { limit = math.min(SCAN_PAGE, left) })
+    options.limit = math.min(SCAN_PAGE, left)
+    local page, next_cursor, expires_ms, types = septum:page(args.prefix, cursor, options)
     if not page then return nil, next_cursor, expires_ms end
     local page_count, page_size = emit_page(context, septum, page, expires_ms, types)
     left, size, cursor = left - page_count, size + page_size, next_cursor
@@ -174,17 +181,18 @@ local function scan_part(context, args, flags)
 end
 
 -- Asks for keys from a cursor on; the next one, nil at the end.
-local function ask_part(context, args, cursor, limit, each)
-  local request = { op = "command", name = "scan", args = args, flags = { cursor = cursor, limit = limit }, limit = 60 }
+local function ask_part(context, args, flags, cursor, limit, each)
+  local request = { op = "command", name = "scan", args = args, flags = order_of(flags), limit = 60 }
+  request.flags.cursor, request.flags.limit = cursor, limit
   local reply, message, code = context.client:request(request, function(part) each(part.item) end)
   if not reply then return nil, message, code end
   return true, reply.result.cursor
 end
 
 -- Behind the last key that was shown there may be hyphae without any.
-local function is_more(context, args, cursor)
+local function is_more(context, args, flags, cursor)
   local found = false
-  local ok, message, code = ask_part(context, args, cursor, 1, function() found = true end)
+  local ok, message, code = ask_part(context, args, flags, cursor, 1, function() found = true end)
   if not ok then return nil, message, code end
   return found
 end
@@ -193,7 +201,7 @@ local function scan(context, args, flags)
   local left = flags.all and math.huge or math.max(flags.limit or SCAN_LIMIT, 1)
   local cursor = flags.cursor or flags.all and "" or nil -- "": a node that knows none refuses, and does not end early
   repeat
-    local ok, next_cursor, code = ask_part(context, args, cursor, math.min(left, SCAN_LIMIT), function(item)
+    local ok, next_cursor, code = ask_part(context, args, flags, cursor, math.min(left, SCAN_LIMIT), function(item)
       left = left - 1
       context.emit(item)
     end)
@@ -201,7 +209,7 @@ local function scan(context, args, flags)
     cursor = next_cursor
   until left <= 0 or not cursor
   if not cursor then return { items = true } end
-  local more, message, code = is_more(context, args, cursor)
+  local more, message, code = is_more(context, args, flags, cursor)
   if more == nil then return nil, message, code end
   if more then
     local note = ("there are more keys: continue with --cursor %s, or use --all"):format(cursor)
@@ -289,6 +297,10 @@ sorted set has "type". `pulse load` accepts these lines.]],
       json = JSON, limit = { "N", "Maximum number of keys to print. (default: 1000)", integer = true },
       cursor = { "CURSOR", "Continue from the cursor that an earlier scan printed." },
       all = { false, "Print all keys, without a limit." },
+      from = { "KEY", "Print only this key and greater keys. Implies --sorted." },
+      before = { "KEY", "Print only the keys that are less than this key. Implies --sorted." },
+      sorted = { false, "Sort the keys across all shards, in ascending byte order." },
+      reverse = { false, "Sort the keys in descending order." },
     },
     client = scan, run = scan_part,
   },

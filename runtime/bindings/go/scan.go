@@ -19,12 +19,38 @@ func (b *Bucket) Count(ctx context.Context, prefix string) (int64, error) {
 // Scan iterates over the keys that start with prefix, ordered by shard and then by key. The scan is
 // not a snapshot. It stops after yielding an error.
 func (b *Bucket) Scan(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
+	return b.ScanWith(ctx, ScanOptions{Prefix: prefix})
+}
+
+// ScanOptions select the keys of [Bucket.ScanWith] and their order. Start, End and Reverse imply Sorted.
+type ScanOptions struct {
+	Prefix   string // Selects the keys that start with this string.
+	Start    string // If it is not empty, selects this key and greater keys.
+	End      string // If it is not empty, selects the keys that are less than this key.
+	Sorted   bool   // Sorts the keys across all shards, in ascending byte order.
+	Reverse  bool   // Sorts the keys in descending order.
+	KeysOnly bool   // Omits the values.
+	PageSize int    // The number of keys to fetch at a time, up to 10,000. Zero means 1,000.
+}
+
+// ScanWith is like [Bucket.Scan], with options for key ranges and sorted results.
+func (b *Bucket) ScanWith(ctx context.Context, options ScanOptions) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
 		var cursor []byte
 		for {
 			e, err := b.node.read(ctx, func(a *arguments) C.int {
-				return C.myco_scan_async(b.c, a.text(prefix), a.bytes(cursor), 0, false, a.timeout(ctx),
-					C.myco_page_cb(C.mygo_on_entries), a.data)
+				return C.myco_scan_with_async(b.c, &C.struct_myco_scan_options{
+					size:       C.sizeof_struct_myco_scan_options,
+					prefix:     a.text(options.Prefix),
+					start:      a.text(options.Start),
+					end:        a.text(options.End),
+					limit:      a.count("PageSize", options.PageSize),
+					timeout_ms: a.timeout(ctx),
+					keys_only:  C.bool(options.KeysOnly),
+					sorted:     C.bool(options.Sorted),
+					reverse:    C.bool(options.Reverse),
+					cursor:     a.bytes(cursor),
+				}, C.myco_page_cb(C.mygo_on_entries), a.data)
 			})
 			if err != nil {
 				yield(Entry{}, err)

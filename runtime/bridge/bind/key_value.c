@@ -259,19 +259,25 @@ static void on_page(const struct myco_page *page, void *data)
     myco__call_finish(data, push_page, page);
 }
 
-/* scan(septum, prefix, cursor, limit, keys_only, timeout_ms, callback): a page; cursor "" ends. */
+/* scan(septum, prefix, cursor, limit, keys_only, timeout_ms, start, end, sorted, reverse,
+ * callback): a page; cursor "" ends. */
 static int mycel_scan(lua_State *L)
 {
     struct myco_septum *septum = myco__check_septum(L, 1);
-    struct myco_slice prefix = myco__check_slice(L, 2), cursor = myco__check_slice(L, 3);
     lua_Integer limit = luaL_checkinteger(L, 4);
     luaL_argcheck(L, limit >= 1 && limit <= 100000, 4, "the scan limit must be from 1 to 100000");
-    bool keys_only = lua_toboolean(L, 5);
-    unsigned timeout_ms = myco__optional_ms(L, 6);
-    struct myco__call *call = myco__call_new(L, 7);
-    int status = myco_scan_async(
-        septum, prefix, cursor, (unsigned)limit, keys_only, timeout_ms, on_page, call);
-    return myco__started(L, status, call);
+    struct myco_scan_options options = {.size = sizeof options,
+        .prefix = myco__check_slice(L, 2),
+        .cursor = myco__check_slice(L, 3),
+        .limit = (unsigned)limit,
+        .keys_only = lua_toboolean(L, 5),
+        .timeout_ms = myco__optional_ms(L, 6),
+        .start = myco__check_slice(L, 7),
+        .end = myco__check_slice(L, 8),
+        .sorted = lua_toboolean(L, 9),
+        .reverse = lua_toboolean(L, 10)};
+    struct myco__call *call = myco__call_new(L, 11);
+    return myco__started(L, myco_scan_with_async(septum, &options, on_page, call), call);
 }
 
 /* hypha_of(septum, key): its number. */

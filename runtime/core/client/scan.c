@@ -29,7 +29,6 @@ enum mode { COUNT, SORTED, PROBE, BY_SHARD };
 struct item {
     struct myco_scan_item found;
     uint64_t expires_in_ms;
-    uint32_t position; /* In the order of arrival. */
     uint16_t shard;
     uint8_t type;
 };
@@ -167,13 +166,13 @@ static void read_page(struct request *request, struct myco_slice page)
     if (count) scan->items = myco_realloc(scan->items, (scan->count + count) * sizeof *scan->items);
     for (; count > 0; count--, scan->count++) {
         struct item *item = &scan->items[scan->count];
-        item->position = (uint32_t)scan->count;
         item->found.key = last = myco_read_slice(&in);
         item->found.value = myco_read_slice(&in);
         item->found.version = myco_read_u64(&in);
         item->expires_in_ms = flags & CORE_SCAN_EXPIRIES ? myco_read_u64(&in) : 0;
         item->type = flags & CORE_SCAN_TYPES ? myco_read_u8(&in) : 0;
         item->shard = flags & CORE_SCAN_SHARDS ? myco_read_u16(&in) : 0;
+        in.bad |= item->shard >= scan->shard_count;
     }
     if (!myco_read_done(&in)) set_error(scan, MYCO_EPROTO, MALFORMED);
     scan->bytes += page.size;
@@ -193,11 +192,17 @@ static int by_key_descending(const void *a, const void *b)
     return by_key(b, a);
 }
 
-/* The keys of one shard arrive in order. */
-static int by_shard(const void *a, const void *b)
+/* A counting sort. It is stable, and the keys of each shard have arrived in order. */
+static void sort_by_shard(struct scan *scan)
 {
-    const struct item *x = a, *y = b;
-    return x->shard != y->shard ? x->shard - y->shard : (int)x->position - (int)y->position;
+    uint32_t *starts = myco_alloc((scan->shard_count + 1) * sizeof *starts);
+    struct item *sorted = myco_realloc(NULL, scan->count * sizeof *sorted);
+    for (size_t i = 0; i < scan->count; i++) starts[scan->items[i].shard + 1]++;
+    for (uint32_t i = 1; i < scan->shard_count; i++) starts[i] += starts[i - 1];
+    for (size_t i = 0; i < scan->count; i++) sorted[starts[scan->items[i].shard]++] = scan->items[i];
+    myco_free(scan->items);
+    myco_free(starts);
+    scan->items = sorted;
 }
 
 /* Sorts the items of all nodes, and keeps those that form the page. */
@@ -206,10 +211,11 @@ static void merge(struct scan *scan)
     size_t count = 0, bytes = 0;
     scan->shard = scan->shard_count;
     if (!scan->count) return;
-    qsort(scan->items, scan->count, sizeof *scan->items,
-        scan->mode == PROBE ? by_shard
-        : scan->reverse     ? by_key_descending
-                            : by_key);
+    if (scan->mode == PROBE)
+        sort_by_shard(scan);
+    else if (scan->requests->next)
+        qsort(scan->items, scan->count, sizeof *scan->items,
+            scan->reverse ? by_key_descending : by_key);
     for (; count < scan->count && count < scan->limit && bytes < SCAN_BYTES_MAX; count++) {
         const struct myco_scan_item *found = &scan->items[count].found;
         if (scan->more && is_beyond(scan, found->key, scan->bound)) break;

@@ -8,25 +8,21 @@
 #include "core/shards/replicas.h"
 #include "store/container.h"
 
+#define PAGE_BYTES_MIN 4096 /* Reserved at first, to save reallocations. */
 #define PAGE_BYTES_MAX (512u * 1024)
 #define HEADER_SIZE    5
 #define KEYS_ONLY      0x100 /* A query's flags are those of its page, and this one. */
 
 static void begin_page(struct myco_buf *page)
 {
-    if (!page->size) myco_buf_bytes(page, (uint8_t[HEADER_SIZE]){0}, HEADER_SIZE);
+    if (!page->size && myco_buf_reserve(page, PAGE_BYTES_MIN)) page->size = HEADER_SIZE;
 }
 
 static int write_value(const struct core_pass *pass, struct myco_table_item item)
 {
     struct myco_buf plain = {0};
-    int rc = 0;
-    if (pass->query.flags & KEYS_ONLY)
-        item.value.size = 0;
-    else if (item.container)
-        rc = core_flatten(&item, &plain);
-    else
-        rc = core_load_value(&pass->septum->options, item.value, &plain, &item.value);
+    int rc = item.container ? core_flatten(&item, &plain)
+                            : core_load_value(&pass->septum->options, item.value, &plain, &item.value);
     if (!rc) myco_buf_slice(&pass->reply->value, item.value);
     myco_buf_free(&plain);
     return rc;
@@ -58,7 +54,10 @@ static bool add_to_page(
     if (reply->count && page->size + item->key.size + size > PAGE_BYTES_MAX) return false;
     begin_page(page);
     myco_buf_slice(page, item->key);
-    rc = write_value(pass, *item);
+    if (flags & KEYS_ONLY)
+        myco_buf_u32(page, 0);
+    else
+        rc = write_value(pass, *item);
     if (rc) return fail(reply, rc);
     myco_buf_u64(page, item->version);
     if (flags & CORE_SCAN_EXPIRIES)

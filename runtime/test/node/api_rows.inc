@@ -85,6 +85,8 @@ CALL(myco_count_prefix, 0, SEPTUM, KEY, OUT(number), ERR)
 CALL(myco_count_prefix_async, 0, SEPTUM, KEY, 0, DONE(on_result), DATA)
 CALL(myco_scan, 0, SEPTUM, EMPTY, EMPTY, 0, false, 0, OUT(page), ERR)
 CALL(myco_scan_async, 0, SEPTUM, EMPTY, EMPTY, 0, false, 0, AWAIT(on_page), DATA)
+CALL(myco_scan_with, 0, SEPTUM, NULL, OUT(page), ERR)
+CALL(myco_scan_with_async, 0, SEPTUM, NULL, AWAIT(on_page), DATA)
 CHECK(myco_page_release, (myco_page_release(OUT(page)), true))
 
 /* Changes and watches */

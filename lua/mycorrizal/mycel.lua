@@ -19,7 +19,7 @@ local check_delete <const> = known("delete_septum", {}, { "timeout" }, {})
 local check_get <const> = known("get", { "fence", "version_min" }, { "timeout" })
 local check_del <const> = known("del", { "if_version", "fence" }, { "if_present", "timeout" }, {})
 local check_count <const> = known("count", {}, { "timeout" })
-local check_scan <const> = known("scan", { "from", "before", "sorted", "reverse" }, { "limit", "keys_only", "timeout" })
+local check_scan <const> = known("scan", { "start", "stop", "sorted", "reverse" }, { "limit", "keys_only", "timeout" })
 
 --- A handle for a septum (a key-value bucket), as `mycel:septum()` returns it.
 ---@class myco.septum
@@ -336,8 +336,8 @@ end
 ---@field limit integer? Number of records per page. (default: 512)
 ---@field keys_only boolean? If true, the scan returns only the keys, without their values.
 ---@field timeout number|string? Timeout for each page.
----@field from string? Selects this key and greater keys. It implies `sorted`.
----@field before string? Selects the keys that are less than this key. It implies `sorted`.
+---@field start string? Selects this key and greater keys. It implies `sorted`.
+---@field stop string? Selects the keys that are less than this key. It implies `sorted`.
 ---@field sorted boolean? If true, keys are in ascending byte order across all shards.
 ---@field reverse boolean? If true, keys are in descending order. It implies `sorted`.
 
@@ -356,7 +356,7 @@ function Septum:page(prefix, cursor, options)
   check_scan(options)
   options = options or {}
   return task.await(core.scan, self.handle, prefix or "", cursor or "", options.limit or PAGE_SIZE,
-    options.keys_only or false, text.optional_ms(options, "timeout"), options.from or "", options.before or "",
+    options.keys_only or false, text.optional_ms(options, "timeout"), options.start or "", options.stop or "",
     options.sorted or false, options.reverse or false)
 end
 

@@ -87,7 +87,7 @@ return {
   { "DELETE", "/septa/:name", "septum delete" },
   {
     "GET", "/septa/:septum/keys", "scan", most = "limit",
-    only = { limit = true, cursor = true, from = true, before = true, sorted = true, reverse = true },
+    only = { limit = true, cursor = true, start = true, stop = true, sorted = true, reverse = true },
   },
   { "GET", "/septa/:septum/keys/*key", "get", only = { version = true } },
   { "PUT", "/septa/:septum/keys/*key", "put", only = { ttl = true, ["if-absent"] = true, ["if-version"] = true } },

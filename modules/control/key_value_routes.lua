@@ -183,7 +183,7 @@ local function page_of(septum, query, limit)
   local cursor, items, size = text.from_hex(query.after or ""), {}, 0
   if not cursor then return nil, "the parameter 'after' must be the `next` cursor of a previous page", "EINVAL" end
   local options <const> = {
-    keys_only = query.keys == "true", from = query.from, before = query.before, sorted = query.sorted == "true",
+    keys_only = query.keys == "true", start = query.start, stop = query.stop, sorted = query.sorted == "true",
     reverse = query.reverse == "true",
   }
   repeat

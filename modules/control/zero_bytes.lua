@@ -5,7 +5,7 @@ local M <const> = {}
 
 local BINARY <const> = {
   key = true, keys = true, prefix = true, value = true, data = true, change = true, headers = true, record = true,
-  edit = true, given = true, path = true, file = true, password = true,
+  edit = true, given = true, path = true, file = true, password = true, start = true, stop = true,
 }
 
 local function has_zero(value)

@@ -10,9 +10,9 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "core/client/batch.h"
-#include "core/serve/scan.h"
 #include "core/schedule/timed.h"
 #include "core/serve/key_update.h"
+#include "core/serve/scan.h"
 #include "core/serve/serve.h"
 #include "core/stream/stream.h"
 #include "env/sim/sim.h"
@@ -318,7 +318,8 @@ static void sample(struct myco_buf *out, unsigned n)
         if (kind == MYCO_REQUEST_CHANGE) changes_value(&value, false);
         if (kind == MYCO_REQUEST_MANY || kind == MYCO_REQUEST_COMMIT) changes_value(&value, true);
         if (kind == MYCO_REQUEST_RANGE)
-            myco_buf_u8(&value, CORE_RANGE_REVERSE), myco_buf_str(&value, "z"), myco_buf_u16(&value, 0);
+            myco_buf_u8(&value, CORE_RANGE_REVERSE), myco_buf_str(&value, "z"),
+                myco_buf_u16(&value, 0);
         if (kind == MYCO_REQUEST_WATCH)
             myco_buf_u64(&value, 0), myco_buf_u64(&value, 0), myco_buf_u32(&value, 100);
         put_request(out, kind, kind == MYCO_REQUEST_TIMED ? 2 : 1, "key", &value);

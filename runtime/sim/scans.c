@@ -80,8 +80,9 @@ static void check_item(struct sim_scans *self, const struct myco_scan_item *item
     unsigned key = self->from;
     while (key < self->to && myco_key_compare(key_of(key, text), item->key)) key++;
     if (key == self->to || self->seen[key] || myco_key_compare(item->key, item->value)) {
-        sim_violated(self->world, "a scan returned '%.*s' twice, out of range or with a wrong value",
-            (int)item->key.size, (const char *)item->key.data);
+        sim_violated(self->world,
+            "a scan returned '%.*s' twice, out of range or with a wrong value", (int)item->key.size,
+            (const char *)item->key.data);
         return;
     }
     if (self->options.sorted && self->last < KEYS && (key < self->last) != self->options.reverse)

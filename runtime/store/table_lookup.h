@@ -130,7 +130,7 @@ struct myco_table { /* under 300 bytes: there are 64 in a namespace */
     uint64_t sweep_at;     /* bucket */
     uint32_t clock, noise; /* of hints */
     bool hinted, contained;
-    uint32_t expiring_hashes; /* hashes in which some field has a TTL */
+    uint32_t expiring_hashes;         /* hashes in which some field has a TTL */
     struct myco__order_member *order; /* NULL unless it has an ordered index (table_order.h) */
     struct myco__index index;
 };

@@ -45,7 +45,7 @@ struct key_copy {
 struct myco__order_member {
     struct order *order;
     struct myco_table *table; /* NULL until the shard joins. */
-    uint64_t cursor; /* Keys before this position of myco_table_walk() are indexed. */
+    uint64_t cursor;          /* Keys before this position of myco_table_walk() are indexed. */
     bool complete, is_creator;
 };
 
@@ -61,7 +61,8 @@ struct order {
 /* The bits of the hash that select the bucket, and the tag. */
 static uint64_t fingerprint(uint64_t hash)
 {
-    return (hash & ((UINT64_C(1) << BUCKET_BITS) - 1)) | (uint64_t)myco__tag_of(hash) << BUCKET_BITS;
+    return (hash & ((UINT64_C(1) << BUCKET_BITS) - 1)) | (uint64_t)myco__tag_of(hash)
+                                                             << BUCKET_BITS;
 }
 
 static uint64_t make_ref(const struct myco__order_member *member, uint64_t payload)
@@ -208,7 +209,8 @@ static void resolve_all(const struct order *order, const struct slot *slots, uns
     const struct myco__entry **entries)
 {
     const struct myco__bucket *homes[SLOTS_MAX];
-    for (unsigned i = 0; i < count; i++) __builtin_prefetch(homes[i] = home_of(order, slots[i].ref));
+    for (unsigned i = 0; i < count; i++)
+        __builtin_prefetch(homes[i] = home_of(order, slots[i].ref));
     for (unsigned i = 0; i < count; i++) __builtin_prefetch(homes[i]->next);
     for (unsigned i = 0; i < count; i++) {
         entries[i] = resolve(order, slots[i].ref);
@@ -276,7 +278,8 @@ static unsigned search(
 {
     const struct slot *slots = slots_of(node);
     unsigned low = node->level > 0, high = node->count;
-    struct myco_slice start = {key.data, key.size < node->prefix_size ? key.size : node->prefix_size};
+    struct myco_slice start = {
+        key.data, key.size < node->prefix_size ? key.size : node->prefix_size};
     int side = myco_key_compare(start, prefix_of(node));
     if (side || low == high) return side < 0 ? low : high;
     uint32_t head = head_of(key, node->prefix_size);
@@ -371,7 +374,8 @@ static struct node *rebalance(struct order *order, struct node *node, unsigned a
     return added ? insert_slot(order, node, at + 1, low_of(added), (uintptr_t)added) : node;
 }
 
-static struct node *erase(struct order *order, struct node *node, struct myco_slice key, uint64_t own)
+static struct node *erase(
+    struct order *order, struct node *node, struct myco_slice key, uint64_t own)
 {
     if (!node->level) node_prefetch(node);
     unsigned at = search(order, node, key, own);

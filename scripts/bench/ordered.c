@@ -30,7 +30,8 @@ static double resident_bytes(void)
 {
     long pages, resident;
     FILE *file = fopen("/proc/self/statm", "r");
-    if (!file || fscanf(file, "%ld %ld", &pages, &resident) != 2) fail("cannot read the memory usage");
+    if (!file || fscanf(file, "%ld %ld", &pages, &resident) != 2)
+        fail("cannot read the memory usage");
     fclose(file);
     return (double)resident * (double)sysconf(_SC_PAGESIZE);
 }
@@ -44,7 +45,8 @@ static double put(struct cache *cache, uint32_t count, bool is_new, bool is_batc
     for (uint32_t done = 0; done < count; done += BATCH) {
         for (unsigned i = 0; i < BATCH; i++) {
             uint32_t number = is_new ? cache->keys++ : cache->overwritten++ % cache->keys;
-            snprintf(keys[i], KEY_SIZE, "user:%016llx", (unsigned long long)myco_hash_mix(number, 1));
+            snprintf(
+                keys[i], KEY_SIZE, "user:%016llx", (unsigned long long)myco_hash_mix(number, 1));
             puts[i] = (struct myco_change){.kind = MYCO_CHANGE_PUT,
                 .key = myco_str(keys[i]),
                 .value = myco_bytes(value, sizeof value)};
@@ -58,7 +60,8 @@ static double put(struct cache *cache, uint32_t count, bool is_new, bool is_batc
     return total_ns / count;
 }
 
-static void compare(struct cache caches[2], int rounds, const char *what, bool is_new, bool is_batched)
+static void compare(
+    struct cache caches[2], int rounds, const char *what, bool is_new, bool is_batched)
 {
     double plain[ROUNDS_MAX], extra[ROUNDS_MAX];
     uint32_t count = (is_batched ? 20 : 5) * BATCH;
@@ -67,7 +70,8 @@ static void compare(struct cache caches[2], int rounds, const char *what, bool i
         plain[round] = put(&caches[0], count, is_new, is_batched);
         extra[round] = (put(&caches[1], count, is_new, is_batched) / plain[round] - 1) * 100;
     }
-    snprintf(text, sizeof text, "%s (%.0f ns without the index)", what, median(plain, (size_t)rounds));
+    snprintf(
+        text, sizeof text, "%s (%.0f ns without the index)", what, median(plain, (size_t)rounds));
     goal(text, median(extra, (size_t)rounds), "% more", 25);
 }
 
@@ -83,7 +87,8 @@ int main(int argc, char **argv)
         check(myco_septum(node, i ? "scanned" : "plain", "kind=cache", &caches[i].septum, &err));
         put(&caches[i], (uint32_t)keys, true, true);
     }
-    struct myco_scan_options first = {sizeof first, .limit = 1, .timeout_ms = 600000, .sorted = true};
+    struct myco_scan_options first = {
+        sizeof first, .limit = 1, .timeout_ms = 600000, .sorted = true};
     double before = resident_bytes(), start_ns = process_ns();
     check(myco_scan_with(caches[1].septum, &first, &page, &err));
     myco_page_release(&page);

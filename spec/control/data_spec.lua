@@ -89,6 +89,20 @@ describe("data over HTTP", function()
     assert.equal(400, (put("/values/carts/session?ttl=soon", "x")))
   end)
 
+  it("comes sorted, in reverse and by range", function()
+    for i = 1, 5 do assert.equal(200, (put("/values/carts/range" .. i, "x"))) end
+    local function keys(path)
+      local body, found = json.decode((select(2, ask(path)))), {}
+      for i, item in ipairs(body.items or body) do found[i] = item.key:sub(-1) end
+      return table.concat(found), body.next
+    end
+    assert.equal("12345", (keys "/values/carts?prefix=range&sorted=true"))
+    assert.equal("34", (keys "/values/carts?start=range2%00&stop=range5"))
+    local first, after = keys "/values/carts?prefix=range&reverse=true&limit=3"
+    assert.same({ "543", "21" }, { first, (keys("/values/carts?prefix=range&reverse=true&after=" .. after)) })
+    assert.equal("432", (keys "/septa/carts/keys?start=range2&stop=range5&reverse=true"))
+  end)
+
   it("comes page by page", function()
     for i = 1, 7 do assert.equal(200, (put("/values/carts/page" .. i, "x"))) end
     local seen, count, after = {}, 0, ""

@@ -63,6 +63,8 @@ describe("a rolling upgrade", function()
     assert.same({ "b", "c" }, lacking)
     upgrade("b")
     assert.is_false((active("a")))
+    assert.equal(0, cluster:pulse("b", "scan", "orders", "k").status)
+    assert.matches("older version", cluster:pulse("b", "scan", "orders", "--sorted").err)
     upgrade("c")
     helper.wait_until("the feature to be active", 30, function() return active("a") and active("c") end)
 

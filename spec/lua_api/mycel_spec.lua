@@ -136,6 +136,24 @@ describe("a septum", function()
     assert.equal(version, found)
   end)
 
+  it("is scanned by range, sorted and in reverse", function()
+    local ordered = assert(node.mycel:septum("ordered", { hyphae = 8, types = true }))
+    assert(ordered:put_many { a = 1, b1 = 1, ["b1\0"] = 1, b3 = 1, c = 1 })
+    assert(ordered:hash("b2"):set("field", "1"))
+    local function keys(prefix, options)
+      local found = {}
+      for key in ordered:scan(prefix, options) do found[#found + 1] = key end
+      return found
+    end
+    assert.same({ "a", "b1", "b1\0", "b2", "b3", "c" }, keys(nil, { sorted = true, limit = 2 }))
+    assert.same({ "b3", "b2", "b1\0", "b1" }, keys("b", { reverse = true, limit = 3 }))
+    assert.same({ "b1\0", "b2" }, keys(nil, { start = "b1\0", stop = "b3" }))
+    assert.same({}, keys("b", { start = "c" }))
+    assert.same({ b2 = "hash" }, (select(4, ordered:page("b", nil, { sorted = true }))))
+    assert(ordered:del "b2")
+    assert.equal(3, ordered:count "b")
+  end)
+
   it("is scanned by prefix, page after page", function()
     local scanned = assert(node.mycel:septum("scanned", { kind = "durable", hyphae = 4 }))
     local put = {}

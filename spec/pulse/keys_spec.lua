@@ -41,6 +41,18 @@ describe("on keys, pulse", function()
       assert.equal(0, helper.pulse(node, { "load", "carts", "-" }, table.concat(records, "\n")).status)
     end)
 
+    it("a range in order, and continues it with a cursor", function()
+      assert.equal("s:0998\tv\ns:0999\tv\ns:1000\tv\n", done("scan", "carts", "--start=s:0998", "--stop=s:1001"))
+      local all = lines(done("scan", "carts", "s:", "--sorted", "--all", "--json"))
+      assert.equal(1203, #all)
+      for i, item in ipairs(all) do assert.equal(("s:%04d"):format(i), item.key) end
+      local page = lines(done("scan", "carts", "s:", "--reverse", "--limit=2", "--json"))
+      assert.same({ "s:1203", "s:1202" }, { page[1].key, page[2].key })
+      local cursor = "--cursor=" .. page[3].cursor
+      assert.equal("s:1201\tv\n", done("scan", "carts", "s:", "--reverse", "--limit=1", cursor))
+      assert.matches("same order", pulse("scan", "carts", "s:", cursor).err)
+    end)
+
     it("and says where more keys begin, and nothing at the end", function()
       local seen, count, cursor, parts = {}, 0, nil, 0
       repeat

@@ -161,7 +161,7 @@ end
 
 -- The flags that select a range and an order. They have the same names as the options of septum:page().
 local function order_of(flags)
-  return { from = flags.from, before = flags.before, sorted = flags.sorted, reverse = flags.reverse }
+  return { start = flags.start, stop = flags.stop, sorted = flags.sorted, reverse = flags.reverse }
 end
 
 local function scan_part(context, args, flags)
@@ -297,8 +297,8 @@ sorted set has "type". `pulse load` accepts these lines.]],
       json = JSON, limit = { "N", "Maximum number of keys to print. (default: 1000)", integer = true },
       cursor = { "CURSOR", "Continue from the cursor that an earlier scan printed." },
       all = { false, "Print all keys, without a limit." },
-      from = { "KEY", "Print only this key and greater keys. Implies --sorted." },
-      before = { "KEY", "Print only the keys that are less than this key. Implies --sorted." },
+      start = { "KEY", "Print only this key and greater keys. Implies --sorted." },
+      stop = { "KEY", "Print only the keys that are less than this key. Implies --sorted." },
       sorted = { false, "Sort the keys across all shards, in ascending byte order." },
       reverse = { false, "Sort the keys in descending order." },
     },

@@ -109,8 +109,8 @@ static int get(struct core_op *op, struct core_hypha *copy)
 static int scan(struct core_op *op, struct core_hypha *copy)
 {
     struct core_token token = {.answered = answered, .op = op, .number = &op->token};
-    return core_serve_scan(copy, op->what, myco_buf_as_slice(&op->key), myco_buf_as_slice(&op->value),
-        op->limit, op->keys_only, op->put.if_absent, &token);
+    return core_serve_scan(copy, op->what, myco_buf_as_slice(&op->key),
+        myco_buf_as_slice(&op->value), op->limit, op->keys_only, op->put.if_absent, &token);
 }
 
 static int watch(struct core_op *op, struct core_hypha *copy)

@@ -184,7 +184,8 @@ static void read_page(struct request *request, struct myco_slice page)
 
 static int by_key(const void *a, const void *b)
 {
-    return myco_key_compare(((const struct item *)a)->found.key, ((const struct item *)b)->found.key);
+    return myco_key_compare(
+        ((const struct item *)a)->found.key, ((const struct item *)b)->found.key);
 }
 
 static int by_key_descending(const void *a, const void *b)
@@ -199,7 +200,8 @@ static void sort_by_shard(struct scan *scan)
     struct item *sorted = myco_realloc(NULL, scan->count * sizeof *sorted);
     for (size_t i = 0; i < scan->count; i++) starts[scan->items[i].shard + 1]++;
     for (uint32_t i = 1; i < scan->shard_count; i++) starts[i] += starts[i - 1];
-    for (size_t i = 0; i < scan->count; i++) sorted[starts[scan->items[i].shard]++] = scan->items[i];
+    for (size_t i = 0; i < scan->count; i++)
+        sorted[starts[scan->items[i].shard]++] = scan->items[i];
     myco_free(scan->items);
     myco_free(starts);
     scan->items = sorted;
@@ -331,7 +333,8 @@ static void continue_by_shard(struct scan *scan)
     scan->more = false;
     skip_unselected(scan);
     if (scan->shard >= scan->shard_count || scan->count >= scan->limit ||
-        scan->bytes >= SCAN_BYTES_MAX || (scan->waited && myco_now_ns(scan->core->env) > halfway_ns))
+        scan->bytes >= SCAN_BYTES_MAX ||
+        (scan->waited && myco_now_ns(scan->core->env) > halfway_ns))
         finish(scan);
     else
         send_request(request_new(scan, scan->shard));

@@ -50,7 +50,8 @@ const struct myco_zone *core_timed_zone(const char *name, struct myco_err *err, 
 struct myco_zone *core_zone_read(const char *name, struct myco_err *err);
 
 /* schedule/timed_list.c: listings are MessagePack maps, one after the other. */
-uint32_t core_timed_queues(struct myco_agenda *agenda, struct myco_buf *out); /* Returns how many. */
+uint32_t core_timed_queues(
+    struct myco_agenda *agenda, struct myco_buf *out); /* Returns how many. */
 /* Returns 0 if the token was or will be answered. */
 int core_timed_list(
     struct core_hypha *copy, const struct myco_timed_ask *ask, const struct core_token *token);

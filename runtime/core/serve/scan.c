@@ -21,8 +21,9 @@ static void begin_page(struct myco_buf *page)
 static int write_value(const struct core_pass *pass, struct myco_table_item item)
 {
     struct myco_buf plain = {0};
-    int rc = item.container ? core_flatten(&item, &plain)
-                            : core_load_value(&pass->septum->options, item.value, &plain, &item.value);
+    int rc = item.container
+                 ? core_flatten(&item, &plain)
+                 : core_load_value(&pass->septum->options, item.value, &plain, &item.value);
     if (!rc) myco_buf_slice(&pass->reply->value, item.value);
     myco_buf_free(&plain);
     return rc;
@@ -81,7 +82,8 @@ static void finish_page(struct core_pass *pass)
 }
 
 /* Returns false, and allocates nothing, if the request is malformed. */
-static bool read_range(struct myco_slice low, struct myco_slice value, struct core_pass_query *query)
+static bool read_range(
+    struct myco_slice low, struct myco_slice value, struct core_pass_query *query)
 {
     struct myco_reader in = myco_reader(value.data, value.size);
     uint8_t flags = myco_read_u8(&in);

@@ -330,11 +330,10 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
         options.fence = (struct myco_fence){fence, myco_read_u64(&in)};
         if (!*fence || !options.fence.epoch) in.bad = true;
     }
-    bool known = (what >= MYCO_REQUEST_GET && what <= MYCO_REQUEST_LAST) ||
-                 what == MYCO_REQUEST_TIMED || what == MYCO_REQUEST_STREAM ||
-                 what == MYCO_REQUEST_TRACE || what == MYCO_REQUEST_REDIS ||
-                 what == MYCO_REQUEST_IMPORT || what == MYCO_REQUEST_BACKING ||
-                 what == MYCO_REQUEST_RANGE;
+    bool known =
+        (what >= MYCO_REQUEST_GET && what <= MYCO_REQUEST_LAST) || what == MYCO_REQUEST_TIMED ||
+        what == MYCO_REQUEST_STREAM || what == MYCO_REQUEST_TRACE || what == MYCO_REQUEST_REDIS ||
+        what == MYCO_REQUEST_IMPORT || what == MYCO_REQUEST_BACKING || what == MYCO_REQUEST_RANGE;
     if (!myco_read_done(&in) || !known) {
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
         return;

@@ -17,7 +17,7 @@ struct step {
     struct shard {
         struct core_hypha *copy;
         uint64_t now_ms; /* 0 until an expiring key needs it. */
-    } *shards;
+    } * shards;
     uint8_t *modes;
 };
 

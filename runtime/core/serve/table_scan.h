@@ -16,7 +16,7 @@ struct core_pass_query {
     struct myco_key_range range;
     struct myco_buf shards; /* Ascending u16 numbers. If it is empty, the pass reads one shard. */
     bool reverse;
-    bool gives_up; /* Rather than wait for the index, the pass finishes without any key. */
+    bool gives_up;         /* Rather than wait for the index, the pass finishes without any key. */
     uint32_t limit, flags; /* For the callbacks. */
     /* Adds an unexpired item to the reply, or returns false to end the pass. If it is NULL, the
      * reply is the number of keys. */

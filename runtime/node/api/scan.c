@@ -80,8 +80,8 @@ static void refuse_page(const struct myco_result *result, void *data)
     call->cb(&page, call->data);
 }
 
-int myco_scan_with_async(struct myco_septum *septum, const struct myco_scan_options *given,
-    myco_page_cb cb, void *data)
+int myco_scan_with_async(
+    struct myco_septum *septum, const struct myco_scan_options *given, myco_page_cb cb, void *data)
 {
     struct myco_scan_options options;
     NODE_REQUIRE(cb, myco_err_said());
@@ -89,8 +89,9 @@ int myco_scan_with_async(struct myco_septum *septum, const struct myco_scan_opti
     if (rc) return rc;
     if (options.start.size > MYCO_KEY_SIZE_MAX + 1 || options.end.size > MYCO_KEY_SIZE_MAX + 1)
         return node_refuse(MYCO_ETOOBIG, "a bound of the range exceeds the maximum key size");
-    struct scan_call *call = myco_try_alloc(sizeof *call + options.prefix.size +
-                                            options.start.size + options.end.size + options.cursor.size);
+    struct scan_call *call =
+        myco_try_alloc(sizeof *call + options.prefix.size + options.start.size + options.end.size +
+                       options.cursor.size);
     if (!call) return MYCO_ENOMEM;
     char *at = call->bytes;
     *call = (struct scan_call){.ask = {.begin = begin_scan, .cb = refuse_page, .data = call},

@@ -1,5 +1,6 @@
 myco_test(table LAYERS store)
 myco_test(table_hint LAYERS store)
+myco_test(table_order LAYERS store)
 myco_test(table_threads LAYERS store)
 myco_test(container LAYERS store)
 myco_test(container_forms LAYERS store)

@@ -72,7 +72,8 @@ static unsigned build(size_t writes)
     unsigned steps = 0;
     for (uint32_t shard = 0; shard < SHARDS; shard++) {
         myco_order_join(tables[shard], shard, SHARDS, shard ? tables[0] : NULL);
-        for (size_t budget = 5000; !myco_order_build(tables[shard], &budget); budget = 5000, steps++)
+        for (size_t budget = 5000; !myco_order_build(tables[shard], &budget);
+             budget = 5000, steps++)
             write_randomly(writes, 50);
     }
     return steps;
@@ -192,7 +193,8 @@ static void test_colliding_hashes(void)
                                            : sprintf((char *)key->bytes, "c%zu", key_count));
     }
     uint64_t differing = myco__index_hash(myco_str(pair[0])) ^ myco__index_hash(myco_str(pair[1]));
-    ok(!myco__tag_of(differing) && differing % (1 << 26) == 0, "two keys have the same fingerprint");
+    ok(!myco__tag_of(differing) && differing % (1 << 26) == 0,
+        "two keys have the same fingerprint");
     qsort(keys, key_count, sizeof *keys, by_key);
     for (size_t i = 0; i < key_count; i++) set(&keys[i], true);
     build(0);
@@ -213,5 +215,5 @@ int main(void)
     test_colliding_hashes();
     for (unsigned i = 0; i < SHARDS; i++) myco_table_free(tables[i]);
     myco_domain_free(domain);
-    return done_testing();
+    return plan_done();
 }

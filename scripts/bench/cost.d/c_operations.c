@@ -29,6 +29,8 @@ static uint64_t count;
 static const struct myco_job *job;
 static sem_t completed;
 
+static const struct myco_scan_options last_keys = {sizeof last_keys, .limit = 10, .reverse = true};
+
 static int check(int status)
 {
     if (status) fail(err.code ? err.message : myco_strerror(status));
@@ -49,6 +51,11 @@ static void on_result(const struct myco_result *result, void *data)
     (void)data;
     if (result->status) fail(result->message);
     sem_post(&completed);
+}
+
+static void on_scanned(const struct myco_page *scanned, void *data)
+{
+    on_result(&(struct myco_result){.status = scanned->status, .message = scanned->message}, data);
 }
 
 static void on_job(const struct myco_job *next, int status, const char *message, void *data)
@@ -284,6 +291,9 @@ static int open_channel(void)
     X(myco_count_async, await(myco_count_async(septum, 0, on_result, NULL)))                       \
     X(myco_count_prefix, myco_count_prefix(septum, prefix, &count, &err))                          \
     X(myco_scan, myco_scan(septum, prefix, myco_str(""), 10, false, 0, &page, &err))               \
+    X(myco_scan_async,                                                                             \
+        await(myco_scan_async(septum, prefix, myco_str(""), 10, false, 0, on_scanned, NULL)))      \
+    X(myco_scan_with, myco_scan_with(septum, &last_keys, &page, &err))                             \
     X(myco_loader, load())                                                                         \
     X(myco_write_behind, write_behind())                                                           \
     X(myco_watch_keys, watch_keys())                                                               \

@@ -16,7 +16,6 @@
 #define SLOTS_MIN       24 /* A node with fewer slots is merged with a sibling. */
 #define SLOTS_MAX       95
 #define MERGED_MAX      72 /* More slots than this are divided between two nodes. */
-#define SLOTS_STEP      8
 #define MALLOC_OVERHEAD 16
 #define BATCH_MAX       64 /* Entries that a walk loads from memory at the same time. */
 
@@ -196,8 +195,15 @@ static void node_free(struct order *order, struct node *node)
     myco_free(node);
 }
 
-static struct node *node_resize(struct order *order, struct node *node, unsigned capacity)
+static unsigned capacity_for(unsigned count)
 {
+    unsigned capacity = count + count / 4 + 4;
+    return capacity < SLOTS_MAX + 1 ? capacity : SLOTS_MAX + 1;
+}
+
+static struct node *node_resize(struct order *order, struct node *node)
+{
+    unsigned capacity = capacity_for(node->count);
     order->bytes -= node->capacity * sizeof(struct slot);
     order->bytes += capacity * sizeof(struct slot);
     node->capacity = (uint8_t)capacity;
@@ -231,7 +237,7 @@ struct contents {
 /* Searches never compare with the first slot of an inner node, so the prefix excludes that slot. */
 static struct node *node_new(struct order *order, struct contents from)
 {
-    unsigned first = from.level > 0, capacity = from.count + SLOTS_STEP / 2;
+    unsigned first = from.level > 0, capacity = capacity_for(from.count);
     struct myco_slice prefix = {"", 0};
     if (from.count > first) {
         prefix = key_of(order, from.level, from.slots[first].ref);
@@ -284,7 +290,7 @@ static unsigned search(
     if (side || low == high) return side < 0 ? low : high;
     uint32_t head = head_of(key, node->prefix_size);
     for (unsigned left = high - low; left > 1; left -= left / 2) /* This loop does not branch. */
-        low += slots[low + left / 2 - 1].head < head ? left / 2 : 0;
+        low += left / 2 & -(unsigned)(slots[low + left / 2 - 1].head < head);
     low += slots[low].head < head;
     for (high = low; high < node->count && slots[high].head == head; high++)
         if (slots[high].ref == own) return high;
@@ -316,7 +322,7 @@ static struct node *insert_slot(
     bool is_outermost = at == (node->level > 0) || at == node->count;
     size_t common = is_outermost ? myco_key_common(prefix_of(node), key) : node->prefix_size;
     if (common < node->prefix_size) shorten_prefix(node, common);
-    if (node->count == node->capacity) node = node_resize(order, node, node->count + SLOTS_STEP);
+    if (node->count == node->capacity) node = node_resize(order, node);
     struct slot *slots = slots_of(node);
     memmove(&slots[at + 1], &slots[at], (node->count++ - at) * sizeof *slots);
     slots[at] = (struct slot){head_of(key, common), ref};
@@ -327,8 +333,7 @@ static struct node *remove_slot(struct order *order, struct node *node, unsigned
 {
     struct slot *slots = slots_of(node);
     memmove(&slots[at], &slots[at + 1], (--node->count - at) * sizeof *slots);
-    bool is_sparse = node->capacity - node->count > SLOTS_STEP;
-    return is_sparse ? node_resize(order, node, node->count + SLOTS_STEP / 2) : node;
+    return node->capacity > capacity_for(node->count) + 3 ? node_resize(order, node) : node;
 }
 
 /* ── The tree ── Functions that change a node return its new address. */

@@ -64,7 +64,7 @@ static void compare(
     struct cache caches[2], int rounds, const char *what, bool is_new, bool is_batched)
 {
     double plain[ROUNDS_MAX], extra[ROUNDS_MAX];
-    uint32_t count = (is_batched ? 20 : 5) * BATCH;
+    uint32_t count = (is_batched ? 20 : 2) * BATCH;
     char text[100];
     for (int round = 0; round < rounds; round++) {
         plain[round] = put(&caches[0], count, is_new, is_batched);
@@ -77,7 +77,7 @@ static void compare(
 
 int main(int argc, char **argv)
 {
-    int keys = argc > 1 ? atoi(argv[1]) : 1000000, rounds = argc > 2 ? atoi(argv[2]) : 9;
+    int keys = argc > 1 ? atoi(argv[1]) : 1000000, rounds = argc > 2 ? atoi(argv[2]) : 21;
     if (keys < BATCH || rounds < 1 || rounds > ROUNDS_MAX) fail("usage: [KEYS [ROUNDS]]");
     struct cache caches[2] = {0};
     struct myco_page page;

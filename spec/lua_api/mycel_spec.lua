@@ -139,7 +139,7 @@ describe("a septum", function()
   it("is scanned by range, sorted and in reverse", function()
     local ordered = assert(node.mycel:septum("ordered", { hyphae = 8, types = "yes" }))
     assert(ordered:put_many { a = 1, b1 = 1, ["b1\0"] = 1, b3 = 1, c = 1 })
-    assert(ordered:hash("b2"):set("field", "1"))
+    assert(ordered:hash("b2"):put("field", "1"))
     local function keys(prefix, options)
       local found = {}
       for key in ordered:scan(prefix, options) do found[#found + 1] = key end

@@ -8,6 +8,7 @@
 #include "store/table_order.h"
 
 #define STEP_BUDGET ((size_t)1024 * MYCO_ORDER_BUILD_COST) /* About half a millisecond. */
+#define PASS_COST   (STEP_BUDGET / 64) /* Charged even if a pass finds nothing. */
 #define PASSES_MAX  256
 
 /* The state of one step. The arrays have an element for each shard of the septum. */
@@ -199,6 +200,7 @@ static void run_passes(void *data)
             break;
         }
         pass_free(pass);
+        budget -= budget < PASS_COST ? budget : PASS_COST;
         /* This status delivers the reply of a read. */
         core_serve_complete(core, number, MYCO_ECONFLICT, 0);
     }

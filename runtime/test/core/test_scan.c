@@ -212,6 +212,14 @@ static void test_orders_and_cursors(void)
     ok(random_scans_match(), "random scans and counts");
     write_keys(any_core(), 5000);
     ok(random_scans_match(), "after more writes");
+    for (unsigned i = 0; i < 3000; i++, pending++) {
+        char key[16];
+        snprintf(key, sizeof key, "{a}%u", i);
+        myco_core_put(any_core(), septum, myco_str(key), myco_str(key), NULL, on_result, NULL);
+    }
+    await();
+    options = (struct myco_scan_options){.limit = 1000, .sorted = true};
+    ok(scan_matches(), "a sorted scan of which one node holds whole pages");
 
     options = (struct myco_scan_options){.limit = 10, .sorted = true};
     read_page();

@@ -17,7 +17,9 @@
 #define SLOTS_MAX       95
 #define MERGED_MAX      72 /* More slots than this are divided between two nodes. */
 #define MALLOC_OVERHEAD 16
-#define BATCH_MAX       64 /* Entries that a walk loads from memory at the same time. */
+#define BATCH_MAX       128 /* Entries that a walk loads from memory at the same time. */
+
+_Static_assert(SLOTS_MAX <= BATCH_MAX, "a node is resolved in one batch");
 
 /* The reference in a leaf: | shard 12 | copied 1 | fingerprint, or pointer to a key_copy 51 | */
 #define SHARD_SHIFT 52
@@ -210,18 +212,18 @@ static struct node *node_resize(struct order *order, struct node *node)
     return myco_realloc(node, node_size(node->bytes_size, capacity));
 }
 
-/* Works in phases, so that the cache misses of all slots overlap. */
+/* Works in short loops, so that the cache misses of many slots overlap. The loops load instead of
+ * prefetching, for the reason given at myco_table_fetch(). */
 static void resolve_all(const struct order *order, const struct slot *slots, unsigned count,
     const struct myco__entry **entries)
 {
-    const struct myco__bucket *homes[SLOTS_MAX];
-    for (unsigned i = 0; i < count; i++)
-        __builtin_prefetch(homes[i] = home_of(order, slots[i].ref));
+    const struct myco__bucket *homes[BATCH_MAX];
+    for (unsigned i = 0; i < count; i++) homes[i] = home_of(order, slots[i].ref);
     for (unsigned i = 0; i < count; i++) __builtin_prefetch(homes[i]->next);
+    for (unsigned i = 0; i < count; i++) entries[i] = resolve(order, slots[i].ref);
     for (unsigned i = 0; i < count; i++) {
-        entries[i] = resolve(order, slots[i].ref);
-        __builtin_prefetch(entries[i]);
-        __builtin_prefetch((const uint8_t *)entries[i] + 40);
+        (void)*(const volatile uint64_t *)entries[i];
+        __builtin_prefetch((const uint8_t *)entries[i] + 32);
     }
 }
 

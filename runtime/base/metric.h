@@ -127,6 +127,11 @@
     X(GETS_ASKED, "mycorrizal_gets_asked_total", COUNTER,                                          \
         "reads that an application thread sent directly to another node, without going through "   \
         "this node's event loop")                                                                  \
+    X(WRITES_DIRECT, "mycorrizal_direct_writes_total", COUNTER,                                    \
+        "writes that an application thread applied to a local cache, or sent directly to another " \
+        "node, without waiting for this node's event loop")                                        \
+    X(READ_LEASES, "mycorrizal_read_leases", GAUGE,                                                \
+        "replicas on this node that hold a read lease, and therefore answer gets")                 \
     X(NEAR_BYTES, "mycorrizal_near_bytes", GAUGE,                                                  \
         "bytes in this node's near cache, which holds values recently read from other nodes")      \
     X(COMPRESSION_IN, "mycorrizal_compression_in_bytes_total", COUNTER,                            \

@@ -99,13 +99,23 @@ int myco_os_socket(int family, int type)
 #endif
 }
 
-ssize_t myco_os_send(int fd, const struct msghdr *message)
+ssize_t myco_os_send(int fd, const void *bytes, size_t size)
 {
 #if defined(MSG_NOSIGNAL)
-    return sendmsg(fd, message, MSG_DONTWAIT | MSG_NOSIGNAL);
+    return send(fd, bytes, size, MSG_DONTWAIT | MSG_NOSIGNAL);
 #else
-    return sendmsg(fd, message, MSG_DONTWAIT);
+    return send(fd, bytes, size, MSG_DONTWAIT);
 #endif
+}
+
+int myco_os_blocking_copy(int fd, unsigned ms)
+{
+    struct timeval timeout = {.tv_sec = ms / 1000, .tv_usec = ms % 1000 * 1000};
+    int flags = fcntl(fd, F_GETFL);
+    if (flags < 0 || setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout) ||
+        fcntl(fd, F_SETFL, flags & ~O_NONBLOCK))
+        return -1;
+    return fcntl(fd, F_DUPFD_CLOEXEC, 0);
 }
 
 void myco_os_limit_unacked(int fd, unsigned ms)

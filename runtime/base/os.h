@@ -21,7 +21,10 @@ void myco_os_brief_mutex_init(pthread_mutex_t *mutex);
 int myco_os_socket(int family, int type);
 
 /* Sends what fits, without waiting and without SIGPIPE. */
-ssize_t myco_os_send(int fd, const struct msghdr *message);
+ssize_t myco_os_send(int fd, const void *bytes, size_t size);
+
+/* Makes a socket's reads block for up to `ms`, and returns a second descriptor for it, or -1. */
+int myco_os_blocking_copy(int fd, unsigned ms);
 
 /* Ends a TCP connection whose other side has acknowledged nothing for so long. */
 void myco_os_limit_unacked(int fd, unsigned ms);

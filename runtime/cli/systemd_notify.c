@@ -22,12 +22,10 @@ static int send_to(const char *path, const char *state)
     if (path[0] == '@') address.sun_path[0] = '\0';
     int fd = myco_os_socket(AF_UNIX, SOCK_DGRAM);
     if (fd < 0) return errno;
-    struct iovec text = {(void *)(uintptr_t)state, strlen(state)};
-    struct msghdr message = {.msg_name = &address,
-        .msg_namelen = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + size),
-        .msg_iov = &text,
-        .msg_iovlen = 1};
-    ssize_t sent = myco_os_send(fd, &message);
+    socklen_t address_size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + size);
+    ssize_t sent = connect(fd, (struct sockaddr *)&address, address_size)
+                       ? -1
+                       : myco_os_send(fd, state, strlen(state));
     int error = sent < 0 ? errno : 0;
     close(fd);
     return error;

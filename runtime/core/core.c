@@ -17,6 +17,7 @@
 #include "core/shards/replicas.h"
 #include "core/subsystem.h"
 #include "env/time_slice.h"
+#include "store/shard_read_lease.h"
 
 #define REST_TICKS 3  /* of four */
 #define FREE_POLLS 32 /* At most this many per event-loop iteration. */
@@ -284,6 +285,7 @@ static void start_council(struct myco_core *core)
         .slow = &core->member->impaired,
         .lease_rtt_ms = &core->latency->lease_rtt_ms,
         .opening_ms = (unsigned)(myco_now_ms(core->env) - core->started_ms),
+        .inherited_leases_end_ms = core->started_ms + MYCO_READ_LEASE_MS * 103 / 100,
         .peer_features = core_peer_features,
         .data = core};
     core->council = myco_council_new(&options);

@@ -81,11 +81,9 @@ struct myco_core_events {
     void (*on_waiting)(const char *reason, void *data); /* it is not ready, for that; may be NULL */
     void (*on_access)(void *data);                      /* who may do what changed; may be NULL */
     void (*on_joined)(void *data);                      /* a member, as its log says; may be NULL */
-    /* Of requests that the core did not make, see myco_core_write_get(): an answer; and that `peer`
-     * will not answer what it was asked before (0: nobody will). May be NULL. */
-    void (*on_replied)(
-        uint64_t from, uint64_t request, const struct myco_result *result, void *data);
-    void (*on_lost)(uint64_t peer, void *data);
+    /* The peer is leaving, so application threads must send it no more requests. Returns whether
+     * some are still in flight. May be NULL. */
+    bool (*stop_calls)(uint64_t peer, void *data);
     void (*on_buried)(void *data); /* septa may have been deleted or renamed; may be NULL */
     /* This node may lack the current gossip keys, and the peer at `addr` may have them. Pass the
      * reply to core_keys_learn(). May be NULL. */
@@ -171,16 +169,15 @@ void myco_core_get(struct myco_core *core, uint64_t septum, struct myco_slice ke
     unsigned timeout_ms, myco_result_cb cb, void *data);
 void myco_core_read(struct myco_core *core, uint64_t septum, struct myco_slice key,
     const struct myco_read_options *options, myco_result_cb cb, void *data);
-/* Any thread: the payload of a MYCO_MESSAGE_REQUEST that asks a primary for a key. `request` has
- * the bit MYCO_REQUEST_FAR, and comes back with on_replied; the value is as it is stored. */
-#define MYCO_REQUEST_FAR (UINT64_C(1) << 63)
-void myco_core_write_get(
-    struct myco_buf *out, uint64_t request, uint64_t septum, uint32_t hypha, struct myco_slice key);
 void myco_core_put(struct myco_core *core, uint64_t septum, struct myco_slice key,
     struct myco_slice value, const struct myco_put_options *options, myco_result_cb cb, void *data);
-/* is_stored: the value was compressed already, by core_reads_store(). */
-void myco_core_put_stored(struct myco_core *core, uint64_t septum, struct myco_slice key,
-    struct myco_slice value, bool is_stored, const struct myco_put_options *options,
+enum {
+    MYCO_WRITE_DELETES = 1,
+    MYCO_WRITE_STORED = 2, /* core_reads_store() has compressed the value. */
+    MYCO_WRITE_AWAITED = 4 /* The caller waits for the result, so direct writes may overtake it. */
+};
+void myco_core_write(struct myco_core *core, uint64_t septum, struct myco_slice key,
+    struct myco_slice value, unsigned flags, const struct myco_put_options *options,
     myco_result_cb cb, void *data);
 /* Does the septum compress its values? */
 bool myco_core_compresses(const struct myco_core *core, uint64_t septum);
@@ -189,6 +186,9 @@ void myco_core_del(struct myco_core *core, uint64_t septum, struct myco_slice ke
 /* Copied, its fence too; ->key chooses the hypha. Checked by the caller (core_change_check). */
 void myco_core_change(struct myco_core *core, uint64_t septum, const struct myco_change *change,
     unsigned timeout_ms, const struct myco_fence *fence, myco_result_cb cb, void *data);
+void myco_core_change_with(struct myco_core *core, uint64_t septum,
+    const struct myco_change *change, unsigned flags, unsigned timeout_ms,
+    const struct myco_fence *fence, myco_result_cb cb, void *data);
 /* `changes` as core_changes_write() has them, checked; copied. The callback may come before this
  * returns only without memory, with no results. */
 void myco_core_many(struct myco_core *core, uint64_t septum, struct myco_slice changes,

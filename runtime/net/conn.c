@@ -21,6 +21,7 @@
 #include "base/os.h"
 #include "net/net_private.h"
 #include "wire/feature.h"
+#include "wire/message.h"
 
 #define NOTSENT_LOWAT        (16 * 1024) /* bytes the kernel queues unsent before it is "full" */
 #define LINGER_TICKS_MAX     2
@@ -36,6 +37,7 @@ static bool is_loose(const struct myco__conn *conn) /* counts against incoming_m
 
 void myco__conn_set_state(struct myco__conn *conn, enum myco__conn_state state)
 {
+    if (conn->state == MYCO__CONN_ANSWERING) myco_map_del(&conn->net->answering, conn->call_tag);
     conn->net->incoming_count -= is_loose(conn);
     conn->state = state;
     conn->age = 0;
@@ -138,6 +140,10 @@ static void on_frame(struct myco__conn *conn, const struct myco_frame_message *m
         if (!myco__keys_on_frame(conn, message)) myco__conn_on_link_frame(conn, message);
         return;
     }
+    if (conn->call_tag && message->type != MYCO_MESSAGE_REQUEST) {
+        myco__conn_refuse(conn, MYCO_NET_REFUSED_GARBAGE, "a call connection takes only requests");
+        return;
+    }
     /* the reassembly refuses messages before the connection is up */
     const struct myco_transport_events *events = &conn->net->events;
     events->on_message(conn->id, message->type, message->payload, events->data);
@@ -164,7 +170,7 @@ void myco__conn_feed(struct myco__conn *conn, struct myco_slice bytes)
 
 static void refuse_tls(struct myco__conn *conn)
 {
-    if (conn->state == MYCO__CONN_UP)
+    if (conn->state == MYCO__CONN_UP || conn->state == MYCO__CONN_ANSWERING)
         myco__conn_lost(conn, MYCO_DOWN_RESET);
     else
         myco__conn_refuse(conn, MYCO_NET_REFUSED_TLS, myco__tls_detail(conn->tls));
@@ -250,7 +256,6 @@ static void tick_up(struct myco__conn *conn)
     if (conn->age >= 2) peer->backoff_ms = 0; /* it held: the next loss is dialled at once */
     unsigned patience = conn->patience > options->timeout_ms ? conn->patience : options->timeout_ms;
     unsigned quiet = conn->promised ? conn->promised : options->ping_ms;
-    if (myco__line_tick(conn)) conn->quiet = 0;
     if (++conn->silent >= ticks_of(conn->net, patience))
         myco__conn_lost(conn, MYCO_DOWN_TIMEOUT);
     else if (++conn->quiet >= ticks_of(conn->net, quiet) && !conn->writing)
@@ -278,6 +283,7 @@ void myco__conn_tick(struct myco__conn *conn)
     case MYCO__CONN_LINGERING:
         if (conn->age >= LINGER_TICKS_MAX) myco__conn_close(conn);
         break;
+    case MYCO__CONN_ANSWERING:
     case MYCO__CONN_CLOSED: break;
     }
 }
@@ -299,7 +305,6 @@ static void on_closed(uv_handle_t *handle)
 void myco__conn_close(struct myco__conn *conn)
 {
     if (conn->state == MYCO__CONN_CLOSED) return;
-    myco__line_close(conn);
     myco__conn_set_state(conn, MYCO__CONN_CLOSED);
     myco_list_remove(&conn->dirty);
     uv_close((uv_handle_t *)&conn->tcp, on_closed);
@@ -314,7 +319,6 @@ void myco__conn_goodbye(struct myco__conn *conn, uint8_t reason)
         myco__conn_close(conn);
         return;
     }
-    myco__line_close(conn);
     myco__lanes_drop(conn);
     struct myco_buf frame = {0};
     if (reason != 0) {

@@ -103,15 +103,12 @@ static int write_next(
     uv_buf_t bufs[PIECES_MAX * 2];
     unsigned buf_count = 0;
     *size = 0;
-    myco__line_hold(conn);
     *count = myco__lanes_gather(conn, pieces, PIECES_MAX, GATHER_SIZE);
     for (size_t i = 0; i < *count; i++) {
         buf_count += myco__piece_bufs(&pieces[i], bufs + buf_count);
         *size += myco__piece_size(&pieces[i]) - pieces[i].done;
     }
-    int written = *count ? try_write(conn, bufs, buf_count) : 0;
-    myco__line_release(conn, written < 0 || (size_t)written < *size);
-    return written;
+    return *count ? try_write(conn, bufs, buf_count) : 0;
 }
 
 static void flush_plain(struct myco__conn *conn)
@@ -227,7 +224,6 @@ static void on_written(uv_write_t *request, int status)
         myco__tls_written(conn->tls, size);
     } else {
         struct myco__piece piece = conn->piece;
-        myco__line_written(conn);
         progress(conn, &piece, 1, myco__piece_size(&piece) - piece.done);
     }
     if (conn->state != MYCO__CONN_CLOSED) myco__conn_dirty(conn);

@@ -44,6 +44,7 @@ static void unlink_peer(struct myco_transport *transport, uint64_t id)
     struct myco__peer *peer = myco_map_del(&net->peers, id);
     if (peer == NULL) return;
     if (peer->up != NULL) MYCO_METRIC_SET(net->options.metrics, PEERS_CONNECTED, --net->up_count);
+    myco__calls_peer_lost(net, id);
     MYCO_LIST_EACH (link, &net->conns) {
         struct myco__conn *conn = MYCO_CONTAINER(link, struct myco__conn, link);
         if (conn->id == id) myco__conn_goodbye(conn, MYCO_GOODBYE_UNLINKED);
@@ -61,16 +62,17 @@ static int send_message(struct myco_transport *transport, uint64_t id, enum myco
     uint8_t type, struct myco_buf *payload)
 {
     const struct myco__peer *peer = myco__peer_get(net_of(transport), id);
+    struct myco__conn *conn = peer && peer->up ? myco__calls_route(peer, type, payload) : NULL;
     int status = 0;
     if (payload->failed)
         status = MYCO_ENOMEM;
     else if (payload->size > MYCO_MESSAGE_SIZE_MAX)
         status = MYCO_ETOOBIG;
-    else if (peer == NULL || peer->up == NULL)
+    else if (conn == NULL)
         status = MYCO_ENOTCONN;
     else
-        status = myco__lane_put(peer->up, lane, type, payload);
-    if (status == 0) myco__conn_dirty(peer->up);
+        status = myco__lane_put(conn, lane, type, payload);
+    if (status == 0) myco__conn_dirty(conn);
     myco_buf_free(payload); /* a large message was moved away */
     return status;
 }
@@ -104,6 +106,7 @@ static void tick(struct myco_net *net)
     net->tick_due_ms = uv_now(net->loop) + net->options.ping_ms / 2;
     await_tick(net);
     myco__certificates_tick(net);
+    myco__calls_tick(net->options.calls, uv_now(net->loop));
     MYCO_LIST_EACH (link, &net->conns)
         myco__conn_tick(MYCO_CONTAINER(link, struct myco__conn, link));
 }
@@ -123,6 +126,7 @@ static void on_after_poll(uv_check_t *handle)
     struct myco_net *net = handle->data;
     if (uv_now(net->loop) >= net->tick_due_ms && !uv_is_closing((uv_handle_t *)&net->ticker))
         tick(net);
+    myco__calls_dial(net);
     myco__flush_all(net);
 }
 
@@ -222,6 +226,7 @@ static void on_handle_closed(uv_handle_t *handle)
     struct myco_net *net = handle->data;
     if (--net->handle_count > 0) return;
     myco__packs_free(net);
+    myco_map_free(&net->answering);
     myco__tls_context_free(net->tls_context);
     myco_free(net->tls_folder);
     void (*closed)(void *data) = net->closed;
@@ -253,6 +258,7 @@ void myco_net_close(struct myco_net *net, void (*cb)(void *data), void *data)
     net->closed_data = data;
     MYCO_MAP_EACH (struct myco__peer, peer, &net->peers) myco_free(peer);
     myco_map_free(&net->peers);
+    myco__calls_end(net->options.calls, 0, true);
     MYCO_METRIC_SET(net->options.metrics, PEERS_CONNECTED, 0);
     MYCO_LIST_EACH (link, &net->conns)
         myco__conn_goodbye(MYCO_CONTAINER(link, struct myco__conn, link), MYCO_GOODBYE_LEAVING);

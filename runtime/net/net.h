@@ -13,7 +13,7 @@ struct myco_net;
 
 struct myco_enrol;
 struct myco_enrolled;
-struct myco_lines;
+struct myco_calls;
 struct myco_link_keys;
 
 /* The two other modes are steps on the way from plain TCP to MYCO_TLS_REQUIRE. */
@@ -87,8 +87,7 @@ struct myco_net_options {
     unsigned tls_records_max; /* encrypted by one key; 0: 4 million */
     struct myco_log *log;     /* may be NULL */
     struct myco_metrics *metrics;
-    struct myco_lines
-        *lines; /* by which other threads send (net/direct_send.h); NULL: they can't */
+    struct myco_calls *calls; /* The pool for outgoing call connections (calls.h), or NULL. */
 };
 
 /* Binds and listens; *net is given: close it. `bound` (may be NULL) is the address with its port.
@@ -101,6 +100,10 @@ int myco_net_open(const struct myco_net_options *options,
     struct myco_err *err);
 
 struct myco_transport *myco_net_transport(struct myco_net *net); /* lives until close */
+
+/* Lets application threads begin no more calls to a peer, until its main connection is replaced.
+ * Returns whether some are still in flight. */
+bool myco_net_stop_calls(struct myco_net *net, uint64_t id);
 
 void myco_net_judge_again(struct myco_net *net); /* ends links that `trusts` has no trust in now */
 

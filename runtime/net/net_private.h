@@ -25,7 +25,6 @@ _Static_assert(MYCO_MESSAGE_SIZE_MAX == MYCO_FRAME_MESSAGE_MAX,
 
 struct myco__out; /* bytes in a lane, see send_queue.c */
 struct myco__tls;
-struct myco__line;
 
 struct myco__lane {
     struct myco_list outs;
@@ -48,6 +47,7 @@ enum myco__conn_state {
     MYCO__CONN_GREETING,  /* TLS, then the other's HELLO */
     MYCO__CONN_WAITING,   /* HELLO was good; to be linked on both sides, and accepted */
     MYCO__CONN_UP,        /* is the link */
+    MYCO__CONN_ANSWERING, /* carries the requests of a peer's application thread: calls.h */
     MYCO__CONN_LINGERING, /* GOODBYE is being sent; what comes is thrown away */
     MYCO__CONN_CLOSED,    /* uv_close was called; only its callback frees the connection */
 };
@@ -79,8 +79,8 @@ struct myco__conn {
     struct myco__piece piece; /* begun: finished before any other */
     bool writing;             /* uv_write is under way, with `piece` or TLS's bytes */
     bool shut;
-    struct myco__tls *tls;   /* NULL: plain */
-    struct myco__line *line; /* by which other threads write; NULL: they can't */
+    struct myco__tls *tls; /* NULL: plain */
+    uint64_t call_tag;     /* of a call connection, and otherwise 0 */
     uv_connect_t connect;
     uv_write_t write;
     uv_shutdown_t shutdown;
@@ -94,6 +94,7 @@ struct myco__peer {
     struct myco__conn *up;         /* the link */
     struct myco__conn *dial;       /* our attempt, until it is up or ended */
     uint64_t dial_at_ms;           /* MYCO__NEVER: not due */
+    uint64_t calls_at_ms;          /* when a call connection may be dialled, or MYCO__NEVER */
     unsigned backoff_ms;           /* 0: at once */
     enum myco_net_refusal refusal; /* the last one logged */
     enum myco_down_reason failed;  /* likewise, of an attempt */
@@ -121,6 +122,7 @@ struct myco_net {
     bool list_tried, list_said;    /* to renew crl.pem; that it is old */
     uint64_t guests;               /* so far */
     struct myco_map peers;
+    struct myco_map answering; /* incoming call connections, by tag */
     struct myco_list conns, dirty;
     struct myco_list packs; /* free ones */
     unsigned pack_count, packs_used, incoming_count, up_count;
@@ -172,9 +174,6 @@ void myco__lanes_free(struct myco__conn *conn);
 int myco__lane_put(
     struct myco__conn *conn, enum myco_lane lane, uint8_t type, struct myco_buf *payload);
 void myco__lane_put_link(struct myco__conn *conn, struct myco_buf *frames); /* takes; goes first */
-/* Takes a frame of which `done` bytes are written, and the rest goes before anything else. */
-void myco__lane_begun(
-    struct myco__conn *conn, enum myco_lane lane, struct myco_buf *frame, size_t done);
 void myco__lanes_drop(struct myco__conn *conn); /* all messages but a piece that has begun */
 bool myco__lanes_empty(const struct myco__conn *conn);
 size_t myco__lanes_gather(
@@ -188,13 +187,22 @@ void myco__packs_free(struct myco_net *net);
 void myco__conn_dirty(struct myco__conn *conn);
 void myco__flush_all(struct myco_net *net);
 
-/* direct_send.c: what other threads write. Each does nothing for a connection without a line. */
-void myco__line_open(struct myco__conn *conn);
-void myco__line_close(struct myco__conn *conn);
-void myco__line_hold(struct myco__conn *conn); /* before the loop gathers, and writes */
-void myco__line_release(struct myco__conn *conn, bool busy); /* busy: part of a piece is left */
-void myco__line_written(struct myco__conn *conn);            /* it has gone */
-bool myco__line_tick(struct myco__conn *conn);               /* was anything written since? */
+/* calls.c: the pool of call connections, which may be NULL. */
+uint64_t myco__calls_wanted(struct myco_calls *calls); /* a peer to dial, or 0 */
+/* Takes the connection's TLS state and a copy of its socket. The caller must then close it. */
+bool myco__calls_adopt(struct myco_calls *calls, struct myco__conn *from);
+/* Closes the connections to a peer (0: all) once they are idle. Returns whether any is in use. */
+bool myco__calls_end(struct myco_calls *calls, uint64_t peer, bool interrupts);
+void myco__calls_tick(struct myco_calls *calls, uint64_t now_ms);
+
+/* call_handshake.c */
+void myco__calls_dial(struct myco_net *net);        /* if a caller has found no connection */
+void myco__calls_accept(struct myco__conn *conn);   /* an incoming one, after its HELLO */
+void myco__calls_accepted(struct myco__conn *conn); /* a dialled one, after ACCEPT */
+/* The connection for a message to a peer that is up. */
+struct myco__conn *myco__calls_route(
+    const struct myco__peer *peer, uint8_t type, const struct myco_buf *payload);
+void myco__calls_peer_lost(struct myco_net *net, uint64_t id);
 
 /* net.c */
 void myco__net_conn_freed(struct myco_net *net);

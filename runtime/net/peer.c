@@ -56,6 +56,7 @@ static void link_lost(struct myco_net *net, struct myco__peer *peer, enum myco_d
         "peer=%016" PRIx64 " name=%s addr=%s reason=%s", peer->id, peer->up->name,
         myco_addr_text(&peer->up->addr, text), reason_name(reason));
     peer->up = NULL;
+    myco__calls_peer_lost(net, peer->id);
     peer->session = ++net->sessions;
     MYCO_METRIC_SET(net->options.metrics, PEERS_CONNECTED, --net->up_count);
     if (reason != MYCO_DOWN_RESET && peer->backoff_ms == 0)
@@ -97,7 +98,7 @@ void myco__conn_ended(struct myco__conn *conn, enum myco_down_reason reason)
 {
     struct myco_net *net = conn->net;
     struct myco__peer *peer = myco__peer_get(net, conn->id);
-    if (peer == NULL || net->closing) return;
+    if (peer == NULL || net->closing || conn->call_tag) return;
     if (peer->up == conn)
         link_lost(net, peer, reason);
     else if (peer->dial == conn)
@@ -156,11 +157,11 @@ static void go_up(struct myco__conn *conn, struct myco__peer *peer)
     peer->up = conn;
     peer->dial = NULL;
     peer->dial_at_ms = MYCO__NEVER;
+    peer->calls_at_ms = 0;
     peer->generation = conn->generation;
     peer->refusal = MYCO__NO_REFUSAL;
     peer->failed = MYCO_DOWN_CLOSED;
     dismiss_others(conn);
-    myco__line_open(conn);
     MYCO_METRIC_SET(net->options.metrics, PEERS_CONNECTED, ++net->up_count);
     MYCO_INFO(net->options.log, "net", "peer connected",
         "peer=%016" PRIx64 " name=%s addr=%s generation=%" PRIu64, peer->id, conn->name,
@@ -226,6 +227,7 @@ void myco__conn_hello(struct myco__conn *conn)
         .generation = options->generation,
         .session = peer != NULL ? peer->session : 0,
         .listen = options->advertise,
+        .call_tag = conn->dialled ? conn->call_tag : 0,
     };
     myco_text_copy(hello.name, sizeof hello.name, net->name);
     conn->ready = peer != NULL;
@@ -266,6 +268,7 @@ static void on_hello(struct myco__conn *conn, struct myco_slice payload)
     }
     enum myco_net_refusal refusal = judge(conn, &hello);
     if (refusal == MYCO__NO_REFUSAL) conn->id = hello.id;
+    if (!conn->dialled) conn->call_tag = hello.call_tag;
     if (!conn->dialled) myco__conn_hello(conn); /* also to whom we refuse: it can say why */
     if (refusal != MYCO__NO_REFUSAL) {
         myco__conn_refuse(conn, refusal, hello.name);
@@ -276,6 +279,10 @@ static void on_hello(struct myco__conn *conn, struct myco_slice payload)
     conn->features = hello.features & conn->net->options.features;
     conn->session = hello.session;
     myco_text_copy(conn->name, sizeof conn->name, hello.name);
+    if (conn->call_tag) {
+        if (!conn->dialled) myco__calls_accept(conn);
+        return;
+    }
     myco__conn_set_state(conn, MYCO__CONN_WAITING);
     const struct myco_transport_events *events = &conn->net->events;
     if (events->on_dialled != NULL && myco__peer_get(conn->net, conn->id) == NULL)
@@ -293,6 +300,10 @@ static bool on_ready(struct myco__conn *conn, struct myco_slice payload)
 
 static bool on_accept(struct myco__conn *conn)
 {
+    if (conn->call_tag && conn->dialled && conn->generation) {
+        myco__calls_accepted(conn);
+        return true;
+    }
     if (conn->state != MYCO__CONN_WAITING || !conn->ready || we_choose(conn)) return false;
     struct myco__peer *peer = replace_link(conn);
     if (peer != NULL) go_up(conn, peer);

@@ -183,19 +183,6 @@ void myco__lane_put_link(struct myco__conn *conn, struct myco_buf *frames)
     myco_buf_free(frames);
 }
 
-void myco__lane_begun(
-    struct myco__conn *conn, enum myco_lane at, struct myco_buf *frame, size_t done)
-{
-    struct myco__out *out = myco_alloc(sizeof *out);
-    MYCO_ASSERT(conn->piece.out == NULL);
-    *out = (struct myco__out){.bytes = frame->data, .size = frame->size};
-    myco_list_append(&conn->lanes[at].outs, &out->link);
-    conn->lanes[at].size += frame->size;
-    conn->piece =
-        (struct myco__piece){.out = out, .lane = (uint8_t)at, .end = frame->size, .done = done};
-    *frame = (struct myco_buf){0};
-}
-
 /* ── Taking ─────────────────────────────────────────────────────────────────────────────────── */
 
 /* The piece of `out` that begins at `begin`. */

@@ -104,13 +104,14 @@ void node_waiter_free(struct node_waiter *waiter);
 /* Loop, before the first get: what this node leads of it may be read by other threads from then on.
  */
 void node_let_read(struct myco_septum *septum);
-/* myco_get() of what this thread can't read here: asks who leads it, see api/remote_get.c. */
-int node_get_far(struct myco_septum *septum, struct myco_slice key, struct myco_value *value,
-    struct myco_err *err);
-/* Of the core: an answer to such a get came; `peer` (0: every one) answers no more. */
-void node_far_replied(
-    uint64_t from, uint64_t request, const struct myco_result *result, void *data);
-void node_far_lost(uint64_t peer, void *data);
+/* How long a caller may poll for a result before it sleeps, and how long one has just waited. */
+uint64_t node_spin_ns(const struct myco *node);
+void node_note_wait(struct myco *node, uint64_t took_ns);
+/* A valid change without a fence, on the caller's thread (api/direct_call.c). A GET is only sent to
+ * another node. is_plain: it is a myco_put() or a myco_del(). EUNAVAILABLE: it had no effect, and the
+ * loop must be asked, with *timeout_ms as this leaves it. */
+int node_call_directly(struct myco_septum *septum, const struct myco_change *change, bool is_plain,
+    unsigned *timeout_ms, struct myco_changed *changed, struct myco_err *err);
 int node_refuse_on_loop(const struct myco *node, struct myco_err *err); /* EBUSY, EFORKED, or 0 */
 
 #endif

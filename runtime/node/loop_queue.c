@@ -3,6 +3,7 @@
 #include "node/call.h"
 
 #include "base/err.h"
+#include "core/serve/direct_writes.h"
 
 #define POSTS_MAX 4096
 #define BUSY_MIN  4 /* so much was done in a turn, and more is likely to come */
@@ -23,6 +24,7 @@ static void wake(struct myco *node)
 
 static void push(struct myco *node, struct node_post *post)
 {
+    if (!post->is_unordered) __atomic_fetch_add(&node->ordered_posts, 1, __ATOMIC_RELAXED);
     struct node_post *head = __atomic_load_n(&node->posts, __ATOMIC_RELAXED);
     do {
         post->next = head;
@@ -45,6 +47,13 @@ int node_post(struct myco *node, struct node_post *post)
     if (!refused) push(node, post);
     __atomic_fetch_sub(&node->posting, 1, __ATOMIC_RELEASE);
     return refused ? node_refuse(MYCO_ECLOSED, "the node is closed") : 0;
+}
+
+void node_wake(struct myco *node)
+{
+    __atomic_fetch_add(&node->posting, 1, __ATOMIC_SEQ_CST);
+    if (!__atomic_load_n(&node->left, __ATOMIC_SEQ_CST)) uv_async_send(&node->wake);
+    __atomic_fetch_sub(&node->posting, 1, __ATOMIC_RELEASE);
 }
 
 static struct node_post *take_posts(struct myco *node)
@@ -78,14 +87,18 @@ void node_run_post(struct myco *node, struct node_post *post)
 /* At most POSTS_MAX in one turn of the loop, so that sockets and timers get theirs. */
 void node_run_posts(struct myco *node, bool closed)
 {
+    unsigned ordered = 0;
+    if (node->core) core_buffers_poll(node->core);
     if (!node->taken) node->taken = take_posts(node);
     for (node->turn_count = 0; closed || node->turn_count < POSTS_MAX; node->turn_count++) {
         struct node_post *post = node->taken;
         if (!post && closed) post = take_posts(node);
         if (!post) break;
         node->taken = post->next;
+        ordered += !post->is_unordered;
         node_run_post(node, post);
     }
+    if (ordered) __atomic_fetch_sub(&node->ordered_posts, ordered, __ATOMIC_RELEASE);
     if (!closed) look_again(node);
 }
 

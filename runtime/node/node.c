@@ -58,8 +58,7 @@ static void let_go(struct myco *node)
     node_logins_free(node);
     myco_policies_free(node->policies);
     core_reads_free(node->reads);
-    myco_lines_free(node->lines);
-    node_far_free(&node->far);
+    myco_calls_free(node->calls);
     myco_log_ring_close(&node->recent);
     pthread_mutex_destroy(&node->mutex);
     node_batches_free(&node->batches);
@@ -205,8 +204,7 @@ static struct myco *make(const struct myco_options *given, struct myco_err *err)
     node_wait_init(&node->changed);
     pthread_mutex_init(&node->mutex, NULL);
     node_batches_init(&node->batches);
-    node_far_init(&node->far);
-    node->lines = myco_lines_new();
+    node->calls = myco_calls_new(&node->metrics);
     myco_list_init(&node->handles);
     myco_list_init(&node->workers);
     myco_list_init(&node->attempts);

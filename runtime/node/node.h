@@ -16,7 +16,7 @@
 #include "env/uv_env.h"
 #include "mycorrizal.h"
 #include "mycorrizal_uv.h"
-#include "net/direct_send.h"
+#include "net/calls.h"
 #include "net/net.h"
 #include "node/object_store.h"
 #include "node/security.h"
@@ -27,8 +27,9 @@
 struct node_post {
     struct node_post *next;
     void (*run)(struct myco *node, struct node_post *post, bool closed);
-    bool late; /* done also while the node leaves, until its core is gone */
-    bool ends; /* … and taken then, too: it ends what the node does for somebody */
+    bool late;         /* done also while the node leaves, until its core is gone */
+    bool ends;         /* … and taken then, too: it ends what the node does for somebody */
+    bool is_unordered; /* Direct writes may overtake it: it is awaited, or it writes no key. */
 };
 
 struct myco_septum {
@@ -72,15 +73,6 @@ struct node_batches {
 void node_batches_init(struct node_batches *batches);
 void node_batches_free(struct node_batches *batches);
 
-/* Gets that other nodes answer and callers asked themselves, see api/remote_get.c. */
-struct node_far {
-    pthread_mutex_t mutex;
-    struct myco_list asking;
-    uint64_t requests; /* so far */
-};
-void node_far_init(struct node_far *far);
-void node_far_free(struct node_far *far);
-
 /* How often this process was forked off since a node was first opened. A node of before has neither
  * loop nor threads here. */
 extern unsigned node_forks;
@@ -113,8 +105,7 @@ struct myco {
     struct myco_policies *policies;
     struct myco_net *net;
     struct core_reads *reads; /* goes last: other threads may be in it */
-    struct myco_lines *lines; /* likewise */
-    struct node_far far;
+    struct myco_calls *calls; /* likewise */
     struct myco_core *core;
     struct myco_bridge *bridge;
     struct myco_identity identity;
@@ -138,13 +129,14 @@ struct myco {
     bool awake;              /* atomic; the loop looks for posts again, unasked */
     struct node_batches batches;
     struct myco_deferred own_posts;
-    unsigned posting;     /* atomic; threads that are pushing one now */
-    bool stopping;        /* it is to close once its workflows have stopped */
-    bool closing, closed; /* closing: atomic */
-    bool left;            /* atomic; its core is gone, nothing is taken any more */
-    unsigned holds;       /* atomic; of who opened it, and of myco_keep() */
-    uint64_t wait_ns;     /* atomic; how long calls of late waited, with spin_us */
-    size_t posted_bytes;  /* atomic; of messages that are not published yet */
+    unsigned ordered_posts; /* atomic; those that have not run, and that direct writes wait for */
+    unsigned posting;       /* atomic; threads that are pushing one now */
+    bool stopping;          /* it is to close once its workflows have stopped */
+    bool closing, closed;   /* closing: atomic */
+    bool left;              /* atomic; its core is gone, nothing is taken any more */
+    unsigned holds;         /* atomic; of who opened it, and of myco_keep() */
+    uint64_t wait_ns;       /* atomic; how long calls of late waited, with spin_us */
+    size_t posted_bytes;    /* atomic; of messages that are not published yet */
 
     pthread_mutex_t mutex; /* guards what follows */
     pthread_cond_t changed;
@@ -185,6 +177,7 @@ int node_post(struct myco *node, struct node_post *post);      /* ECLOSED, EFORK
 void node_run_post(struct myco *node, struct node_post *post); /* the loop, at once */
 /* The loop. closed: the node goes, each is told so. */
 void node_run_posts(struct myco *node, bool closed);
+void node_wake(struct myco *node); /* from another thread, with nothing posted */
 void node_on_wake(uv_async_t *wake);
 void node_wait_init(uv_cond_t *cond);
 

@@ -56,6 +56,12 @@ static void on_failed(int status, const char *message, void *data)
     pthread_mutex_unlock(&node->mutex);
 }
 
+static bool stop_calls(uint64_t peer, void *data)
+{
+    struct myco *node = data;
+    return node->net && myco_net_stop_calls(node->net, peer);
+}
+
 static void on_access(void *data)
 {
     struct myco *node = data;
@@ -200,8 +206,7 @@ static int load_core(struct myco *node, const struct myco_keys *keys, struct myc
             .on_access = on_access,
             .on_keys_wanted = node_keys_wanted,
             .on_keys = node_keys_store,
-            .on_replied = node_far_replied,
-            .on_lost = node_far_lost,
+            .stop_calls = stop_calls,
             .on_buried = node_septa_buried},
         &node->core, err);
     return rc ? myco_err_wrap(err, "data %s", node_data_folder(node)) : 0;
@@ -248,7 +253,7 @@ static int open_core(struct myco *node, struct port *port, struct myco_err *err)
         .tls = node->tls,
         .log = &node->log,
         .metrics = &node->metrics,
-        .lines = node->lines};
+        .calls = node->calls};
     if (!node->advertised.port) node->advertised.port = bound->port;
     net.advertise = node->advertised;
     struct myco_transport_events events = myco_core_transport_events(node->core);

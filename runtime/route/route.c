@@ -214,6 +214,12 @@ static int op_send(struct myco_transport *transport, uint64_t id, enum myco_lane
     return rc;
 }
 
+void myco_route_reply(struct myco_route *route, uint64_t id, uint8_t type, struct myco_buf *payload)
+{
+    if (route->below) route->below->ops->send(route->below, id, MYCO_LANE_DATA, type, payload);
+    myco_buf_free(payload);
+}
+
 static void op_nap(struct myco_transport *transport, unsigned ms)
 {
     struct myco_transport *below = route_of(transport)->below;

@@ -45,6 +45,10 @@ void myco_route_free(struct myco_route *route);
 /* For the transport below; before start they do nothing. */
 struct myco_transport_events myco_route_events(struct myco_route *route);
 void myco_route_start(struct myco_route *route, struct myco_transport *below); /* borrows `below` */
+/* Sends a reply that must not be relayed, because the request came on a call connection. Takes the
+ * payload, and drops it if there is no such connection any more. */
+void myco_route_reply(
+    struct myco_route *route, uint64_t id, uint8_t type, struct myco_buf *payload);
 struct myco_transport *myco_route_transport(struct myco_route *route); /* lives until free */
 /* That node will not come back in a life that was known here. */
 void myco_route_forget(struct myco_route *route, uint64_t peer);

@@ -19,6 +19,14 @@ static size_t or_default(size_t value, size_t otherwise)
     return value != 0 ? value : otherwise;
 }
 
+static void on_timer(void *data)
+{
+    struct myco_hypha *hypha = data;
+    hypha->is_flushing = true;
+    myco__hypha_settle(hypha);
+    hypha->is_flushing = false;
+}
+
 struct myco_hypha *myco_hypha_new(
     const struct myco_hypha_options *options, const struct myco_hypha_effects *effects)
 {
@@ -31,6 +39,7 @@ struct myco_hypha *myco_hypha_new(
     hypha->effects = *effects;
     hypha->env = options->env;
     hypha->answers_end = &hypha->answers;
+    myco_timer_init(&hypha->timer, hypha->env, on_timer, hypha);
     myco_list_init(&hypha->images);
     myco_list_init(&hypha->feeds);
     hypha->table = myco_table_new(options->domain);
@@ -62,6 +71,8 @@ void myco_hypha_free(struct myco_hypha *hypha)
     step_down(hypha);
     myco__backup_forget(hypha);
     myco_defer_cancel(&hypha->deferred);
+    myco_timer_stop(&hypha->timer);
+    myco_free(hypha->grants);
     myco_image_free(hypha->restoring);
     myco_buf_free(&hypha->restore_part);
     myco__images_void(hypha);
@@ -328,12 +339,18 @@ void myco_hypha_receive(struct myco_hypha *hypha, uint64_t from, struct myco_sli
     case MYCO__HELLO:
     case MYCO__START:
     case MYCO__APPEND:
+    case MYCO__LEASE_GRANT:
+    case MYCO__LEASE_REVOKE:
     case MYCO__PIECE: myco__backup_receive(hypha, from, &head, &reader); break;
     case MYCO__END:
     case MYCO__ACK:
     case MYCO__ASK:
     case MYCO__TAKEN:
+    case MYCO__LEASE_ASK:
     case MYCO__REFUSE: receive_as_primary(hypha, from, &head, &reader); break;
+    case MYCO__LEASE_RELEASE:
+        myco__read_lease_released(hypha, from, head.generation, &reader);
+        break;
     default: myco__hypha_drop(hypha); return;
     }
     myco__hypha_settle(hypha);

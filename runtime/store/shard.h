@@ -177,6 +177,11 @@ struct myco_hypha_effects {
     bool (*has_old_members)(void *data);
     /* A copy starts again, or has begun to throttle writes. May be NULL. */
     void (*copy_lags)(const struct myco_copying *copy, void *data);
+    /* Primary: for how many nanoseconds `node` may hold a read lease from now on, or 0. No other
+     * primary may serve within that time. NULL grants none. See shard_read_lease.h. */
+    uint64_t (*read_lease_window)(uint64_t node, void *data);
+    /* Replica: its read lease was extended or has been dropped. Needed only if it asks for one. */
+    void (*read_lease_changed)(void *data);
 };
 
 struct myco_hypha_options {
@@ -191,6 +196,9 @@ struct myco_hypha_options {
     size_t backlog_size_max;
     unsigned lag_ms; /* an in-sync member that has not answered for this long is proposed for
                         SHRINK; 0: 1,500 */
+    /* At level MEMORY, records are sent at multiples of this time, so that those of all shards share
+     * one network write. 0 sends them at once. */
+    unsigned batch_ms;
 };
 
 struct myco_hypha;
@@ -308,6 +316,11 @@ int myco_hypha_write(struct myco_hypha *hypha, const struct myco_write *write, u
  * feature `redis`, which the caller checks. */
 int myco_hypha_write_group(
     struct myco_hypha *hypha, const struct myco_write *writes, size_t count, uint64_t token);
+/* Primary at level MEMORY: whether it can promise the next `count` offsets to writes that are
+ * acknowledged before it has them. Nothing else may be written until those are appended. */
+bool myco_hypha_can_promise(struct myco_hypha *hypha, uint64_t count);
+/* Appends such a write, even to a sealed shard. myco_hypha_settle_now() applies it. ENOMEM. */
+int myco_hypha_write_promised(struct myco_hypha *hypha, const struct myco_write *write);
 /* Primary: the latest write of a key, committed or not, that lives by the log's time: what a change
  * is computed from, whose result is then written in the same turn. Lent until the hypha is called
  * again. An answer that shows it waits for the commit: by that write, or by one with `look`. */

@@ -171,6 +171,7 @@ void myco__hypha_apply(struct myco_hypha *hypha)
         applying->yielded = true;
         myco_defer(hypha->env, &applying->deferred, resume, hypha);
     }
+    myco__read_lease_applied(hypha);
     myco__pace_trim(hypha);
 }
 

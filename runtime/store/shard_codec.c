@@ -33,6 +33,11 @@
  *                                                        "what have you received?"
  *   TAKEN   m→p  u64 at │ u8 again                       bytes on disk; again: the next was dropped
  *
+ *   LEASE_ASK      m→p  u64 stamp                        These four: shard_read_lease.c.
+ *   LEASE_GRANT    p→m  u64 stamp │ u64 duration_ns │ u64 commit
+ *   LEASE_REVOKE   p→m
+ *   LEASE_RELEASE  m→p  u64 stamp
+ *
  * A session is one conversation of a primary with a member; it ends with the connection, with the
  * next HELLO, and with the epoch. Whatever belongs to another session is ignored. */
 #include "store/shard_internal.h"

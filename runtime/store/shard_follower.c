@@ -9,7 +9,7 @@
 
 /* ── Sending ───────────────────────────────────────────────────────────────────────────────── */
 
-static bool send_to(struct myco_hypha *hypha, uint64_t to, struct myco_buf *payload)
+bool myco__backup_send(struct myco_hypha *hypha, uint64_t to, struct myco_buf *payload)
 {
     if (payload->failed) {
         myco_buf_free(payload);
@@ -18,7 +18,7 @@ static bool send_to(struct myco_hypha *hypha, uint64_t to, struct myco_buf *payl
     return hypha->effects.send(to, false, payload, hypha->effects.data) == 0;
 }
 
-static void head(const struct myco_hypha *hypha, uint8_t kind, struct myco_buf *payload)
+void myco__backup_head(const struct myco_hypha *hypha, uint8_t kind, struct myco_buf *payload)
 {
     struct myco__head head = {kind, hypha->options.generation, hypha->epoch, hypha->leader_session};
     myco__head_write(payload, &head);
@@ -27,8 +27,8 @@ static void head(const struct myco_hypha *hypha, uint8_t kind, struct myco_buf *
 void myco__backup_refuse(struct myco_hypha *hypha, uint64_t from)
 {
     struct myco_buf payload = {0};
-    head(hypha, MYCO__REFUSE, &payload);
-    send_to(hypha, from, &payload);
+    myco__backup_head(hypha, MYCO__REFUSE, &payload);
+    myco__backup_send(hypha, from, &payload);
 }
 
 /* Its log's end, and its epochs from there down to the one in which it applied last. */
@@ -41,7 +41,7 @@ static bool send_end(struct myco_hypha *hypha)
         if (log->epochs[log->epoch_count - count].first <= log->commit) break;
     }
     struct myco_buf payload = {0};
-    head(hypha, MYCO__END, &payload);
+    myco__backup_head(hypha, MYCO__END, &payload);
     myco_buf_u64(&payload, log->commit);
     myco_buf_u16(&payload, count);
     for (uint16_t i = 1; i <= count; i++) {
@@ -50,35 +50,35 @@ static bool send_end(struct myco_hypha *hypha)
         myco_buf_u64(&payload, epoch->first);
         myco_buf_u64(&payload, epoch->last);
     }
-    return send_to(hypha, hypha->leader, &payload);
+    return myco__backup_send(hypha, hypha->leader, &payload);
 }
 
 static bool send_ack(struct myco_hypha *hypha)
 {
     struct myco_buf payload = {0};
-    head(hypha, MYCO__ACK, &payload);
+    myco__backup_head(hypha, MYCO__ACK, &payload);
     myco_buf_u64(&payload, hypha->log.last);
     myco_buf_u64(&payload, hypha->log.durable);
     if (hypha->effects.lacks_files && hypha->effects.lacks_files(hypha->effects.data))
         myco_buf_u8(&payload, true);
-    return send_to(hypha, hypha->leader, &payload);
+    return myco__backup_send(hypha, hypha->leader, &payload);
 }
 
 static bool send_taken(struct myco_hypha *hypha)
 {
     struct myco_buf payload = {0};
-    head(hypha, MYCO__TAKEN, &payload);
+    myco__backup_head(hypha, MYCO__TAKEN, &payload);
     if (hypha->again) hypha->stored = hypha->taken; /* The primary continues from there. */
     myco_buf_u64(&payload, hypha->stored);
     myco_buf_u8(&payload, hypha->again);
-    return send_to(hypha, hypha->leader, &payload);
+    return myco__backup_send(hypha, hypha->leader, &payload);
 }
 
 static bool send_ask(struct myco_hypha *hypha)
 {
     struct myco_buf payload = {0};
-    head(hypha, MYCO__ASK, &payload);
-    return send_to(hypha, hypha->leader, &payload);
+    myco__backup_head(hypha, MYCO__ASK, &payload);
+    return myco__backup_send(hypha, hypha->leader, &payload);
 }
 
 static void note_caught_up(struct myco_hypha *hypha)
@@ -118,6 +118,7 @@ void myco__backup_tick(struct myco_hypha *hypha, uint64_t now_ms)
 
 void myco__backup_forget(struct myco_hypha *hypha)
 {
+    myco__read_lease_drop(hypha);
     hypha->leader_session = 0;
     hypha->matched = false;
     hypha->end_owed = hypha->taken_owed = hypha->ack_owed = hypha->ask_owed = false;
@@ -202,6 +203,7 @@ static int append(struct myco_hypha *hypha, struct myco_slice bytes, uint64_t ep
     }
     myco__log_push(log, record, sequence);
     myco__hypha_keep_time(hypha);
+    myco__read_lease_received(hypha, record);
     return 0;
 }
 
@@ -262,6 +264,7 @@ void myco__backup_receive(struct myco_hypha *hypha, uint64_t from, const struct 
     bool current = head->session != 0 && head->session == hypha->leader_session;
     if (head->kind == MYCO__APPEND && !(current && hypha->matched)) hypha->ask_owed = true;
     if (head->kind == MYCO__PIECE && hypha->leader_session == 0) hypha->ask_owed = true;
+    if (head->kind == MYCO__LEASE_REVOKE) myco__read_lease_revoked(hypha);
     if (!current) return;
     if (head->kind == MYCO__START && !hypha->matched && hypha->staging == NULL)
         receive_start(hypha, reader);
@@ -269,4 +272,6 @@ void myco__backup_receive(struct myco_hypha *hypha, uint64_t from, const struct 
         receive_append(hypha, head->epoch, reader);
     else if (head->kind == MYCO__PIECE)
         myco__copy_receive(hypha, reader);
+    else if (head->kind == MYCO__LEASE_GRANT)
+        myco__read_lease_granted(hypha, reader);
 }

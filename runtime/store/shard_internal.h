@@ -12,6 +12,7 @@
  *     shard_members.c   primary: who holds a copy, what they acknowledged, what is proposed
  *     shard_primary.c   primary: conversation with one member, from HELLO to the last APPEND
  *     shard_follower.c    the member's side of that conversation
+ *     shard_read_lease.c    leases under which replicas answer reads
  *     shard_state.c     the whole state as bytes, and back, piece by piece
  *     shard_snapshot.c     the whole state of one moment, written while writes go on
  *     shard_feed.c      the whole state, interleaved with the writes that go on
@@ -26,6 +27,7 @@
 #include "base/list.h"
 #include "store/container.h"
 #include "store/shard_feed.h"
+#include "store/shard_read_lease.h"
 
 #define MYCO__MEMBERS_MAX         (2 * MYCO_COPIES_MAX)
 #define MYCO__APPEND_SIZE_MAX     (256u * 1024) /* of one APPEND; a single larger record goes alone */
@@ -234,6 +236,19 @@ struct myco__applying {
     struct myco_deferred deferred;
 };
 
+/* A replica's read lease. Times are those of its own clock. */
+struct myco__read_lease {
+    struct myco_unapplied *unapplied; /* NULL unless it has asked since the last release. */
+    uint64_t asked_ns, released_ns;   /* stamps: the last one sent, and the last one given up */
+    uint64_t until_ns;
+};
+
+/* A read lease as the primary sees it. It outlasts its holder's membership. */
+struct myco__grant {
+    uint64_t node, generation, stamp, until_ns;
+    bool is_revoked;
+};
+
 enum myco__role { MYCO__ROLE_NONE, MYCO__ROLE_BACKUP, MYCO__ROLE_PRIMARY };
 
 struct myco_hypha {
@@ -255,6 +270,9 @@ struct myco_hypha {
     bool recovered; /* from its journal, and nobody has shown it since what it may lack */
     struct myco_deferred deferred;
     bool settle_wanted;
+    struct myco_timer
+        timer;        /* Settles when a batch is due, or a read lease that holds up commits ends. */
+    bool is_flushing; /* The batch is being sent. */
     struct myco__answer *answers, **answers_end; /* said when settled */
     size_t answers_size;
     struct myco_list images, feeds; /* that are being written */
@@ -274,6 +292,8 @@ struct myco_hypha {
     size_t index_size, index_count;
     size_t unindexed_count;    /* the last records of the log: pending, and not in it yet */
     struct myco__large *large; /* the large write that is being appended */
+    struct myco__grant *grants;
+    size_t grant_count;
 
     /* as backup */
     uint64_t told_epoch, told_commit;   /* of the last APPEND */
@@ -287,6 +307,7 @@ struct myco_hypha {
     uint64_t taken, stored;       /* bytes of the state in this session: received, on disk */
     struct myco__mark storing[2]; /* of those bytes: an early one that is not on disk, the last */
     struct myco__staging *staging;
+    struct myco__read_lease read_lease;
 
     struct myco_image *restoring; /* on its way into the journal; NULL: it is not restored */
     struct myco_buf restore_part; /* read of it, and not yet taken from restore_at on */
@@ -358,7 +379,11 @@ enum myco__message {
     MYCO__ASK,
     MYCO__REFUSE,
     MYCO__PIECE,
-    MYCO__TAKEN
+    MYCO__TAKEN,
+    MYCO__LEASE_ASK,
+    MYCO__LEASE_GRANT,
+    MYCO__LEASE_REVOKE,
+    MYCO__LEASE_RELEASE
 };
 struct myco__head {
     uint8_t kind;
@@ -472,10 +497,28 @@ void myco__member_head(const struct myco_hypha *hypha, const struct myco__member
 /* ── shard_follower.c ── */
 void myco__backup_receive(struct myco_hypha *hypha, uint64_t from, const struct myco__head *head,
     struct myco_reader *reader);
+void myco__backup_head(const struct myco_hypha *hypha, uint8_t kind, struct myco_buf *payload);
+bool myco__backup_send(struct myco_hypha *hypha, uint64_t to, struct myco_buf *payload);
 void myco__backup_refuse(struct myco_hypha *hypha, uint64_t from);
 void myco__backup_settle(struct myco_hypha *hypha);
 void myco__backup_tick(struct myco_hypha *hypha, uint64_t now_ms);
 void myco__backup_forget(struct myco_hypha *hypha); /* the conversation with the leader is over */
+
+/* ── shard_read_lease.c ── */
+/* Replica. A record must be noted before it is acknowledged. */
+void myco__read_lease_received(struct myco_hypha *hypha, const struct myco__record *record);
+void myco__read_lease_applied(struct myco_hypha *hypha);
+void myco__read_lease_granted(struct myco_hypha *hypha, struct myco_reader *reader);
+void myco__read_lease_revoked(struct myco_hypha *hypha);
+void myco__read_lease_drop(struct myco_hypha *hypha); /* without telling the primary */
+/* Primary. */
+void myco__read_lease_asked(
+    struct myco_hypha *hypha, struct myco__member *member, struct myco_reader *reader);
+void myco__read_lease_released(
+    struct myco_hypha *hypha, uint64_t node, uint64_t generation, struct myco_reader *reader);
+bool myco__read_lease_is_held(const struct myco_hypha *hypha, const struct myco__member *member);
+/* Lowers `offset` to what every holder of a lease has acknowledged. */
+uint64_t myco__read_leases_limit(struct myco_hypha *hypha, uint64_t offset);
 
 /* ── shard_state.c ── */
 void myco__state_write_head(

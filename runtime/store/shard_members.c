@@ -110,7 +110,7 @@ void myco__hypha_members_commit(struct myco_hypha *hypha)
     struct myco__log *log = &hypha->log;
     uint64_t acked = myco__hypha_members_acked_by_all(hypha);
     uint64_t commit = hypha->options.level == MYCO_LEVEL_MEMORY ? log->last : acked;
-    myco__log_commit(log, commit);
+    myco__log_commit(log, myco__read_leases_limit(hypha, commit));
     myco__hypha_apply(hypha);
     if (hypha->serving || hypha->noop == 0) return;
     hypha->serving = acked >= hypha->noop && log->applied >= hypha->noop;
@@ -215,7 +215,7 @@ bool myco__hypha_members_idle(const struct myco_hypha *hypha)
         if (member->joining && member->stage == MYCO__STAGE_LOST) continue;
         if ((member->joining || member->lacks_files) && !hypha->proposed) return false;
         if (member->stage != MYCO__STAGE_STREAM || member->start_owed) return false;
-        if (member->acked < hypha->log.last || member->told < hypha->log.commit) return false;
+        if (member->acked < hypha->log.last || member->told < hypha->log.applied) return false;
     }
     return hypha->log.applied == hypha->log.last;
 }

@@ -19,6 +19,8 @@
 
 #include "base/mem.h"
 
+#define BATCH_SIZE (64u * 1024) /* So much memory of records is sent without waiting. */
+
 /* ── Sending ───────────────────────────────────────────────────────────────────────────────── */
 
 void myco__member_head(const struct myco_hypha *hypha, const struct myco__member *member,
@@ -105,12 +107,13 @@ static uint32_t batch_count(
     return count;
 }
 
+/* Members are told of a commit only once it is applied here, because they may answer reads. */
 static int send_append(struct myco_hypha *hypha, struct myco__member *member, size_t index,
     uint32_t count, size_t size)
 {
     const struct myco__log *log = &hypha->log;
     struct myco_buf payload = {0};
-    uint64_t last = member->sent, commit = log->commit;
+    uint64_t last = member->sent, commit = log->applied;
     myco_buf_reserve(&payload, 64 + size);
     myco__member_head(hypha, member, MYCO__APPEND, &payload);
     myco_buf_u64(&payload, member->sent);
@@ -133,6 +136,20 @@ static int send_append(struct myco_hypha *hypha, struct myco__member *member, si
     return 0;
 }
 
+/* Whether a cache's records wait for the next batch. If so, the timer is running. */
+static bool awaits_batch(struct myco_hypha *hypha, const struct myco__member *member)
+{
+    uint64_t batch_ns = hypha->options.batch_ms * UINT64_C(1000000);
+    if (!batch_ns || hypha->options.level != MYCO_LEVEL_MEMORY || hypha->is_flushing) return false;
+    if (!hypha->serving || !member->in_sync || member->sent >= hypha->log.last) return false;
+    if (hypha->log.applied < hypha->log.last ||
+        myco__log_size_after(&hypha->log, member->sent) >= BATCH_SIZE)
+        return false;
+    if (!myco_timer_active(&hypha->timer))
+        myco_timer_start_at(&hypha->timer, (myco_now_ns(hypha->env) / batch_ns + 1) * batch_ns);
+    return true;
+}
+
 static void stream(struct myco_hypha *hypha, struct myco__member *member)
 {
     if (member->sent < hypha->log.base) { /* it fell behind what is in memory */
@@ -140,12 +157,16 @@ static void stream(struct myco_hypha *hypha, struct myco__member *member)
         send_hello(hypha, member);
         return;
     }
-    for (;;) {
+    if (awaits_batch(hypha, member)) return;
+    while (member->sent < hypha->log.last) {
         size_t index = myco__log_after(&hypha->log, member->sent), size;
         uint32_t count = batch_count(hypha, member, index, &size);
-        if (count == 0) return;
+        if (count == 0) break;
         if (send_append(hypha, member, index, count, size) != 0) return;
     }
+    /* Until it hears of the commit, the holder of a read lease sends those keys' reads here. */
+    if (member->told < hypha->log.applied && myco__read_lease_is_held(hypha, member))
+        send_append(hypha, member, 0, 0, 0);
 }
 
 /* Since when the member owes something: that decides whether it lags. */
@@ -188,7 +209,7 @@ void myco__member_tick(struct myco_hypha *hypha, struct myco__member *member, ui
         break;
     case MYCO__STAGE_STREAM:
         again = member->acked < member->sent && silent_ms >= resend_ms;
-        if (!again && !member->start_owed && member->told < hypha->log.commit &&
+        if (!again && !member->start_owed && member->told < hypha->log.applied &&
             silent_ms >= MYCO__TELL_MS) {
             send_append(hypha, member, 0, 0, 0);
         }
@@ -283,6 +304,8 @@ void myco__member_receive(struct myco_hypha *hypha, struct myco__member *member,
         receive_ack(hypha, member, reader);
     } else if (head->kind == MYCO__TAKEN && member->stage == MYCO__STAGE_COPY) {
         myco__copy_taken(hypha, member, reader);
+    } else if (head->kind == MYCO__LEASE_ASK && member->stage == MYCO__STAGE_STREAM) {
+        myco__read_lease_asked(hypha, member, reader);
     } else {
         myco__hypha_drop(hypha);
     }

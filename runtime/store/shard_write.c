@@ -327,6 +327,21 @@ int myco_hypha_write(struct myco_hypha *hypha, const struct myco_write *write, u
     return rc != 0 ? rc : write_judged(hypha, &asked, token);
 }
 
+bool myco_hypha_can_promise(struct myco_hypha *hypha, uint64_t count)
+{
+    const struct myco__log *log = &hypha->log;
+    return hypha->options.level == MYCO_LEVEL_MEMORY && may_write(hypha) == 0 &&
+           log->applied == log->last && hypha->answers == NULL &&
+           (hypha->set.limit == 0 || log->last + count <= hypha->set.limit);
+}
+
+/* A first limit may have been set meanwhile, but that is far above the log's end. */
+int myco_hypha_write_promised(struct myco_hypha *hypha, const struct myco_write *write)
+{
+    MYCO_ASSERT(hypha->role == MYCO__ROLE_PRIMARY);
+    return myco__hypha_append(hypha, write, NULL, hypha->log.last + 1, NULL);
+}
+
 /* By an index that has the place of each write, plus 1, at the hash of its key or behind it. */
 static int check_each_once(const struct myco_write *writes, size_t count)
 {

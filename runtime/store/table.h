@@ -19,6 +19,8 @@ void myco_domain_free(struct myco_domain *domain);
 /* Writer, now and then: frees some of what nobody reads any more, in a tenth of a millisecond or
  * so. Returns whether there is more of it. */
 bool myco_domain_poll(struct myco_domain *domain);
+/* Writer: calls myco_free() after a grace period. */
+void myco_domain_retire(struct myco_domain *domain, void *memory, size_t size);
 size_t myco_domain_retired(const struct myco_domain *domain);
 
 struct myco_container; /* store/container.h */
@@ -92,6 +94,8 @@ bool myco_table_expires(const struct myco_table *table); /* writer; whether any 
 struct myco_visitor;
 struct myco_visitor *myco_domain_enter(struct myco_domain *domain);
 void myco_domain_leave(struct myco_visitor *visitor);
+/* A pointer for the thread's own use. A later thread inherits it, or it is NULL at first. */
+void **myco_visitor_slot(struct myco_visitor *visitor);
 /* In a visit: as touch, idle. dice: any number, another one each time. */
 void myco_table_visited(const struct myco_table *table, uint32_t *hint, uint32_t dice);
 

@@ -36,7 +36,8 @@ void __tsan_release(void *address);
 #define FREE_AHEAD  4 /* items: the heads of all slabs compete for the same places in the caches */
 #define FREE_BUDGET 300
 
-enum { ITEM_ENTRY, ITEM_BUCKET, ITEM_TABLE, ITEM_KIND_MASK = 7 }; /* in the low bits of a pointer */
+/* In the low bits of a pointer. */
+enum { ITEM_ENTRY, ITEM_BUCKET, ITEM_TABLE, ITEM_HEAP, ITEM_KIND_MASK = 7 };
 
 struct block {
     ck_epoch_entry_t ck;
@@ -54,6 +55,7 @@ struct myco_visitor {
     unsigned held;              /* by whom; whoever lets go last frees it */
     struct myco_domain *domain; /* NULL: was freed */
     struct myco_visitor *next_in_domain, *next_in_thread;
+    void *slot;
     ck_epoch_record_t record;
 };
 
@@ -169,6 +171,11 @@ void myco_domain_leave(struct myco_visitor *reader)
     ck_epoch_end(&reader->record, NULL);
 }
 
+void **myco_visitor_slot(struct myco_visitor *reader)
+{
+    return &reader->slot;
+}
+
 void myco__domain_hold(struct myco_domain *domain)
 {
     ck_epoch_begin(&domain->writer, NULL);
@@ -234,6 +241,11 @@ void myco__domain_retire_table(struct myco_domain *domain, struct myco_table *ta
     domain_retire(domain, table, ITEM_TABLE, 0);
 }
 
+void myco_domain_retire(struct myco_domain *domain, void *memory, size_t size)
+{
+    domain_retire(domain, memory, ITEM_HEAP, size);
+}
+
 void myco__domain_free_entry(struct myco_domain *domain, struct myco__entry *entry)
 {
     myco__container_drop(&domain->chunks, myco__entry_container(entry));
@@ -251,6 +263,8 @@ static bool item_free(struct myco_domain *domain, uintptr_t item, size_t *budget
         domain->retired -= before - table->count;
         if (!gone) return false;
         myco_free(table);
+    } else if ((item & ITEM_KIND_MASK) == ITEM_HEAP) {
+        myco_free(memory);
     } else if ((item & ITEM_KIND_MASK) == ITEM_BUCKET) {
         myco__lines_free(&domain->slabs, memory, sizeof(struct myco__bucket));
     } else {

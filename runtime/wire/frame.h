@@ -140,6 +140,7 @@ const char *myco_goodbye_text(uint8_t reason); /* "unknown reason" for others; s
  *     +-------+----+----+------+-------+-----+-----------+--------+-------+--------+
  *       u32    u8   u8   u64    u64     u64   u64          u64      slice   addr
  *
+ * On a call connection (net/calls.h), the dialling side appends its tag as a u64.
  * Later versions may add fields at the end, which older ones skip. */
 #define MYCO_HELLO_NAME_MAX 63
 
@@ -153,6 +154,7 @@ struct myco_hello {
     uint64_t session;
     char name[MYCO_HELLO_NAME_MAX + 1];
     struct myco_addr listen; /* where the sender can be dialled */
+    uint64_t call_tag;       /* 0: this is not a call connection */
 };
 
 /* ENROL and ENROLLED, both inside of TLS. All lent. */

@@ -50,6 +50,7 @@ void myco_link_put_hello(struct myco_buf *buf, const struct myco_hello *hello)
     myco_buf_u64(buf, hello->session);
     myco_buf_str(buf, hello->name);
     myco_buf_addr(buf, &hello->listen);
+    if (hello->call_tag) myco_buf_u64(buf, hello->call_tag);
     end(buf, at, MYCO_LINK_HELLO);
 }
 
@@ -146,6 +147,7 @@ int myco_link_get_hello(struct myco_hello *hello, struct myco_slice payload, str
     hello->session = myco_read_u64(&reader);
     myco_read_str(&reader, hello->name, sizeof hello->name);
     hello->listen = myco_read_addr(&reader);
+    if (myco_read_left(&reader) >= sizeof(uint64_t)) hello->call_tag = myco_read_u64(&reader);
     if (reader.bad || !is_clean(hello->name) || hello->id == 0 || hello->version_lowest == 0 ||
         hello->version_lowest > hello->version_highest)
         return myco_err(err, MYCO_EPROTO, "malformed handshake");

@@ -13,8 +13,10 @@ M.SECTIONS = {
 local CHECKS <const> =
   { "tidy", "cppcheck", "types", "go", "musl", "page", "shell", "format", "lua", "requires", "house" }
 -- The C tests that use more than one thread.
-local THREADED <const> =
-  { "table_threads", "net_line", "api_reads", "api_threads", "api_events", "api_duties", "api_lua", "api_uv" }
+local THREADED <const> = {
+  "table_threads", "write_buffer", "net_calls", "api_reads", "api_direct", "api_threads", "api_events", "api_duties",
+  "api_lua", "api_uv",
+}
 local TSAN_OPTIONS <const> = "TSAN_OPTIONS=die_after_fork=0 "
 local DEBUG <const> = "SPEC_BUILD=build/debug "
 

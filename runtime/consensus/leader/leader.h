@@ -32,7 +32,9 @@ struct myco_council_options {
                                  their number is even; the policy's answer goes before it;
                                  0: 5,000 */
     unsigned opening_ms;      /* what this node took to load what it holds: others may, too */
-    unsigned calm_ms;         /* a voter that lives gives its vote up when the same others have been
+    /* Until then, replicas may hold read leases that this node granted before it restarted. */
+    uint64_t inherited_leases_end_ms;
+    unsigned calm_ms; /* a voter that lives gives its vote up when the same others have been
                                  wanted for so long; 0: 5,000 */
     /* What a peer announced in the handshake, in that generation; 0: not known. NULL: never. */
     uint64_t (*peer_features)(uint64_t node, uint64_t generation, void *data);

@@ -130,6 +130,9 @@ static enum verdict judge(const struct myco_council *council,
     const struct myco_hypha_record *hypha = &septum->hyphae[index];
     const struct myco_set *set = &hypha->set;
     if (!set->primary || hypha->from_store) return KEEP;
+    if (set->primary == council->options.self &&
+        myco_now_ms(council->options.env) < council->options.inherited_leases_end_ms)
+        return KEEP;
     if (myco__council_gone(council, set->primary, generation_in(set, set->primary))) {
         uint64_t next = successor(council, hypha);
         if (!next && is_forgotten(council, septum, set)) {

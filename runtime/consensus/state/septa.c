@@ -101,6 +101,9 @@ static const char *unknown(
     if (options->key_token && !myco_state_feature(state, MYCO_FEATURE_KEYED))
         return "a member does not support the option 'key' yet: upgrade all nodes, and see pulse "
                "features";
+    if (options->no_replica_reads && !myco_state_feature(state, MYCO_FEATURE_DIRECT_ACCESS))
+        return "a member does not support the option 'replica_reads' yet: upgrade all nodes, and "
+               "see pulse features";
     if (myco_septum_needs_index(options) && !myco_state_feature(state, MYCO_FEATURE_SUBJECT_INDEX))
         return "a member does not support these stream options yet: upgrade all nodes, and see "
                "subject_index in pulse features";

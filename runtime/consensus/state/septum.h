@@ -65,6 +65,7 @@ struct myco_septum_options {
     bool bucket;            /* of a stream: it stores a key-value bucket */
     uint32_t key_token; /* of a stream: messages are kept in order by this token of their subject */
     enum myco_read read;
+    bool no_replica_reads; /* The option replica_reads=no. */
     uint64_t near_max;     /* bytes that one node keeps near; 0: 16 MiB */
     uint32_t spread;       /* which of MYCO_SPREADS; 0: none */
     bool compressed;       /* values are kept as base/compress.h says */
@@ -154,6 +155,9 @@ struct myco_septum_options {
         "replica on the calling node. 'near' can also read from that node's cache of recently "    \
         "read values. Local and near reads can be stale by milliseconds, or by up to 5 s during "  \
         "a network failure")                                                                       \
+    X(27, replica_reads, CHOICE, "yes", 0, 0, "yes,no", NULL, NULL,                                \
+        "Lets the in-sync replicas of a durable septum answer linearizable reads. If such a "      \
+        "replica fails, writes can pause for 200 ms longer")                                       \
     X(26, near, SIZE, "0", 0, 0, NULL, NULL, NULL,                                                 \
         "Maximum size in bytes of each node's local read cache, which read=near enables; 0 means " \
         "16 MiB")                                                                                  \

@@ -10,7 +10,7 @@
 /* As people write them; struct myco_septum_options is what the code asks. */
 struct spec {
     unsigned kind, level, eviction, stream, read, spread, compression, keep, subject_eviction,
-        rollup, bucket, types; /* which of the choices */
+        rollup, bucket, types, replica_reads; /* which of the choices */
     uint32_t hyphae, replicas, min_in_sync, value_size, key, compression_min, message_size;
     uint64_t ttl, idle, size, entries, dedupe, memory, near, per_subject, marker_ttl, first_offset;
 };
@@ -75,7 +75,8 @@ static struct spec to_spec(const struct myco_septum_options *options)
         .near = options->near_max,
         .compression = options->compressed,
         .compression_min = options->compress_min,
-        .types = options->types};
+        .types = options->types,
+        .replica_reads = options->no_replica_reads};
 }
 
 static enum myco_level level_of(const struct spec *spec)
@@ -116,7 +117,8 @@ static void from_spec(struct myco_septum_options *options, const struct spec *sp
         .near_max = spec->near,
         .compressed = spec->compression,
         .compress_min = spec->compression_min,
-        .types = spec->types};
+        .types = spec->types,
+        .no_replica_reads = spec->replica_reads};
 }
 
 static uint64_t number_at(const struct spec *spec, size_t index)

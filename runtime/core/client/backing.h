@@ -32,6 +32,7 @@ bool core_registration_covers(
     const struct core_registration *registration, const struct myco_change_event *event);
 /* Whether a write must wait, because its primary may not know a new writer of this node yet. */
 bool core_registrations_delay(const struct core_op *op);
+bool core_registrations_exist(const struct myco_core *core, uint64_t origin);
 void core_writer_remove(
     struct myco_core *core, uint64_t septum, const char *name, myco_result_cb cb, void *data);
 

@@ -19,7 +19,7 @@
 #include "core/redis/redis.h"
 #include "core/reshard/reshard.h"
 #include "core/schedule/timed.h"
-#include "core/serve/direct_reads.h"
+#include "core/serve/gate.h"
 #include "core/serve/key_update.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
@@ -65,9 +65,34 @@ static bool tells_version(const struct core_op *op)
                op->what == MYCO_REQUEST_COMMIT || (op->what == MYCO_REQUEST_BACKING && op->writes));
 }
 
+/* A watch that has no position yet must not miss a later write of its own node. */
+static bool is_ordered(const struct core_op *op)
+{
+    static const uint8_t now[16];
+    if (op->what == MYCO_REQUEST_WATCH)
+        return op->value.size >= sizeof now && memcmp(op->value.data, now, sizeof now) == 0;
+    return core_op_writes(op) && !op->is_awaited;
+}
+
+static void count_ordered(struct core_op *op, struct core_gates *gates)
+{
+    if (op->ordered) core_gates_count_ordered(op->ordered, -1);
+    op->ordered = gates;
+    if (gates) core_gates_count_ordered(gates, 1);
+}
+
+void core_ops_count_ordered(struct myco_core *core, uint64_t origin, struct core_gates *gates)
+{
+    MYCO_LIST_EACH (item, &core->ask->waiting) {
+        struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
+        if (op->origin == origin && !op->result.message && is_ordered(op)) count_ordered(op, gates);
+    }
+}
+
 void core_op_finish(struct core_op *op, const struct myco_result *result)
 {
     if (op->order.number) core_order_leave(op);
+    count_ordered(op, NULL);
     core_failures_note(op, result);
     core_operation_latency_note(op);
     if (tells_version(op)) core_near_told(op->core, op->septum, op->hypha, result);
@@ -241,6 +266,10 @@ static void there(struct core_op *op, uint64_t primary)
 static bool answered_near(struct core_op *op)
 {
     struct myco_result result = {.message = ""};
+    if (core_replica_get(op, &result)) {
+        core_op_got(op, &result);
+        return true;
+    }
     if (!core_near_get(op, &result)) return false;
     op->near_seen = 0;
     core_op_finish(op, &result);
@@ -328,11 +357,14 @@ static void attempt(struct core_op *op)
     if (core_op_writes(op) && hypha->set.in_sync_count < septum->options.min_in_sync) return;
     if (!myco_list_empty(&core->ask->registrations) && core_registrations_delay(op)) return;
     if (op->order.number && !core_order_attempt(op)) return;
-    if (op->what == MYCO_REQUEST_GET) core_gate_led(core, septum, op->hypha, primary);
-    if (primary == core->identity.id)
+    if (primary == core->identity.id) {
         core_op_here(op);
-    else if (core_may_ask(core, primary) && !(op->what == MYCO_REQUEST_GET && answered_near(op)))
-        there(op, primary);
+        return;
+    }
+    if (!core_may_ask(core, primary)) return;
+    bool is_get = op->what == MYCO_REQUEST_GET;
+    if (is_get || op->is_awaited) core_gate_route(core, septum, op->hypha, primary, !is_get);
+    if (!is_get || !answered_near(op)) there(op, primary);
 }
 
 /* ── again, and too late ── */
@@ -411,7 +443,6 @@ bool core_ops_write_to(struct myco_core *core, uint64_t node)
 
 void core_ops_peer_down(struct myco_core *core, uint64_t node)
 {
-    if (core->events.on_lost) core->events.on_lost(node, core->events.data);
     MYCO_LIST_EACH (item, &core->ask->waiting) {
         struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
         if (op->where != CORE_OP_SENT || op->sent_to != node) continue;
@@ -426,7 +457,6 @@ void core_ops_peer_down(struct myco_core *core, uint64_t node)
 
 void core_ops_close(struct myco_core *core)
 {
-    if (core->events.on_lost) core->events.on_lost(0, core->events.data);
     MYCO_LIST_EACH (item, &core->ask->waiting) {
         struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
         myco_defer_cancel(&op->later);
@@ -443,25 +473,13 @@ void core_ops_close(struct myco_core *core)
         if (token->op) token->answered = NULL;
 }
 
-/* ── answers ── u64 request, u32 status, u64 version, u64 expires_in_ms, u64 count, str message,
- * slice value */
-
 void core_ops_response(struct myco_core *core, uint64_t from, struct myco_slice payload)
 {
-    struct myco_reader in = myco_reader(payload.data, payload.size);
-    uint64_t request = myco_read_u64(&in);
-    struct core_op *op = myco_map_get(&core->ask->requests, request);
-    struct myco_result result = {.status = (int)myco_read_u32(&in)};
-    result.version = myco_read_u64(&in);
-    result.expires_in_ms = myco_read_u64(&in);
-    result.count = myco_read_u64(&in);
-    char message[160];
-    myco_read_str(&in, message, sizeof message);
-    result.value = myco_read_slice(&in);
-    result.message = message;
-    if (!in.bad && request & MYCO_REQUEST_FAR && core->events.on_replied)
-        core->events.on_replied(from, request, &result, core->events.data);
-    if (in.bad || !op || op->sent_to != from) return;
+    struct myco_result result;
+    char message[CORE_MESSAGE_SIZE];
+    uint64_t request = core_response_read(payload, &result, message);
+    struct core_op *op = request ? myco_map_get(&core->ask->requests, request) : NULL;
+    if (!op || op->sent_to != from) return;
     if (awaits_long_run(op, &result) || repeat(op, result.status)) return;
     if (core_op_again(result.status)) {
         bool generic = strcmp(message, myco_strerror(result.status)) == 0;
@@ -500,6 +518,11 @@ struct core_op *core_op_new(struct myco_core *core, enum myco_request what, uint
 
 void core_op_start(struct core_op *op)
 {
+    if (op->core->reads->septa && is_ordered(op)) {
+        const struct myco_septum_record *current =
+            myco_state_septum_current(op->core->state, op->origin);
+        count_ordered(op, current ? core_gates_find(op->core, current->id) : NULL);
+    }
     op->held++;
     if (op->core->ask->requests.count >= OPS_MAX)
         core_op_fail(
@@ -549,43 +572,50 @@ void myco_core_read(struct myco_core *core, uint64_t septum, struct myco_slice k
     start_keyed(op, key);
 }
 
-void myco_core_put(struct myco_core *core, uint64_t septum, struct myco_slice key,
-    struct myco_slice value, const struct myco_put_options *options, myco_result_cb cb, void *data)
-{
-    myco_core_put_stored(core, septum, key, value, false, options, cb, data);
-}
-
 bool myco_core_compresses(const struct myco_core *core, uint64_t septum)
 {
     const struct myco_septum_record *record = myco_state_septum_current(core->state, septum);
     return record && record->options.compressed;
 }
 
-void myco_core_put_stored(struct myco_core *core, uint64_t septum, struct myco_slice key,
-    struct myco_slice value, bool is_stored, const struct myco_put_options *options,
+void myco_core_write(struct myco_core *core, uint64_t septum, struct myco_slice key,
+    struct myco_slice value, unsigned flags, const struct myco_put_options *options,
     myco_result_cb cb, void *data)
 {
+    enum myco_request what = flags & MYCO_WRITE_DELETES ? MYCO_REQUEST_DEL : MYCO_REQUEST_PUT;
     struct core_op *op =
-        core_op_new(core, MYCO_REQUEST_PUT, septum, options ? options->timeout_ms : 0, cb, data);
-    op->is_stored = is_stored;
+        core_op_new(core, what, septum, options ? options->timeout_ms : 0, cb, data);
+    op->is_stored = flags & MYCO_WRITE_STORED;
+    op->is_awaited = flags & MYCO_WRITE_AWAITED;
     if (options) op->put = *options, core_op_fence(op, &options->fence);
     myco_buf_bytes(&op->value, value.data, value.size);
     start_keyed(op, key);
 }
 
+void myco_core_put(struct myco_core *core, uint64_t septum, struct myco_slice key,
+    struct myco_slice value, const struct myco_put_options *options, myco_result_cb cb, void *data)
+{
+    myco_core_write(core, septum, key, value, 0, options, cb, data);
+}
+
 void myco_core_del(struct myco_core *core, uint64_t septum, struct myco_slice key,
     const struct myco_put_options *options, myco_result_cb cb, void *data)
 {
-    struct core_op *op =
-        core_op_new(core, MYCO_REQUEST_DEL, septum, options ? options->timeout_ms : 0, cb, data);
-    if (options) op->put = *options, core_op_fence(op, &options->fence);
-    start_keyed(op, key);
+    myco_core_write(core, septum, key, myco_bytes(NULL, 0), MYCO_WRITE_DELETES, options, cb, data);
 }
 
 void myco_core_change(struct myco_core *core, uint64_t septum, const struct myco_change *change,
     unsigned timeout_ms, const struct myco_fence *fence, myco_result_cb cb, void *data)
 {
+    myco_core_change_with(core, septum, change, 0, timeout_ms, fence, cb, data);
+}
+
+void myco_core_change_with(struct myco_core *core, uint64_t septum,
+    const struct myco_change *change, unsigned flags, unsigned timeout_ms,
+    const struct myco_fence *fence, myco_result_cb cb, void *data)
+{
     struct core_op *op = core_op_new(core, MYCO_REQUEST_CHANGE, septum, timeout_ms, cb, data);
+    op->is_awaited = flags & MYCO_WRITE_AWAITED;
     if (fence) core_op_fence(op, fence);
     op->needs = core_change_needs(change);
     core_change_write(change, &op->value);

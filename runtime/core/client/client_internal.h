@@ -6,6 +6,8 @@
 #include "core/client/recent_failures.h"
 #include "core/internal.h"
 
+struct core_gates;
+
 struct core_ask {
     struct myco_list waiting; /* all operations that are not told yet */
     struct myco_map requests; /* request → struct core_op, sent to a node */
@@ -46,6 +48,8 @@ void core_ops_close(struct myco_core *core);
 void core_ops_retry(struct myco_core *core);
 void core_ops_peer_down(struct myco_core *core, uint64_t node);
 bool core_ops_write_to(struct myco_core *core, uint64_t node); /* one waits for its answer */
+/* Counts the septum's operations that direct writes must not overtake in its new gates. */
+void core_ops_count_ordered(struct myco_core *core, uint64_t origin, struct core_gates *gates);
 void core_ops_response(struct myco_core *core, uint64_t from, struct myco_slice payload);
 
 /* ── watch.c ── */

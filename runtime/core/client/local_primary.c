@@ -221,6 +221,7 @@ void core_op_here(struct core_op *op)
     if (one && core_serve_for(op->core, op->what, op->septum, op->hypha, &copy))
         return; /* stays waiting */
     op->where = CORE_OP_LOCAL;
+    if (op->is_awaited) core_buffer_offer(copy);
     if (kind->holds) op->held++;
     MYCO_ASSERT(kind->serve);
     int rc = kind->serve(op, copy);

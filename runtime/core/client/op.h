@@ -25,6 +25,8 @@ struct core_op {
     struct core_batch *batch;   /* MANY, served here */
     struct core_parked *parked; /* WATCH, served here */
     struct core_asked *asked;   /* STREAM, parked here */
+    bool is_awaited; /* Its caller waits, so no later call of that caller can overtake it. */
+    struct core_gates *ordered; /* Where it counts as a write that direct ones must not overtake. */
     bool repeats;               /* writes, and may be asked again though it was perhaps done */
     bool doubted;               /* it was perhaps done */
     uint64_t started_ns, deadline_ns, request, token, sent_to;
@@ -82,7 +84,12 @@ bool core_op_lacks_feature(const struct core_op *op);
 /* Its time is over: the status, and a message. */
 int core_op_why(const struct core_op *op, char *message, size_t size);
 
-void core_request_write(struct myco_buf *out, const struct core_op *op); /* client/request.c */
+/* client/request.c, on any thread */
+#define CORE_MESSAGE_SIZE 160
+void core_request_write(struct myco_buf *out, const struct core_op *op);
+/* Returns the request's number, or 0 if the payload is malformed. The result points into both. */
+uint64_t core_response_read(
+    struct myco_slice payload, struct myco_result *result, char message[CORE_MESSAGE_SIZE]);
 
 /* It did not happen, and may at another node or a little later. */
 bool core_op_again(int status);

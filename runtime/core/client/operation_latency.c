@@ -4,6 +4,7 @@
 #include "consensus/state/policy_docs.h"
 #include "core/client/op.h"
 #include "core/redis/redis.h"
+#include "core/serve/gate.h"
 
 static const uint64_t bounds_us[CORE_LATENCY_BOUNDS] = {100, 250, 500, 1000, 2500, 5000, 10000,
     25000, 50000, 100000, 250000, 1000000, 2500000, 10000000};
@@ -15,6 +16,20 @@ static bool is_measured(const struct core_op *op)
     return op->what <= MYCO_REQUEST_LAST || op->what == MYCO_REQUEST_REDIS;
 }
 
+static size_t bucket_of(uint64_t took_ns)
+{
+    size_t bucket = 0;
+    while (bucket < CORE_LATENCY_BOUNDS && took_ns > bounds_us[bucket] * 1000) bucket++;
+    return bucket;
+}
+
+void core_operation_latency_add(
+    struct core_operation_latency *latency, uint64_t took_ns, uint64_t count)
+{
+    __atomic_fetch_add(&latency->counts[bucket_of(took_ns)], count, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&latency->sum_ns, took_ns * count, __ATOMIC_RELAXED);
+}
+
 void core_operation_latency_note(const struct core_op *op)
 {
     if (!is_measured(op)) return;
@@ -22,9 +37,7 @@ void core_operation_latency_note(const struct core_op *op)
     struct core_operation_latency *latency =
         core_op_writes(op) ? &client->write_latency : &client->read_latency;
     uint64_t took_ns = myco_now_ns(op->core->env) - op->started_ns;
-    size_t bucket = 0;
-    while (bucket < CORE_LATENCY_BOUNDS && took_ns > bounds_us[bucket] * 1000) bucket++;
-    latency->counts[bucket]++;
+    latency->counts[bucket_of(took_ns)]++;
     latency->sum_ns += took_ns;
 }
 
@@ -36,19 +49,21 @@ static void pack_numbers(
     for (size_t i = 0; i < count; i++) msgpack_pack_uint64(pack, numbers[i]);
 }
 
-static void pack_histogram(
-    msgpack_packer *pack, const char *kind, const struct core_operation_latency *latency)
+static void pack_histogram(msgpack_packer *pack, const char *kind,
+    struct core_operation_latency all, const struct core_operation_latency *direct)
 {
+    all.sum_ns += LOOK(&direct->sum_ns);
+    for (size_t i = 0; i <= CORE_LATENCY_BOUNDS; i++) all.counts[i] += LOOK(&direct->counts[i]);
     msgpack_pack_map(pack, 4);
     myco_pack_key_str(pack, "kind", kind);
-    myco_pack_key_u64(pack, "sum_us", latency->sum_ns / 1000);
+    myco_pack_key_u64(pack, "sum_us", all.sum_ns / 1000);
     pack_numbers(pack, "bounds_us", bounds_us, CORE_LATENCY_BOUNDS);
-    pack_numbers(pack, "counts", latency->counts, CORE_LATENCY_BOUNDS + 1);
+    pack_numbers(pack, "counts", all.counts, CORE_LATENCY_BOUNDS + 1);
 }
 
 void core_operation_latency_pack(struct myco_core *core, msgpack_packer *pack)
 {
     msgpack_pack_array(pack, 2);
-    pack_histogram(pack, "read", &core->ask->read_latency);
-    pack_histogram(pack, "write", &core->ask->write_latency);
+    pack_histogram(pack, "read", core->ask->read_latency, &core->reads->read_latency);
+    pack_histogram(pack, "write", core->ask->write_latency, &core->reads->write_latency);
 }

@@ -24,11 +24,17 @@ void core_request_write(struct myco_buf *out, const struct core_op *op)
     }
 }
 
-void myco_core_write_get(
-    struct myco_buf *out, uint64_t request, uint64_t septum, uint32_t hypha, struct myco_slice key)
+/* u64 request, u32 status, u64 version, u64 expires_in_ms, u64 count, str message, slice value */
+uint64_t core_response_read(
+    struct myco_slice payload, struct myco_result *result, char message[CORE_MESSAGE_SIZE])
 {
-    struct core_op op = {
-        .what = MYCO_REQUEST_GET, .request = request, .septum = septum, .hypha = hypha};
-    op.key = (struct myco_buf){.data = (uint8_t *)(uintptr_t)key.data, .size = key.size};
-    core_request_write(out, &op);
+    struct myco_reader in = myco_reader(payload.data, payload.size);
+    uint64_t request = myco_read_u64(&in);
+    *result = (struct myco_result){.status = (int)myco_read_u32(&in), .message = message};
+    result->version = myco_read_u64(&in);
+    result->expires_in_ms = myco_read_u64(&in);
+    result->count = myco_read_u64(&in);
+    myco_read_str(&in, message, CORE_MESSAGE_SIZE);
+    result->value = myco_read_slice(&in);
+    return in.bad ? 0 : request;
 }

@@ -5,6 +5,7 @@
 
 #include "base/parse_units.h"
 #include "core/client/backing.h"
+#include "core/serve/direct_reads.h"
 
 #define STARTING_MS 20
 #define CHECK_MS    1000
@@ -77,6 +78,13 @@ bool core_registrations_delay(const struct core_op *op)
         if (op->hypha >= registration->shard_count || !registration->shards[op->hypha].cursor)
             return true;
     }
+    return false;
+}
+
+bool core_registrations_exist(const struct myco_core *core, uint64_t origin)
+{
+    MYCO_LIST_EACH (link, &core->ask->registrations)
+        if (MYCO_CONTAINER(link, struct core_registration, link)->septum == origin) return true;
     return false;
 }
 
@@ -189,6 +197,7 @@ struct core_registration *core_registration_new(
     myco_text_copy(registration->name, sizeof registration->name, name);
     myco_buf_bytes(&registration->prefix, prefix.data, prefix.size);
     myco_list_append(&core->ask->registrations, &registration->link);
+    if (septum_of(registration)) core_gates_changed(core, septum_of(registration));
     myco_timer_init(&registration->timer, core->env, check, registration);
     myco_timer_start(&registration->timer, 0, 0);
     return registration;

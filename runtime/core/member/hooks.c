@@ -48,6 +48,7 @@ static void ticked(struct myco_core *core)
 {
     core_keys_tick(core);
     core_labels_tick(core);
+    core_farewell_settle(core); /* The calls of application threads end without an event. */
 }
 
 static void stop(struct myco_core *core)

@@ -50,6 +50,15 @@ static void ask_to_join(struct myco_core *core, myco_result_cb cb)
     myco_core_submit(core, MYCO_COMMAND_JOIN, &body, 5000, cb, core);
 }
 
+/* The JOIN of a restarted node ends its epochs without waiting for its lease. So the read leases that
+ * its previous process granted must have ended. */
+static bool awaits_read_leases(struct myco_core *core)
+{
+    if (core->identity.generation == 1) return false;
+    if (myco_rlog_is_leader(core->log) && core->state->members.count <= 1) return false;
+    return myco_now_ms(core->env) < core->council->options.inherited_leases_end_ms;
+}
+
 static void join(void *data)
 {
     struct myco_core *core = data;
@@ -58,7 +67,7 @@ static void join(void *data)
         return;
     if (myco_rlog_is_leader(core->log) && !myco_rlog_is_established(core->log)) return;
     if (!core->member->home.id) return; /* first the birth */
-    if (core_store_admits(core)) ask_to_join(core, joined);
+    if (core_store_admits(core) && !awaits_read_leases(core)) ask_to_join(core, joined);
 }
 
 void core_join_open(struct myco_core *core)

@@ -60,7 +60,9 @@ void core_farewell_settle(struct myco_core *core)
     uint64_t id;
     struct core_peer *peer;
     while ((peer = myco_map_next(&core->up, &cursor, &id))) {
-        if (!peer->leaves || peer->answered || core_ops_write_to(core, id)) continue;
+        if (!peer->leaves || peer->answered) continue;
+        if (core->events.stop_calls && core->events.stop_calls(id, core->events.data)) continue;
+        if (core_ops_write_to(core, id)) continue;
         peer->answered = true;
         say(core, id, OVER);
     }

@@ -333,7 +333,6 @@ static void moved(uint64_t peer, void *data)
 {
     const struct myco_core *core = data;
     myco_rlog_tail_peer_down(core->log, peer);
-    if (core->events.on_lost) core->events.on_lost(peer, core->events.data);
 }
 
 /* ── opening and closing ── */

@@ -5,6 +5,7 @@
 #include "core/serve/direct_reads.h"
 #include "core/serve/serve.h"
 #include "core/subsystem.h"
+#include "store/shard_read_lease.h"
 
 #define RUN_MS          5
 #define RUN_SIZE        (1024u * 1024) /* Bytes sent in one run. */
@@ -57,7 +58,7 @@ static bool seal(struct run *run, struct core_sender *sender)
         sender->pauses_writes = sender->pauses_reads;
     }
     if (sender->pauses_writes && !sender->pauses_reads && myco_hypha_serving(sender->copy->hypha) &&
-        core_sender_is_done(sender)) {
+        myco_hypha_revoke_read_leases(sender->copy->hypha) && core_sender_is_done(sender)) {
         sender->pauses_reads = true;
         core_gate_close(sender->copy);
     }
@@ -67,6 +68,7 @@ static bool seal(struct run *run, struct core_sender *sender)
 static bool copy_keys(struct run *run, struct core_hypha *copy)
 {
     const struct myco_reshard *reshard = run->septum->reshard;
+    if (!core_buffer_close(copy)) return false;
     if (myco_hypha_offset(copy->hypha) >= reshard->floor) {
         run->restarts = true;
         return false;

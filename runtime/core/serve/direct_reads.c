@@ -39,6 +39,12 @@
  * this file's structures live until no call can be under way. The loop never waits for a reader,
  * and a reader waits for nobody.
  *
+ * A cache's newest writes may still be in its write buffer, so that is searched before the table
+ * (serve/direct_writes.c).
+ *
+ * On a replica, its read lease takes the place of the node's lease, and a key with an unapplied
+ * record is not answered (serve/replica_reads.c).
+ *
  * A gate may also lend what can be behind (read=local, read=near: client/near_cache.c). Then another
  * deadline takes the place of the lease's: the loop moves it on as long as the node is in touch.
  *
@@ -49,236 +55,10 @@
 
 #include "base/compress.h"
 #include "base/hash.h"
-#include "base/mem.h"
-#include "core/internal.h"
-#include "core/serve/direct_reads.h"
-#include "core/serve/serve.h"
-#include "core/serve/value_compression.h"
-#include "core/shards/replicas.h"
-#include "env/quick_clock.h"
+#include "core/serve/gate.h"
 #include "store/table_lookup.h"
 
-#define COUNTERS      16 /* the first threads have one each */
-#define BATCH         16
-#define END_SLACK_MS  5 /* so close to the end of an entry the loop decides */
-#define IDLE_SLACK_MS 1000
-#define FRESH_NS      1000000000 /* the loop may stand still for so long */
-
-struct core_gate {
-    uint64_t turn;            /* odd: open */
-    struct myco_table *table; /* NULL: closed */
-    uint64_t kept_ms;         /* of the log: store/shard.h */
-    uint64_t idle_ms;
-    uint64_t leader; /* another node, to be asked while it is closed; 0: ask the loop */
-    enum core_gate_kind kind;
-    const uint64_t *until; /* of core_reads; NULL: what is idle for too long ends */
-};
-
-struct counter {
-    _Alignas(64) uint64_t hits;
-    uint64_t misses;
-};
-
-struct core_gates {
-    struct counter counters[COUNTERS + 1]; /* the last one is everybody's */
-    struct core_gates *next;
-    struct core_reads *reads;
-    uint64_t septum;
-    struct myco_sharding *sharding; /* An own copy, because readers can outlive the septum. */
-    uint32_t hyphae;
-    uint32_t
-        store_min; /* of values that are to be compressed; 0: none is (serve/value_compression.h) */
-    bool straight; /* none is, and the counter can be asked */
-    struct core_gate gates[];
-};
-
-enum { EMPTY, FILLING, FULL };
-struct place {
-    int state;
-    struct core_sample sample;
-};
-
-struct core_reads {
-    struct myco_domain *domain;
-    struct myco_env *env; /* may be gone: only for its ops */
-    const struct myco_env_ops *ops;
-    uint64_t deadline_ns; /* of the lease */
-    uint64_t fresh_ns;    /* until then answers may be behind: all that counts was heard lately */
-    /* What myco_plain_count() is then; 0: only the clock can say. */
-    uint64_t lease_until, fresh_until;
-    struct myco_quick_clock clock;
-    uint64_t wall_ms; /* ahead of the other clock */
-    uint64_t told;    /* reads that were counted */
-    struct core_gates *septa;
-    struct myco_map by_septum; /* The same gates by septum ID, for the event loop. */
-    struct place places[CORE_SAMPLES];
-};
-
-#define LOAD(at)         __atomic_load_n((at), __ATOMIC_ACQUIRE)
-#define STORE(at, value) __atomic_store_n((at), (value), __ATOMIC_RELEASE)
-#define LOOK(at)         __atomic_load_n((at), __ATOMIC_RELAXED)
-#define SET(at, value)   __atomic_store_n((at), (value), __ATOMIC_RELAXED)
-
-/* ── of a node ── */
-
-struct core_reads *core_reads_new(struct myco_env *env)
-{
-    struct core_reads *reads = myco_alloc(sizeof *reads);
-    reads->domain = myco_domain_new();
-    reads->env = env;
-    reads->ops = env->ops;
-    core_reads_tick(reads, false);
-    return reads;
-}
-
-void core_reads_free(struct core_reads *reads)
-{
-    if (!reads) return;
-    for (struct core_gates *gates = reads->septa, *next; gates; gates = next) {
-        next = gates->next;
-        myco_sharding_free(gates->sharding);
-        myco_free(gates);
-    }
-    myco_map_free(&reads->by_septum);
-    myco_domain_free(reads->domain);
-    myco_free(reads);
-}
-
-struct myco_domain *core_reads_domain(struct core_reads *reads)
-{
-    return reads->domain;
-}
-
-void core_reads_lease(struct core_reads *reads, uint64_t deadline_ns)
-{
-    STORE(&reads->deadline_ns, deadline_ns);
-    STORE(&reads->lease_until, myco_quick_clock_count(&reads->clock, reads->ops, deadline_ns));
-}
-
-/* ── gates, for the loop ── */
-
-static struct core_gates *find(const struct core_reads *reads, uint64_t septum)
-{
-    return myco_map_get(&reads->by_septum, septum);
-}
-
-static void know_options(struct core_gates *gates, const struct myco_septum_options *options)
-{
-    if (options->compressed) SET(&gates->store_min, (uint32_t)core_store_min(options));
-    if (gates->store_min) SET(&gates->straight, false);
-}
-
-struct core_gates *core_gates_of(struct myco_core *core, uint64_t septum)
-{
-    const struct myco_septum_record *record = myco_state_septum_current(core->state, septum);
-    if (record) septum = record->id;
-    struct core_gates *gates = find(core->reads, septum);
-    if (gates || !record) return gates;
-    uint32_t hyphae = record->options.hyphae;
-    gates = myco_alloc_lines(sizeof *gates + hyphae * sizeof gates->gates[0]);
-    gates->reads = core->reads;
-    gates->septum = septum;
-    gates->hyphae = hyphae;
-    gates->sharding = myco_sharding_copy(record->sharding);
-    know_options(gates, &record->options);
-    gates->next = core->reads->septa;
-    myco_map_put(&core->reads->by_septum, septum, gates);
-    return core->reads->septa = gates;
-}
-
-/* Seen by all before anything that the loop does next, such as sending an offer. */
-static void shut(struct core_gate *gate)
-{
-    if (!gate || gate->turn % 2 == 0) return;
-    __atomic_store_n(&gate->turn, gate->turn + 1, __ATOMIC_SEQ_CST);
-    __atomic_store_n(&gate->table, NULL, __ATOMIC_SEQ_CST);
-}
-
-static void open_gate(const struct core_reads *reads, struct core_gate *gate,
-    struct myco_table *table, enum core_gate_kind kind, uint64_t kept_ms, uint64_t idle_ms)
-{
-    if (gate->turn % 2 && gate->table == table && gate->kind == kind) return;
-    shut(gate);
-    SET(&gate->kind, kind);
-    SET(&gate->kept_ms, kept_ms);
-    SET(&gate->idle_ms, idle_ms);
-    const uint64_t *until = kind == CORE_GATE_PRIMARY ? &reads->lease_until : &reads->fresh_until;
-    SET(&gate->until, idle_ms ? NULL : until);
-    STORE(&gate->table, table);
-    STORE(&gate->turn, gate->turn + 1);
-}
-
-static struct core_gate *gate_of(const struct myco_core *core, uint64_t septum, uint32_t hypha)
-{
-    struct core_gates *gates = find(core->reads, septum);
-    return gates ? &gates->gates[hypha] : NULL;
-}
-
-void core_gate_open(struct core_hypha *copy)
-{
-    const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
-    if (!copy->gate) copy->gate = gate_of(copy->core, copy->septum, copy->index);
-    if (copy->gate && septum)
-        open_gate(copy->core->reads, copy->gate, myco_hypha_table(copy->hypha), CORE_GATE_PRIMARY,
-            myco_hypha_kept_ms(copy->hypha), septum->options.idle_ms);
-}
-
-void core_gate_lend(struct myco_core *core, uint64_t septum, uint32_t hypha,
-    struct myco_table *table, enum core_gate_kind kind, uint64_t kept_ms)
-{
-    struct core_gate *gate = gate_of(core, septum, hypha);
-    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
-    uint64_t report_ms = record ? core_idle_report_ms(&record->options) : 0;
-    /* A read that is due to be reported goes to the loop, like one of an entry that may be idle. */
-    if (gate)
-        open_gate(
-            core->reads, gate, table, kind, kept_ms, report_ms ? report_ms + IDLE_SLACK_MS : 0);
-}
-
-void core_gate_shut(struct myco_core *core, uint64_t septum, uint32_t hypha)
-{
-    shut(gate_of(core, septum, hypha));
-}
-
-void core_gate_close(struct core_hypha *copy)
-{
-    if (!copy->gate) copy->gate = gate_of(copy->core, copy->septum, copy->index);
-    shut(copy->gate);
-}
-
-void core_gate_led(struct myco_core *core, const struct myco_septum_record *septum, uint32_t hypha,
-    uint64_t primary)
-{
-    struct core_gate *gate = gate_of(core, septum->id, hypha);
-    bool other = primary != core->identity.id && septum->options.read == MYCO_READ_PRIMARY;
-    if (gate) SET(&gate->leader, other ? primary : 0);
-}
-
-void core_gates_changed(struct myco_core *core, const struct myco_septum_record *septum)
-{
-    struct core_gates *gates = find(core->reads, septum->id);
-    if (gates) know_options(gates, &septum->options);
-    for (uint32_t i = 0; gates && i < gates->hyphae; i++) SET(&gates->gates[i].leader, 0);
-    for (uint32_t i = 0; i < septum->options.hyphae; i++) {
-        struct core_hypha *copy = core_hypha_find(core, septum->id, i);
-        if (copy) core_gate_close(copy);
-    }
-}
-
-void core_gate_time(struct core_hypha *copy)
-{
-    if (copy->gate) SET(&copy->gate->kept_ms, myco_hypha_kept_ms(copy->hypha));
-}
-
-/* ── reading ── */
-
-static inline uint32_t shard_at(
-    const struct core_gates *gates, struct myco_slice key, uint64_t hash)
-{
-    if (__builtin_expect(gates->sharding != NULL, 0))
-        return myco_sharding_shard(gates->sharding, key);
-    return myco_hypha_at(gates->hyphae, key, hash);
-}
+#define BATCH 16
 
 /* The place is anybody's: who finds it taken leaves nothing. */
 static __attribute__((noinline)) void leave_sample(
@@ -314,65 +94,6 @@ static inline void tally(struct core_gates *gates, const struct core_gate *gate,
     if (status && status != MYCO_ENOTFOUND) return;
     uint64_t sum = count(status ? &counter->misses : &counter->hits, alone);
     if (sum % CORE_SAMPLED == 0) leave_sample(gates, gate, key, sum / CORE_SAMPLED);
-}
-
-bool core_reads_sample(struct core_reads *reads, unsigned index, struct core_sample *sample)
-{
-    struct place *place = &reads->places[index];
-    if (LOAD(&place->state) != FULL) return false;
-    *sample = place->sample;
-    STORE(&place->state, EMPTY);
-    return true;
-}
-
-void core_reads_sum(
-    const struct core_reads *reads, uint64_t septum, uint64_t *hits, uint64_t *misses)
-{
-    const struct core_gates *gates = find(reads, septum);
-    *hits = *misses = 0;
-    for (int i = 0; gates && i <= COUNTERS; i++) {
-        *hits += LOOK(&gates->counters[i].hits);
-        *misses += LOOK(&gates->counters[i].misses);
-    }
-}
-
-bool core_reads_fresh(const struct core_reads *reads)
-{
-    return reads->ops->now_ns(reads->env) < reads->fresh_ns;
-}
-
-const struct myco_quick_clock *core_reads_clock(const struct core_reads *reads)
-{
-    return &reads->clock;
-}
-
-/* No thread answers any more before the clock goes on: by it the deadlines would not be over. */
-bool core_reads_stood(struct core_reads *reads)
-{
-    if (!myco_quick_clock_stood(&reads->clock, reads->env)) return false;
-    core_reads_lease(reads, 0);
-    STORE(&reads->fresh_ns, 0);
-    STORE(&reads->fresh_until, 0);
-    return true;
-}
-
-uint64_t core_reads_tick(struct core_reads *reads, bool led)
-{
-    uint64_t now_ns = reads->ops->now_ns(reads->env), now_ms = now_ns / 1000000;
-    uint64_t told = reads->told;
-    myco_quick_clock_tick(&reads->clock, reads->env);
-    core_reads_lease(reads, reads->deadline_ns);
-    if (led) STORE(&reads->fresh_ns, now_ns + FRESH_NS);
-    STORE(&reads->fresh_until, myco_quick_clock_count(&reads->clock, reads->ops, reads->fresh_ns));
-    SET(&reads->wall_ms, reads->ops->wall_ms(reads->env) - now_ms);
-    reads->told = 0;
-    for (struct core_gates *gates = reads->septa; gates; gates = gates->next) {
-        uint64_t hits, misses;
-        SET(&gates->straight, !gates->store_min && (reads->lease_until || reads->fresh_until));
-        core_reads_sum(reads, gates->septum, &hits, &misses);
-        reads->told += hits + misses;
-    }
-    return reads->told - told;
 }
 
 /* One key, between step 1 and step 5. */
@@ -415,19 +136,32 @@ static __attribute__((noinline)) int give_loaded(
                                            : give_plain(item->value, item->version, value);
 }
 
+static inline int give(const struct reading *reading, bool stored, struct myco_value *value)
+{
+    return stored ? give_loaded(reading, value)
+                  : myco_value_give(value, reading->item.value, reading->item.version, 0);
+}
+
 /* Step 2. An entry without a hint that should have one gets it from the loop. */
 static inline int look(
     struct reading *reading, struct myco_slice key, bool stored, struct myco_value *value)
 {
     struct myco_table_item *item = &reading->item;
     if (!reading->table) return MYCO_EUNAVAILABLE;
+    struct myco_unapplied *unapplied = LOAD(&reading->gate->unapplied);
+    if (unapplied && myco_unapplied_has(unapplied, reading->hash)) return MYCO_EUNAVAILABLE;
+    const struct myco_write_buffer *buffer = LOAD(&reading->gate->buffer);
+    const struct myco_buffered *write =
+        buffer ? myco_write_buffer_find(buffer, key, reading->hash) : NULL;
+    if (write)
+        return core_buffered_item(write, item) ? give(reading, stored, value) : MYCO_ENOTFOUND;
     if (!myco_table_look(reading->table, key, reading->hash, item))
         return reading->kind == CORE_GATE_NEAR ? MYCO_EUNAVAILABLE : MYCO_ENOTFOUND;
     if (!item->hint && reading->kind == CORE_GATE_PRIMARY && myco_table_hinted(reading->table))
         return MYCO_EUNAVAILABLE;
     if (item->container) return MYCO_EUNAVAILABLE; /* the loop says what it is */
-    return stored ? give_loaded(reading, value)
-                  : myco_value_give(value, item->value, item->version, 0);
+    if (item->expires_ms && reading->kind == CORE_GATE_REPLICA) return MYCO_EUNAVAILABLE;
+    return give(reading, stored, value);
 }
 
 /* Step 3. What was found came by a load that orders those after it (store/table_index.c): so the
@@ -442,17 +176,6 @@ static inline struct moment look_up_time(struct core_reads *reads)
         .lease_ns = LOAD(&reads->deadline_ns), .fresh_ns = LOAD(&reads->fresh_ns)};
     moment.now_ns = myco_quick_clock_ns(&reads->clock, reads->ops, reads->env);
     return moment;
-}
-
-/* By which what this gate leads to expires. Near caches have no log: their entries end by the clock
- * that never jumps. */
-static uint64_t expiry_now(
-    const struct core_reads *reads, const struct core_gate *gate, uint64_t now_ms)
-{
-    uint64_t wall_ms = now_ms + LOOK(&reads->wall_ms);
-    uint64_t kept_ms = LOOK(&gate->kept_ms) + myco_hypha_slow_ms(now_ms);
-    if (LOOK(&gate->kind) == CORE_GATE_NEAR) return now_ms;
-    return wall_ms > kept_ms ? wall_ms : kept_ms;
 }
 
 /* Of what was found, and may have expired: has it? EUNAVAILABLE: hard to say. */
@@ -476,7 +199,9 @@ static inline int end(const struct core_reads *reads, const struct reading *read
     const struct moment *moment, struct myco_value *value)
 {
     const struct myco_table_item *item = &reading->item;
-    uint64_t until_ns = reading->kind == CORE_GATE_PRIMARY ? moment->lease_ns : moment->fresh_ns;
+    uint64_t until_ns = reading->kind == CORE_GATE_PRIMARY   ? moment->lease_ns
+                        : reading->kind == CORE_GATE_REPLICA ? LOAD(&reading->gate->read_lease_ns)
+                                                             : moment->fresh_ns;
     bool open = moment->now_ns < until_ns && LOAD(&reading->gate->turn) == reading->turn;
     int status = open ? reading->status : MYCO_EUNAVAILABLE;
     if (reading->status) return status;
@@ -516,8 +241,11 @@ static inline __attribute__((always_inline)) bool read_quickly(struct core_gates
     uint64_t turn = LOAD(&gate->turn);
     const struct myco_table *table = LOAD(&gate->table);
     const uint64_t *until = LOOK(&gate->until);
+    const struct myco_write_buffer *buffer = LOAD(&gate->buffer);
+    struct myco_unapplied *unapplied = LOAD(&gate->unapplied);
     if (turn % 2 == 0 || !table || !until || !LOOK(&gates->straight) ||
-        myco__table_hinted(table) != hinted ||
+        myco__table_hinted(table) != hinted || (buffer && !myco_write_buffer_is_empty(buffer)) ||
+        (unapplied && myco_unapplied_has(unapplied, hash)) ||
         !myco_table_glance(table, key, hash, hinted, &item) ||
         myco_value_give(value, item.value, item.version, 0))
         return false;
@@ -582,15 +310,24 @@ bool core_reads_store(
     return size_min != 0;
 }
 
-uint64_t core_reads_leader(const struct core_gates *gates, struct myco_slice key, uint32_t *hypha)
+uint64_t core_gates_primary(const struct core_gates *gates, struct myco_slice key, bool writes,
+    uint64_t *septum, uint32_t *hypha)
 {
+    *septum = gates->septum;
     *hypha = shard_at(gates, key, myco_hash(key.data, key.size));
-    return LOOK(&gates->gates[*hypha].leader);
+    const struct core_gate *gate = &gates->gates[*hypha];
+    if (!writes) return LOAD(&gate->read_primary);
+    return LOAD(&gates->ordered_count) ? 0 : LOAD(&gate->write_primary);
 }
 
-uint64_t core_reads_septum(const struct core_gates *gates)
+unsigned core_reads_timeout_ms(const struct core_reads *reads)
 {
-    return gates->septum;
+    return LOOK(&reads->timeout_ms);
+}
+
+void core_reads_note_latency(struct core_reads *reads, bool writes, uint64_t took_ns)
+{
+    core_operation_latency_add(writes ? &reads->write_latency : &reads->read_latency, took_ns, 1);
 }
 
 int core_reads_load(const struct core_gates *gates, struct myco_value *value)

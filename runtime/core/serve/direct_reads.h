@@ -25,11 +25,13 @@ int core_reads_get(struct core_gates *gates, struct myco_slice key, struct myco_
 void core_reads_get_many(struct core_gates *gates, const struct myco_slice *keys, size_t count,
     struct myco_value *values, int *statuses);
 
-/* Who leads the key's hypha, as far as known: only where its answers are the only ones, and it is
- * not this node. 0: the loop knows. */
-uint64_t core_reads_leader(const struct core_gates *gates, struct myco_slice key, uint32_t *hypha);
-/* The ID that requests for these shards must name. Resharding changes it, and the gates. */
-uint64_t core_reads_septum(const struct core_gates *gates);
+/* The node to which the caller may send a get or a write of the key, or 0 if it must ask the loop.
+ * The request names *septum, which resharding changes, and *hypha. */
+uint64_t core_gates_primary(const struct core_gates *gates, struct myco_slice key, bool writes,
+    uint64_t *septum, uint32_t *hypha);
+void core_reads_note_latency(
+    struct core_reads *reads, bool writes, uint64_t took_ns); /* of those */
+unsigned core_reads_timeout_ms(const struct core_reads *reads);
 /* A value that came as it is stored becomes what was written. ENOMEM; EUNAVAILABLE: it is damaged,
  * which the loop explains. It is released then. */
 int core_reads_load(const struct core_gates *gates, struct myco_value *value);
@@ -73,17 +75,24 @@ void core_reads_sum(
 /* The loop may read this table now: so may others, until it is closed. Nothing happens to a septum
  * that no thread asked for. */
 void core_gate_open(struct core_hypha *copy);
+/* The same for a replica, until its read lease ends. Call it again when that is extended. */
+void core_gate_open_replica(struct core_hypha *copy);
 /* The same for answers that may be behind: of a copy, or of what is kept near, where only a hit is
  * an answer. kept_ms: of the log (store/shard.h). */
-enum core_gate_kind { CORE_GATE_PRIMARY, CORE_GATE_COPY, CORE_GATE_NEAR };
+enum core_gate_kind { CORE_GATE_PRIMARY, CORE_GATE_COPY, CORE_GATE_NEAR, CORE_GATE_REPLICA };
 void core_gate_lend(struct myco_core *core, uint64_t septum, uint32_t hypha,
     struct myco_table *table, enum core_gate_kind kind, uint64_t kept_ms);
 /* Before anything that lets another node write to the hypha, or takes the table away. */
 void core_gate_close(struct core_hypha *copy);
 void core_gate_shut(struct myco_core *core, uint64_t septum, uint32_t hypha); /* the same */
-/* Another node, or this one, leads it. */
-void core_gate_led(struct myco_core *core, const struct myco_septum_record *septum, uint32_t hypha,
-    uint64_t primary);
+/* For the shard's effect `closed`, which must not call into the shard. */
+void core_gate_interrupt(struct core_hypha *copy);
+/* The loop has sent a get or a write to this other node, so callers may do the same. */
+void core_gate_route(struct myco_core *core, const struct myco_septum_record *septum,
+    uint32_t hypha, uint64_t primary, bool writes);
+void core_gate_unroute(struct myco_core *core, uint64_t septum, uint32_t hypha);
+/* Direct writes go through the loop while this count is not 0. */
+void core_gates_count_ordered(struct core_gates *gates, int change);
 /* All of it: they know its options. */
 void core_gates_changed(struct myco_core *core, const struct myco_septum_record *septum);
 void core_gate_time(struct core_hypha *copy); /* it has a new record: expiry follows the log */

@@ -225,8 +225,8 @@ static void sweep_step(void *data)
     for (struct myco_list *link; budget > 0 && (link = myco_list_pop(&state->sweeping));) {
         struct core_hypha *copy = MYCO_CONTAINER(link, struct core_hypha, expiry.link);
         if (!is_current(copy) || myco_hypha_locked(copy->hypha)) continue;
-        if (!copy->expiry.buckets_due || !may_delete(copy)) continue;
-        myco_list_append(&state->sweeping, link);
+        if (!copy->expiry.buckets_due || !core_buffer_close(copy) || !may_delete(copy)) continue;
+        if (myco_list_empty(link)) myco_list_append(&state->sweeping, link);
         budget -= smaller(budget, sweep_sample(copy));
     }
     if (!myco_list_empty(&state->sweeping)) myco_defer(core->env, &state->sweep, sweep_step, core);

@@ -5,7 +5,7 @@
 #include "core/member/idle_sleep.h"
 #include "core/serve/backing.h"
 #include "core/serve/backlog.h"
-#include "core/serve/direct_reads.h"
+#include "core/serve/gate.h"
 #include "core/serve/hot_keys.h"
 #include "core/serve/serve.h"
 #include "core/shards/active.h"
@@ -14,12 +14,16 @@ static void open(struct myco_core *core)
 {
     core->serve = myco_alloc(sizeof *core->serve);
     core_maintenance_open(core);
+    core_buffers_init(core);
+    core->reads->timeout_ms = core->options.timeout_ms;
+    core_read_leases_init(core);
 }
 
 /* Keys that other threads read meanwhile count, too. */
 static void tick(struct myco_core *core)
 {
     bool led = myco_commands_leader(core->commands) != 0;
+    SET(&core->reads->timeout_ms, core->options.timeout_ms);
     bool stood = core_reads_stood(core->reads);
     uint64_t reads = core_reads_tick(core->reads, led);
     if (stood) {
@@ -27,6 +31,7 @@ static void tick(struct myco_core *core)
             "the machine was suspended or stalled, so this node gives up its lease", "lease_ms=%u",
             core->state->lease_ms);
         myco_lease_drop(core->lease);
+        core_read_leases_release(core);
     }
     MYCO_METRIC_ADD(core->env->metrics, GETS, reads);
     if (reads) core_stir(core);
@@ -63,7 +68,7 @@ static void committed(struct core_hypha *copy, const struct myco_write *write, u
 
 static void gone(struct core_hypha *copy)
 {
-    core_gate_close(copy);
+    core_gate_interrupt(copy);
     core_watch_gone(copy);
     core_backlog_gone(copy);
     core_maintenance_gone(copy);
@@ -73,6 +78,8 @@ static void gone(struct core_hypha *copy)
 static void close(struct myco_core *core)
 {
     core_maintenance_stop(core);
+    core_buffers_stop(core);
+    myco_timer_stop(&core->serve->read_leases.renewal);
     myco_defer_cancel(&core->serve->watch_due);
     MYCO_MAP_EACH (struct core_token, token, &core->serve->tokens) core_token_free(token);
     myco_map_free(&core->serve->tokens);

@@ -223,7 +223,8 @@ struct round {
     const struct myco_septum_options *options;
     const struct myco_write *writes;
     size_t count;
-    struct myco_map spared; /* by the hash of the key; filled for the first victim */
+    struct myco_map spared;  /* by the hash of the key; filled for the first victim */
+    uint64_t spared_version; /* Entries from this version on are spared too; 0 spares none. */
     unsigned victims;
     int64_t freed; /* bytes */
 };
@@ -247,6 +248,7 @@ static void spare_written_keys(struct round *round)
 struct pick {
     const struct core_hypha *copy;
     const struct myco_map *spared;
+    uint64_t spared_version;
     bool busy;      /* A candidate was skipped because a write to it is in flight. */
     bool unwritten; /* A candidate was skipped because write-behind has yet to write it. */
     bool lru, found;
@@ -272,6 +274,7 @@ static bool consider(const struct myco_table_item *item, void *data)
     uint64_t value = worth(pick, item);
     if (pick->found && value <= pick->best) return true;
     if (myco_map_get(pick->spared, spared_id(item->key))) return true;
+    if (pick->spared_version && item->version >= pick->spared_version) return true;
     if (core_backlog_holds(pick->copy, item)) {
         pick->unwritten = true;
         return true;
@@ -301,11 +304,12 @@ static int evict(struct round *round)
     const struct core_eviction *rule = rule_of(copy);
     struct pick pick = {.copy = copy,
         .spared = &round->spared,
+        .spared_version = round->spared_version,
         .lru = algorithm_of(copy, round->options) == MYCO_EVICT_LRU,
         .now_ms = core_expiry_now(copy),
         .decay_s = rule->decay_s};
     const struct myco_table *table = myco_hypha_table(copy->hypha);
-    if (round->victims == VICTIMS_MAX) return MYCO_EFULL;
+    if (round->victims == VICTIMS_MAX || !core_buffer_close(copy)) return MYCO_EFULL;
     if (!round->spared.count) spare_written_keys(round);
     myco_table_sample(table, roll(copy), rule->samples, consider, &pick);
     copy->backlog_full = !pick.found && pick.unwritten;
@@ -477,6 +481,24 @@ void core_limits_release(struct myco_core *core, const struct core_claim *claim)
     if (!copy) return;
     copy->claimed_bytes -= claim->bytes;
     copy->claimed_count -= claim->entries;
+}
+
+bool core_limits_can_defer(const struct core_hypha *copy)
+{
+    const struct myco_septum_options *options = options_of(copy->core, copy);
+    if (core_memory_pressure(copy, NULL) >= CORE_PRESSURE_EVICT) return false;
+    return !limited(options) || (evicts(copy, options) && !over(copy, options, 0, 0));
+}
+
+void core_limits_catch_up(struct core_hypha *copy, uint64_t spared)
+{
+    const struct myco_septum_options *options = options_of(copy->core, copy);
+    struct round round = {
+        .core = copy->core, .copy = copy, .options = options, .spared_version = spared};
+    if (!options || !limited(options) || !evicts(copy, options)) return;
+    while (over(copy, options, 0, 0))
+        if (evict(&round)) break;
+    if (round.victims) myco_hypha_settle_now(copy->hypha);
 }
 
 /* ── now and then ── */

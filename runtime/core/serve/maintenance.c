@@ -76,7 +76,9 @@ static void deactivate_if_idle(struct core_hypha *copy, uint64_t now_ms)
     if (now_ms - copy->touched_ms < LINGER_MS || has_work(copy)) return;
     uint64_t expiry_ms = core_expire_delay_ms(copy), stream_ms = core_part_delay_ms(copy);
     uint64_t delay_ms = expiry_ms < stream_ms ? expiry_ms : stream_ms;
-    if (delay_ms > 0) core_deactivate(copy, delay_ms);
+    if (delay_ms == 0 || !core_buffer_close(copy) || copy->touched) return;
+    core_buffer_discard(copy);
+    core_deactivate(copy, delay_ms);
 }
 
 static void visit(struct core_hypha *copy)
@@ -107,6 +109,7 @@ void core_serve_sweep(struct myco_core *core)
     size_t index_budget = INDEX_BUDGET;
     follow_wall_clock(core, now_ms);
     CORE_EACH_ACTIVE (copy, core) {
+        core_buffer_apply(copy);
         core_expire_tick(copy);
         core_backlog_tick(copy, &index_budget);
         core_backlog_measure(copy, 0, &backlog);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "core/backup/backup.h"
 #include "core/inspect/trace.h"
 #include "core/member/idle_sleep.h"
@@ -35,6 +36,7 @@ static int find_serving(
     if (!*copy || (*copy)->loading_epoch || !myco_hypha_serving((*copy)->hypha) ||
         core_given_away(*copy))
         return MYCO_EUNAVAILABLE;
+    if ((*copy)->buffer.writes && !core_buffer_apply(*copy)) return MYCO_EUNAVAILABLE;
     return myco_lease_valid(core->lease) ? 0 : MYCO_EUNAVAILABLE;
 }
 
@@ -45,15 +47,7 @@ int core_serve_peek(
     return !rc && core_reshard_blocks(*copy, false) ? MYCO_EUNAVAILABLE : rc;
 }
 
-int core_serve_for(struct myco_core *core, enum myco_request what, uint64_t septum, uint32_t index,
-    struct core_hypha **copy)
-{
-    int rc = core_serve_table(core, septum, index, copy);
-    bool uses_log = what == MYCO_REQUEST_WATCH || what == MYCO_REQUEST_IMPORT;
-    return rc && uses_log ? find_serving(core, septum, index, copy) : rc;
-}
-
-int core_serve_table(
+static int serve_reads(
     struct myco_core *core, uint64_t septum, uint32_t index, struct core_hypha **copy)
 {
     core_stir(core);
@@ -62,32 +56,44 @@ int core_serve_table(
     return rc;
 }
 
-/* What compression saves: of the values that are about to be written. */
-struct saving {
-    uint64_t plain, stored;
-};
-
-static struct saving saving_of(
-    const struct myco_septum_record *septum, const struct myco_write *writes, size_t count)
+int core_serve_for(struct myco_core *core, enum myco_request what, uint64_t septum, uint32_t index,
+    struct core_hypha **copy)
 {
-    struct saving saving = {0};
-    size_t size;
-    for (size_t i = 0; septum && septum->options.compressed && i < count; i++) {
-        bool put = writes[i].op == MYCO_OP_PUT && !writes[i].look;
-        if (!put || core_stored_size(&septum->options, writes[i].value, &size)) continue;
-        saving.plain += size;
-        saving.stored += writes[i].value.size;
-    }
-    return saving;
+    bool only_reads = what == MYCO_REQUEST_GET || what == MYCO_REQUEST_SCAN ||
+                      what == MYCO_REQUEST_COUNT || what == MYCO_REQUEST_COUNT_PREFIX ||
+                      what == MYCO_REQUEST_WATCH;
+    int rc = (only_reads ? serve_reads : core_serve_table)(core, septum, index, copy);
+    bool uses_log = what == MYCO_REQUEST_WATCH || what == MYCO_REQUEST_IMPORT;
+    return rc && uses_log ? find_serving(core, septum, index, copy) : rc;
 }
 
-static void count_saving(struct myco_core *core, uint64_t septum, struct saving saving)
+int core_serve_table(
+    struct myco_core *core, uint64_t septum, uint32_t index, struct core_hypha **copy)
 {
-    struct core_use *use = core_use(core, septum);
-    use->plain_bytes += saving.plain;
-    use->stored_bytes += saving.stored;
-    MYCO_METRIC_ADD(core->env->metrics, COMPRESSION_IN, saving.plain);
-    MYCO_METRIC_ADD(core->env->metrics, COMPRESSION_OUT, saving.stored);
+    int rc = serve_reads(core, septum, index, copy);
+    return !rc && (*copy)->buffer.writes && !core_buffer_close(*copy) ? MYCO_EUNAVAILABLE : rc;
+}
+
+/* What compression saves. */
+static void count_saving(
+    struct myco_core *core, const struct myco_septum_record *septum, const struct myco_write *write)
+{
+    size_t size;
+    if (write->op != MYCO_OP_PUT || write->look) return;
+    if (core_stored_size(&septum->options, write->value, &size)) return;
+    struct core_use *use = core_use(core, septum->id);
+    use->plain_bytes += size;
+    use->stored_bytes += write->value.size;
+    MYCO_METRIC_ADD(core->env->metrics, COMPRESSION_IN, size);
+    MYCO_METRIC_ADD(core->env->metrics, COMPRESSION_OUT, write->value.size);
+}
+
+void core_write_logged(struct core_hypha *copy, const struct myco_septum_record *septum,
+    const struct myco_write *writes, size_t count)
+{
+    for (size_t i = 0; septum && septum->options.compressed && i < count; i++)
+        count_saving(copy->core, septum, &writes[i]);
+    if (copy->granted_leases) core_leases_cancel(copy, writes, count);
 }
 
 static int log_writes(struct myco_core *core, struct core_hypha *copy,
@@ -95,6 +101,7 @@ static int log_writes(struct myco_core *core, struct core_hypha *copy,
     const struct core_token *token)
 {
     char why[160];
+    MYCO_ASSERT(!copy->buffer.writes || core_buffer_is_closed(copy));
     if (core_reshard_blocks(copy, true)) return MYCO_EUNAVAILABLE;
     bool asked = septum && token->answered && !write->look && write->op != MYCO_OP_NOOP;
     int refused = asked ? core_object_ready(core, septum, why, sizeof why) : 0;
@@ -109,7 +116,6 @@ static int log_writes(struct myco_core *core, struct core_hypha *copy,
     kept->claim = claim;
     if (token->number) *token->number = number;
     myco_map_put(&core->serve->tokens, number, kept);
-    struct saving saving = saving_of(septum, write, group ? group : 1);
     struct myco_write one = *write;
     one.fence_limit = core_fence_limit(core, write->fence);
     int rc = group ? myco_hypha_write_group(copy->hypha, write, group, number)
@@ -120,8 +126,7 @@ static int log_writes(struct myco_core *core, struct core_hypha *copy,
         myco_free(kept);
         return rc;
     }
-    if (saving.stored) count_saving(core, copy->septum, saving);
-    if (copy->granted_leases) core_leases_cancel(copy, write, group ? group : 1);
+    core_write_logged(copy, septum, write, group ? group : 1);
     return 0;
 }
 
@@ -194,6 +199,7 @@ int core_serve_write(struct myco_core *core, struct core_hypha *copy, enum myco_
 static void respond(const struct core_token *token, const struct myco_result *result)
 {
     struct myco_buf out = {0};
+    myco_buf_reserve(&out, 64 + result->value.size);
     myco_buf_u64(&out, token->request);
     myco_buf_u32(&out, (uint32_t)result->status);
     myco_buf_u64(&out, result->version);
@@ -201,7 +207,10 @@ static void respond(const struct core_token *token, const struct myco_result *re
     myco_buf_u64(&out, result->count);
     myco_buf_str(&out, result->message ? result->message : "");
     myco_buf_slice(&out, result->value);
-    core_send(token->core, token->node, MYCO_MESSAGE_RESPONSE, &out);
+    if (token->request & MYCO_CALL_TAG_BIT)
+        myco_route_reply(token->core->route, token->node, MYCO_MESSAGE_RESPONSE, &out);
+    else
+        core_send(token->core, token->node, MYCO_MESSAGE_RESPONSE, &out);
 }
 
 void core_serve_complete(struct myco_core *core, uint64_t number, int status, uint64_t version)

@@ -3,7 +3,9 @@
 #define MYCO_CORE_SERVE_SERVE_H
 
 #include "core/internal.h"
+#include "core/serve/direct_writes.h"
 #include "core/serve/memory.h"
+#include "core/serve/replica_reads.h"
 
 /* What a write under way will add to its hypha, as long as its table does not show it. */
 struct core_claim {
@@ -76,6 +78,8 @@ struct core_serve {
     struct myco_deferred watch_due;
     uint32_t parked_count;
     struct core_memory memory;
+    struct core_buffers buffers;
+    struct core_read_leases read_leases;
     uint64_t sweep_turn, swept_keys;
 };
 
@@ -90,9 +94,11 @@ void core_serve_complete_with(
 int core_serve_write(struct myco_core *core, struct core_hypha *copy, enum myco_request what,
     struct myco_slice key, struct myco_slice value, const struct myco_put_options *options,
     const struct core_token *token);
-int core_serve_table(struct myco_core *core, uint64_t septum, uint32_t index,
-    struct core_hypha **copy); /* may it be read here now? */
-/* Like core_serve_table(), but watches and imports can also use shards that resharding blocks. */
+/* Whether the shard may be read and written here now, until the end of this turn of the loop. */
+int core_serve_table(
+    struct myco_core *core, uint64_t septum, uint32_t index, struct core_hypha **copy);
+/* The same for one kind of request. A read leaves the write buffer open, and watches and imports can
+ * also use shards that resharding blocks. */
 int core_serve_for(struct myco_core *core, enum myco_request what, uint64_t septum, uint32_t index,
     struct core_hypha **copy);
 /* The same, for who only looks whether there is anything to do: it ends no nap. */
@@ -105,6 +111,9 @@ int core_give_token(struct myco_core *core, struct core_hypha *copy, const struc
 /* The same for several writes as one record: myco_hypha_write_group(). */
 int core_give_group(struct myco_core *core, struct core_hypha *copy,
     const struct myco_write *writes, size_t count, const struct core_token *token);
+/* Accounts for writes that were appended to the log. `septum` may be NULL. */
+void core_write_logged(struct core_hypha *copy, const struct myco_septum_record *septum,
+    const struct myco_write *writes, size_t count);
 
 /* ── key_update_apply.c ── */
 
@@ -202,6 +211,10 @@ int core_limits_claim(struct myco_core *core, struct core_hypha *copy,
     const struct myco_write *writes, size_t count, struct core_claim *claim);
 bool core_limits_evicts(const struct core_hypha *copy); /* It is of a cache that may evict. */
 void core_limits_release(struct myco_core *core, const struct core_claim *claim);
+/* Whether no write can be refused for lack of room, and none needs an eviction to come first. */
+bool core_limits_can_defer(const struct core_hypha *copy);
+/* Evicts what writes without a claim have put over the limits, but no version from `spared` on. */
+void core_limits_catch_up(struct core_hypha *copy, uint64_t spared);
 /* Now and then, for every copy: primaries drop what is idle and what is too much. */
 void core_limits_tick(struct myco_core *core, struct core_hypha *copy);
 /* Puts the reason of ETOOBIG or ENOSPC in the place of `message`, when a limit is it. */

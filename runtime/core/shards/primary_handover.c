@@ -1,7 +1,7 @@
 /* Primaries that are given to others while both live: because the node leaves, or is slow, or has
  * no space on its disk, or because the placement wants another.
  *
- * Seal the hypha (it takes no writes), wait until nothing is pending, offer it to the next primary,
+ * Seal the hypha (it takes no writes), wait until nothing is pending and no replica holds a read lease, offer it to the next primary,
  * by a proposal to consensus. Between the offer and its end it does not serve at all: the other
  * may. A refused offer, or an heir that is gone, lets it go on as before. At level=object, a write
  * is pending until it is in the object store.
@@ -15,6 +15,7 @@
 #include "core/member/member.h"
 #include "core/serve/direct_reads.h"
 #include "core/shards/active.h"
+#include "store/shard_read_lease.h"
 
 #define AGAIN_MS 5 /* between looks at what is sealed */
 #define SEALED_MAX                                                                                 \
@@ -125,7 +126,9 @@ bool core_hyphae_hand_over(struct myco_core *core, bool all)
             continue;
         }
         sealed++;
+        bool is_flushed = core_buffer_close(copy);
         if (!myco_hypha_sealed(copy->hypha)) myco_hypha_seal(copy->hypha);
+        if (!myco_hypha_revoke_read_leases(copy->hypha) || !is_flushed) continue;
         bool stuck = (core->disk_full || core_disk_hangs(core)) && core_hypha_journals(copy);
         if (core->copies->offering || !(stuck || myco_hypha_sealed_clean(copy->hypha))) continue;
         if (!stuck && core_object_awaited(copy)) continue;

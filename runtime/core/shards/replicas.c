@@ -11,6 +11,7 @@
 #include "core/serve/backlog.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/memory.h"
+#include "core/serve/replica_reads.h"
 #include "core/serve/serve.h"
 #include "core/shards/active.h"
 #include "core/shards/capacity.h"
@@ -19,6 +20,8 @@
 #include "core/stream/stream.h"
 #include "core/subsystem.h"
 #include "store/shard_load.h"
+
+#define BATCH_MS 4 /* How long a cache's writes wait to be replicated together. */
 
 /* ── names ── a stream of the journal: septum in the upper half, level, index */
 
@@ -153,7 +156,7 @@ static void committed(
 
 static void closed(void *data)
 {
-    core_gate_close(data);
+    core_gate_interrupt(data);
 }
 
 static bool has_old_members(void *data)
@@ -176,13 +179,16 @@ static struct core_hypha *make(struct myco_core *core, uint64_t stream)
     myco_list_init(&copy->save);
     myco_list_init(&copy->move);
     myco_list_init(&copy->expiry.link);
+    myco_list_init(&copy->buffer.opening);
+    myco_list_init(&copy->read_lease);
     core_active_add(copy);
     struct myco_hypha_options options = {.env = core->env,
         .domain = core->domain,
         .self = core->identity.id,
         .generation = core->identity.generation,
         .level = (enum myco_level)(stream >> 24 & 0xff),
-        .backlog_size_max = core_memory_backlog_max(core)};
+        .backlog_size_max = core_memory_backlog_max(core),
+        .batch_ms = BATCH_MS};
     struct myco_hypha_effects effects = {.send = send,
         .journal = journal,
         .complete = complete,
@@ -193,6 +199,8 @@ static struct core_hypha *make(struct myco_core *core, uint64_t stream)
         .closed = closed,
         .has_old_members = has_old_members,
         .copy_lags = core_move_lags,
+        .read_lease_window = core_read_lease_window,
+        .read_lease_changed = core_read_lease_changed,
         .copy_room = core_move_room,
         .lacks_files = core_stream_lacks_files};
     copy->hypha = myco_hypha_new(&options, &effects);
@@ -331,8 +339,12 @@ void core_hypha_sync(struct myco_core *core, struct myco_septum_record *septum, 
     uint64_t self = core->identity.id;
     bool holds = myco_set_has(&record->set, self, core->identity.generation) ||
                  myco_set_joining(&record->set, self);
-    if (copy) core_activate(copy);
-    if (copy) core_gate_close(copy); /* who answers may have changed */
+    core_gate_unroute(core, septum->id, index);
+    if (copy) {
+        core_activate(copy);
+        core_gate_close(copy); /* who answers may have changed */
+        core_read_lease_release(copy);
+    }
     if (copy && is_void(copy, record, self)) {
         discard(core, copy);
         copy = NULL;

@@ -4,6 +4,7 @@
 
 #include "consensus/leader/capacity.h"
 #include "core/internal.h"
+#include "core/serve/direct_writes.h"
 #include "core/serve/maintenance.h"
 
 /* A copy of a hypha on this node. */
@@ -59,7 +60,10 @@ struct core_hypha {
     uint64_t *imported_rounds; /* Of a new shard: the last round that each old shard has sent. */
     uint64_t retire_at_ms;     /* Of a new shard: when watches no longer need the old shards. */
     struct core_gate *gate;    /* for other threads; NULL: none asked yet */
-    uint64_t told;             /* the newest version that this node heard of: client/near_cache.c */
+    struct core_buffer buffer;
+    struct myco_list read_lease; /* In core_read_leases.copies, from a request until the release. */
+    uint64_t read_lease_asked_ms;
+    uint64_t told;   /* the newest version that this node heard of: client/near_cache.c */
     uint32_t frozen; /* not a member as far as we know: hears nothing; the barrier that frees it, 0:
                         a member */
 };

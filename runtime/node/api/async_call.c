@@ -31,6 +31,7 @@ int node_ask(struct myco *node, struct node_ask *ask)
 {
     if (!ask->cb) ask->cb = node_ignore_result;
     ask->post.run = run;
+    if (ask->cb == node_waiter_wake) ask->post.is_unordered = true;
     int rc = node_post(node, &ask->post);
     if (rc) node_ask_free(ask);
     return rc;

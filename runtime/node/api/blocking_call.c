@@ -27,6 +27,18 @@ bool node_wait(uv_cond_t *cond, pthread_mutex_t *mutex, uint64_t until_ns)
            (now_ns < until_ns && uv_cond_timedwait(cond, mutex, until_ns - now_ns) == 0);
 }
 
+uint64_t node_spin_ns(const struct myco *node)
+{
+    uint64_t spin_ns = (uint64_t)node->options.spin_us * 1000;
+    return LOAD(&node->wait_ns) > 2 * spin_ns ? 0 : spin_ns;
+}
+
+void node_note_wait(struct myco *node, uint64_t took_ns)
+{
+    uint64_t usual_ns = LOAD(&node->wait_ns);
+    if (node->options.spin_us) STORE(&node->wait_ns, usual_ns - usual_ns / 8 + took_ns / 8);
+}
+
 void node_waiter_init(
     struct node_waiter *waiter, struct myco *node, struct myco_err *err, struct myco_value *value)
 {
@@ -38,8 +50,7 @@ void node_waiter_init(
     waiter->value = value;
     if (node->options.spin_us == 0) return;
     waiter->begun_ns = uv_hrtime();
-    waiter->spin_ns = (uint64_t)node->options.spin_us * 1000;
-    if (LOAD(&node->wait_ns) > 2 * waiter->spin_ns) waiter->spin_ns = 0;
+    waiter->spin_ns = node_spin_ns(node);
 }
 
 static void give_value(struct node_waiter *waiter, const struct myco_result *result)
@@ -50,18 +61,11 @@ static void give_value(struct node_waiter *waiter, const struct myco_result *res
             myco_err(waiter->err, rc, "out of memory for a value of %zu bytes", result->value.size);
 }
 
-/* By the loop, since the node may be gone once the waiter is awake. An eighth of the way each time.
- */
-static void learn(const struct node_waiter *waiter)
-{
-    uint64_t took_ns = uv_hrtime() - waiter->begun_ns, usual_ns = LOAD(&waiter->node->wait_ns);
-    STORE(&waiter->node->wait_ns, usual_ns - usual_ns / 8 + took_ns / 8);
-}
-
+/* The wait is noted first, because the node may be gone once the waiter is awake. */
 void node_waiter_wake(const struct myco_result *result, void *data)
 {
     struct node_waiter *waiter = data;
-    if (waiter->begun_ns) learn(waiter);
+    if (waiter->begun_ns) node_note_wait(waiter->node, uv_hrtime() - waiter->begun_ns);
     pthread_mutex_lock(&waiter->mutex);
     waiter->result = *result;
     if (result->status)

@@ -4,12 +4,13 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "core/serve/key_update.h"
+#include "mycorrizal_ffi.h"
 #include "node/call.h"
 
 struct changing {
     struct node_ask ask;
     struct myco_change change; /* key and value point into bytes[]; processor owned */
-    uint64_t septum;
+    struct myco_septum *septum;
     unsigned timeout_ms;
     struct myco_fence fence; /* name owned */
     char bytes[];
@@ -25,12 +26,14 @@ static void release_change(struct node_ask *ask)
 static void begin_change(struct myco *node, struct node_ask *ask)
 {
     struct changing *asked = MYCO_CONTAINER(ask, struct changing, ask);
-    myco_core_change(node->core, asked->septum, &asked->change, asked->timeout_ms, &asked->fence,
-        ask->cb, ask->data);
+    unsigned awaited = ask->post.is_unordered ? MYCO_WRITE_AWAITED : 0;
+    if (awaited) node_let_read(asked->septum);
+    myco_core_change_with(node->core, asked->septum->id, &asked->change, awaited, asked->timeout_ms,
+        &asked->fence, ask->cb, ask->data);
 }
 
 static int begin(struct myco_septum *septum, const struct myco_change *change,
-    const struct myco_change_options *given, myco_result_cb cb, void *data)
+    const struct myco_change_options *given, bool is_awaited, myco_result_cb cb, void *data)
 {
     struct myco_change_options options;
     const char *why;
@@ -50,7 +53,8 @@ static int begin(struct myco_septum *septum, const struct myco_change *change,
     asked->change.key = myco_bytes(asked->bytes, key_size);
     asked->change.value = myco_bytes(asked->bytes + key_size, value_size);
     if (change->processor) asked->change.processor = myco_strdup(change->processor);
-    asked->septum = septum->id;
+    asked->septum = septum;
+    asked->ask.post.is_unordered = is_awaited;
     asked->timeout_ms = options.timeout_ms;
     asked->fence.epoch = options.fence.epoch;
     if (options.fence.name) asked->fence.name = myco_strdup(options.fence.name);
@@ -60,17 +64,34 @@ static int begin(struct myco_septum *septum, const struct myco_change *change,
 int myco_change_async(struct myco_septum *septum, const struct myco_change *change,
     const struct myco_change_options *options, myco_result_cb cb, void *data)
 {
-    return begin(septum, change, options, cb, data);
+    return begin(septum, change, options, false, cb, data);
+}
+
+int myco_change_awaited(struct myco_septum *septum, const struct myco_change *change,
+    const struct myco_change_options *options, myco_result_cb cb, void *data)
+{
+    return begin(septum, change, options, true, cb, data);
 }
 
 int myco_change(struct myco_septum *septum, const struct myco_change *change,
-    const struct myco_change_options *options, struct myco_changed *changed, struct myco_err *err)
+    const struct myco_change_options *given, struct myco_changed *changed, struct myco_err *err)
 {
+    struct myco_change_options options;
+    struct myco_changed unwanted;
     struct node_waiter waiter;
+    const char *why;
     int rc = node_refuse_on_loop(septum->node, err);
+    if (!rc) rc = NODE_GIVEN(options, myco_change_options, given, err);
     if (rc) return rc;
+    if (change->kind != MYCO_CHANGE_GET && !options.fence.name &&
+        !core_change_check(change, node_value_max(septum->node), &why)) {
+        rc = node_call_directly(
+            septum, change, false, &options.timeout_ms, changed ? changed : &unwanted, err);
+        if (!rc && !changed) myco_value_release(&unwanted.value);
+        if (rc != MYCO_EUNAVAILABLE) return rc;
+    }
     node_waiter_init(&waiter, septum->node, err, changed ? &changed->value : NULL);
-    rc = begin(septum, change, options, node_waiter_wake, &waiter);
+    rc = begin(septum, change, &options, true, node_waiter_wake, &waiter);
     rc = node_waiter_wait(&waiter, rc, "change");
     if (rc == 0 && changed) changed->count = waiter.result.count;
     return rc;

@@ -13,7 +13,7 @@ struct op {
     struct myco_put_options put;
     uint64_t version_min; /* get */
     unsigned timeout_ms;
-    bool is_stored; /* put: the value was compressed */
+    unsigned flags; /* put and delete: of myco_core_write() */
     char bytes[];
 };
 
@@ -64,13 +64,14 @@ static int check_key(struct myco_slice key)
 
 /* ── putting ── */
 
-static void begin_put(struct myco *node, struct node_ask *ask)
+static void begin_write(struct myco *node, struct node_ask *ask)
 {
     const struct op *op = op_of(ask);
     uint64_t septum = op->septum->id;
-    if (myco_core_compresses(node->core, septum)) node_let_read(op->septum);
-    myco_core_put_stored(
-        node->core, septum, op->key, op->value, op->is_stored, &op->put, ask->cb, ask->data);
+    unsigned awaited = ask->post.is_unordered ? MYCO_WRITE_AWAITED : 0;
+    if (awaited || myco_core_compresses(node->core, septum)) node_let_read(op->septum);
+    myco_core_write(
+        node->core, septum, op->key, op->value, op->flags | awaited, &op->put, ask->cb, ask->data);
 }
 
 int myco_put_async(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
@@ -86,17 +87,11 @@ int myco_put_async(struct myco_septum *septum, struct myco_slice key, struct myc
     struct myco_buf stored = {0};
     bool is_stored = gates && core_reads_store(gates, value, &stored);
     if (is_stored) value = myco_buf_as_slice(&stored);
-    struct op *op = stored.failed ? NULL : make_op(septum, begin_put, key, value, cb, data);
+    struct op *op = stored.failed ? NULL : make_op(septum, begin_write, key, value, cb, data);
     myco_buf_free(&stored);
-    if (op) op->is_stored = is_stored;
+    if (op && is_stored) op->flags = MYCO_WRITE_STORED;
     if (op && options) op->put = *options, keep_fence(op, &options->fence);
     return submit(op, septum);
-}
-
-static void begin_del(struct myco *node, struct node_ask *ask)
-{
-    const struct op *op = op_of(ask);
-    myco_core_del(node->core, op->septum->id, op->key, &op->put, ask->cb, ask->data);
 }
 
 int myco_del_async(struct myco_septum *septum, struct myco_slice key,
@@ -104,7 +99,8 @@ int myco_del_async(struct myco_septum *septum, struct myco_slice key,
 {
     int rc = check_key(key);
     if (rc) return rc;
-    struct op *op = make_op(septum, begin_del, key, myco_bytes(NULL, 0), cb, data);
+    struct op *op = make_op(septum, begin_write, key, myco_bytes(NULL, 0), cb, data);
+    if (op) op->flags = MYCO_WRITE_DELETES;
     if (op && options) op->put = *options, keep_fence(op, &options->fence);
     return submit(op, septum);
 }
@@ -135,6 +131,7 @@ int myco_read_async(struct myco_septum *septum, struct myco_slice key,
     if (rc) return rc;
     struct op *op = make_op(septum, begin_get, key, myco_bytes(NULL, 0), cb, data);
     if (op) {
+        op->ask.post.is_unordered = true;
         op->timeout_ms = options.timeout_ms;
         op->version_min = options.version_min;
         keep_fence(op, &options.fence);
@@ -183,20 +180,43 @@ int myco_cancel(struct myco *node, const void *data)
 
 /* ── the waiting twins ── */
 
-int myco_put(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
-    const struct myco_put_options *options, uint64_t *version, struct myco_err *err)
+/* EUNAVAILABLE: the loop must be asked, with *options. It also reports invalid arguments. */
+static int write_directly(struct myco_septum *septum, struct myco_change change,
+    struct myco_put_options *options, uint64_t *version, struct myco_err *err)
 {
+    struct myco_changed changed;
+    if (options->fence.name || !change.key.size || change.key.size > MYCO_KEY_SIZE_MAX ||
+        change.value.size > node_value_max(septum->node))
+        return MYCO_EUNAVAILABLE;
+    change.ttl_ms = options->ttl_ms;
+    change.if_version = options->if_version;
+    change.if_absent = options->if_absent && change.kind == MYCO_CHANGE_PUT;
+    int rc = node_call_directly(septum, &change, true, &options->timeout_ms, &changed, err);
+    if (rc) return rc;
+    if (version) *version = changed.value.version;
+    myco_value_release(&changed.value);
+    return 0;
+}
+
+int myco_put(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
+    const struct myco_put_options *given, uint64_t *version, struct myco_err *err)
+{
+    struct myco_put_options options = given ? *given : (struct myco_put_options){0};
     struct node_waiter waiter;
     int rc = node_refuse_on_loop(septum->node, err);
     if (rc) return rc;
+    rc = write_directly(septum,
+        (struct myco_change){.kind = MYCO_CHANGE_PUT, .key = key, .value = value}, &options,
+        version, err);
+    if (rc != MYCO_EUNAVAILABLE) return rc;
     node_waiter_init(&waiter, septum->node, err, NULL);
-    rc = myco_put_async(septum, key, value, options, node_waiter_wake, &waiter);
+    rc = myco_put_async(septum, key, value, &options, node_waiter_wake, &waiter);
     rc = node_waiter_wait(&waiter, rc, "put");
     if (rc == 0 && version) *version = waiter.result.version;
     return rc;
 }
 
-int myco_read(struct myco_septum *septum, struct myco_slice key,
+static int read_on_loop(struct myco_septum *septum, struct myco_slice key,
     const struct myco_read_options *options, struct myco_value *value, struct myco_err *err)
 {
     struct node_waiter waiter;
@@ -205,13 +225,6 @@ int myco_read(struct myco_septum *septum, struct myco_slice key,
     node_waiter_init(&waiter, septum->node, err, value);
     rc = myco_read_async(septum, key, options, node_waiter_wake, &waiter);
     return node_waiter_wait(&waiter, rc, "get");
-}
-
-int myco_get_with(struct myco_septum *septum, struct myco_slice key,
-    const struct myco_get_options *options, struct myco_value *value, struct myco_err *err)
-{
-    struct myco_read_options more = read_options(options);
-    return myco_read(septum, key, &more, value, err);
 }
 
 static inline int get_now(
@@ -229,13 +242,22 @@ int myco_get_now(struct myco_septum *septum, struct myco_slice key, struct myco_
     return rc == MYCO_EUNAVAILABLE && myco_septum_deleted(septum) ? MYCO_ECLOSED : rc;
 }
 
+/* `rc` is the outcome of get_now(). */
 static __attribute__((noinline)) int get_otherwise(int rc, struct myco_septum *septum,
-    struct myco_slice key, struct myco_value *value, struct myco_err *err)
+    struct myco_slice key, unsigned timeout_ms, struct myco_value *value, struct myco_err *err)
 {
-    if (rc == MYCO_EUNAVAILABLE) return node_get_far(septum, key, value, err);
-    if (rc != MYCO_ENOTFOUND) return myco_get_with(septum, key, NULL, value, err);
-    if (err) *err = (struct myco_err){rc, "not found"};
-    return rc;
+    struct myco_read_options options = MYCO_READ_OPTIONS_INIT;
+    options.timeout_ms = timeout_ms;
+    if (rc == MYCO_ENOTFOUND) {
+        if (err) *err = (struct myco_err){rc, "not found"};
+        return rc;
+    }
+    if (rc != MYCO_EUNAVAILABLE) return read_on_loop(septum, key, &options, value, err);
+    struct myco_change get = {.kind = MYCO_CHANGE_GET, .key = key};
+    struct myco_changed got;
+    rc = node_call_directly(septum, &get, false, &options.timeout_ms, &got, err);
+    if (rc == 0) *value = got.value;
+    return rc == MYCO_EUNAVAILABLE ? read_on_loop(septum, key, &options, value, err) : rc;
 }
 
 int myco_get(struct myco_septum *septum, struct myco_slice key, struct myco_value *value,
@@ -243,16 +265,39 @@ int myco_get(struct myco_septum *septum, struct myco_slice key, struct myco_valu
 {
     bool on_loop = pthread_equal(septum->node->thread, pthread_self());
     int rc = on_loop ? MYCO_EBUSY : get_now(septum, key, value);
-    return rc == 0 ? 0 : get_otherwise(rc, septum, key, value, err);
+    return rc == 0 ? 0 : get_otherwise(rc, septum, key, 0, value, err);
+}
+
+int myco_read(struct myco_septum *septum, struct myco_slice key,
+    const struct myco_read_options *given, struct myco_value *value, struct myco_err *err)
+{
+    struct myco_read_options options;
+    if (!value || node_on_loop(septum->node) ||
+        NODE_GIVEN(options, myco_read_options, given, NULL) || options.fence.name ||
+        options.version_min)
+        return read_on_loop(septum, key, given, value, err);
+    int rc = get_now(septum, key, value);
+    return rc == 0 ? 0 : get_otherwise(rc, septum, key, options.timeout_ms, value, err);
+}
+
+int myco_get_with(struct myco_septum *septum, struct myco_slice key,
+    const struct myco_get_options *options, struct myco_value *value, struct myco_err *err)
+{
+    struct myco_read_options more = read_options(options);
+    return myco_read(septum, key, &more, value, err);
 }
 
 int myco_del(struct myco_septum *septum, struct myco_slice key,
-    const struct myco_put_options *options, struct myco_err *err)
+    const struct myco_put_options *given, struct myco_err *err)
 {
+    struct myco_put_options options = given ? *given : (struct myco_put_options){0};
     struct node_waiter waiter;
     int rc = node_refuse_on_loop(septum->node, err);
     if (rc) return rc;
+    rc = write_directly(
+        septum, (struct myco_change){.kind = MYCO_CHANGE_DEL, .key = key}, &options, NULL, err);
+    if (rc != MYCO_EUNAVAILABLE) return rc;
     node_waiter_init(&waiter, septum->node, err, NULL);
-    rc = myco_del_async(septum, key, options, node_waiter_wake, &waiter);
+    rc = myco_del_async(septum, key, &options, node_waiter_wake, &waiter);
     return node_waiter_wait(&waiter, rc, "del");
 }

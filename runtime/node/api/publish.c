@@ -45,8 +45,8 @@ static int publish(struct myco *node, const struct myco_msg *msg, struct myco_er
                 "stored in a stream: use myco_publish_async()");
         return myco_core_publish(node->core, msg, NULL, err);
     }
-    struct waiting waiting = {
-        .post = {.run = run_waiting, .late = true}, .publishing = {.msg = *msg, .done = wake}};
+    struct waiting waiting = {.post = {.run = run_waiting, .late = true, .is_unordered = true},
+        .publishing = {.msg = *msg, .done = wake}};
     node_waiter_init(&waiting.waiter, node, err, NULL);
     return node_waiter_wait(&waiting.waiter, node_post(node, &waiting.post), "publish");
 }

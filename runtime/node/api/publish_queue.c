@@ -258,7 +258,8 @@ static struct node_batch *batch_new(struct node_batches *batches, size_t capacit
         batch = myco_try_alloc(sizeof *batch + capacity);
         if (!batch) return NULL;
     }
-    *batch = (struct node_batch){.post = {.run = run_batch, .late = true}, .capacity = capacity};
+    *batch = (struct node_batch){
+        .post = {.run = run_batch, .late = true, .is_unordered = true}, .capacity = capacity};
     fetch_ahead(batch, 0, 2 * AHEAD);
     return batch;
 }

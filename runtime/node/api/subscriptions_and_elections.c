@@ -38,8 +38,9 @@ static int call_loop(
     struct myco *node, int (*fn)(struct myco *node, void *arg), void *arg, bool ends)
 {
     if (node_on_loop(node)) return node->core ? fn(node, arg) : MYCO_ECLOSED;
-    struct call call = {
-        .post = {.run = run_call, .late = true, .ends = ends}, .fn = fn, .arg = arg};
+    struct call call = {.post = {.run = run_call, .late = true, .ends = ends, .is_unordered = true},
+        .fn = fn,
+        .arg = arg};
     pthread_mutex_init(&call.mutex, NULL);
     node_wait_init(&call.cond);
     int rc = node_post(node, &call.post);

@@ -1,9 +1,10 @@
 myco_test(net_link LAYERS net)
 myco_test(net_flow LAYERS net)
-myco_test(net_line LAYERS net)
+myco_test(net_calls LAYERS net)
 myco_test(net_refuse LAYERS net)
 myco_test(net_tls LAYERS net)
 if(TARGET test_net_tls)
+  target_compile_definitions(test_net_calls PRIVATE MYCO_SCRIPTS="${PROJECT_SOURCE_DIR}/scripts")
   target_compile_definitions(test_net_tls PRIVATE MYCO_SCRIPTS="${PROJECT_SOURCE_DIR}/scripts")
 endif()
 

@@ -1,0 +1,55 @@
+/* Writes to a cache that run on the caller's thread when this node is the primary.
+ *
+ * The caller computes the write from the key's latest value, and adds it to the shard's write buffer
+ * (store/write_buffer.h). From then on every read sees it, and the call returns. The event loop
+ * appends the buffered writes to the log about once a millisecond, which replicates them and
+ * notifies watches. Neither side ever waits for the other.
+ *
+ * The loop applies the buffer before it reads the shard, and closes it before it writes to the
+ * shard. While the buffer is closed or full, callers send their writes to the loop. */
+#ifndef MYCO_CORE_SERVE_DIRECT_WRITES_H
+#define MYCO_CORE_SERVE_DIRECT_WRITES_H
+
+#include "core/serve/direct_reads.h"
+
+/* ── Any thread ── */
+
+/* As myco_change(), for a valid change without a fence. EUNAVAILABLE: nothing happened, and the loop
+ * must be asked. If it sets *wakes_loop, the loop must then call core_buffers_poll(). */
+int core_write_directly(struct core_gates *gates, const struct myco_change *change,
+    struct myco_changed *changed, bool *wakes_loop, struct myco_err *err);
+
+/* ── The event loop ── */
+
+/* A shard's part. */
+struct core_buffer {
+    struct myco_write_buffer *writes; /* NULL: it has none. */
+    struct myco_list opening;         /* In core_buffers.opening, while it is about to open. */
+    size_t appended;                  /* So many of the oldest writes are in the log. */
+    bool is_open, is_applying;
+};
+
+/* The node's part. */
+struct core_buffers {
+    struct myco_list opening;
+    struct myco_deferred open;
+    struct myco_timer poll;
+    unsigned count;
+    struct core_gate *taken; /* From core_reads.queued, and not yet applied. */
+};
+
+void core_buffers_init(struct myco_core *core);
+void core_buffers_stop(struct myco_core *core);
+void core_buffers_poll(struct myco_core *core);
+/* The loop has served a write of this node. Opens the buffer soon, if a caller has missed it. */
+void core_buffer_offer(struct core_hypha *copy);
+/* Both return false if the table still lacks buffered writes, because memory is short. A buffer
+ * that was closed opens again in the next turn of the loop, if it may. */
+bool core_buffer_apply(struct core_hypha *copy);
+bool core_buffer_close(struct core_hypha *copy);
+/* Whether the buffer is empty and closed, so that the loop can assign the next offset. */
+bool core_buffer_is_closed(const struct core_hypha *copy);
+/* Frees the buffer. Writes that it still has are lost, as are a former primary's unsent records. */
+void core_buffer_discard(struct core_hypha *copy);
+
+#endif

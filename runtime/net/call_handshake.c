@@ -1,0 +1,93 @@
+/* How call connections (calls.h) are set up and ended, on both sides.
+ *
+ *     caller's node ── HELLO (with a tag) ──▶ peer: the main connection must be up
+ *                   ◀─ HELLO, ACCEPT ───────
+ *
+ * After ACCEPT, the dialling side moves the socket from its event loop to the pool. */
+#include "net/calls.h"
+#include "net/net_private.h"
+#include "wire/feature.h"
+#include "wire/message.h"
+
+/* ── The dialling side ── */
+
+static bool takes_calls(const struct myco__peer *peer)
+{
+    return peer && peer->up && peer->calls_at_ms != MYCO__NEVER &&
+           peer->up->features & MYCO_FEATURE_BIT(MYCO_FEATURE_DIRECT_ACCESS);
+}
+
+/* One attempt at a time, and after a failure, none until the handshake's time limit has passed. */
+void myco__calls_dial(struct myco_net *net)
+{
+    uint64_t id = myco__calls_wanted(net->options.calls);
+    struct myco__peer *peer = id ? myco__peer_get(net, id) : NULL;
+    if (!takes_calls(peer) || uv_now(net->loop) < peer->calls_at_ms) return;
+    uint64_t random;
+    if (uv_random(NULL, NULL, &random, sizeof random, 0, NULL)) return;
+    struct myco__conn *conn = myco__conn_new(net, true);
+    peer->calls_at_ms = uv_now(net->loop) + net->options.handshake_ms;
+    conn->id = id;
+    conn->addr = peer->addr;
+    conn->call_tag = random >> 2 | MYCO_CALL_TAG_BIT;
+    myco__conn_dial(conn);
+}
+
+void myco__calls_accepted(struct myco__conn *conn)
+{
+    struct myco__peer *peer = myco__peer_get(conn->net, conn->id);
+    if (takes_calls(peer) && conn->generation == peer->generation &&
+        myco__calls_adopt(conn->net->options.calls, conn))
+        peer->calls_at_ms = 0;
+    myco__conn_close(conn);
+}
+
+bool myco_net_stop_calls(struct myco_net *net, uint64_t id)
+{
+    struct myco__peer *peer = myco__peer_get(net, id);
+    if (peer) peer->calls_at_ms = MYCO__NEVER;
+    return myco__calls_end(net->options.calls, id, false);
+}
+
+/* ── The answering side ── */
+
+void myco__calls_accept(struct myco__conn *conn)
+{
+    struct myco_net *net = conn->net;
+    const struct myco__peer *peer = myco__peer_get(net, conn->id);
+    struct myco_buf frame = {0};
+    if (!peer || !peer->up || conn->generation != peer->generation ||
+        net->answering.count >= MYCO_CALLS_INCOMING_MAX ||
+        myco_map_get(&net->answering, conn->call_tag)) {
+        myco__conn_goodbye(conn, MYCO_GOODBYE_UNWANTED);
+        return;
+    }
+    myco__conn_set_state(conn, MYCO__CONN_ANSWERING);
+    conn->frames.version = conn->version;
+    myco_map_put(&net->answering, conn->call_tag, conn);
+    myco_link_put_empty(&frame, MYCO_LINK_ACCEPT);
+    myco__lane_put_link(conn, &frame);
+    myco__conn_dirty(conn);
+}
+
+struct myco__conn *myco__calls_route(
+    const struct myco__peer *peer, uint8_t type, const struct myco_buf *payload)
+{
+    if (type != MYCO_MESSAGE_RESPONSE) return peer->up;
+    struct myco_reader reader = myco_reader(payload->data, payload->size);
+    uint64_t tag = myco_read_u64(&reader);
+    if (!(tag & MYCO_CALL_TAG_BIT)) return peer->up;
+    struct myco__conn *conn = myco_map_get(&peer->up->net->answering, tag);
+    return conn && conn->id == peer->id ? conn : peer->up;
+}
+
+/* ── Both ── */
+
+void myco__calls_peer_lost(struct myco_net *net, uint64_t id)
+{
+    myco__calls_end(net->options.calls, id, true);
+    MYCO_LIST_EACH (link, &net->conns) {
+        struct myco__conn *conn = MYCO_CONTAINER(link, struct myco__conn, link);
+        if (conn->call_tag && conn->id == id) myco__conn_close(conn);
+    }
+}

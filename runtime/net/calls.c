@@ -1,0 +1,263 @@
+/* The pool of call connections, and their use by application threads. See calls.h.
+ *
+ * Whoever replaces a connection's entry in `idle` by 0 owns the connection. Only the event loop
+ * closes descriptors, so it can interrupt a caller with shutdown() at any time. */
+#include "net/calls.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/close_on_fork.h"
+#include "base/mem.h"
+#include "base/os.h"
+#include "net/net_private.h"
+#include "wire/message.h"
+
+#define RECEIVE_SIZE (16 * 1024)
+#define BLOCK_MS     10    /* One read blocks for this long. After that, the caller uses poll(). */
+#define UNUSED_MS    60000 /* Then an idle connection is closed. */
+#define ENDED        UINT64_MAX /* In `idle`: the loop is to close the connection. */
+
+#define LOAD(at)         __atomic_load_n((at), __ATOMIC_ACQUIRE)
+#define STORE(at, value) __atomic_store_n((at), (value), __ATOMIC_RELEASE)
+
+struct myco_call_conn {
+    struct myco_metrics *metrics;
+    uint64_t *idle; /* its entry in the pool */
+    uint64_t peer, tag;
+    int fd;
+    struct myco__tls *tls;
+    struct myco_frames frames;
+    struct myco_buf request;
+    bool is_pending;        /* A request was sent, in whole or in part, and not answered. */
+    bool is_ended, is_used; /* atomic */
+    uint64_t used_ms;       /* for the loop */
+    uint8_t received[RECEIVE_SIZE];
+};
+
+struct myco_calls {
+    uint64_t idle[MYCO_CALLS_MAX]; /* atomic; the peer of each idle connection, ENDED, or 0 */
+    struct myco_call_conn *conns[MYCO_CALLS_MAX];
+    unsigned count;
+    uint64_t wanted; /* atomic; a peer to which a caller found no idle connection */
+    struct myco_metrics *metrics;
+};
+
+static bool claim(uint64_t *idle, uint64_t peer)
+{
+    return LOAD(idle) == peer &&
+           __atomic_compare_exchange_n(idle, &peer, 0, false, __ATOMIC_ACQUIRE, __ATOMIC_RELAXED);
+}
+
+/* ── Application threads ── */
+
+struct myco_call_conn *myco_call_take(struct myco_calls *calls, uint64_t peer)
+{
+    for (unsigned i = 0; i < MYCO_CALLS_MAX; i++) {
+        if (!claim(&calls->idle[i], peer)) continue;
+        if (!LOAD(&calls->conns[i]->is_ended)) return calls->conns[i];
+        STORE(&calls->idle[i], ENDED);
+    }
+    STORE(&calls->wanted, peer);
+    return NULL;
+}
+
+void myco_call_release(struct myco_call_conn *conn)
+{
+    if (conn->request.capacity > RECEIVE_SIZE || conn->request.failed)
+        myco_buf_free(&conn->request);
+    if (conn->is_pending) shutdown(conn->fd, SHUT_RDWR);
+    STORE(&conn->is_used, true);
+    STORE(conn->idle, conn->is_pending ? ENDED : conn->peer);
+}
+
+struct myco_buf *myco_call_request(struct myco_call_conn *conn, uint64_t *tag)
+{
+    static const uint8_t header[MYCO_FRAME_HEADER_SIZE];
+    *tag = conn->tag;
+    myco_buf_clear(&conn->request);
+    myco_buf_bytes(&conn->request, header, sizeof header);
+    return &conn->request;
+}
+
+/* Returns false at the deadline. The next read or write reports any error. */
+static bool await(int fd, short event, uint64_t until_ns)
+{
+    uint64_t now_ns = uv_hrtime();
+    if (now_ns >= until_ns) return false;
+    uint64_t left_ms = (until_ns - now_ns + 999999) / 1000000;
+    poll(&(struct pollfd){.fd = fd, .events = event}, 1, left_ms < 1000 ? (int)left_ms : 1000);
+    return true;
+}
+
+static bool send_all(const struct myco_call_conn *conn, struct myco_slice bytes, uint64_t until_ns)
+{
+    MYCO_METRIC_ADD(conn->metrics, FRAMES_OUT, 1);
+    MYCO_METRIC_ADD(conn->metrics, BYTES_OUT, bytes.size);
+    for (size_t done = 0; done < bytes.size;) {
+        ssize_t sent = myco_os_send(conn->fd, (const char *)bytes.data + done, bytes.size - done);
+        if (sent > 0)
+            done += (size_t)sent;
+        else if ((errno != EAGAIN && errno != EINTR) || !await(conn->fd, POLLOUT, until_ns))
+            return false;
+    }
+    return true;
+}
+
+bool myco_call_send(struct myco_call_conn *conn, uint64_t until_ns)
+{
+    struct myco_buf *request = &conn->request;
+    if (request->failed || request->size > MYCO_FRAME_HEADER_SIZE + MYCO_FRAME_PIECE_MAX)
+        return false;
+    myco_frame_encode(request->data,
+        &(struct myco_frame){.size = (uint32_t)(request->size - MYCO_FRAME_HEADER_SIZE),
+            .version = conn->frames.version,
+            .type = MYCO_MESSAGE_REQUEST,
+            .lane = MYCO_LANE_DATA});
+    conn->is_pending = true;
+    if (!conn->tls) return send_all(conn, myco_buf_as_slice(request), until_ns);
+    if (myco__tls_renew(conn->tls)) MYCO_METRIC_ADD(conn->metrics, TLS_KEYS, 1);
+    if (myco__tls_write(conn->tls, myco_buf_as_slice(request))) return false;
+    struct myco_slice cipher = myco__tls_pending(conn->tls);
+    bool is_sent = send_all(conn, cipher, until_ns);
+    myco__tls_written(conn->tls, cipher.size);
+    return is_sent;
+}
+
+/* These two return 1 with the reply, 0 if more bytes are needed, or an error. */
+static int parse(struct myco_call_conn *conn, size_t size, struct myco_slice *reply)
+{
+    struct myco_slice bytes = myco_bytes(conn->received, size);
+    struct myco_frame_message message;
+    int rc = myco_frames_next(&conn->frames, &bytes, &message, NULL);
+    if (rc != 1) return rc;
+    if (message.lane != MYCO_LANE_DATA || message.type != MYCO_MESSAGE_RESPONSE) return MYCO_EPROTO;
+    if (bytes.size) STORE(&conn->is_ended, true); /* Only GOODBYE can follow a reply. */
+    *reply = message.payload;
+    return 1;
+}
+
+static int decrypt(struct myco_call_conn *conn, size_t size, struct myco_slice *reply)
+{
+    int rc = myco__tls_receive(conn->tls, myco_bytes(conn->received, size));
+    while (rc == 0 && (rc = myco__tls_read(conn->tls, conn->received, RECEIVE_SIZE)) > 0)
+        rc = parse(conn, (size_t)rc, reply);
+    return rc;
+}
+
+int myco_call_receive(struct myco_call_conn *conn, uint64_t until_ns, uint64_t spin_until_ns,
+    struct myco_slice *reply)
+{
+    for (int rc = 0, tries = 0; rc != 1; tries++) {
+        uint64_t now_ns = uv_hrtime();
+        bool spins = now_ns < spin_until_ns;
+        bool blocks = !spins && tries == 0 && now_ns + BLOCK_MS * UINT64_C(1000000) <= until_ns;
+        ssize_t size = recv(conn->fd, conn->received, RECEIVE_SIZE, blocks ? 0 : MSG_DONTWAIT);
+        if (size == 0 || (size < 0 && errno != EAGAIN && errno != EINTR)) return MYCO_ENOTCONN;
+        if (size < 0 && !spins && !await(conn->fd, POLLIN, until_ns)) return MYCO_ETIMEDOUT;
+        if (size < 0) continue;
+        MYCO_METRIC_ADD(conn->metrics, BYTES_IN, (uint64_t)size);
+        rc = (conn->tls ? decrypt : parse)(conn, (size_t)size, reply);
+        if (rc < 0) return MYCO_ENOTCONN;
+    }
+    MYCO_METRIC_ADD(conn->metrics, FRAMES_IN, 1);
+    conn->is_pending = false;
+    return 0;
+}
+
+/* ── The event loop ── */
+
+struct myco_calls *myco_calls_new(struct myco_metrics *metrics)
+{
+    struct myco_calls *calls = myco_alloc_lines(sizeof *calls);
+    calls->metrics = metrics;
+    return calls;
+}
+
+static void close_conn(struct myco_calls *calls, unsigned index)
+{
+    struct myco_call_conn *conn = calls->conns[index];
+    close(conn->fd);
+    myco__tls_free(conn->tls);
+    myco_frames_free(&conn->frames);
+    myco_buf_free(&conn->request);
+    myco_free(conn);
+    calls->conns[index] = NULL;
+    calls->count--;
+}
+
+void myco_calls_free(struct myco_calls *calls)
+{
+    for (unsigned i = 0; calls && i < MYCO_CALLS_MAX; i++)
+        if (calls->conns[i]) close_conn(calls, i);
+    myco_free(calls);
+}
+
+/* Returns false if a caller is using the connection. */
+static bool close_if_idle(struct myco_calls *calls, unsigned index)
+{
+    if (!claim(&calls->idle[index], calls->conns[index]->peer) &&
+        !claim(&calls->idle[index], ENDED))
+        return false;
+    close_conn(calls, index);
+    return true;
+}
+
+bool myco__calls_end(struct myco_calls *calls, uint64_t peer, bool interrupts)
+{
+    bool is_busy = false;
+    for (unsigned i = 0; calls && calls->count && i < MYCO_CALLS_MAX; i++) {
+        struct myco_call_conn *conn = calls->conns[i];
+        if (!conn || (peer && conn->peer != peer)) continue;
+        STORE(&conn->is_ended, true);
+        if (close_if_idle(calls, i)) continue;
+        is_busy = true;
+        if (interrupts) shutdown(conn->fd, SHUT_RDWR);
+    }
+    return is_busy;
+}
+
+void myco__calls_tick(struct myco_calls *calls, uint64_t now_ms)
+{
+    for (unsigned i = 0; calls && calls->count && i < MYCO_CALLS_MAX; i++) {
+        struct myco_call_conn *conn = calls->conns[i];
+        if (!conn) continue;
+        if (__atomic_exchange_n(&conn->is_used, false, __ATOMIC_RELAXED)) conn->used_ms = now_ms;
+        if (LOAD(&conn->is_ended) || LOAD(&calls->idle[i]) == ENDED ||
+            now_ms - conn->used_ms >= UNUSED_MS)
+            close_if_idle(calls, i);
+    }
+}
+
+uint64_t myco__calls_wanted(struct myco_calls *calls)
+{
+    if (!calls || !__atomic_load_n(&calls->wanted, __ATOMIC_RELAXED)) return 0;
+    uint64_t peer = __atomic_exchange_n(&calls->wanted, 0, __ATOMIC_RELAXED);
+    return calls->count < MYCO_CALLS_MAX ? peer : 0;
+}
+
+bool myco__calls_adopt(struct myco_calls *calls, struct myco__conn *from)
+{
+    unsigned index = 0;
+    int fd;
+    if (calls->count == MYCO_CALLS_MAX || uv_fileno((uv_handle_t *)&from->tcp, &fd)) return false;
+    fd = myco_os_blocking_copy(fd, BLOCK_MS);
+    if (fd < 0) return false;
+    myco_fd_own(fd);
+    while (calls->conns[index]) index++;
+    struct myco_call_conn *conn = calls->conns[index] = myco_alloc(sizeof *conn);
+    conn->metrics = calls->metrics;
+    conn->idle = &calls->idle[index];
+    conn->peer = from->id;
+    conn->tag = from->call_tag;
+    conn->fd = fd;
+    conn->tls = from->tls;
+    conn->frames.version = from->version;
+    conn->is_used = true;
+    from->tls = NULL;
+    calls->count++;
+    STORE(conn->idle, conn->peer);
+    return true;
+}

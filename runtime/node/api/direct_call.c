@@ -1,0 +1,225 @@
+/* Calls on one key that bypass this node's event loop: a write to a cache whose primary is here
+ * (core/serve/direct_writes.h), or a request on a call connection to another primary (net/calls.h).
+ *
+ * The route to a primary is what the loop last used. If it is out of date, the peer refuses the
+ * request. Whenever a call has certainly had no effect, the caller sends it to the loop instead. */
+#include "base/mem.h"
+#include "core/client/op.h"
+#include "core/serve/direct_writes.h"
+#include "core/serve/key_update.h"
+#include "mycorrizal_ffi.h"
+#include "node/call.h"
+#include "wire/frame.h"
+
+#define SLICE_NS 10000000 /* of myco_call_begin() and myco_call_wait() */
+
+/* A request that has been sent. While it exists, the node does not finish closing. */
+struct myco_call {
+    struct myco *node;
+    const struct core_gates *gates;
+    struct myco_call_conn *conn;
+    uint64_t began_ns, until_ns;
+    bool writes;
+};
+
+/* Earlier calls that are still on their way to the loop must not be overtaken by a write. */
+static struct core_gates *gates_for(const struct myco_septum *septum, bool writes)
+{
+    const struct myco *node = septum->node;
+    if (__atomic_load_n(&node->closing, __ATOMIC_SEQ_CST)) return NULL;
+    if (writes && __atomic_load_n(&node->ordered_posts, __ATOMIC_ACQUIRE)) return NULL;
+    return __atomic_load_n(&septum->gates, __ATOMIC_ACQUIRE);
+}
+
+static int write_locally(struct myco *node, struct core_gates *gates,
+    const struct myco_change *change, struct myco_changed *changed, struct myco_err *err)
+{
+    bool wakes_loop = false;
+    int rc = core_write_directly(gates, change, changed, &wakes_loop, err);
+    if (wakes_loop) node_wake(node);
+    return rc;
+}
+
+/* ── Remote calls ── */
+
+static struct myco_buf borrow(struct myco_slice bytes)
+{
+    return (struct myco_buf){.data = (uint8_t *)(uintptr_t)bytes.data, .size = bytes.size};
+}
+
+/* A plain put or delete costs the primary less than a change, and is compressed here. */
+static void write_request(struct myco_buf *out, struct core_op *op, const struct core_gates *gates,
+    const struct myco_change *change, bool is_plain)
+{
+    struct myco_buf value = {0};
+    op->key = borrow(change->key);
+    if (change->kind == MYCO_CHANGE_GET) {
+        op->what = MYCO_REQUEST_GET;
+    } else if (is_plain) {
+        op->what = change->kind == MYCO_CHANGE_PUT ? MYCO_REQUEST_PUT : MYCO_REQUEST_DEL;
+        op->put = (struct myco_put_options){.ttl_ms = change->ttl_ms,
+            .if_version = change->if_version,
+            .if_absent = change->if_absent};
+        op->value = borrow(change->value);
+        if (op->what == MYCO_REQUEST_PUT && core_reads_store(gates, change->value, &value))
+            op->value = value;
+    } else {
+        op->what = MYCO_REQUEST_CHANGE;
+        core_change_write(change, &value);
+        op->value = value;
+    }
+    core_request_write(out, op);
+    out->failed |= value.failed;
+    myco_buf_free(&value);
+}
+
+static void end_call(struct myco_call *call)
+{
+    if (call->conn) myco_call_release(call->conn);
+    __atomic_fetch_sub(&call->node->posting, 1, __ATOMIC_RELEASE);
+}
+
+static bool send_call(
+    struct myco_call *call, const struct myco_change *change, bool is_plain, unsigned timeout_ms)
+{
+    struct myco *node = call->node;
+    struct core_op op = {0};
+    uint64_t peer =
+        core_gates_primary(call->gates, change->key, call->writes, &op.septum, &op.hypha);
+    if (!peer || change->kind >= MYCO_CHANGE_PROCESS) return false;
+    if (change->key.size + change->value.size > MYCO_FRAME_PIECE_MAX) return false;
+    __atomic_fetch_add(&node->posting, 1, __ATOMIC_SEQ_CST);
+    if (!__atomic_load_n(&node->closing, __ATOMIC_SEQ_CST))
+        call->conn = myco_call_take(node->calls, peer);
+    if (call->conn) {
+        if (!timeout_ms) timeout_ms = core_reads_timeout_ms(node->reads);
+        call->began_ns = uv_hrtime();
+        call->until_ns = call->began_ns + timeout_ms * UINT64_C(1000000);
+        write_request(
+            myco_call_request(call->conn, &op.request), &op, call->gates, change, is_plain);
+        if (myco_call_send(call->conn, call->until_ns)) return true;
+    }
+    end_call(call);
+    return false;
+}
+
+static int take_reply(const struct myco_call *call, const struct myco_result *result,
+    struct myco_changed *changed, struct myco_err *err)
+{
+    struct myco *node = call->node;
+    uint64_t took_ns = uv_hrtime() - call->began_ns;
+    if (core_op_again(result->status)) return MYCO_EUNAVAILABLE;
+    node_note_wait(node, took_ns);
+    core_reads_note_latency(node->reads, call->writes, took_ns);
+    if (call->writes)
+        MYCO_METRIC_ADD(&node->metrics, WRITES_DIRECT, 1);
+    else
+        MYCO_METRIC_ADD(&node->metrics, GETS_ASKED, 1);
+    if (result->status)
+        return myco_err(err, result->status, "%s",
+            *result->message ? result->message : myco_strerror(result->status));
+    changed->count = result->count;
+    if (myco_value_give(&changed->value, result->value, result->version, result->expires_in_ms))
+        return myco_err(
+            err, MYCO_ENOMEM, "out of memory for a value of %zu bytes", result->value.size);
+    return call->writes ? 0 : core_reads_load(call->gates, &changed->value);
+}
+
+/* Returns false if there is no outcome at until_ns, which is before the call's deadline. */
+static bool await_call(struct myco_call *call, uint64_t until_ns, int *status,
+    struct myco_changed *changed, struct myco_err *err)
+{
+    struct myco_slice reply;
+    struct myco_result result;
+    char message[CORE_MESSAGE_SIZE];
+    if (until_ns > call->until_ns) until_ns = call->until_ns;
+    int rc =
+        myco_call_receive(call->conn, until_ns, call->began_ns + node_spin_ns(call->node), &reply);
+    if (rc == MYCO_ETIMEDOUT && until_ns < call->until_ns) return false;
+    if (rc == 0 && core_response_read(reply, &result, message))
+        *status = take_reply(call, &result, changed, err);
+    else if (call->writes)
+        *status = myco_err(err, MYCO_EUNKNOWN, "%s; the write may have been applied",
+            rc == MYCO_ETIMEDOUT ? "the primary did not reply in time"
+                                 : "the connection to the primary was lost");
+    else if (rc == MYCO_ETIMEDOUT)
+        *status = myco_err(err, rc, "timed out waiting for the primary to reply");
+    else
+        *status = MYCO_EUNAVAILABLE;
+    end_call(call);
+    return true;
+}
+
+/* ── Blocking calls ── */
+
+/* A thread that was cancelled in a system call would keep the connection, and the node open. */
+static int call_remotely(struct myco_call *call, const struct myco_change *change, bool is_plain,
+    unsigned *timeout_ms, struct myco_changed *changed, struct myco_err *err)
+{
+    int status = MYCO_EUNAVAILABLE, cancel_state;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
+    if (send_call(call, change, is_plain, *timeout_ms))
+        await_call(call, UINT64_MAX, &status, changed, err);
+    pthread_setcancelstate(cancel_state, NULL);
+    if (status != MYCO_EUNAVAILABLE || !call->until_ns) return status;
+    uint64_t now_ns = uv_hrtime();
+    *timeout_ms = (unsigned)(call->until_ns > now_ns ? (call->until_ns - now_ns) / 1000000 : 0) + 1;
+    return status;
+}
+
+int node_call_directly(struct myco_septum *septum, const struct myco_change *change, bool is_plain,
+    unsigned *timeout_ms, struct myco_changed *changed, struct myco_err *err)
+{
+    bool writes = change->kind != MYCO_CHANGE_GET;
+    struct core_gates *gates = gates_for(septum, writes);
+    if (!gates) return MYCO_EUNAVAILABLE;
+    int rc = writes ? write_locally(septum->node, gates, change, changed, err) : MYCO_EUNAVAILABLE;
+    if (rc != MYCO_EUNAVAILABLE) return rc;
+    struct myco_call call = {.node = septum->node, .gates = gates, .writes = writes};
+    return call_remotely(&call, change, is_plain, timeout_ms, changed, err);
+}
+
+/* ── Calls that a binding can interrupt ── */
+
+int myco_call_begin(struct myco_septum *septum, const struct myco_change *change,
+    unsigned timeout_ms, struct myco_call **pending, struct myco_changed *changed,
+    struct myco_err *err)
+{
+    const char *why;
+    bool writes = change->kind != MYCO_CHANGE_GET;
+    *pending = NULL;
+    *changed = (struct myco_changed){0};
+    int rc = node_refuse_on_loop(septum->node, err);
+    if (rc) return rc;
+    rc = core_change_check(change, node_value_max(septum->node), &why);
+    if (rc) return myco_err(err, rc, "%s", why);
+    struct core_gates *gates = gates_for(septum, writes);
+    if (!gates || (!writes && (change->if_version || change->if_absent))) return MYCO_EUNAVAILABLE;
+    rc = writes ? write_locally(septum->node, gates, change, changed, err)
+                : core_reads_get(gates, change->key, &changed->value);
+    if (rc && !writes) myco_err(err, rc, "%s", myco_strerror(rc));
+    if (rc != MYCO_EUNAVAILABLE) return rc;
+    struct myco_call call = {.node = septum->node, .gates = gates, .writes = writes};
+    if (!send_call(&call, change, false, timeout_ms)) return MYCO_EUNAVAILABLE;
+    if (await_call(&call, call.began_ns + 2 * SLICE_NS, &rc, changed, err)) return rc;
+    *pending = myco_memdup(&call, sizeof call);
+    return 0;
+}
+
+int myco_call_wait(
+    struct myco_call **pending, bool cancels, struct myco_changed *changed, struct myco_err *err)
+{
+    struct myco_call *call = *pending;
+    int rc = 0;
+    if (!await_call(call, cancels ? 0 : uv_hrtime() + SLICE_NS, &rc, changed, err)) {
+        if (!cancels) return 0;
+        rc = call->writes
+                 ? myco_err(err, MYCO_EUNKNOWN,
+                       "the write was cancelled after it was sent; it may have been applied")
+                 : myco_err(err, MYCO_ECANCELED, "%s", myco_strerror(MYCO_ECANCELED));
+        end_call(call);
+    }
+    myco_free(call);
+    *pending = NULL;
+    return rc;
+}

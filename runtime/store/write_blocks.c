@@ -1,0 +1,94 @@
+/* See write_blocks.h. */
+#include "store/write_blocks.h"
+
+#include "base/mem.h"
+
+struct myco_write_block {
+    struct myco_write_block *next;
+    uint32_t released;
+    /* The thread that fills the block owns these until it sets is_finished. */
+    _Alignas(16) uint32_t used, kept;
+    bool is_finished;
+    _Alignas(16) char bytes[];
+};
+
+static size_t aligned(size_t size)
+{
+    return (size + 7) & ~(size_t)7;
+}
+
+static struct myco_write_block *take_spare(struct myco_write_blocks *blocks, unsigned index)
+{
+    if (!__atomic_load_n(&blocks->spares[index], __ATOMIC_RELAXED)) return NULL;
+    return __atomic_exchange_n(&blocks->spares[index], NULL, __ATOMIC_ACQUIRE);
+}
+
+void *myco_write_blocks_reserve(struct myco_write_blocks *blocks, struct myco_visitor *visitor,
+    size_t size, struct myco_write_block **block)
+{
+    void **current = myco_visitor_slot(visitor);
+    *block = *current;
+    if (size > MYCO_WRITE_BLOCK_SIZE) return NULL;
+    if (*block && (*block)->used + size <= MYCO_WRITE_BLOCK_SIZE)
+        return (*block)->bytes + (*block)->used;
+    if (*block) __atomic_store_n(&(*block)->is_finished, true, __ATOMIC_RELEASE);
+    *block = NULL;
+    for (unsigned i = 0; i < MYCO_WRITE_SPARES_MAX && !*block; i++) *block = take_spare(blocks, i);
+    *current = *block;
+    return *block ? (*block)->bytes : NULL;
+}
+
+void myco_write_block_keep(struct myco_write_block *block, size_t size)
+{
+    block->used += (uint32_t)aligned(size);
+    block->kept++;
+}
+
+void myco_write_block_release(struct myco_write_block *block)
+{
+    block->released++;
+}
+
+static void add_spares(struct myco_write_blocks *blocks)
+{
+    unsigned left = 0;
+    for (unsigned i = 0; i < blocks->spare_count; i++)
+        left += __atomic_load_n(&blocks->spares[i], __ATOMIC_RELAXED) != NULL;
+    if (!left && blocks->spare_count < MYCO_WRITE_SPARES_MAX)
+        blocks->spare_count = blocks->spare_count ? 2 * blocks->spare_count : 2;
+    for (unsigned i = 0; i < blocks->spare_count; i++) {
+        if (__atomic_load_n(&blocks->spares[i], __ATOMIC_RELAXED)) continue;
+        struct myco_write_block *block = myco_try_alloc(sizeof *block + MYCO_WRITE_BLOCK_SIZE);
+        if (!block) return; /* Callers use the event loop meanwhile. */
+        *block = (struct myco_write_block){.next = blocks->all};
+        blocks->all = block;
+        __atomic_store_n(&blocks->spares[i], block, __ATOMIC_RELEASE);
+    }
+}
+
+void myco_write_blocks_tend(
+    struct myco_write_blocks *blocks, struct myco_domain *domain, bool is_needed)
+{
+    if (is_needed) add_spares(blocks);
+    while (!is_needed && blocks->spare_count > 0) {
+        struct myco_write_block *block = take_spare(blocks, --blocks->spare_count);
+        if (block) block->is_finished = true;
+    }
+    for (struct myco_write_block **link = &blocks->all, *block; (block = *link);) {
+        if (__atomic_load_n(&block->is_finished, __ATOMIC_ACQUIRE) &&
+            block->released == block->kept) {
+            *link = block->next;
+            myco_domain_retire(domain, block, MYCO_WRITE_BLOCK_SIZE);
+        } else {
+            link = &block->next;
+        }
+    }
+}
+
+void myco_write_blocks_free(struct myco_write_blocks *blocks)
+{
+    for (struct myco_write_block *block = blocks->all, *next; block; block = next) {
+        next = block->next;
+        myco_free(block);
+    }
+}

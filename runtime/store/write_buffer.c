@@ -1,0 +1,196 @@
+/* See write_buffer.h. A slot holds a write, CLOSED, or the mark of the number that it waits for.
+ * A mark never recurs, so a thread with an old ticket cannot fill a slot. */
+#include "store/write_buffer.h"
+
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+
+#define CLOSED ((uintptr_t)0)
+
+#define LOAD(at)         __atomic_load_n((at), __ATOMIC_ACQUIRE)
+#define STORE(at, value) __atomic_store_n((at), (value), __ATOMIC_RELEASE)
+#define SWAP(at, expected, value)                                                                  \
+    __atomic_compare_exchange_n(                                                                   \
+        (at), (expected), (value), false, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST)
+
+static uintptr_t mark_of(uint64_t number)
+{
+    return (uintptr_t)(number << 1 | 1);
+}
+
+/* NULL if the slot no longer holds the write with this number. */
+static struct myco_buffered *write_in(uintptr_t slot, uint64_t number)
+{
+    struct myco_buffered *write = slot & 1 ? NULL : (struct myco_buffered *)slot;
+    return write && write->number == number ? write : NULL;
+}
+
+/* The keys of one shard have some bits of their hashes in common. */
+static size_t bucket_of(uint64_t hash)
+{
+    return (size_t)(hash * UINT64_C(0x9e3779b97f4a7c15) >> 48) % MYCO_BUFFER_BUCKETS;
+}
+
+static uint32_t large_size_of(const struct myco_buffered *write)
+{
+    uint32_t size = write->key_size + write->value_size;
+    return size > MYCO_BUFFER_SMALL_SIZE ? size : 0;
+}
+
+const struct myco_buffered *myco_write_buffer_find(
+    const struct myco_write_buffer *buffer, struct myco_slice key, uint64_t hash)
+{
+    uint64_t tail = LOAD(&buffer->tail), head = LOAD(&buffer->head);
+    if (head >= tail) return NULL;
+    for (uint64_t number = LOAD(&buffer->buckets[bucket_of(hash)]); number >= head;) {
+        const struct myco_buffered *write =
+            write_in(LOAD(&buffer->slots[number % MYCO_BUFFER_SLOTS]), number);
+        if (!write) break; /* It is in the table, and so are all older ones. */
+        if (number < tail && write->hash == hash && write->key_size == key.size &&
+            memcmp(write->bytes, key.data, key.size) == 0)
+            return write;
+        number = write->previous;
+    }
+    return NULL;
+}
+
+/* Several threads may do this for the same write. */
+static void publish(struct myco_write_buffer *buffer, const struct myco_buffered *write)
+{
+    uint64_t previous = write->previous, number = write->number;
+    SWAP(&buffer->buckets[bucket_of(write->hash)], &previous, write->number);
+    SWAP(&buffer->tail, &number, write->number + 1);
+}
+
+/* Returns the number of the next free slot, or 0 if the buffer is closed. */
+static uint64_t next_number(struct myco_write_buffer *buffer)
+{
+    for (;;) {
+        uint64_t tail = LOAD(&buffer->tail);
+        uintptr_t slot = LOAD(&buffer->slots[tail % MYCO_BUFFER_SLOTS]);
+        if (slot == mark_of(tail)) return tail;
+        if (slot == CLOSED && LOAD(&buffer->tail) == tail) return 0;
+        const struct myco_buffered *write = write_in(slot, tail);
+        if (write) publish(buffer, write);
+    }
+}
+
+uint64_t myco_write_buffer_ticket(struct myco_write_buffer *buffer)
+{
+    uint64_t number = next_number(buffer);
+    return number < LOAD(&buffer->head) + LOAD(&buffer->count_max) ? number : 0;
+}
+
+struct myco_buffered *myco_buffered_new(struct myco_write_blocks *blocks,
+    struct myco_visitor *visitor, struct myco_slice key, uint64_t hash, struct myco_slice value)
+{
+    struct myco_write_block *block;
+    struct myco_buffered *write =
+        myco_write_blocks_reserve(blocks, visitor, sizeof *write + key.size + value.size, &block);
+    if (!write) return NULL;
+    *write = (struct myco_buffered){.block = block,
+        .hash = hash,
+        .key_size = (uint32_t)key.size,
+        .value_size = (uint32_t)value.size};
+    memcpy(write->bytes, key.data, key.size);
+    if (value.size) memcpy(write->bytes + key.size, value.data, value.size);
+    return write;
+}
+
+int myco_write_buffer_add(
+    struct myco_write_buffer *buffer, uint64_t ticket, struct myco_buffered *write)
+{
+    uint32_t size = large_size_of(write);
+    uintptr_t mark = mark_of(ticket);
+    write->number = ticket;
+    write->previous = LOAD(&buffer->buckets[bucket_of(write->hash)]);
+    write->version = LOAD(&buffer->first_version) + ticket;
+    bool fits = !size || __atomic_add_fetch(&buffer->large_size, size, __ATOMIC_RELAXED) <=
+                             LOAD(&buffer->large_max);
+    if (fits && SWAP(&buffer->slots[ticket % MYCO_BUFFER_SLOTS], &mark, (uintptr_t)write)) {
+        publish(buffer, write);
+        myco_write_block_keep(write->block, sizeof *write + write->key_size + write->value_size);
+        return 0;
+    }
+    if (size) __atomic_sub_fetch(&buffer->large_size, size, __ATOMIC_RELAXED);
+    return fits ? MYCO_ECONFLICT : MYCO_EFULL;
+}
+
+bool myco_write_buffer_is_filling(const struct myco_write_buffer *buffer, uint64_t ticket)
+{
+    return ticket == LOAD(&buffer->head) + LOAD(&buffer->count_max) / 2;
+}
+
+/* ── The event loop ── */
+
+/* Numbers start at 1, because 0 marks an empty bucket. */
+struct myco_write_buffer *myco_write_buffer_new(void)
+{
+    struct myco_write_buffer *buffer = myco_alloc_lines(sizeof *buffer);
+    buffer->head = buffer->tail = 1;
+    for (uint64_t number = 2; number <= MYCO_BUFFER_SLOTS; number++)
+        buffer->slots[number % MYCO_BUFFER_SLOTS] = mark_of(number);
+    return buffer;
+}
+
+void myco_write_buffer_retire(struct myco_write_buffer *buffer, struct myco_domain *domain)
+{
+    MYCO_ASSERT(!next_number(buffer) && myco_write_buffer_is_empty(buffer));
+    myco_domain_retire(domain, buffer, sizeof *buffer);
+}
+
+/* CLOSED has used up a number, so tickets from before are void. */
+void myco_write_buffer_open(
+    struct myco_write_buffer *buffer, uint64_t version, uint32_t count_max, uint32_t large_max)
+{
+    MYCO_ASSERT(!next_number(buffer) && myco_write_buffer_is_empty(buffer));
+    MYCO_ASSERT(count_max < MYCO_BUFFER_SLOTS - 1);
+    uint64_t closed = buffer->head;
+    STORE(&buffer->first_version, version - (closed + 1));
+    STORE(&buffer->count_max, count_max);
+    STORE(&buffer->large_max, large_max);
+    STORE(&buffer->tail, closed + 1);
+    STORE(&buffer->slots[closed % MYCO_BUFFER_SLOTS], mark_of(closed + MYCO_BUFFER_SLOTS));
+    STORE(&buffer->head, closed + 1);
+}
+
+/* This ends, because other threads can fill only count_max slots. */
+void myco_write_buffer_close(struct myco_write_buffer *buffer)
+{
+    for (uint64_t number; (number = next_number(buffer));) {
+        uintptr_t mark = mark_of(number);
+        if (SWAP(&buffer->slots[number % MYCO_BUFFER_SLOTS], &mark, CLOSED)) return;
+    }
+}
+
+size_t myco_write_buffer_peek(
+    struct myco_write_buffer *buffer, const struct myco_buffered *writes[MYCO_BUFFER_SLOTS])
+{
+    size_t count = (size_t)(__atomic_load_n(&buffer->tail, __ATOMIC_SEQ_CST) - buffer->head);
+    MYCO_ASSERT(count < MYCO_BUFFER_SLOTS);
+    for (size_t i = 0; i < count; i++) {
+        writes[i] =
+            (struct myco_buffered *)LOAD(&buffer->slots[(buffer->head + i) % MYCO_BUFFER_SLOTS]);
+        __builtin_prefetch(writes[i]);
+    }
+    return count;
+}
+
+void myco_write_buffer_consume(struct myco_write_buffer *buffer, size_t count)
+{
+    uint32_t large_size = 0;
+    uint64_t end = buffer->head + count;
+    if (!count) return;
+    for (uint64_t number = buffer->head; number < end; number++) {
+        uintptr_t *slot = &buffer->slots[number % MYCO_BUFFER_SLOTS];
+        struct myco_buffered *write = write_in(LOAD(slot), number);
+        MYCO_ASSERT(write);
+        STORE(slot, mark_of(number + MYCO_BUFFER_SLOTS));
+        large_size += large_size_of(write);
+        myco_write_block_release(write->block);
+    }
+    if (large_size) __atomic_sub_fetch(&buffer->large_size, large_size, __ATOMIC_RELAXED);
+    STORE(&buffer->head, end);
+}

@@ -1,0 +1,89 @@
+/* A bounded, lock-free queue of a shard's writes, with an index by key. Any thread can add a write
+ * or look up a key. The event loop moves the writes to the log and the table, in order.
+ *
+ * Writes are numbered. One compare-and-swap puts a write into the slot of the next number, and
+ * thereby proves that no other write was added since the thread took its ticket. A value that was
+ * computed from a key's latest state is therefore still right. Any thread that finds a filled slot
+ * at the tail indexes it and advances the tail, so a descheduled thread blocks nobody. A write
+ * becomes visible when the tail passes it.
+ *
+ * The loop closes the buffer in the same way, by filling the next slot, before it writes to the
+ * shard itself.
+ *
+ * Other threads must call these functions between myco_domain_enter() and myco_domain_leave(). */
+#ifndef MYCO_STORE_WRITE_BUFFER_H
+#define MYCO_STORE_WRITE_BUFFER_H
+
+#include "store/write_blocks.h"
+
+#define MYCO_BUFFER_SLOTS      256
+#define MYCO_BUFFER_BUCKETS    512
+#define MYCO_BUFFER_SMALL_SIZE 256 /* A larger key and value count against `large_max`. */
+
+struct myco_buffered {
+    struct myco_write_block *block;
+    uint64_t number, previous; /* `previous` is the next older write in its bucket. */
+    uint64_t hash, version, expires_ms;
+    uint32_t key_size, value_size;
+    bool deletes;
+    bool is_change; /* for the metrics */
+    char bytes[];
+};
+
+struct myco_write_buffer {
+    uint64_t head, tail;    /* The writes below `head` are in the table. */
+    uint64_t first_version; /* A write's version is this plus its number. */
+    uint32_t count_max, large_max, large_size;
+    _Alignas(64) uintptr_t slots[MYCO_BUFFER_SLOTS];
+    uint64_t buckets[MYCO_BUFFER_BUCKETS];
+};
+
+static inline struct myco_slice myco_buffered_key(const struct myco_buffered *write)
+{
+    return myco_bytes(write->bytes, write->key_size);
+}
+
+static inline struct myco_slice myco_buffered_value(const struct myco_buffered *write)
+{
+    return myco_bytes(write->bytes + write->key_size, write->value_size);
+}
+
+/* ── Any thread ── */
+
+static inline bool myco_write_buffer_is_empty(const struct myco_write_buffer *buffer)
+{
+    uint64_t tail = __atomic_load_n(&buffer->tail, __ATOMIC_ACQUIRE);
+    return __atomic_load_n(&buffer->head, __ATOMIC_ACQUIRE) >= tail;
+}
+
+/* The key's latest write, or NULL if the table is up to date. Call it before reading the table. */
+const struct myco_buffered *myco_write_buffer_find(
+    const struct myco_write_buffer *buffer, struct myco_slice key, uint64_t hash);
+/* Returns the next write's number, or 0 if the buffer is closed or full. */
+uint64_t myco_write_buffer_ticket(struct myco_write_buffer *buffer);
+/* The caller sets `expires_ms`, `deletes` and `is_change`. The write is valid until the thread's next
+ * call. NULL as for myco_write_blocks_reserve(). */
+struct myco_buffered *myco_buffered_new(struct myco_write_blocks *blocks,
+    struct myco_visitor *visitor, struct myco_slice key, uint64_t hash, struct myco_slice value);
+/* Sets the write's version and adds it. ECONFLICT: the ticket is used up. EFULL. */
+int myco_write_buffer_add(
+    struct myco_write_buffer *buffer, uint64_t ticket, struct myco_buffered *write);
+/* Whether the write with this ticket has made the buffer half full. */
+bool myco_write_buffer_is_filling(const struct myco_write_buffer *buffer, uint64_t ticket);
+
+/* ── The event loop ── */
+
+struct myco_write_buffer *myco_write_buffer_new(void); /* It is closed. */
+/* The buffer must be closed and empty. Its memory is freed after a grace period. */
+void myco_write_buffer_retire(struct myco_write_buffer *buffer, struct myco_domain *domain);
+/* The buffer must be closed and empty. count_max is less than MYCO_BUFFER_SLOTS - 1. */
+void myco_write_buffer_open(
+    struct myco_write_buffer *buffer, uint64_t version, uint32_t count_max, uint32_t large_max);
+void myco_write_buffer_close(struct myco_write_buffer *buffer);
+/* Lends the oldest writes, and returns their number. */
+size_t myco_write_buffer_peek(
+    struct myco_write_buffer *buffer, const struct myco_buffered *writes[MYCO_BUFFER_SLOTS]);
+/* Removes the oldest writes, which the table has now. */
+void myco_write_buffer_consume(struct myco_write_buffer *buffer, size_t count);
+
+#endif

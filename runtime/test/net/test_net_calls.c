@@ -1,0 +1,161 @@
+/* Would catch: a reply that reaches the wrong caller or is garbled, with or without TLS; a late reply
+ * that is taken for the next one; a caller that sleeps on after its peer is lost. Run it under the
+ * thread sanitizer. */
+#include <limits.h>
+#include <pthread.h>
+
+#include "net/calls.h"
+#include "net_kit.h"
+#include "wire/feature.h"
+#include "wire/message.h"
+
+enum { THREADS = 3, CALLS = 300, PEER = 2, UNANSWERED = 0 };
+
+static uv_loop_t loop;
+static struct kit_node a, b;
+static struct myco_calls *calls;
+static char folder[] = "/tmp/myco-test-calls-XXXXXX";
+
+struct caller {
+    pthread_t thread;
+    uint8_t number;
+    unsigned right;
+    int status;
+    bool is_done;
+};
+
+/* A request is a tag, a byte and a size. The reply has the tag, and that byte so many times. */
+static void answer(struct kit_node *node, uint64_t peer, uint8_t type, struct myco_slice payload)
+{
+    struct myco_reader in = myco_reader(payload.data, payload.size);
+    struct myco_buf reply = {0};
+    myco_buf_u64(&reply, myco_read_u64(&in));
+    uint8_t byte = myco_read_u8(&in);
+    for (uint32_t size = myco_read_u32(&in); size > 0; size--) myco_buf_u8(&reply, byte);
+    if (type == MYCO_MESSAGE_REQUEST && byte != UNANSWERED)
+        node->transport->ops->send(
+            node->transport, peer, MYCO_LANE_DATA, MYCO_MESSAGE_RESPONSE, &reply);
+    myco_buf_free(&reply);
+}
+
+static uint64_t in_ms(uint64_t ms)
+{
+    return uv_hrtime() + ms * 1000000;
+}
+
+static struct myco_call_conn *request(uint8_t byte, uint32_t size)
+{
+    struct myco_call_conn *conn;
+    uint64_t tag;
+    while (!(conn = myco_call_take(calls, PEER))) uv_sleep(1);
+    struct myco_buf *out = myco_call_request(conn, &tag);
+    myco_buf_u64(out, tag);
+    myco_buf_u8(out, byte);
+    myco_buf_u32(out, size);
+    if (!myco_call_send(conn, in_ms(10000))) bail_out("cannot send a request");
+    return conn;
+}
+
+static void *call_often(void *data)
+{
+    struct caller *caller = data;
+    for (uint32_t i = 0; i < CALLS; i++) {
+        uint32_t size = i % 50 ? i + 1 : 1000 * i + 1;
+        struct myco_call_conn *conn = request(caller->number, size);
+        struct myco_slice reply;
+        bool gives_up = i % 100 == 7;
+        if (!gives_up && myco_call_receive(conn, in_ms(10000), 0, &reply) == 0)
+            caller->right += reply.size == 8 + size &&
+                             ((const uint8_t *)reply.data)[reply.size - 1] == caller->number;
+        caller->right += gives_up;
+        myco_call_release(conn);
+    }
+    __atomic_store_n(&caller->is_done, true, __ATOMIC_RELEASE);
+    return NULL;
+}
+
+static void *call_in_vain(void *data)
+{
+    struct caller *caller = data;
+    struct myco_call_conn *conn = request(UNANSWERED, 0);
+    struct myco_slice reply;
+    caller->right = myco_call_receive(conn, in_ms(1), 0, &reply) == MYCO_ETIMEDOUT;
+    __atomic_store_n(&caller->number, 1, __ATOMIC_RELEASE);
+    caller->status = myco_call_receive(conn, in_ms(60000), 0, &reply);
+    myco_call_release(conn);
+    __atomic_store_n(&caller->is_done, true, __ATOMIC_RELEASE);
+    return NULL;
+}
+
+static void on_tick(uv_timer_t *timer)
+{
+    (void)timer;
+}
+
+static void open_node(struct kit_node *node, uint64_t id, const char *name, bool has_tls)
+{
+    struct myco_net_options options = kit_options(&loop, id);
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "%s/%s", folder, name);
+    options.features = MYCO_FEATURE_BIT(MYCO_FEATURE_DIRECT_ACCESS);
+    options.name = name;
+    options.tls = has_tls ? path : NULL;
+    options.tls_records_max = 100;
+    options.calls = id == PEER ? NULL : calls;
+    kit_open(node, options);
+}
+
+static void test_calls(bool has_tls)
+{
+    struct myco_metrics metrics = {0};
+    struct caller callers[THREADS] = {0}, waiter = {0};
+    uv_timer_t ticker; /* A node's loop is woken by the call that found no connection. */
+    uv_loop_init(&loop);
+    uv_timer_init(&loop, &ticker);
+    uv_timer_start(&ticker, on_tick, 1, 1);
+    calls = myco_calls_new(&metrics);
+    open_node(&a, 1, "a", has_tls);
+    open_node(&b, PEER, "b", has_tls);
+    b.on_message = answer;
+    kit_link(&a, &b);
+    kit_link(&b, &a);
+    kit_until(&loop, a.up && b.up, "two nodes are connected %s TLS", has_tls ? "with" : "without");
+    for (int i = 0; i < THREADS; i++) {
+        callers[i].number = (uint8_t)(i + 1);
+        pthread_create(&callers[i].thread, NULL, call_often, &callers[i]);
+    }
+    for (int i = 0; i < THREADS; i++) {
+        kit_until(&loop, __atomic_load_n(&callers[i].is_done, __ATOMIC_ACQUIRE), "a thread calls");
+        pthread_join(callers[i].thread, NULL);
+        is_int(callers[i].right, CALLS, "and gets its own replies, also after it has given up");
+    }
+    is_int(a.up + a.down + a.failed + b.down + b.failed, 1, "the main connection is undisturbed");
+
+    pthread_create(&waiter.thread, NULL, call_in_vain, &waiter);
+    kit_until(&loop, __atomic_load_n(&waiter.number, __ATOMIC_ACQUIRE), "a call is not answered");
+    ok(myco_net_stop_calls(a.net, PEER), "it counts as in flight");
+    ok(!myco_call_take(calls, PEER), "and no other can begin");
+    a.transport->ops->unlink(a.transport, PEER);
+    pthread_join(waiter.thread, NULL);
+    ok(waiter.right && waiter.status == MYCO_ENOTCONN, "losing the peer wakes the caller");
+    ok(!myco_net_stop_calls(a.net, PEER), "then no call is in flight");
+
+    uv_close((uv_handle_t *)&ticker, NULL);
+    kit_close(&a);
+    kit_close(&b);
+    kit_done(&loop);
+    myco_calls_free(calls);
+}
+
+int main(void)
+{
+    char command[2 * PATH_MAX];
+    if (!mkdtemp(folder)) bail_out("mkdtemp");
+    snprintf(command, sizeof command, "%s/certs %s a b", MYCO_SCRIPTS, folder);
+    if (system(command)) bail_out("cannot create certificates");
+    test_calls(false);
+    test_calls(true);
+    snprintf(command, sizeof command, "rm -r %s", folder);
+    if (system(command)) bail_out("cannot remove the certificates");
+    return plan_done();
+}

@@ -1,0 +1,336 @@
+/* Calls that bypass the event loop. Would catch: a result that differs from the loop's; a write that
+ * overtakes an asynchronous one, or that a watch or a limit misses; a suspended caller that holds up
+ * the node; an increment that is lost when a node leaves; a replica that answers with an old value. */
+#include <signal.h>
+
+#include "api_kit.h"
+
+enum { KEYS = 40, THREADS = 4 };
+
+static struct myco_err err;
+
+static uint64_t metric(struct myco *node, const char *name)
+{
+    struct kit_document document;
+    const msgpack_object *metrics = kit_inspect(node, "metrics", &document);
+    uint64_t count = UINT64_MAX;
+    for (uint32_t i = 0; metrics && i < metrics->via.array.size; i++)
+        if (kit_field_is(&metrics->via.array.ptr[i], "name", name))
+            count = kit_number(&metrics->via.array.ptr[i], "value");
+    kit_document_free(&document);
+    return count;
+}
+
+static uint64_t direct_writes(struct myco *node)
+{
+    return metric(node, "mycorrizal_direct_writes_total");
+}
+
+static struct myco_slice key_of(unsigned number, char key[16])
+{
+    snprintf(key, 16, "k%u", number);
+    return myco_str(key);
+}
+
+static int64_t add(struct myco_septum *septum, struct myco_slice key, int64_t delta)
+{
+    int64_t sum;
+    if (myco_incr(septum, key, delta, &sum, &err)) bail_out("incr: %s", err.message);
+    return sum;
+}
+
+static int64_t number_at(struct myco_septum *septum, struct myco_slice key)
+{
+    struct myco_value value;
+    if (myco_get(septum, key, &value, &err)) bail_out("get: %s", err.message);
+    int64_t number = strtoll(value.data, NULL, 10);
+    myco_value_release(&value);
+    return number;
+}
+
+/* ── The same results as the event loop ── */
+
+static struct myco_change random_change(unsigned *seed, char key[16], char value[2000])
+{
+    struct myco_change change = {
+        .kind = (enum myco_change_kind)(MYCO_CHANGE_PUT + rand_r(seed) % 9),
+        .key = key_of((unsigned)rand_r(seed) % KEYS, key),
+        .delta = rand_r(seed) % 7 - 3,
+        .ttl_ms = rand_r(seed) % 4 ? 0 : 7200000,
+        .keep_ttl = rand_r(seed) % 8 == 0};
+    int condition = rand_r(seed) % 10;
+    change.if_absent = condition == 0;
+    change.if_present = condition == 1;
+    snprintf(value, 2000, "%0*d", rand_r(seed) % 5 ? 1 : 1500, rand_r(seed) % 1000);
+    if (change.kind == MYCO_CHANGE_PUT || change.kind == MYCO_CHANGE_SWAP ||
+        change.kind == MYCO_CHANGE_APPEND)
+        change.value = myco_str(value);
+    return change;
+}
+
+static bool is_same(int status, const struct myco_changed *got, const struct kit_result *wanted)
+{
+    if (status || wanted->status) return status == wanted->status;
+    return got->count == wanted->count && got->value.size == wanted->size &&
+           memcmp(got->value.data, wanted->value, strlen(wanted->value)) == 0 &&
+           (got->value.expires_in_ms + 60000) / 3600000 ==
+               (wanted->expires_in_ms + 60000) / 3600000;
+}
+
+static void test_results(struct myco *node, const char *name, const char *spec)
+{
+    char other[32], key[16], value[2000];
+    snprintf(other, sizeof other, "%s-loop", name);
+    struct myco_septum *direct = kit_septum(node, name, spec),
+                       *loop = kit_septum(node, other, spec);
+    unsigned seed = 1, different = 0, count = 3000;
+    uint64_t before = direct_writes(node);
+    for (unsigned i = 0; i < count; i++) {
+        struct myco_change change = random_change(&seed, key, value);
+        struct myco_changed got = {0};
+        struct kit_result wanted = {0};
+        bool reads = i % 5 == 0;
+        if (reads) change = (struct myco_change){.kind = MYCO_CHANGE_GET, .key = change.key};
+        int status = reads ? myco_get(direct, change.key, &got.value, &err)
+                           : myco_change(direct, &change, NULL, &got, &err);
+        if (myco_change_async(loop, &change, NULL, kit_done, &wanted)) bail_out("change");
+        kit_result_wait(&wanted);
+        different += !is_same(status, &got, &wanted);
+        myco_value_release(&got.value);
+    }
+    is_int(different, 0, "%s: direct calls have the same results as the loop's", spec);
+    ok(direct_writes(node) - before > count / 8, "and many of the writes were direct");
+}
+
+/* ── One node ── */
+
+static struct myco_septum *warm_cache(struct myco *node, const char *name, const char *spec)
+{
+    struct myco_septum *septum = kit_septum(node, name, spec);
+    for (uint64_t before = direct_writes(node); direct_writes(node) == before;)
+        add(septum, myco_str("warm"), 1);
+    return septum;
+}
+
+static void test_without_loop(struct myco *node)
+{
+    struct myco_septum *septum = warm_cache(node, "held", "hyphae=1");
+    struct kit_hold hold;
+    uint64_t first, second;
+    kit_hold(septum, &hold);
+    is_int(myco_put(septum, myco_str("n"), myco_str("5"), NULL, &first, &err), 0,
+        "a put returns while the event loop stands still");
+    is_int(add(septum, myco_str("n"), 2), 7, "an increment sees it");
+    is_int(number_at(septum, myco_str("n")), 7, "and so does a get");
+    struct myco_put_options stale = {.if_version = first};
+    is_int(myco_put(septum, myco_str("n"), myco_str("0"), &stale, &second, &err), MYCO_ECONFLICT,
+        "a condition is judged by the latest write");
+    kit_go_on(&hold);
+    struct kit_result got = {0};
+    myco_get_async(septum, myco_str("n"), 0, kit_done, &got);
+    ok(!kit_result_wait(&got) && strcmp(got.value, "7") == 0 && got.version == first + 1,
+        "the loop has the same value and version");
+}
+
+static void test_order(struct myco_septum *septum, const char *where)
+{
+    unsigned overtaken = 0;
+    char key[16];
+    for (unsigned i = 0; i < 500; i++) {
+        add(septum, key_of(i % KEYS, key), 1);
+        if (myco_put_async(septum, myco_str(key), myco_str("100"), NULL, NULL, NULL))
+            bail_out("put");
+        overtaken += add(septum, myco_str(key), 1) != 101;
+    }
+    is_int(overtaken, 0, "%s, a blocking write follows an earlier asynchronous one", where);
+}
+
+static unsigned watched, watch_errors;
+
+static bool on_changes(const struct myco_watch_page *page, void *data)
+{
+    (void)data;
+    kit_lock();
+    watched += (unsigned)page->count;
+    watch_errors += page->status != 0;
+    kit_unlock();
+    return true;
+}
+
+static bool has_watched(void *count)
+{
+    return watched >= *(unsigned *)count;
+}
+
+static void test_watch(struct myco_septum *septum, const char *where)
+{
+    struct myco_watch *watch;
+    unsigned count = 10 * KEYS;
+    char key[16];
+    for (unsigned i = 0; i < count; i++) add(septum, key_of(i % KEYS, key), 1);
+    watched = 0;
+    if (myco_watch(septum, myco_str("k"), myco_bytes(NULL, 0), on_changes, NULL, &watch, &err))
+        bail_out("watch: %s", err.message);
+    for (unsigned i = 0; i < count; i++) add(septum, key_of(i % KEYS, key), 1);
+    kit_wait(has_watched, &count, KIT_WAIT_MS);
+    myco_unwatch(watch, NULL, NULL);
+    ok(watched == count && !watch_errors, "%s, a watch sees exactly the later writes", where);
+}
+
+static void test_limits(struct myco *node)
+{
+    struct myco_septum *septum = warm_cache(node, "limited", "hyphae=2 entries=400");
+    struct myco_septum *full = kit_septum(node, "full", "hyphae=1 entries=100 eviction=none");
+    uint64_t count, before = direct_writes(node);
+    unsigned taken = 0;
+    char key[16];
+    for (unsigned i = 0; i < 20000; i++) add(septum, key_of(i, key), 1);
+    ok(!myco_count(septum, &count, &err) && count <= 400 && count > 350,
+        "a cache evicts down to its limit");
+    is_int(number_at(septum, myco_str(key)), 1, "but not the latest write");
+    ok(direct_writes(node) - before > 10000, "although most writes were direct");
+    for (unsigned i = 0; i < 300; i++) taken += !myco_incr(full, key_of(i, key), 1, NULL, &err);
+    is_int(taken, 100, "a cache that does not evict refuses writes at its limit");
+}
+
+struct counter {
+    pthread_t thread;
+    struct myco_septum *septum;
+    uint64_t added, failed;
+    bool stops;
+};
+
+static void *count_up(void *data)
+{
+    struct counter *counter = data;
+    char key[16];
+    for (unsigned i = 0; !__atomic_load_n(&counter->stops, __ATOMIC_RELAXED); i++)
+        ++*(myco_incr(counter->septum, key_of(i % KEYS, key), 1, NULL, NULL) ? &counter->failed
+                                                                             : &counter->added);
+    return NULL;
+}
+
+static void start_counting(struct counter *counter, struct myco_septum *septum)
+{
+    *counter = (struct counter){.septum = septum};
+    pthread_create(&counter->thread, NULL, count_up, counter);
+}
+
+/* Returns the increments that failed, or that the septum lacks or has too many. */
+static int64_t stop_counting(struct counter *counters, unsigned count)
+{
+    int64_t difference = 0, failed = 0;
+    char key[16];
+    for (unsigned i = 0; i < count; i++) {
+        __atomic_store_n(&counters[i].stops, true, __ATOMIC_RELAXED);
+        pthread_join(counters[i].thread, NULL);
+        difference += (int64_t)counters[i].added;
+        failed += (int64_t)counters[i].failed;
+    }
+    for (unsigned i = 0; i < KEYS; i++) difference -= add(counters->septum, key_of(i, key), 0);
+    return llabs(difference) + failed;
+}
+
+static int suspended;
+
+static void suspend(int signal)
+{
+    (void)signal;
+    __atomic_store_n(&suspended, 1, __ATOMIC_SEQ_CST);
+    while (__atomic_load_n(&suspended, __ATOMIC_SEQ_CST))
+        nanosleep(&(struct timespec){.tv_nsec = 100000}, NULL);
+}
+
+static void test_suspended_caller(struct myco *node)
+{
+    struct myco_septum *septum = warm_cache(node, "suspended", "hyphae=1");
+    struct counter counter;
+    unsigned served = 0, tries = 40;
+    signal(SIGUSR1, suspend);
+    start_counting(&counter, septum);
+    for (unsigned i = 0; i < tries; i++) {
+        struct kit_result put = {0};
+        nanosleep(&(struct timespec){.tv_nsec = 2000000}, NULL);
+        pthread_kill(counter.thread, SIGUSR1);
+        while (!__atomic_load_n(&suspended, __ATOMIC_SEQ_CST)) sched_yield();
+        myco_put_async(septum, myco_str("other"), myco_str("1"), NULL, kit_done, &put);
+        served += kit_wait(kit_called, &put, 2000) && put.status == 0;
+        __atomic_store_n(&suspended, 0, __ATOMIC_SEQ_CST);
+        kit_result_wait(&put);
+    }
+    is_int(served, tries, "the loop writes to a shard while a caller is suspended at any point");
+    is_int(stop_counting(&counter, 1), 0, "and no increment is lost");
+}
+
+/* ── Three nodes ── */
+
+static bool holds_no_leases(void *node)
+{
+    return metric(node, "mycorrizal_read_leases") == 0;
+}
+
+static void test_replica_reads(struct myco *nodes[])
+{
+    struct myco_septum *septa[KIT_NODES];
+    struct myco_value value;
+    unsigned stale = 0, local = 0;
+    char key[16];
+    for (unsigned n = 0; n < KIT_NODES; n++)
+        septa[n] = kit_septum(nodes[n], "everywhere", "kind=durable replicas=2 hyphae=6");
+    for (unsigned i = 0; i < 300; i++) {
+        int64_t sum = add(septa[i % KIT_NODES], key_of(i % KEYS, key), 1);
+        for (unsigned n = 0; n < KIT_NODES; n++) stale += number_at(septa[n], myco_str(key)) != sum;
+    }
+    is_int(stale, 0, "every node reads a write as soon as it is acknowledged");
+    for (uint64_t until_ms = kit_now_ms() + KIT_WAIT_MS; local < KEYS && kit_now_ms() < until_ms;) {
+        local = 0;
+        for (unsigned i = 0; i < KEYS; i++) {
+            number_at(septa[1], key_of(i, key));
+            if (myco_get_now(septa[1], myco_str(key), &value)) continue;
+            myco_value_release(&value);
+            local++;
+        }
+    }
+    is_int(local, KEYS, "a node reads all keys on the caller's thread");
+    ok(kit_poll(holds_no_leases, nodes[1], KIT_WAIT_MS), "its leases end when the reads do");
+
+    struct myco_septum *off =
+        kit_septum(nodes[1], "off", "kind=durable replicas=2 replica_reads=no");
+    for (unsigned i = 0; i < 10 * KEYS; i++)
+        add(off, key_of(i % KEYS, key), 1), number_at(off, myco_str(key));
+    ok(holds_no_leases(nodes[1]), "with replica_reads=no it takes none");
+}
+
+static void test_leaving(struct myco *nodes[])
+{
+    struct counter counters[THREADS];
+    for (unsigned i = 0; i < THREADS; i++)
+        start_counting(&counters[i], kit_septum(nodes[i % 2], "counters", "hyphae=12"));
+    for (uint64_t before = direct_writes(nodes[0]); direct_writes(nodes[0]) < before + 2000;)
+        nanosleep(&(struct timespec){.tv_nsec = 5000000}, NULL);
+    myco_close(nodes[2]);
+    is_int(stop_counting(counters, THREADS), 0, "no increment fails or is lost when a node leaves");
+}
+
+int main(void)
+{
+    struct myco *node = kit_single("single"), *nodes[KIT_NODES];
+    test_results(node, "plain", "hyphae=3");
+    test_results(node, "compressed", "hyphae=3 compression=zstd ttl=1h value_size=4000");
+    test_without_loop(node);
+    test_order(kit_septum(node, "order", "hyphae=3"), "on one node");
+    test_watch(kit_septum(node, "watched", "hyphae=3"), "on one node");
+    test_limits(node);
+    test_suspended_caller(node);
+    myco_close(node);
+
+    kit_cluster(nodes);
+    test_results(nodes[0], "remote", "hyphae=12 compression=zstd");
+    test_order(kit_septum(nodes[0], "order", "hyphae=12"), "on three nodes");
+    test_watch(kit_septum(nodes[0], "watched", "hyphae=12"), "on three nodes");
+    test_replica_reads(nodes);
+    test_leaving(nodes);
+    myco_close(nodes[0]);
+    myco_close(nodes[1]);
+    return plan_done();
+}

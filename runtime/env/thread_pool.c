@@ -4,24 +4,12 @@
  *
  * A thread is begun when a job comes and all others are busy, and stays until the crew closes.
  * A job wakes the thread that became idle last, whose stack is most likely to be in the CPU's cache.
- * Threads are woken after the lock is released. Otherwise they would block on it immediately.
- *
- * The loop is woken through an eventfd. With a uv_async_t, libuv before 1.45 spins and yields until
- * the sender returns from uv_async_send(), and the woken loop has often preempted that sender. */
+ * Threads are woken after the lock is released. Otherwise they would block on it immediately. */
 #include "env/thread_pool.h"
 
-#include <errno.h>
 #include <signal.h>
-#include <sys/eventfd.h>
-#include <unistd.h>
 
 #include "base/assert.h"
-
-static void wake_loop(const struct myco_crew *crew)
-{
-    int rc = eventfd_write(crew->answers_fd, 1);
-    MYCO_ASSERT(rc == 0);
-}
 
 static struct myco_crew_job *next(struct myco_list *line)
 {
@@ -43,7 +31,7 @@ static void *run_thread(void *data)
         if (!job && !stopping) crew->idle[crew->idle_count++] = thread;
         pthread_mutex_unlock(&crew->lock);
         if (stopping) return NULL;
-        if (finished) wake_loop(crew);
+        if (finished) myco_wakeup_send(&crew->answers);
         if (job)
             job->work(job);
         else
@@ -69,46 +57,35 @@ static void begin_thread(struct myco_crew *crew)
 
 /* ── On the loop ── */
 
-/* The eventfd is reset first, so that a job that finishes meanwhile wakes the loop again. */
-static void on_answers(uv_poll_t *answers, int status, int events)
+static void on_answers(void *data)
 {
-    struct myco_crew *crew = answers->data;
-    eventfd_t count;
-    (void)events;
-    MYCO_ASSERT(status == 0);
-    if (eventfd_read(crew->answers_fd, &count)) return;     /* A poll handle can wake spuriously. */
+    struct myco_crew *crew = data;
     for (size_t most = crew->under_way; most > 0; most--) { /* new ones have their own turn */
         pthread_mutex_lock(&crew->lock);
         struct myco_crew_job *job = next(&crew->answered);
         pthread_mutex_unlock(&crew->lock);
         if (!job) return;
-        if (--crew->under_way == 0) uv_unref((uv_handle_t *)&crew->answers);
+        if (--crew->under_way == 0) uv_unref((uv_handle_t *)&crew->answers.poll);
         job->done(job);
     }
 }
 
 int myco_crew_open(struct myco_crew *crew, uv_loop_t *loop, struct myco_err *err)
 {
-    *crew = (struct myco_crew){.answers_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
-    int rc = crew->answers_fd < 0 ? -errno : uv_poll_init(loop, &crew->answers, crew->answers_fd);
-    if (rc) {
-        if (crew->answers_fd >= 0) close(crew->answers_fd);
-        return myco_err_sys(err, -rc, "cannot create an eventfd for the disk threads");
-    }
+    *crew = (struct myco_crew){0};
+    int rc = myco_wakeup_open(&crew->answers, loop, on_answers, crew, err);
+    if (rc) return rc;
     myco_list_init(&crew->waiting);
     myco_list_init(&crew->answered);
     pthread_mutex_init(&crew->lock, NULL);
-    rc = uv_poll_start(&crew->answers, UV_READABLE, on_answers);
-    MYCO_ASSERT(rc == 0);
-    crew->answers.data = crew;
-    uv_unref((uv_handle_t *)&crew->answers); /* only what is under way keeps the loop */
+    uv_unref((uv_handle_t *)&crew->answers.poll); /* only what is under way keeps the loop */
     return 0;
 }
 
 void myco_crew_ask(struct myco_crew *crew, struct myco_crew_job *job)
 {
     MYCO_ASSERT(!crew->stopping);
-    if (crew->under_way++ == 0) uv_ref((uv_handle_t *)&crew->answers);
+    if (crew->under_way++ == 0) uv_ref((uv_handle_t *)&crew->answers.poll);
     pthread_mutex_lock(&crew->lock);
     myco_list_append(&crew->waiting, &job->link);
     struct myco_crew_thread *idle = crew->idle_count ? crew->idle[--crew->idle_count] : NULL;
@@ -131,15 +108,14 @@ bool myco_crew_take_back(struct myco_crew *crew, struct myco_crew_job *job)
         myco_list_append(&crew->answered, &job->link);
     }
     pthread_mutex_unlock(&crew->lock);
-    if (waits) wake_loop(crew);
+    if (waits) myco_wakeup_send(&crew->answers);
     return waits;
 }
 
-static void on_closed(uv_handle_t *handle)
+static void on_closed(void *data)
 {
-    struct myco_crew *crew = handle->data;
+    struct myco_crew *crew = data;
     pthread_mutex_destroy(&crew->lock);
-    close(crew->answers_fd);
     crew->closed(crew->closed_data);
 }
 
@@ -156,5 +132,5 @@ void myco_crew_close(struct myco_crew *crew, void (*closed)(void *data), void *d
         pthread_join(crew->threads[i].id, NULL);
         uv_sem_destroy(&crew->threads[i].wake);
     }
-    uv_close((uv_handle_t *)&crew->answers, on_closed);
+    myco_wakeup_close(&crew->answers, on_closed);
 }

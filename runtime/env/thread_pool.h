@@ -8,6 +8,7 @@
 
 #include "base/err.h"
 #include "base/list.h"
+#include "env/wakeup.h"
 
 #define MYCO_CREW_MAX 4
 
@@ -28,8 +29,7 @@ struct myco_crew_thread {
 struct myco_crew {
     size_t under_way; /* jobs whose `done` has not begun yet */
     /* private */
-    uv_poll_t answers;
-    int answers_fd;
+    struct myco_wakeup answers;
     struct myco_crew_thread threads[MYCO_CREW_MAX];
     unsigned thread_count;
     pthread_mutex_t lock; /* guards what follows */

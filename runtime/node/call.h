@@ -35,6 +35,8 @@ struct node_ask {
     void (*release)(struct node_ask *ask); /* frees what it points to; NULL: nothing */
     myco_result_cb cb;                     /* NULL: nobody wants to know */
     void *data;
+    /* It is on the stack of a caller that waits for cb. `begin` must not use it after cb may have run. */
+    bool is_borrowed;
 };
 /* Takes it, also when it fails. When the node closes before it was begun, cb hears ECLOSED. Else
  * ECLOSED, EFORKED: cb hears nothing. */
@@ -82,13 +84,12 @@ typedef void node_opens(struct myco_core *core, const char *name, const char *sp
 int node_open_septum(struct myco *node, node_opens *opens, const char *name, const char *spec,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* A caller that waits for a callback of the loop: a result and a condition on its stack. */
+/* A caller that waits for a callback of the loop: a result and a semaphore on its stack. The loop
+ * could wait for a mutex while the caller is descheduled. */
 struct node_waiter {
-    pthread_mutex_t mutex;
-    pthread_cond_t cond;
+    uv_sem_t done;
     struct myco *node;          /* for the callback; gone once it is done */
     uint64_t begun_ns, spin_ns; /* 0: it does not look before it sleeps */
-    bool done;
     struct myco_result result;
     struct myco_err *err;
     struct myco_value *value; /* where the value shall go, or NULL */
@@ -98,9 +99,7 @@ void node_waiter_init(
 void node_waiter_wake(const struct myco_result *result, void *data); /* the callback */
 /* rc: whether the call began. Its status; the waiter is gone then. */
 int node_waiter_wait(struct node_waiter *waiter, int rc, const char *what);
-/* The two halves of it. until_ns, by uv_hrtime(); 0: for ever. false: it was too late. */
-bool node_waiter_done(struct node_waiter *waiter, uint64_t until_ns);
-void node_waiter_free(struct node_waiter *waiter);
+void node_waiter_free(struct node_waiter *waiter); /* if no callback will come */
 /* Loop, before the first get: what this node leads of it may be read by other threads from then on.
  */
 void node_let_read(struct myco_septum *septum);

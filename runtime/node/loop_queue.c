@@ -19,7 +19,7 @@ static void wake(struct myco *node)
     if (node->env && node_on_loop(node))
         myco_defer(myco_uv_env(node->env), &node->own_posts, run_own_posts, node);
     else
-        uv_async_send(&node->wake);
+        myco_wakeup_send(&node->wake);
 }
 
 static void push(struct myco *node, struct node_post *post)
@@ -52,7 +52,7 @@ int node_post(struct myco *node, struct node_post *post)
 void node_wake(struct myco *node)
 {
     __atomic_fetch_add(&node->posting, 1, __ATOMIC_SEQ_CST);
-    if (!__atomic_load_n(&node->left, __ATOMIC_SEQ_CST)) uv_async_send(&node->wake);
+    if (!__atomic_load_n(&node->left, __ATOMIC_SEQ_CST)) myco_wakeup_send(&node->wake);
     __atomic_fetch_sub(&node->posting, 1, __ATOMIC_RELEASE);
 }
 
@@ -102,7 +102,7 @@ void node_run_posts(struct myco *node, bool closed)
     if (!closed) look_again(node);
 }
 
-void node_on_wake(uv_async_t *wake)
+void node_on_wake(void *node)
 {
-    node_run_posts(wake->data, false);
+    node_run_posts(node, false);
 }

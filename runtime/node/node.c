@@ -76,9 +76,9 @@ void myco_let_go(struct myco *node)
     if (node) let_go(node);
 }
 
-static void wake_closed(uv_handle_t *handle)
+static void wake_closed(void *closing)
 {
-    struct myco *node = handle->data;
+    struct myco *node = closing;
     node_run_posts(node, true);
     node->closed = true;
     if (node->own_thread) return; /* the thread ends, and whoever closes frees */
@@ -96,7 +96,7 @@ void node_parts_closed(void *data)
     if (node_logins_pending(node, node_parts_closed)) return;
     __atomic_store_n(&node->left, true, __ATOMIC_SEQ_CST);
     while (__atomic_load_n(&node->posting, __ATOMIC_ACQUIRE)) sched_yield();
-    uv_close((uv_handle_t *)&node->wake, wake_closed);
+    myco_wakeup_close(&node->wake, wake_closed);
 }
 
 /* ── the loop thread ── */
@@ -112,11 +112,9 @@ static void report_start(struct myco *node, bool ok)
 
 static int start(struct myco *node, struct myco_err *err)
 {
-    node->wake.data = node;
-    int rc = uv_async_init(node->loop, &node->wake, node_on_wake);
-    if (rc) return myco_err(err, MYCO_EIO, "libuv: %s", uv_strerror(rc));
-    node->wake_open = true;
-    rc = node_parts_open(node, err);
+    int rc = myco_wakeup_open(&node->wake, node->loop, node_on_wake, node, err);
+    node->wake_open = rc == 0;
+    if (rc == 0) rc = node_parts_open(node, err);
     bool from_system = rc == MYCO_EUNAVAILABLE || rc == MYCO_EIO;
     return from_system && myco_descriptors_check(err) ? MYCO_EMFILE : rc;
 }

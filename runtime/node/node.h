@@ -14,6 +14,7 @@
 #include "core/serve/direct_reads.h"
 #include "env/uv_disk.h"
 #include "env/uv_env.h"
+#include "env/wakeup.h"
 #include "mycorrizal.h"
 #include "mycorrizal_uv.h"
 #include "net/calls.h"
@@ -121,7 +122,7 @@ struct myco {
     struct node_function *functions;
     struct myco_list workers, attempts; /* See api/worker.c. */
 
-    uv_async_t wake;
+    struct myco_wakeup wake;
     bool wake_open;
     struct node_post *posts; /* atomic; newest first */
     struct node_post *taken; /* by the loop; oldest first */
@@ -178,7 +179,7 @@ void node_run_post(struct myco *node, struct node_post *post); /* the loop, at o
 /* The loop. closed: the node goes, each is told so. */
 void node_run_posts(struct myco *node, bool closed);
 void node_wake(struct myco *node); /* from another thread, with nothing posted */
-void node_on_wake(uv_async_t *wake);
+void node_on_wake(void *node);
 void node_wait_init(uv_cond_t *cond);
 
 /* Until it is signalled, or until_ns of uv_hrtime() came: false. 0: for ever. */

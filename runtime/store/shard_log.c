@@ -145,6 +145,11 @@ void myco__log_push(struct myco__log *log, struct myco__record *record, uint64_t
 size_t myco__log_after(const struct myco__log *log, uint64_t offset)
 {
     size_t low = 0, high = log->count;
+    if (offset >= log->last) return high;
+    if (log->last - offset <= high) { /* Offsets are consecutive within an epoch. */
+        size_t guess = high - (size_t)(log->last - offset);
+        if (myco__log_at(log, guess)->offset == offset + 1) return guess;
+    }
     while (low < high) {
         size_t middle = low + (high - low) / 2;
         if (myco__log_at(log, middle)->offset > offset)

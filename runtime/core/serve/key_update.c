@@ -1,8 +1,6 @@
 /* What a change makes of the value that is there: a pure function, and the change as bytes. */
 #include "core/serve/key_update.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "consensus/state/policy_docs.h"
@@ -149,7 +147,12 @@ static bool is_packed(struct myco_slice bytes)
 static void write_number(int64_t number, bool packed, struct myco_buf *out)
 {
     if (!packed) {
-        myco_buf_printf(out, "%" PRId64, number);
+        char text[NUMBER_SIZE_MAX], *first = text + sizeof text;
+        uint64_t left = number < 0 ? 0 - (uint64_t)number : (uint64_t)number;
+        do *--first = (char)('0' + left % 10);
+        while (left /= 10);
+        if (number < 0) *--first = '-';
+        myco_buf_bytes(out, first, (size_t)(text + sizeof text - first));
         return;
     }
     myco_buf_bytes(out, MARK, 2);

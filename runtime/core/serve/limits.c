@@ -27,6 +27,7 @@
 /* Bounds one stall of the event loop, not the rate: each write evicts for itself, and one that needs
  * more victims is retried. */
 #define VICTIMS_MAX    8192
+#define MISSES_MAX     64
 #define MS_OF_A_SECOND 1000
 #define IDLE_REPORTS   8 /* for each key and node, in one idle timeout */
 /* Claiming or failing a job makes its record a little larger, and must work on a full node. */
@@ -496,8 +497,9 @@ void core_limits_catch_up(struct core_hypha *copy, uint64_t spared)
     struct round round = {
         .core = copy->core, .copy = copy, .options = options, .spared_version = spared};
     if (!options || !limited(options) || !evicts(copy, options)) return;
-    while (over(copy, options, 0, 0))
-        if (evict(&round)) break;
+    /* A sample can consist of spared entries, and of victims whose deletes are pending. */
+    for (unsigned misses = 0; misses < MISSES_MAX && over(copy, options, 0, 0);)
+        misses += evict(&round) != 0;
     if (round.victims) myco_hypha_settle_now(copy->hypha);
 }
 

@@ -53,6 +53,7 @@ static int send(uint64_t node, bool bulk, struct myco_buf *payload, void *data)
     struct myco_core *core = copy->core;
     struct myco_buf out = {0};
     core_activate(copy);
+    myco_buf_reserve(&out, 12 + payload->size);
     myco_buf_u64(&out, copy->septum);
     myco_buf_u32(&out, copy->index);
     myco_buf_bytes(&out, payload->data, payload->size);

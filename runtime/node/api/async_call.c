@@ -7,6 +7,7 @@
 
 void node_ask_free(struct node_ask *ask)
 {
+    if (ask->is_borrowed) return;
     if (ask->release) ask->release(ask);
     myco_free(ask);
 }
@@ -15,11 +16,12 @@ static void run(struct myco *node, struct node_post *post, bool closed)
 {
     struct node_ask *ask = MYCO_CONTAINER(post, struct node_ask, post);
     struct myco_result gone = {.status = MYCO_ECLOSED, .message = "the node is closing"};
+    bool is_borrowed = ask->is_borrowed;
     if (!closed)
         ask->begin(node, ask);
     else if (ask->cb)
         ask->cb(&gone, ask->data);
-    node_ask_free(ask);
+    if (!is_borrowed) node_ask_free(ask);
 }
 
 void node_ignore_result(const struct myco_result *result, void *data)

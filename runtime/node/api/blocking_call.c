@@ -43,8 +43,8 @@ void node_waiter_init(
     struct node_waiter *waiter, struct myco *node, struct myco_err *err, struct myco_value *value)
 {
     memset(waiter, 0, sizeof *waiter);
-    pthread_mutex_init(&waiter->mutex, NULL);
-    node_wait_init(&waiter->cond);
+    int rc = uv_sem_init(&waiter->done, 0);
+    MYCO_ASSERT(rc == 0);
     waiter->node = node;
     waiter->err = err;
     waiter->value = value;
@@ -66,45 +66,31 @@ void node_waiter_wake(const struct myco_result *result, void *data)
 {
     struct node_waiter *waiter = data;
     if (waiter->begun_ns) node_note_wait(waiter->node, uv_hrtime() - waiter->begun_ns);
-    pthread_mutex_lock(&waiter->mutex);
     waiter->result = *result;
     if (result->status)
         myco_err(waiter->err, result->status, "%s", result->message);
     else if (waiter->value)
         give_value(waiter, result);
-    __atomic_store_n(&waiter->done, true, __ATOMIC_RELEASE);
-    pthread_cond_signal(&waiter->cond);
-    pthread_mutex_unlock(&waiter->mutex);
+    uv_sem_post(&waiter->done);
 }
 
-static void spin(const struct node_waiter *waiter)
+static bool spin(struct node_waiter *waiter)
 {
-    uint64_t until_ns = waiter->begun_ns + waiter->spin_ns;
-    while (!__atomic_load_n(&waiter->done, __ATOMIC_ACQUIRE) && uv_hrtime() < until_ns) {
-    }
-}
-
-bool node_waiter_done(struct node_waiter *waiter, uint64_t until_ns)
-{
-    if (waiter->spin_ns) spin(waiter);
-    pthread_mutex_lock(&waiter->mutex);
-    while (!waiter->done && node_wait(&waiter->cond, &waiter->mutex, until_ns)) continue;
-    bool done = waiter->done;
-    pthread_mutex_unlock(&waiter->mutex);
-    return done;
+    while (waiter->spin_ns && uv_hrtime() < waiter->begun_ns + waiter->spin_ns)
+        if (uv_sem_trywait(&waiter->done) == 0) return true;
+    return false;
 }
 
 void node_waiter_free(struct node_waiter *waiter)
 {
-    pthread_mutex_destroy(&waiter->mutex);
-    pthread_cond_destroy(&waiter->cond);
+    uv_sem_destroy(&waiter->done);
 }
 
 /* Every operation ends by its own deadline, or when the node closes: there is no deadline here. */
 int node_waiter_wait(struct node_waiter *waiter, int rc, const char *what)
 {
     if (rc == 0) {
-        node_waiter_done(waiter, 0);
+        if (!spin(waiter)) uv_sem_wait(&waiter->done);
         rc = waiter->result.status;
     } else {
         myco_err(waiter->err, rc, "%s: %s", what, myco_why(rc));

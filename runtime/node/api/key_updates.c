@@ -9,11 +9,10 @@
 
 struct changing {
     struct node_ask ask;
-    struct myco_change change; /* key and value point into bytes[]; processor owned */
+    struct myco_change change; /* Its bytes follow this struct, unless it is borrowed. */
     struct myco_septum *septum;
     unsigned timeout_ms;
     struct myco_fence fence; /* name owned */
-    char bytes[];
 };
 
 static void release_change(struct node_ask *ask)
@@ -32,8 +31,8 @@ static void begin_change(struct myco *node, struct node_ask *ask)
         &asked->fence, ask->cb, ask->data);
 }
 
-static int begin(struct myco_septum *septum, const struct myco_change *change,
-    const struct myco_change_options *given, bool is_awaited, myco_result_cb cb, void *data)
+static int prepare(struct changing *asked, struct myco_septum *septum,
+    const struct myco_change *change, const struct myco_change_options *given)
 {
     struct myco_change_options options;
     const char *why;
@@ -41,23 +40,32 @@ static int begin(struct myco_septum *septum, const struct myco_change *change,
     if (rc) return rc;
     rc = core_change_check(change, node_value_max(septum->node), &why);
     if (rc) return node_refuse(rc, "%s", why);
-    size_t key_size = change->key.size, value_size = change->value.size;
-    struct changing *asked = myco_try_alloc(sizeof *asked + key_size + value_size);
+    *asked = (struct changing){.ask.begin = begin_change,
+        .change = *change,
+        .septum = septum,
+        .timeout_ms = options.timeout_ms,
+        .fence = options.fence};
+    return 0;
+}
+
+static int begin(struct myco_septum *septum, const struct myco_change *change,
+    const struct myco_change_options *options, bool is_awaited, myco_result_cb cb, void *data)
+{
+    struct changing given;
+    int rc = prepare(&given, septum, change, options);
+    if (rc) return rc;
+    struct changing *asked = myco_try_alloc(sizeof *asked + change->key.size + change->value.size);
     if (!asked) return MYCO_ENOMEM;
-    memset(asked, 0, sizeof *asked);
-    asked->ask =
-        (struct node_ask){.begin = begin_change, .release = release_change, .cb = cb, .data = data};
-    asked->change = *change;
-    memcpy(asked->bytes, change->key.data, key_size);
-    if (value_size) memcpy(asked->bytes + key_size, change->value.data, value_size);
-    asked->change.key = myco_bytes(asked->bytes, key_size);
-    asked->change.value = myco_bytes(asked->bytes + key_size, value_size);
-    if (change->processor) asked->change.processor = myco_strdup(change->processor);
-    asked->septum = septum;
+    char *bytes = (char *)(asked + 1);
+    *asked = given;
+    asked->ask.release = release_change;
+    asked->ask.cb = cb;
+    asked->ask.data = data;
     asked->ask.post.is_unordered = is_awaited;
-    asked->timeout_ms = options.timeout_ms;
-    asked->fence.epoch = options.fence.epoch;
-    if (options.fence.name) asked->fence.name = myco_strdup(options.fence.name);
+    asked->change.key = node_copy(&bytes, change->key);
+    asked->change.value = node_copy(&bytes, change->value);
+    if (change->processor) asked->change.processor = myco_strdup(change->processor);
+    if (given.fence.name) asked->fence.name = myco_strdup(given.fence.name);
     return node_ask(septum->node, &asked->ask);
 }
 
@@ -73,28 +81,40 @@ int myco_change_awaited(struct myco_septum *septum, const struct myco_change *ch
     return begin(septum, change, options, true, cb, data);
 }
 
-int myco_change(struct myco_septum *septum, const struct myco_change *change,
-    const struct myco_change_options *given, struct myco_changed *changed, struct myco_err *err)
+/* `value` and `count` may be NULL. */
+static int run(struct myco_septum *septum, const struct myco_change *change,
+    const struct myco_change_options *options, struct myco_value *value, uint64_t *count,
+    struct myco_err *err)
 {
-    struct myco_change_options options;
-    struct myco_changed unwanted;
+    struct changing asked;
+    struct myco_changed changed;
     struct node_waiter waiter;
-    const char *why;
     int rc = node_refuse_on_loop(septum->node, err);
-    if (!rc) rc = NODE_GIVEN(options, myco_change_options, given, err);
     if (rc) return rc;
-    if (change->kind != MYCO_CHANGE_GET && !options.fence.name &&
-        !core_change_check(change, node_value_max(septum->node), &why)) {
-        rc = node_call_directly(
-            septum, change, false, &options.timeout_ms, changed ? changed : &unwanted, err);
-        if (!rc && !changed) myco_value_release(&unwanted.value);
-        if (rc != MYCO_EUNAVAILABLE) return rc;
+    rc = prepare(&asked, septum, change, options);
+    if (rc) return myco_err(err, rc, "change: %s", myco_why(rc));
+    rc = change->kind == MYCO_CHANGE_GET || asked.fence.name
+             ? MYCO_EUNAVAILABLE
+             : node_call_directly(septum, change, false, &asked.timeout_ms, &changed, err);
+    if (rc == 0 && value) *value = changed.value;
+    if (rc == 0 && !value) myco_value_release(&changed.value);
+    if (rc == MYCO_EUNAVAILABLE) {
+        node_waiter_init(&waiter, septum->node, err, value);
+        asked.ask.cb = node_waiter_wake;
+        asked.ask.data = &waiter;
+        asked.ask.is_borrowed = true;
+        rc = node_waiter_wait(&waiter, node_ask(septum->node, &asked.ask), "change");
+        changed.count = waiter.result.count;
     }
-    node_waiter_init(&waiter, septum->node, err, changed ? &changed->value : NULL);
-    rc = begin(septum, change, &options, true, node_waiter_wake, &waiter);
-    rc = node_waiter_wait(&waiter, rc, "change");
-    if (rc == 0 && changed) changed->count = waiter.result.count;
+    if (rc == 0 && count) *count = changed.count;
     return rc;
+}
+
+int myco_change(struct myco_septum *septum, const struct myco_change *change,
+    const struct myco_change_options *options, struct myco_changed *changed, struct myco_err *err)
+{
+    return run(septum, change, options, changed ? &changed->value : NULL,
+        changed ? &changed->count : NULL, err);
 }
 
 /* ── the common ones ── */
@@ -103,24 +123,20 @@ int myco_incr(struct myco_septum *septum, struct myco_slice key, int64_t delta, 
     struct myco_err *err)
 {
     struct myco_change change = {.kind = MYCO_CHANGE_INCR, .key = key, .delta = delta};
-    struct myco_changed changed;
-    int rc = myco_change(septum, &change, NULL, &changed, err);
-    if (rc) return rc;
-    if (sum) *sum = (int64_t)changed.count;
-    myco_value_release(&changed.value);
-    return 0;
+    uint64_t count;
+    int rc = run(septum, &change, NULL, NULL, &count, err);
+    if (rc == 0 && sum) *sum = (int64_t)count;
+    return rc;
 }
 
 int myco_append(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
     size_t *size, struct myco_err *err)
 {
     struct myco_change change = {.kind = MYCO_CHANGE_APPEND, .key = key, .value = value};
-    struct myco_changed changed;
-    int rc = myco_change(septum, &change, NULL, &changed, err);
-    if (rc) return rc;
-    if (size) *size = (size_t)changed.count;
-    myco_value_release(&changed.value);
-    return 0;
+    uint64_t count;
+    int rc = run(septum, &change, NULL, NULL, &count, err);
+    if (rc == 0 && size) *size = (size_t)count;
+    return rc;
 }
 
 int myco_touch(struct myco_septum *septum, struct myco_slice key, uint64_t ttl_ms,
@@ -128,10 +144,7 @@ int myco_touch(struct myco_septum *septum, struct myco_slice key, uint64_t ttl_m
 {
     struct myco_change change = {
         .kind = value ? MYCO_CHANGE_TOUCH : MYCO_CHANGE_EXPIRE, .key = key, .ttl_ms = ttl_ms};
-    struct myco_changed changed;
-    int rc = myco_change(septum, &change, NULL, value ? &changed : NULL, err);
-    if (rc == 0 && value) *value = changed.value;
-    return rc;
+    return run(septum, &change, NULL, value, NULL, err);
 }
 
 int myco_process(struct myco_septum *septum, struct myco_slice key, const char *processor,
@@ -139,8 +152,5 @@ int myco_process(struct myco_septum *septum, struct myco_slice key, const char *
 {
     struct myco_change change = {
         .kind = MYCO_CHANGE_PROCESS, .key = key, .value = argument, .processor = processor};
-    struct myco_changed changed;
-    int rc = myco_change(septum, &change, NULL, answer ? &changed : NULL, err);
-    if (rc == 0 && answer) *answer = changed.value;
-    return rc;
+    return run(septum, &change, NULL, answer, NULL, err);
 }

@@ -9,12 +9,11 @@
 struct op {
     struct node_ask ask;
     struct myco_septum *septum;
-    struct myco_slice key, value; /* point into bytes */
+    struct myco_slice key, value;
     struct myco_put_options put;
     uint64_t version_min; /* get */
     unsigned timeout_ms;
     unsigned flags; /* put and delete: of myco_core_write() */
-    char bytes[];
 };
 
 static struct op *op_of(struct node_ask *ask)
@@ -27,31 +26,33 @@ static void release_op(struct node_ask *ask)
     myco_free((char *)op_of(ask)->put.fence.name);
 }
 
-static struct op *make_op(struct myco_septum *septum,
-    void (*begin)(struct myco *node, struct node_ask *ask), struct myco_slice key,
-    struct myco_slice value, myco_result_cb cb, void *data)
+/* An asynchronous call gets a copy of its arguments. A blocking one lends them. */
+static int submit(struct op *given)
 {
-    struct op *op = myco_try_alloc(sizeof *op + key.size + value.size);
-    if (!op) return NULL;
-    *op = (struct op){
-        .ask = {.begin = begin, .release = release_op, .cb = cb, .data = data}, .septum = septum};
-    if (key.size) memcpy(op->bytes, key.data, key.size);
-    if (value.size) memcpy(op->bytes + key.size, value.data, value.size);
-    op->key = myco_bytes(op->bytes, key.size);
-    op->value = myco_bytes(op->bytes + key.size, value.size);
-    return op;
+    struct myco *node = given->septum->node;
+    given->ask.is_borrowed = given->ask.cb == node_waiter_wake;
+    if (given->ask.is_borrowed) return node_ask(node, &given->ask);
+    struct op *op = myco_try_alloc(sizeof *op + given->key.size + given->value.size);
+    if (!op) return MYCO_ENOMEM;
+    char *bytes = (char *)(op + 1);
+    *op = *given;
+    op->ask.release = release_op;
+    op->key = node_copy(&bytes, given->key);
+    op->value = node_copy(&bytes, given->value);
+    if (op->put.fence.name) op->put.fence.name = myco_strdup(op->put.fence.name);
+    return node_ask(node, &op->ask);
 }
 
-/* The caller's text goes with the call. */
-static void keep_fence(struct op *op, const struct myco_fence *fence)
+/* Submits the call. If it has a waiter, this returns its result. */
+static int run(struct op *op, const char *what)
 {
-    op->put.fence = *fence;
-    if (fence->name) op->put.fence.name = myco_strdup(fence->name);
+    int rc = submit(op);
+    return op->ask.is_borrowed ? node_waiter_wait(op->ask.data, rc, what) : rc;
 }
 
-static int submit(struct op *op, const struct myco_septum *septum)
+static int refuse(int rc, myco_result_cb cb, void *data, const char *what)
 {
-    return op ? node_ask(septum->node, &op->ask) : MYCO_ENOMEM;
+    return cb == node_waiter_wake ? node_waiter_wait(data, rc, what) : rc;
 }
 
 static int check_key(struct myco_slice key)
@@ -74,35 +75,43 @@ static void begin_write(struct myco *node, struct node_ask *ask)
         node->core, septum, op->key, op->value, op->flags | awaited, &op->put, ask->cb, ask->data);
 }
 
+static int write_on_loop(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
+    unsigned flags, const struct myco_put_options *options, myco_result_cb cb, void *data)
+{
+    const char *what = flags & MYCO_WRITE_DELETES ? "del" : "put";
+    uint32_t value_max = node_value_max(septum->node);
+    int rc = check_key(key);
+    if (!rc && value.size > value_max)
+        rc = node_refuse(MYCO_ETOOBIG, "the value is %zu bytes long; the node's limit is %u",
+            value.size, value_max);
+    if (rc) return refuse(rc, cb, data, what);
+    struct core_gates *gates = __atomic_load_n(&septum->gates, __ATOMIC_ACQUIRE);
+    struct myco_buf stored = {0};
+    struct op op = {.ask = {.begin = begin_write, .cb = cb, .data = data},
+        .septum = septum,
+        .key = key,
+        .value = value,
+        .flags = flags};
+    if (options) op.put = *options;
+    if (!flags && gates && core_reads_store(gates, value, &stored)) {
+        op.value = myco_buf_as_slice(&stored);
+        op.flags = MYCO_WRITE_STORED;
+    }
+    rc = stored.failed ? refuse(MYCO_ENOMEM, cb, data, what) : run(&op, what);
+    myco_buf_free(&stored);
+    return rc;
+}
+
 int myco_put_async(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
     const struct myco_put_options *options, myco_result_cb cb, void *data)
 {
-    uint32_t value_max = node_value_max(septum->node);
-    int rc = check_key(key);
-    if (rc) return rc;
-    if (value.size > value_max)
-        return node_refuse(MYCO_ETOOBIG, "the value is %zu bytes long; the node's limit is %u",
-            value.size, value_max);
-    struct core_gates *gates = __atomic_load_n(&septum->gates, __ATOMIC_ACQUIRE);
-    struct myco_buf stored = {0};
-    bool is_stored = gates && core_reads_store(gates, value, &stored);
-    if (is_stored) value = myco_buf_as_slice(&stored);
-    struct op *op = stored.failed ? NULL : make_op(septum, begin_write, key, value, cb, data);
-    myco_buf_free(&stored);
-    if (op && is_stored) op->flags = MYCO_WRITE_STORED;
-    if (op && options) op->put = *options, keep_fence(op, &options->fence);
-    return submit(op, septum);
+    return write_on_loop(septum, key, value, 0, options, cb, data);
 }
 
 int myco_del_async(struct myco_septum *septum, struct myco_slice key,
     const struct myco_put_options *options, myco_result_cb cb, void *data)
 {
-    int rc = check_key(key);
-    if (rc) return rc;
-    struct op *op = make_op(septum, begin_write, key, myco_bytes(NULL, 0), cb, data);
-    if (op) op->flags = MYCO_WRITE_DELETES;
-    if (op && options) op->put = *options, keep_fence(op, &options->fence);
-    return submit(op, septum);
+    return write_on_loop(septum, key, myco_bytes(NULL, 0), MYCO_WRITE_DELETES, options, cb, data);
 }
 
 /* ── getting ── */
@@ -128,15 +137,14 @@ int myco_read_async(struct myco_septum *septum, struct myco_slice key,
     struct myco_read_options options;
     int rc = NODE_GIVEN(options, myco_read_options, given, myco_err_said());
     if (!rc) rc = check_key(key);
-    if (rc) return rc;
-    struct op *op = make_op(septum, begin_get, key, myco_bytes(NULL, 0), cb, data);
-    if (op) {
-        op->ask.post.is_unordered = true;
-        op->timeout_ms = options.timeout_ms;
-        op->version_min = options.version_min;
-        keep_fence(op, &options.fence);
-    }
-    return submit(op, septum);
+    if (rc) return refuse(rc, cb, data, "get");
+    struct op op = {.ask = {.post.is_unordered = true, .begin = begin_get, .cb = cb, .data = data},
+        .septum = septum,
+        .key = key,
+        .put.fence = options.fence,
+        .version_min = options.version_min,
+        .timeout_ms = options.timeout_ms};
+    return run(&op, "get");
 }
 
 static struct myco_read_options read_options(const struct myco_get_options *options)
@@ -211,7 +219,6 @@ int myco_put(struct myco_septum *septum, struct myco_slice key, struct myco_slic
     if (rc != MYCO_EUNAVAILABLE) return rc;
     node_waiter_init(&waiter, septum->node, err, NULL);
     rc = myco_put_async(septum, key, value, &options, node_waiter_wake, &waiter);
-    rc = node_waiter_wait(&waiter, rc, "put");
     if (rc == 0 && version) *version = waiter.result.version;
     return rc;
 }
@@ -223,8 +230,7 @@ static int read_on_loop(struct myco_septum *septum, struct myco_slice key,
     int rc = node_refuse_on_loop(septum->node, err);
     if (rc) return rc;
     node_waiter_init(&waiter, septum->node, err, value);
-    rc = myco_read_async(septum, key, options, node_waiter_wake, &waiter);
-    return node_waiter_wait(&waiter, rc, "get");
+    return myco_read_async(septum, key, options, node_waiter_wake, &waiter);
 }
 
 static inline int get_now(
@@ -298,6 +304,5 @@ int myco_del(struct myco_septum *septum, struct myco_slice key,
         septum, (struct myco_change){.kind = MYCO_CHANGE_DEL, .key = key}, &options, NULL, err);
     if (rc != MYCO_EUNAVAILABLE) return rc;
     node_waiter_init(&waiter, septum->node, err, NULL);
-    rc = myco_del_async(septum, key, &options, node_waiter_wake, &waiter);
-    return node_waiter_wait(&waiter, rc, "del");
+    return myco_del_async(septum, key, &options, node_waiter_wake, &waiter);
 }

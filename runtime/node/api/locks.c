@@ -16,25 +16,9 @@ struct myco_lock {
     uint64_t epoch;
     myco_lock_cb cb;
     void *data;
-    /* who waits in myco_lock() */
-    struct waiter {
-        pthread_mutex_t mutex;
-        pthread_cond_t cond;
-        bool done;
-        int status;
-        char message[128];
-    } * waiter;
+    struct node_waiter *waiter; /* of myco_lock() */
+    struct node_post post;      /* for that call, and then for the release */
 };
-
-static void wake(struct waiter *waiter, int status, const char *message)
-{
-    pthread_mutex_lock(&waiter->mutex);
-    waiter->done = true;
-    waiter->status = status;
-    myco_text_copy(waiter->message, sizeof waiter->message, message);
-    pthread_cond_signal(&waiter->cond);
-    pthread_mutex_unlock(&waiter->mutex);
-}
 
 static void on_state(const struct myco_lock_state *state, void *data)
 {
@@ -43,10 +27,11 @@ static void on_state(const struct myco_lock_state *state, void *data)
         lock->epoch = state->epoch;
         myco_text_copy(lock->fence, sizeof lock->fence, state->fence.name);
     }
-    struct waiter *waiter = lock->waiter;
+    struct node_waiter *waiter = lock->waiter;
     lock->waiter = NULL;
     if (waiter)
-        wake(waiter, state->status, state->message);
+        node_waiter_wake(
+            &(struct myco_result){.status = state->status, .message = state->message}, waiter);
     else if (lock->cb)
         lock->cb(state, lock->data);
 }
@@ -79,16 +64,6 @@ static struct myco_lock *make(const char *name, const struct myco_lock_options *
     return lock;
 }
 
-static int begin(struct myco *node, const char *name, struct myco_lock *lock,
-    struct myco_lock **lock_out, struct myco_err *err)
-{
-    *lock_out = lock;
-    int rc = node_handle_start(&lock->handle, node, do_lock, lock);
-    if (rc == 0) return 0;
-    *lock_out = NULL;
-    return myco_err(err, rc, "lock %s: %s", name, myco_strerror(rc));
-}
-
 int myco_lock_async(struct myco *node, const char *name, const struct myco_lock_options *options,
     myco_lock_cb cb, void *data, struct myco_lock **lock_out, struct myco_err *err)
 {
@@ -97,42 +72,47 @@ int myco_lock_async(struct myco *node, const char *name, const struct myco_lock_
     struct myco_lock *lock = make(name, options);
     lock->cb = cb;
     lock->data = data;
-    return begin(node, name, lock, lock_out, err);
+    *lock_out = lock;
+    rc = node_handle_start(&lock->handle, node, do_lock, lock);
+    if (rc == 0) return 0;
+    *lock_out = NULL;
+    return myco_err(err, rc, "lock %s: %s", name, myco_strerror(rc));
 }
 
-/* A node that closes ends it first: core_locks_close() tells. */
-static int await(struct waiter *waiter)
+/* A node that closes later ends the wait, by core_locks_close(). */
+static void run_lock(struct myco *node, struct node_post *post, bool closed)
 {
-    pthread_mutex_lock(&waiter->mutex);
-    while (!waiter->done) pthread_cond_wait(&waiter->cond, &waiter->mutex);
-    pthread_mutex_unlock(&waiter->mutex);
-    return waiter->status;
+    struct myco_lock *lock = MYCO_CONTAINER(post, struct myco_lock, post);
+    if (closed)
+        on_state(
+            &(struct myco_lock_state){.status = MYCO_ECLOSED, .message = "the node is closing"},
+            lock);
+    else
+        do_lock(node, lock);
 }
 
 int myco_lock(struct myco *node, const char *name, const struct myco_lock_options *options,
     myco_lock_cb cb, void *data, struct myco_lock **lock_out, struct myco_err *err)
 {
-    struct waiter waiter = {.done = false};
+    struct node_waiter waiter;
+    struct myco_err why;
     if (node_on_loop(node))
         return myco_err(
             err, MYCO_EBUSY, "myco_lock would block the event-loop thread: use myco_lock_async");
     int rc = check(name, options ? options->permits : 0, err);
     if (rc) return rc;
-    pthread_mutex_init(&waiter.mutex, NULL);
-    node_wait_init(&waiter.cond);
-    struct myco_lock *lock = make(name, options);
+    struct myco_lock *lock = *lock_out = make(name, options);
     lock->cb = cb;
     lock->data = data;
     lock->waiter = &waiter;
-    rc = begin(node, name, lock, lock_out, err);
-    if (rc == 0 && (rc = await(&waiter))) {
-        myco_err(err, rc, "lock %s: %s", name, waiter.message);
-        myco_unlock(lock, NULL, NULL);
-        *lock_out = NULL;
-    }
-    pthread_mutex_destroy(&waiter.mutex);
-    pthread_cond_destroy(&waiter.cond);
-    return rc;
+    lock->post = (struct node_post){.run = run_lock, .late = true, .is_unordered = true};
+    node_handle_keep(&lock->handle, node);
+    node_waiter_init(&waiter, node, &why, NULL);
+    rc = node_waiter_wait(&waiter, node_post(node, &lock->post), "cannot begin");
+    if (rc == 0) return 0;
+    myco_unlock(lock, NULL, NULL);
+    *lock_out = NULL;
+    return myco_err(err, rc, "lock %s: %s", name, why.message);
 }
 
 struct question {
@@ -159,15 +139,27 @@ static int do_unlock(struct myco *node, void *arg)
 {
     struct myco_lock *lock = arg;
     (void)node;
-    myco_core_unlock(lock->lock);
+    if (lock->lock) myco_core_unlock(lock->lock);
     return 0;
 }
 
+static void run_unlock(struct myco *node, struct node_post *post, bool closed)
+{
+    struct myco_lock *lock = MYCO_CONTAINER(post, struct myco_lock, post);
+    if (!closed) do_unlock(node, lock);
+    node_handle_free(&lock->handle);
+}
+
+/* The caller waits for the loop only to be sure that no callback follows. */
 void myco_unlock(struct myco_lock *lock, void (*done)(void *data), void *data)
 {
     if (!lock) return;
-    node_end(lock->handle.node, do_unlock, lock);
-    node_handle_free(&lock->handle); /* the handle is the lock */
+    struct myco *node = lock->handle.node;
+    bool waits = lock->cb || node_on_loop(node);
+    lock->post =
+        (struct node_post){.run = run_unlock, .late = true, .ends = true, .is_unordered = true};
+    if (waits) node_end(node, do_unlock, lock);
+    if (waits || node_post(node, &lock->post)) node_handle_free(&lock->handle);
     if (done) done(data);
 }
 
@@ -249,15 +241,11 @@ int myco_barrier_async(struct myco *node, const char *name, unsigned parties, un
     return node_ask(node, &asked->ask);
 }
 
-static void on_passed(const struct myco_result *result, void *data)
-{
-    wake(data, result->status, result->message);
-}
-
 int myco_barrier(
     struct myco *node, const char *name, unsigned parties, unsigned wait_ms, struct myco_err *err)
 {
-    struct waiter waiter = {.done = false};
+    struct node_waiter waiter;
+    struct myco_err why;
     if (node_on_loop(node))
         return myco_err(err, MYCO_EBUSY,
             "myco_barrier would block the event-loop thread: use myco_barrier_async");
@@ -266,14 +254,10 @@ int myco_barrier(
         rc = myco_err(
             err, MYCO_EINVAL, "barrier %s: the number of participants must be at least 1", name);
     if (rc) return rc;
-    pthread_mutex_init(&waiter.mutex, NULL);
-    node_wait_init(&waiter.cond);
-    rc = myco_barrier_async(node, name, parties, wait_ms, on_passed, &waiter);
-    if (rc == 0) rc = await(&waiter);
-    if (rc)
-        myco_err(
-            err, rc, "barrier %s: %s", name, *waiter.message ? waiter.message : myco_strerror(rc));
-    pthread_mutex_destroy(&waiter.mutex);
-    pthread_cond_destroy(&waiter.cond);
-    return rc;
+    node_waiter_init(&waiter, node, &why, NULL);
+    rc = myco_barrier_async(node, name, parties, wait_ms, node_waiter_wake, &waiter);
+    rc = node_waiter_wait(&waiter, rc, "cannot begin");
+    if (rc == 0) return 0;
+    return myco_err(
+        err, rc, "barrier %s: %s", name, *why.message ? why.message : myco_strerror(rc));
 }

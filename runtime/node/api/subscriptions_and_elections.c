@@ -2,6 +2,7 @@
  * ask is done by the loop while they wait: it does not wait for anything itself. */
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
@@ -18,20 +19,14 @@ struct call {
     int (*fn)(struct myco *node, void *arg);
     void *arg;
     int result;
-    bool done;
-    pthread_mutex_t mutex;
-    pthread_cond_t cond;
+    uv_sem_t done;
 };
 
 static void run_call(struct myco *node, struct node_post *post, bool closed)
 {
     struct call *call = MYCO_CONTAINER(post, struct call, post);
-    int result = closed ? MYCO_ECLOSED : call->fn(node, call->arg);
-    pthread_mutex_lock(&call->mutex);
-    call->result = result;
-    call->done = true;
-    pthread_cond_signal(&call->cond);
-    pthread_mutex_unlock(&call->mutex);
+    call->result = closed ? MYCO_ECLOSED : call->fn(node, call->arg);
+    uv_sem_post(&call->done);
 }
 
 static int call_loop(
@@ -41,17 +36,14 @@ static int call_loop(
     struct call call = {.post = {.run = run_call, .late = true, .ends = ends, .is_unordered = true},
         .fn = fn,
         .arg = arg};
-    pthread_mutex_init(&call.mutex, NULL);
-    node_wait_init(&call.cond);
-    int rc = node_post(node, &call.post);
+    int rc = uv_sem_init(&call.done, 0);
+    MYCO_ASSERT(rc == 0);
+    rc = node_post(node, &call.post);
     if (rc == 0) {
-        pthread_mutex_lock(&call.mutex);
-        while (!call.done) pthread_cond_wait(&call.cond, &call.mutex);
-        pthread_mutex_unlock(&call.mutex);
+        uv_sem_wait(&call.done);
         rc = call.result;
     }
-    pthread_mutex_destroy(&call.mutex);
-    pthread_cond_destroy(&call.cond);
+    uv_sem_destroy(&call.done);
     return rc;
 }
 

@@ -181,12 +181,13 @@ static void test_limits(struct myco *node)
 {
     struct myco_septum *septum = warm_cache(node, "limited", "hyphae=2 entries=400");
     struct myco_septum *full = kit_septum(node, "full", "hyphae=1 entries=100 eviction=none");
-    uint64_t count, before = direct_writes(node);
+    uint64_t count = 0, before = direct_writes(node);
     unsigned taken = 0;
     char key[16];
     for (unsigned i = 0; i < 20000; i++) add(septum, key_of(i, key), 1);
-    ok(!myco_count(septum, &count, &err) && count <= 400 && count > 350,
-        "a cache evicts down to its limit");
+    myco_count(septum, &count, &err);
+    ok(count <= 400 && count > 350, "a cache evicts down to its limit: %llu",
+        (unsigned long long)count);
     is_int(number_at(septum, myco_str(key)), 1, "but not the latest write");
     ok(direct_writes(node) - before > 10000, "although most writes were direct");
     for (unsigned i = 0; i < 300; i++) taken += !myco_incr(full, key_of(i, key), 1, NULL, &err);

@@ -72,25 +72,25 @@ MYCO_API void myco_consume_options_init(struct myco_consume_options *options, si
 
 /* ── Calls for runtimes with their own scheduler ─────────────────────────────────────────────── */
 
-/* A call that is waiting for another node's reply. See myco_call_begin(). */
-struct myco_call;
+/* A call that is waiting for another node's reply. See myco_change_begin(). */
+struct myco_pending;
 
 /* Like myco_change(), but it blocks for about 20 ms at most, so that a binding can check for
  * cancellation. It serves only calls that need no event loop on this node. It returns
  * MYCO_EUNAVAILABLE for all others, which then had no effect: pass those to myco_change_awaited(), or
  * to myco_get_async(). `changed` must not be NULL.
  *
- * If it sets `*pending` to a call, there is no result yet. Repeat myco_call_wait() until `*pending` is
+ * If it sets `*pending` to a call, there is no result yet. Repeat myco_change_wait() until `*pending` is
  * NULL. The node does not finish closing before that. */
-MYCO_API int myco_call_begin(struct myco_septum *septum, const struct myco_change *change,
-    unsigned timeout_ms, struct myco_call **pending, struct myco_changed *changed,
+MYCO_API int myco_change_begin(struct myco_septum *septum, const struct myco_change *change,
+    unsigned timeout_ms, struct myco_pending **pending, struct myco_changed *changed,
     struct myco_err *err);
 
 /* Waits for about 10 ms more. If the call has ended, this sets `*pending` to NULL and returns the
- * result as myco_call_begin() does. With `cancels`, it ends the call at once. Unless the reply has
+ * result as myco_change_begin() does. With `cancels`, it ends the call at once. Unless the reply has
  * arrived, a write then fails with MYCO_EUNKNOWN, and a read with MYCO_ECANCELED. */
-MYCO_API int myco_call_wait(
-    struct myco_call **pending, bool cancels, struct myco_changed *changed, struct myco_err *err);
+MYCO_API int myco_change_wait(
+    struct myco_pending **pending, bool cancels, struct myco_changed *changed, struct myco_err *err);
 
 /* Like myco_change_async(), for a caller that waits for the callback before it goes on. Other
  * writes may overtake this one, so it does not force them through the event loop. */

@@ -11,10 +11,10 @@
 #include "node/call.h"
 #include "wire/frame.h"
 
-#define SLICE_NS 10000000 /* of myco_call_begin() and myco_call_wait() */
+#define SLICE_NS 10000000 /* of myco_change_begin() and myco_change_wait() */
 
 /* A request that has been sent. While it exists, the node does not finish closing. */
-struct myco_call {
+struct myco_pending {
     struct myco *node;
     const struct core_gates *gates;
     struct myco_call_conn *conn;
@@ -73,14 +73,14 @@ static void write_request(struct myco_buf *out, struct core_op *op, const struct
     myco_buf_free(&value);
 }
 
-static void end_call(struct myco_call *call)
+static void end_call(struct myco_pending *call)
 {
     if (call->conn) myco_call_release(call->conn);
     __atomic_fetch_sub(&call->node->posting, 1, __ATOMIC_RELEASE);
 }
 
 static bool send_call(
-    struct myco_call *call, const struct myco_change *change, bool is_plain, unsigned timeout_ms)
+    struct myco_pending *call, const struct myco_change *change, bool is_plain, unsigned timeout_ms)
 {
     struct myco *node = call->node;
     struct core_op op = {0};
@@ -103,7 +103,7 @@ static bool send_call(
     return false;
 }
 
-static int take_reply(const struct myco_call *call, const struct myco_result *result,
+static int take_reply(const struct myco_pending *call, const struct myco_result *result,
     struct myco_changed *changed, struct myco_err *err)
 {
     struct myco *node = call->node;
@@ -126,7 +126,7 @@ static int take_reply(const struct myco_call *call, const struct myco_result *re
 }
 
 /* Returns false if there is no outcome at until_ns, which is before the call's deadline. */
-static bool await_call(struct myco_call *call, uint64_t until_ns, int *status,
+static bool await_call(struct myco_pending *call, uint64_t until_ns, int *status,
     struct myco_changed *changed, struct myco_err *err)
 {
     struct myco_slice reply;
@@ -153,7 +153,7 @@ static bool await_call(struct myco_call *call, uint64_t until_ns, int *status,
 /* ── Blocking calls ── */
 
 /* A thread that was cancelled in a system call would keep the connection, and the node open. */
-static int call_remotely(struct myco_call *call, const struct myco_change *change, bool is_plain,
+static int call_remotely(struct myco_pending *call, const struct myco_change *change, bool is_plain,
     unsigned *timeout_ms, struct myco_changed *changed, struct myco_err *err)
 {
     int status = MYCO_EUNAVAILABLE, cancel_state;
@@ -175,14 +175,14 @@ int node_call_directly(struct myco_septum *septum, const struct myco_change *cha
     if (!gates) return MYCO_EUNAVAILABLE;
     int rc = writes ? write_locally(septum->node, gates, change, changed, err) : MYCO_EUNAVAILABLE;
     if (rc != MYCO_EUNAVAILABLE) return rc;
-    struct myco_call call = {.node = septum->node, .gates = gates, .writes = writes};
+    struct myco_pending call = {.node = septum->node, .gates = gates, .writes = writes};
     return call_remotely(&call, change, is_plain, timeout_ms, changed, err);
 }
 
 /* ── Calls that a binding can interrupt ── */
 
-int myco_call_begin(struct myco_septum *septum, const struct myco_change *change,
-    unsigned timeout_ms, struct myco_call **pending, struct myco_changed *changed,
+int myco_change_begin(struct myco_septum *septum, const struct myco_change *change,
+    unsigned timeout_ms, struct myco_pending **pending, struct myco_changed *changed,
     struct myco_err *err)
 {
     const char *why;
@@ -199,17 +199,17 @@ int myco_call_begin(struct myco_septum *septum, const struct myco_change *change
                 : core_reads_get(gates, change->key, &changed->value);
     if (rc && !writes) myco_err(err, rc, "%s", myco_strerror(rc));
     if (rc != MYCO_EUNAVAILABLE) return rc;
-    struct myco_call call = {.node = septum->node, .gates = gates, .writes = writes};
+    struct myco_pending call = {.node = septum->node, .gates = gates, .writes = writes};
     if (!send_call(&call, change, false, timeout_ms)) return MYCO_EUNAVAILABLE;
     if (await_call(&call, call.began_ns + 2 * SLICE_NS, &rc, changed, err)) return rc;
     *pending = myco_memdup(&call, sizeof call);
     return 0;
 }
 
-int myco_call_wait(
-    struct myco_call **pending, bool cancels, struct myco_changed *changed, struct myco_err *err)
+int myco_change_wait(
+    struct myco_pending **pending, bool cancels, struct myco_changed *changed, struct myco_err *err)
 {
-    struct myco_call *call = *pending;
+    struct myco_pending *call = *pending;
     int rc = 0;
     if (!await_call(call, cancels ? 0 : uv_hrtime() + SLICE_NS, &rc, changed, err)) {
         if (!cancels) return 0;

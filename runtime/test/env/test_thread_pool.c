@@ -108,7 +108,7 @@ int main(void)
     test_concurrent_jobs();
     myco_crew_close(&crew, on_closed, &closed);
     uv_run(&loop, UV_RUN_DEFAULT);
-    ok(closed && fcntl(crew.answers_fd, F_GETFD) < 0, "closing releases the eventfd");
+    ok(closed && fcntl(crew.answers.fd, F_GETFD) < 0, "closing releases the eventfd");
     is_int(uv_loop_close(&loop), 0, "no handle is left");
     uv_sem_destroy(&started);
     uv_sem_destroy(&released);

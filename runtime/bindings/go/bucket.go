@@ -1,26 +1,6 @@
 package mycorrizal
 
-/*
-#include "events.h"
-
-// These wrappers pass structs by value, because cgo moves to the heap whatever C gets a pointer to.
-struct mygo_read {
-	int status;
-	struct myco_value value;
-};
-
-static struct mygo_read mygo_get_now(struct myco_septum *septum, _GoString_ key)
-{
-	struct mygo_read read = {0};
-	read.status = myco_get_now(septum, myco_bytes(_GoStringPtr(key), _GoStringLen(key)), &read.value);
-	return read;
-}
-
-static void mygo_release(struct myco_value value)
-{
-	myco_value_release(&value);
-}
-*/
+// #include "events.h"
 import "C"
 
 import (
@@ -71,10 +51,8 @@ func (b *Bucket) Fenced(token FencingToken) *Bucket { return &Bucket{b.node, b.c
 
 // Get reads a key. It fails with [ErrNotFound] if the key does not exist.
 func (b *Bucket) Get(ctx context.Context, key string) (Entry, error) {
-	if b.token == nil && ctx.Err() == nil {
-		if entry, err := b.getLocal(key); err == nil || err == ErrNotFound {
-			return entry, err
-		}
+	if r, done, err := b.applyDirectly(ctx, OpGet(key)); done {
+		return r.Entry, err
 	}
 	r, err := result(b.node.read(ctx, func(a *arguments) C.int {
 		options := C.struct_myco_get_options{timeout_ms: a.timeout(ctx), fence: a.fence(b.token)}
@@ -85,26 +63,6 @@ func (b *Bucket) Get(ctx context.Context, key string) (Entry, error) {
 	}
 	r.Key = key
 	return r.Entry, nil
-}
-
-// getLocal reads this node's own data without involving the event loop.
-func (b *Bucket) getLocal(key string) (Entry, error) {
-	b.node.mu.RLock()
-	defer b.node.mu.RUnlock()
-	if b.node.closed {
-		return Entry{}, errNodeClosed
-	}
-	read := C.mygo_get_now(b.c, key)
-	if read.status != 0 {
-		return Entry{}, Code(read.status)
-	}
-	defer C.mygo_release(read.value)
-	return Entry{
-		Key:     key,
-		Value:   C.GoBytes(read.value.data, C.int(read.value.size)),
-		Version: uint64(read.value.version),
-		TTL:     time.Duration(read.value.expires_in_ms) * time.Millisecond,
-	}, nil
 }
 
 // Put stores a value, and returns the key's new version.

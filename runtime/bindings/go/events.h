@@ -10,6 +10,7 @@
 #define MYCO_GO_EVENTS_H
 
 #include <mycorrizal.h>
+#include <mycorrizal_ffi.h>
 #include <stdlib.h>
 
 struct mygo_queue;

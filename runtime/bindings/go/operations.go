@@ -95,10 +95,15 @@ func (op Op) convert(a *arguments) C.struct_myco_change {
 	case op.kind == C.MYCO_CHANGE_CHECK && !op.hasCondition():
 		reject("the check of %.80q has no condition: pass IfVersion, IfAbsent or IfPresent", op.key)
 	}
+	change := op.options(a)
+	change.key, change.value = a.text(op.key), a.bytes(op.value)
+	return change
+}
+
+// options converts everything but the key and the value.
+func (op Op) options(a *arguments) C.struct_myco_change {
 	change := C.struct_myco_change{
 		kind:       op.kind,
-		key:        a.text(op.key),
-		value:      a.bytes(op.value),
 		delta:      C.int64_t(op.delta),
 		ttl_ms:     a.millis(op.ttl),
 		keep_ttl:   C.bool(op.keepTTL),
@@ -154,9 +159,12 @@ func (b *Bucket) changeOptions(ctx context.Context, a *arguments) *C.struct_myco
 }
 
 func (b *Bucket) apply(ctx context.Context, op Op) (Result, error) {
+	if r, done, err := b.applyDirectly(ctx, op); done {
+		return r, err
+	}
 	r, err := result(b.node.write(ctx, func(a *arguments) C.int {
 		change := op.convert(a)
-		return C.myco_change_async(b.c, &change, b.changeOptions(ctx, a), onResult, a.data)
+		return C.myco_change_awaited(b.c, &change, b.changeOptions(ctx, a), onResult, a.data)
 	}))
 	r.Key = op.key
 	return r, err

@@ -179,7 +179,7 @@ struct myco_hypha_effects {
     void (*copy_lags)(const struct myco_copying *copy, void *data);
     /* Primary: for how many nanoseconds `node` may hold a read lease from now on, or 0. No other
      * primary may serve within that time. NULL grants none. See shard_read_lease.h. */
-    uint64_t (*read_lease_window)(uint64_t node, void *data);
+    uint64_t (*read_lease_window)(uint64_t node, uint64_t reads, void *data);
     /* Replica: its read lease was extended or has been dropped. Needed only if it asks for one. */
     void (*read_lease_changed)(void *data);
 };

@@ -33,7 +33,7 @@
  *                                                        "what have you received?"
  *   TAKEN   m→p  u64 at │ u8 again                       bytes on disk; again: the next was dropped
  *
- *   LEASE_ASK      m→p  u64 stamp                        These four: shard_read_lease.c.
+ *   LEASE_ASK      m→p  u64 stamp │ u64 reads            These four: shard_read_lease.c.
  *   LEASE_GRANT    p→m  u64 stamp │ u64 duration_ns │ u64 commit
  *   LEASE_REVOKE   p→m
  *   LEASE_RELEASE  m→p  u64 stamp

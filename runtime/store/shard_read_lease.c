@@ -1,6 +1,6 @@
 /* See shard_read_lease.h.
  *
- *     replica ── LEASE_ASK (stamp) ─────────────────────▶ primary
+ *     replica ── LEASE_ASK (stamp, reads) ──────────────▶ primary
  *             ◀─ LEASE_GRANT (stamp, duration, commit) ──
  *             ◀─ LEASE_REVOKE ───────────────────────────
  *             ── LEASE_RELEASE (stamp) ─────────────────▶
@@ -19,11 +19,11 @@ static uint64_t less_drift(uint64_t ns)
 
 /* ── The replica ── */
 
-static void send_to_leader(struct myco_hypha *hypha, uint8_t kind, uint64_t stamp)
+static void send_release(struct myco_hypha *hypha)
 {
     struct myco_buf payload = {0};
-    myco__backup_head(hypha, kind, &payload);
-    myco_buf_u64(&payload, stamp);
+    myco__backup_head(hypha, MYCO__LEASE_RELEASE, &payload);
+    myco_buf_u64(&payload, hypha->read_lease.released_ns);
     myco__backup_send(hypha, hypha->leader, &payload);
 }
 
@@ -43,8 +43,9 @@ void myco__read_lease_applied(struct myco_hypha *hypha)
     if (unapplied) __atomic_store_n(&unapplied->applied, hypha->log.applied, __ATOMIC_RELEASE);
 }
 
-void myco_hypha_ask_read_lease(struct myco_hypha *hypha)
+void myco_hypha_ask_read_lease(struct myco_hypha *hypha, uint64_t reads)
 {
+    struct myco_buf payload = {0};
     struct myco__read_lease *lease = &hypha->read_lease;
     if (hypha->role != MYCO__ROLE_BACKUP || !hypha->matched) return;
     if (!lease->unapplied) {
@@ -55,7 +56,10 @@ void myco_hypha_ask_read_lease(struct myco_hypha *hypha)
     }
     uint64_t now_ns = myco_now_ns(hypha->env);
     lease->asked_ns = now_ns > lease->asked_ns ? now_ns : lease->asked_ns + 1;
-    send_to_leader(hypha, MYCO__LEASE_ASK, lease->asked_ns);
+    myco__backup_head(hypha, MYCO__LEASE_ASK, &payload);
+    myco_buf_u64(&payload, lease->asked_ns);
+    myco_buf_u64(&payload, reads);
+    myco__backup_send(hypha, hypha->leader, &payload);
 }
 
 void myco__read_lease_drop(struct myco_hypha *hypha)
@@ -72,13 +76,13 @@ void myco_hypha_release_read_lease(struct myco_hypha *hypha)
 {
     bool may_be_granted = hypha->read_lease.unapplied != NULL;
     myco__read_lease_drop(hypha);
-    if (may_be_granted) send_to_leader(hypha, MYCO__LEASE_RELEASE, hypha->read_lease.released_ns);
+    if (may_be_granted) send_release(hypha);
 }
 
 void myco__read_lease_revoked(struct myco_hypha *hypha)
 {
     myco__read_lease_drop(hypha);
-    send_to_leader(hypha, MYCO__LEASE_RELEASE, hypha->read_lease.released_ns);
+    send_release(hypha);
 }
 
 /* A replica that has lost records since it acknowledged them is still in the in-sync set. */
@@ -145,13 +149,13 @@ static bool may_grant(const struct myco_hypha *hypha, const struct myco__member 
 void myco__read_lease_asked(
     struct myco_hypha *hypha, struct myco__member *member, struct myco_reader *reader)
 {
-    uint64_t stamp = myco_read_u64(reader);
+    uint64_t stamp = myco_read_u64(reader), reads = myco_read_u64(reader);
     if (!myco_read_done(reader)) {
         myco__hypha_drop(hypha);
         return;
     }
     if (!may_grant(hypha, member)) return;
-    uint64_t window_ns = hypha->effects.read_lease_window(member->node, hypha->effects.data);
+    uint64_t window_ns = hypha->effects.read_lease_window(member->node, reads, hypha->effects.data);
     if (window_ns == 0) return;
     struct myco__grant *grant = grant_of(hypha, member->node, member->generation);
     if (!grant) {

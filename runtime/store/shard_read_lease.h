@@ -38,8 +38,9 @@ static inline bool myco_unapplied_has(struct myco_unapplied *unapplied, uint64_t
 
 /* ── On a replica ── The effect `read_lease_changed` reports the outcome of these. */
 
-/* Asks for a lease or a renewal. All members must have the feature `direct_access`. */
-void myco_hypha_ask_read_lease(struct myco_hypha *hypha);
+/* Asks for a lease or a renewal, and reports the reads since the last request, which count towards
+ * the shard's load. All members must have the feature `direct_access`. */
+void myco_hypha_ask_read_lease(struct myco_hypha *hypha, uint64_t reads);
 void myco_hypha_release_read_lease(struct myco_hypha *hypha);
 uint64_t myco_hypha_read_lease_ns(const struct myco_hypha *hypha); /* its end, or 0 */
 /* NULL unless a lease was asked for. It is freed a grace period after the lease is released. */

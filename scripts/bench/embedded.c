@@ -422,6 +422,7 @@ int main(int argc, char **argv)
         const struct operation *operation =
             named ? find_operation(all, count, argv[FIRST_OPERATION + i]) : &all[i];
         load(operation->dataset);
+        if (operation->call == scan) scan(&(struct caller){0}); /* It builds the index. */
         is_met &= measure(operation, only_threads ? only_threads : 1, scale == 100);
         if (!only_threads && operation->call != scan)
             is_met &= measure(operation, THREADS_MAX, scale == 100);

@@ -298,14 +298,14 @@ static void count_writes(struct myco_core *core, const struct myco_buffered **wr
     core_operation_latency_add(&core->reads->write_latency, 0, count);
 }
 
-/* *first_version receives that of the oldest write, or 0 if there was none. */
-static bool apply_writes(struct core_hypha *copy, uint64_t *first_version)
+/* Returns whether it has applied all writes. It sets *has_applied if there were any. */
+static bool apply_writes(struct core_hypha *copy, bool *has_applied)
 {
     struct core_buffer *buffer = &copy->buffer;
     const struct myco_buffered *writes[MYCO_BUFFER_SLOTS];
     size_t count = myco_write_buffer_peek(buffer->writes, writes);
-    *first_version = count ? writes[0]->version : 0;
     if (!count) return true;
+    *has_applied = true;
     const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
     core_stir(copy->core);
     core_activate(copy);
@@ -316,7 +316,7 @@ static bool apply_writes(struct core_hypha *copy, uint64_t *first_version)
     myco_hypha_thaw_time(copy->hypha);
     myco_hypha_settle_now(copy->hypha);
     buffer->is_applying = false;
-    size_t applied = (size_t)(myco_hypha_committed(copy->hypha) + 1 - *first_version);
+    size_t applied = (size_t)(myco_hypha_committed(copy->hypha) + 1 - writes[0]->version);
     MYCO_ASSERT(applied <= buffer->appended);
     count_writes(copy->core, writes, applied);
     myco_write_buffer_consume(buffer->writes, applied);
@@ -328,20 +328,19 @@ static bool apply_writes(struct core_hypha *copy, uint64_t *first_version)
 static bool apply(struct core_hypha *copy, bool closes)
 {
     struct core_buffer *buffer = &copy->buffer;
-    uint64_t first_version = 0, later_version;
+    bool has_applied = false;
     if (!buffer->writes) return true;
     if (buffer->is_applying) return false;
     if (buffer->is_open && !closes) {
-        bool is_complete = apply_writes(copy, &first_version);
-        if (!first_version) return true;
+        bool is_complete = apply_writes(copy, &has_applied);
+        if (!has_applied) return true;
         if (is_complete && may_buffer(copy, myco_state_septum(copy->core->state, copy->septum)))
             return true;
     }
     if (buffer->is_open) open_soon(copy);
     stop_accepting(copy);
-    if (!apply_writes(copy, &later_version)) return false;
-    if (!first_version) first_version = later_version;
-    if (first_version) core_limits_catch_up(copy, first_version);
+    if (!apply_writes(copy, &has_applied)) return false;
+    if (has_applied) core_limits_catch_up(copy);
     return true;
 }
 

@@ -27,7 +27,6 @@
 /* Bounds one stall of the event loop, not the rate: each write evicts for itself, and one that needs
  * more victims is retried. */
 #define VICTIMS_MAX    8192
-#define MISSES_MAX     64
 #define MS_OF_A_SECOND 1000
 #define IDLE_REPORTS   8 /* for each key and node, in one idle timeout */
 /* Claiming or failing a job makes its record a little larger, and must work on a full node. */
@@ -225,7 +224,7 @@ struct round {
     const struct myco_write *writes;
     size_t count;
     struct myco_map spared;  /* by the hash of the key; filled for the first victim */
-    uint64_t spared_version; /* Entries from this version on are spared too; 0 spares none. */
+    uint64_t spared_version; /* The entry with this version is spared too. */
     unsigned victims;
     int64_t freed; /* bytes */
 };
@@ -275,7 +274,7 @@ static bool consider(const struct myco_table_item *item, void *data)
     uint64_t value = worth(pick, item);
     if (pick->found && value <= pick->best) return true;
     if (myco_map_get(pick->spared, spared_id(item->key))) return true;
-    if (pick->spared_version && item->version >= pick->spared_version) return true;
+    if (item->version == pick->spared_version) return true;
     if (core_backlog_holds(pick->copy, item)) {
         pick->unwritten = true;
         return true;
@@ -491,16 +490,16 @@ bool core_limits_can_defer(const struct core_hypha *copy)
     return !limited(options) || (evicts(copy, options) && !over(copy, options, 0, 0));
 }
 
-void core_limits_catch_up(struct core_hypha *copy, uint64_t spared)
+void core_limits_catch_up(struct core_hypha *copy)
 {
     const struct myco_septum_options *options = options_of(copy->core, copy);
-    struct round round = {
-        .core = copy->core, .copy = copy, .options = options, .spared_version = spared};
+    struct round round = {.core = copy->core,
+        .copy = copy,
+        .options = options,
+        .spared_version = myco_hypha_offset(copy->hypha)};
     if (!options || !limited(options) || !evicts(copy, options)) return;
-    /* A sample can consist of spared entries, and of victims whose deletes are pending. */
-    for (unsigned misses = 0; misses < MISSES_MAX && over(copy, options, 0, 0);)
-        misses += evict(&round) != 0;
-    if (round.victims) myco_hypha_settle_now(copy->hypha);
+    /* Each delete is applied at once, so that its victim does not take a place in the next sample. */
+    while (over(copy, options, 0, 0) && evict(&round) == 0) myco_hypha_settle_now(copy->hypha);
 }
 
 /* ── now and then ── */

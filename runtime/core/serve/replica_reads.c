@@ -5,6 +5,7 @@
 #include "core/client/op.h"
 #include "core/reshard/reshard.h"
 #include "core/serve/gate.h"
+#include "core/serve/hot_keys.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 
@@ -22,13 +23,14 @@ static bool allows_replica_reads(
 
 /* ── The primary ── */
 
-uint64_t core_read_lease_window(uint64_t node, void *data)
+uint64_t core_read_lease_window(uint64_t node, uint64_t reads, void *data)
 {
     struct core_hypha *copy = data;
     struct myco_core *core = copy->core;
     const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
     uint64_t now_ns = myco_now_ns(core->env), lease_ns = myco_lease_deadline_ns(core->lease);
     uint64_t window_ns = MYCO_READ_LEASE_MS * UINT64_C(1000000);
+    copy->operations += reads;
     if (!septum || !allows_replica_reads(core, septum) || myco_state_unverified(core->state, node))
         return 0;
     if (core_given_away(copy) || core_reshard_blocks(copy, true)) return 0;
@@ -70,7 +72,8 @@ void core_read_leases_release(struct myco_core *core)
 static void ask(struct core_hypha *copy)
 {
     copy->read_lease_asked_ms = myco_now_ms(copy->core->env);
-    myco_hypha_ask_read_lease(copy->hypha);
+    myco_hypha_ask_read_lease(copy->hypha, copy->operations);
+    copy->operations = 0;
 }
 
 static void renew(void *data)
@@ -128,6 +131,7 @@ bool core_replica_get(const struct core_op *op, struct myco_result *result)
     uint64_t now_ns = myco_quick_clock_ns(&core->reads->clock, core->env->ops, core->env);
     if (now_ns >= myco_hypha_read_lease_ns(copy->hypha)) return false;
     if (is_present && (item.expires_ms || item.container)) return false;
+    core_hot_touch(copy, key);
     struct core_use *use = core_use(core, op->septum);
     ++*(is_present ? &use->hits : &use->misses);
     MYCO_METRIC_ADD(core->env->metrics, GETS, 1);

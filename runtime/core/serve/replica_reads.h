@@ -20,7 +20,7 @@ void core_read_lease_release(struct core_hypha *copy);
 bool core_replica_get(const struct core_op *op, struct myco_result *result);
 
 /* The effects of a shard. */
-uint64_t core_read_lease_window(uint64_t node, void *data);
+uint64_t core_read_lease_window(uint64_t node, uint64_t reads, void *data);
 void core_read_lease_changed(void *data);
 
 #endif

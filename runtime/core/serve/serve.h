@@ -213,8 +213,8 @@ bool core_limits_evicts(const struct core_hypha *copy); /* It is of a cache that
 void core_limits_release(struct myco_core *core, const struct core_claim *claim);
 /* Whether no write can be refused for lack of room, and none needs an eviction to come first. */
 bool core_limits_can_defer(const struct core_hypha *copy);
-/* Evicts what writes without a claim have put over the limits, but no version from `spared` on. */
-void core_limits_catch_up(struct core_hypha *copy, uint64_t spared);
+/* Evicts what writes without a claim have put over the limits, but not the latest write. */
+void core_limits_catch_up(struct core_hypha *copy);
 /* Now and then, for every copy: primaries drop what is idle and what is too much. */
 void core_limits_tick(struct myco_core *core, struct core_hypha *copy);
 /* Puts the reason of ETOOBIG or ENOSPC in the place of `message`, when a limit is it. */

@@ -147,7 +147,8 @@ static bool find_shards(struct step *step)
     for (uint32_t i = 0; i < shard_count(pass); i++) {
         uint32_t index = shard_at(pass, i);
         if (index >= pass->septum->options.hyphae ||
-            core_serve_table(pass->core, pass->septum_id, index, &step->shards[index].copy))
+            core_serve_for(
+                pass->core, MYCO_REQUEST_SCAN, pass->septum_id, index, &step->shards[index].copy))
             return false;
     }
     return true;

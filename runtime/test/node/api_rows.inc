@@ -4,7 +4,7 @@
  *                                     these arguments on a single node, from the call or its callback.
  * CHECK(function, condition)          Any other function. `condition` calls it, and must be true.
  * CLOSER(function)                    Closes a handle: (handle, done, data). NULL must be ignored.
- * ELSEWHERE(function, "file")         Needs an object that only a callback gets. `file` must call it.
+ * ELSEWHERE(function, "file")         Needs a callback's object, or a second node. `file` must call it.
  *
  * Write arguments with these placeholders. The test varies each one that a row uses.
  *
@@ -282,6 +282,9 @@ CHECK(myco_slice_from_bytes, myco_slice_from_bytes("abc", 2).size == 2)
 CHECK(myco_slice_from_str, myco_slice_from_str("abc").size == 3 && !myco_slice_from_str(NULL).size)
 CHECK(myco_redis_database, myco_redis_database(3) == MYCO_REDIS_DATABASE(3))
 CHECK(myco_constant, !myco_constant(NULL, &(int64_t){0}))
+CALL(myco_change_awaited, 0, SEPTUM, &PUT, NULL, DONE(on_result), DATA)
+ELSEWHERE(myco_change_begin, "test_api_direct.c")
+ELSEWHERE(myco_change_wait, "test_api_direct.c")
 INIT(myco_options, MYCO_OPTIONS_INIT)
 INIT(myco_access_change, MYCO_ACCESS_CHANGE_INIT)
 INIT(myco_loader_options, MYCO_LOADER_OPTIONS_INIT)

@@ -4,6 +4,7 @@
 #include <signal.h>
 
 #include "api_kit.h"
+#include "mycorrizal_ffi.h"
 
 enum { KEYS = 40, THREADS = 4 };
 
@@ -302,6 +303,53 @@ static void test_replica_reads(struct myco *nodes[])
     ok(holds_no_leases(nodes[1]), "with replica_reads=no it takes none");
 }
 
+/* Returns once a write of `change` is waiting for a primary whose event loop `hold` has stopped. */
+static struct myco_pending *begin_held(struct myco_septum *caller, struct myco_septum *primary,
+    const struct myco_change *change, struct kit_hold *hold)
+{
+    struct myco_pending *pending;
+    struct myco_changed changed;
+    do {
+        if (myco_change(caller, change, NULL, &changed, &err)) bail_out("%s", err.message);
+        myco_value_release(&changed.value);
+        kit_hold(primary, hold);
+        int status = myco_change_begin(caller, change, 0, &pending, &changed, &err);
+        if (!pending && status != MYCO_EUNAVAILABLE) bail_out("the call ended with %d", status);
+        if (!pending) kit_go_on(hold);
+    } while (!pending);
+    return pending;
+}
+
+static void test_interruptible(struct myco *nodes[])
+{
+    struct myco_septum *septa[KIT_NODES];
+    struct myco_change change = {.kind = MYCO_CHANGE_INCR, .key = myco_str("n"), .delta = 1};
+    struct myco_changed changed = {0};
+    struct myco_value value;
+    struct kit_hold hold;
+    unsigned at = 0;
+    for (unsigned n = 0; n < KIT_NODES; n++) septa[n] = kit_septum(nodes[n], "single", "hyphae=1");
+    for (add(septa[0], change.key, 1); myco_get_now(septa[at], change.key, &value);)
+        number_at(septa[at = (at + 1) % KIT_NODES], change.key);
+    myco_value_release(&value);
+    struct myco_septum *caller = septa[(at + 1) % KIT_NODES];
+
+    struct myco_pending *pending = begin_held(caller, septa[at], &change, &hold);
+    ok(!myco_change_wait(&pending, false, &changed, &err) && pending,
+        "a call stays pending while its primary does not reply");
+    kit_go_on(&hold);
+    int status = 0;
+    while (pending) status = myco_change_wait(&pending, false, &changed, &err);
+    ok(!status && changed.count == number_at(caller, change.key), "and then has its result");
+    myco_value_release(&changed.value);
+
+    pending = begin_held(caller, septa[at], &change, &hold);
+    status = myco_change_wait(&pending, true, &changed, &err);
+    ok(status == MYCO_EUNKNOWN && !pending, "a cancelled write has an unknown outcome");
+    kit_go_on(&hold);
+    ok(add(caller, myco_str("other"), 1000) == 1000, "and the next call does not get its reply");
+}
+
 static void test_leaving(struct myco *nodes[])
 {
     struct counter counters[THREADS];
@@ -330,6 +378,7 @@ int main(void)
     test_order(kit_septum(nodes[0], "order", "hyphae=12"), "on three nodes");
     test_watch(kit_septum(nodes[0], "watched", "hyphae=12"), "on three nodes");
     test_replica_reads(nodes);
+    test_interruptible(nodes);
     test_leaving(nodes);
     myco_close(nodes[0]);
     myco_close(nodes[1]);

@@ -233,10 +233,10 @@ MYCO_API int myco_count_async(
 MYCO_API int myco_put(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
     const struct myco_put_options *options, uint64_t *version, struct myco_err *err);
 
-/* Reads the value of `key`. If this node is the key's primary, the read runs on the calling thread.
- * If another node is the key's primary, the read is sent to that node. The read is linearizable (it
- * sees every write that was acknowledged before it), unless the septum's `read` option allows nodes
- * other than the primary to answer.
+/* Reads the value of `key`. If this node is the key's primary, or an in-sync replica of a durable
+ * septum, the read normally runs on the calling thread. Otherwise, it is sent to the primary. The
+ * read is linearizable (it sees every write that was acknowledged before it), unless the septum has
+ * the option read=local or read=near.
  *
  * The caller must release `*value` with myco_value_release(). Fails with MYCO_ENOTFOUND if the key
  * does not exist. This function blocks. If you call it on the event-loop thread, it fails with

@@ -32,8 +32,7 @@ struct myco_route_options {
      * to it, and hears of this node only when something is sent. */
     bool (*knows)(uint64_t peer, uint64_t *generation, uint64_t *features, void *data);
     /* May be NULL. The connection with a peer ended, and the peer is reached over hubs now: the
-     * place for what only neighbours should talk about, and for what other threads wrote to the
-     * connection (net/direct_send.h), which may be lost. */
+     * place for what only neighbours should talk about. */
     void (*moved)(uint64_t peer, void *data);
     void *data;
 };

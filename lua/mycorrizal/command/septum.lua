@@ -137,8 +137,11 @@ local FLAGS <const> = {
   },
   read = {
     "primary|local|near",
-    "Where reads are served. 'primary' always reads from the primary. 'local' can also read from a replica on the "
+    "Where reads are served. 'primary' is linearizable. 'local' can also read from any replica on the "
       .. "calling node. 'near' can also read from the calling node's local cache of recently read values.",
+  },
+  ["replica-reads"] = {
+    "yes|no", "Whether the in-sync replicas of a durable septum answer linearizable reads. (default: yes)",
   },
   near = { "BYTES", "Maximum size of each node's local read cache, which `--read near` enables. (default: 16MiB)" },
   compression = { "none|zstd", "Compression of values in memory, on disk and in the object store. (default: none)" },

@@ -340,7 +340,8 @@ static void test_interruptible(struct myco *nodes[])
     kit_go_on(&hold);
     int status = 0;
     while (pending) status = myco_change_wait(&pending, false, &changed, &err);
-    ok(!status && changed.count == number_at(caller, change.key), "and then has its result");
+    ok(!status && (int64_t)changed.count == number_at(caller, change.key),
+        "and then has its result");
     myco_value_release(&changed.value);
 
     pending = begin_held(caller, septa[at], &change, &hold);

@@ -27,6 +27,7 @@ static const struct sim_actor *const actors[] = {
     &sim_latency_actor,
     &sim_acts_actor,
     &sim_reshard_actor,
+    &sim_readers_actor,
 };
 
 #define COUNT (sizeof actors / sizeof *actors)

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/serve/direct_writes.h"
 #include "sim/world.h"
 
 #define KEYS       16
@@ -110,6 +111,25 @@ static void done(const struct myco_result *result, void *data)
     myco_free(asked);
 }
 
+/* As an application thread does. Returns false if the call must go to the event loop. */
+static bool call_directly(struct myco_core *core, struct asked *asked, struct myco_change change)
+{
+    struct core_gates *gates = core_gates_of(core, asked->cache->septum);
+    struct myco_changed changed = {0};
+    bool wakes_loop = false, reads = change.kind == MYCO_CHANGE_GET;
+    if (!gates) return false;
+    int status = reads ? core_reads_get(gates, change.key, &changed.value)
+                       : core_write_directly(gates, &change, &changed, &wakes_loop, NULL);
+    if (wakes_loop) core_buffers_poll(core);
+    if (status == MYCO_EUNAVAILABLE) return false;
+    struct myco_result result = {.status = status,
+        .value = myco_bytes(changed.value.data, changed.value.size),
+        .version = changed.value.version};
+    (reads ? got : done)(&result, asked);
+    myco_value_release(&changed.value);
+    return true;
+}
+
 static void ask(struct cache *cache, struct myco_core *core)
 {
     struct myco_sim_random *random = myco_sim_random(cache->world->sim);
@@ -122,15 +142,22 @@ static void ask(struct cache *cache, struct myco_core *core)
     asked->checks_version = has_reserved(cache, core, key);
     cache->under_way++;
     uint64_t dice = myco_sim_random_below(random, 8);
+    struct myco_change change = {.kind = MYCO_CHANGE_GET, .key = myco_str(key)};
     if (dice < 4) {
+        if (dice < 2 && call_directly(core, asked, change)) return;
         myco_core_get(core, cache->septum, myco_str(key), TIMEOUT_MS, got, asked);
     } else if (dice == 4) {
+        change.kind = MYCO_CHANGE_DEL;
+        if (call_directly(core, asked, change)) return;
         myco_core_del(core, cache->septum, myco_str(key), &options, done, asked);
     } else {
         asked->number = ++cache->written;
         asked->newest = cache->newest[asked->key];
         fill(value, asked->key, asked->number);
-        if (dice == 5) options.ttl_ms = 200;
+        if (dice == 5) options.ttl_ms = change.ttl_ms = 200;
+        change.kind = MYCO_CHANGE_PUT;
+        change.value = myco_bytes(value, SIZE);
+        if (dice < 7 && call_directly(core, asked, change)) return;
         myco_core_put(
             core, cache->septum, myco_str(key), myco_bytes(value, SIZE), &options, done, asked);
     }

@@ -55,7 +55,8 @@ static void operate(void *data)
     myco_sim_at(world->sim, myco_sim_random_below(random, 1000 * MYCO_SIM_MS), operate, reshard);
     if (reshard->stopped || !core || world->violation[0]) return;
     uint64_t which = myco_sim_random_below(random, sizeof names / sizeof *names);
-    const struct myco_septum_record *septum = myco_state_septum_named(core->state, names[which]);
+    const char *name = world->options.replica_reads && which % 2 ? "leased" : names[which];
+    const struct myco_septum_record *septum = myco_state_septum_named(core->state, name);
     uint32_t shards = 2 + (uint32_t)myco_sim_random_below(random, 10);
     struct myco_buf body = {0}, table = {0};
     if (!septum || (septum->reshard && myco_sim_random_below(random, 10))) return;

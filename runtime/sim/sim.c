@@ -42,6 +42,8 @@ const struct myco_option myco_sim_options[] = {
         .doc = "also simulate slow, full, failing and corrupting disks"},
     {"reshard", MYCO_OPTION_BOOL, RUN(reshard),
         .doc = "reshard the septa repeatedly while clients use them"},
+    {"replica_reads", MYCO_OPTION_BOOL, RUN(replica_reads),
+        .doc = "read a septum on all nodes every few milliseconds, while its replicas change"},
     {"all_faults", MYCO_OPTION_BOOL, RUN(all_faults),
         .doc = "inject disk faults and all other faults: partial partitions, flapping and broken "
                "links, datagram floods, suspended machines, corrupt objects, departing nodes, "

@@ -15,6 +15,7 @@
  *   containers.c those who use hashes and lists, by their elements
  *   collections.c Redis transactions that edit, rename and copy collections
  *   scans.c       scans by range and in sorted order, and counts
+ *   replica_readers.c gets on replicas that hold read leases
  *   near_cache.c     those who read from copies and near caches what they wrote
  *   deletion.c   those who delete a septum while others write to it, and make it anew
  *   stream_buffer.c     those who append batches, and let go what they have read
@@ -83,7 +84,7 @@ struct sim_options {
     bool faults, disk_faults, all_faults, restore, trace, store, quiet, object, timed, moves;
     bool stores; /* Runs store_mistakes.c, which needs one extra host. */
     bool restarts;
-    bool reshard;
+    bool reshard, replica_reads;
     const char *lua_path; /* for policies; NULL: the built-in rules */
     const char *topology; /* the policy that is applied once the cluster formed; NULL: none */
     const struct sim_policy *policies;
@@ -105,6 +106,7 @@ struct sim_world {
     struct sim_deletion *deletion;
     struct sim_acts *acts;
     struct sim_reshard *reshard;
+    struct sim_readers *readers;
     struct sim_scale_in *scale_in;
     struct sim_events *events;
     struct sim_fence *fence;
@@ -147,7 +149,8 @@ extern const struct sim_actor sim_acts_actor, sim_buffer_actor, sim_cache_actor,
     sim_chronicle_actor, sim_clients_actor, sim_collections_actor, sim_containers_actor,
     sim_deletion_actor, sim_disks_actor, sim_events_actor, sim_fence_actor, sim_latency_actor,
     sim_locks_actor, sim_nearby_actor, sim_policy_actor, sim_producer_actor, sim_streams_actor,
-    sim_reshard_actor, sim_scans_actor, sim_timed_actor, sim_topology_actor, sim_voters_actor;
+    sim_readers_actor, sim_reshard_actor, sim_scans_actor, sim_timed_actor, sim_topology_actor,
+    sim_voters_actor;
 
 struct sim_outcome {
     bool ok;

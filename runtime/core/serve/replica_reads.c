@@ -106,8 +106,7 @@ static void ask_first(struct core_hypha *copy, const struct myco_septum_record *
     struct core_read_leases *leases = &core->serve->read_leases;
     const struct myco_set *set = &septum->hyphae[copy->index].set;
     if (!allows_replica_reads(core, septum) || copy->frozen || copy->loading_epoch ||
-        !myco_set_has(set, core->identity.id, core->identity.generation) ||
-        myco_state_unverified(core->state, core->identity.id))
+        !myco_set_has(set, core->identity.id, core->identity.generation))
         return;
     ask(copy);
     if (!myco_hypha_unapplied(copy->hypha)) return;

@@ -27,11 +27,12 @@ return {
     tests = "check:tidy check:cppcheck check:musl check:types check:go",
   },
   {
-    name = "simulator", minutes = 5, about = "The simulator's other fixed seeds, and a short campaign",
-    covers = "runtime/ spec/seeds.txt scripts/sim-campaign",
+    name = "simulator", minutes = 6, about = "The simulator's other fixed seeds, a short campaign, and the Spin model",
+    covers = "runtime/ spec/seeds.txt scripts/sim-campaign scripts/models",
     tests = "sim:*",
     commands = {
       { "scripts/sim-campaign -n 1 -s 1", background = true },
+      { "scripts/models", tap = true, background = true },
     },
   },
   {

@@ -51,8 +51,9 @@ func (b *Bucket) Fenced(token FencingToken) *Bucket { return &Bucket{b.node, b.c
 
 // Get reads a key. It fails with [ErrNotFound] if the key does not exist.
 func (b *Bucket) Get(ctx context.Context, key string) (Entry, error) {
-	if r, done, err := b.applyDirectly(ctx, OpGet(key)); done {
-		return r.Entry, err
+	var r Result
+	if b.applyDirectly(ctx, &Op{kind: C.MYCO_CHANGE_GET, key: key}, &r) {
+		return r.Entry, r.Err
 	}
 	r, err := result(b.node.read(ctx, func(a *arguments) C.int {
 		options := C.struct_myco_get_options{timeout_ms: a.timeout(ctx), fence: a.fence(b.token)}

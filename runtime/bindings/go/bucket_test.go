@@ -21,7 +21,6 @@ func TestPutGetDelete(t *testing.T) {
 		version := must(b.Put(ctx, "k\x00", value))
 		equal(t, must(b.Get(ctx, "k\x00")), Entry{Key: "k\x00", Value: value, Version: version})
 	}
-	is(t, failure(b.getLocal("k\x00")), nil)
 	is(t, failure(b.Get(ctx, "k")), ErrNotFound)
 	check(b.Delete(ctx, "k\x00"))
 	is(t, b.Delete(ctx, "k\x00"), ErrNotFound)

@@ -90,10 +90,17 @@ func (n *Node) await(ctx context.Context, abandoned Code, call cCall) (*event, e
 
 // withContext makes the error of an interrupted call match the context's error too.
 func withContext(ctx context.Context, err error) error {
-	if err == nil || ctx.Err() == nil {
+	if err == nil {
+		return nil
+	}
+	cause := ctx.Err()
+	if deadline, ok := ctx.Deadline(); cause == nil && ok && time.Until(deadline) <= 0 {
+		cause = context.DeadlineExceeded // The library's timer ran before that of the context.
+	}
+	if cause == nil {
 		return err
 	}
-	return fmt.Errorf("%w (%w)", err, ctx.Err())
+	return fmt.Errorf("%w (%w)", err, cause)
 }
 
 // result decodes the outcome of a call whose callback is onResult.

@@ -1,57 +1,78 @@
 package mycorrizal
 
 /*
-#include <string.h>
-
 #include "events.h"
 
-// These wrappers pass structs by value, because cgo moves to the heap whatever C gets a pointer to.
-struct mygo_outcome {
-	int status;
-	struct myco_pending *pending;
-	struct myco_changed changed;
-	const char *message; // Set only for an error. It is allocated, and NULL if memory is short.
+// These wrappers take and return structs by value, because cgo moves to the heap whatever C gets a
+// pointer to. It also copies and inspects a struct with pointers, so the arguments have none.
+struct mygo_request {
+	uint64_t if_version, ttl_ms;
+	int64_t delta;
+	unsigned kind, timeout_ms;
+	bool if_absent, if_present, keep_ttl;
 };
 
-static struct mygo_outcome mygo_outcome(struct mygo_outcome outcome, const struct myco_err *err)
+// To Go, a union is an array of bytes.
+union mygo_held {
+	struct myco_value value;
+};
+
+struct mygo_outcome {
+	struct myco_pending *pending;
+	union mygo_held held; // Must be released if `data` is set after a success.
+	const void *data;     // The value of a get or touch, or an allocated error message, or NULL.
+	uint64_t size, version, expires_in_ms, count;
+	int status;
+};
+
+static struct mygo_outcome mygo_outcome(int status, unsigned kind, struct myco_pending *pending,
+	struct myco_changed *changed, const struct myco_err *err)
 {
-	int status = outcome.status;
+	struct mygo_outcome outcome = {.pending = pending, .status = status};
 	if (status && status != MYCO_EUNAVAILABLE && status != MYCO_ENOTFOUND)
-		outcome.message = strdup(err->message);
-	// An empty value needs no second call to release it.
-	if (!status && !outcome.changed.value.size) {
-		struct myco_value value = outcome.changed.value;
-		outcome.changed.value.data = NULL;
-		myco_value_release(&value);
+		outcome.data = strdup(err->message);
+	if (status || pending) return outcome;
+	outcome.version = changed->value.version;
+	outcome.expires_in_ms = changed->value.expires_in_ms;
+	outcome.count = changed->count;
+	if (kind == MYCO_CHANGE_GET || kind == MYCO_CHANGE_TOUCH) {
+		outcome.held.value = changed->value;
+		outcome.data = changed->value.data;
+		outcome.size = changed->value.size;
+	} else {
+		myco_value_release(&changed->value);
 	}
 	return outcome;
 }
 
-static struct mygo_outcome mygo_begin(struct myco_septum *septum, struct myco_change change,
-	_GoString_ key, _GoString_ value, unsigned timeout_ms)
+static struct mygo_outcome mygo_begin(
+	struct myco_septum *septum, _GoString_ key, _GoString_ value, struct mygo_request request)
 {
-	struct mygo_outcome outcome = {0};
+	struct myco_change change = {.kind = request.kind,
+		.key = myco_bytes(_GoStringPtr(key), _GoStringLen(key)),
+		.value = myco_bytes(_GoStringPtr(value), _GoStringLen(value)),
+		.if_version = request.if_version,
+		.if_absent = request.if_absent,
+		.if_present = request.if_present,
+		.ttl_ms = request.ttl_ms,
+		.keep_ttl = request.keep_ttl,
+		.delta = request.delta};
+	struct myco_pending *pending;
+	struct myco_changed changed;
 	struct myco_err err;
-	change.key = myco_bytes(_GoStringPtr(key), _GoStringLen(key));
-	change.value = myco_bytes(_GoStringPtr(value), _GoStringLen(value));
-	outcome.status =
-		myco_change_begin(septum, &change, timeout_ms, &outcome.pending, &outcome.changed, &err);
-	return mygo_outcome(outcome, &err);
+	int status = myco_change_begin(septum, &change, request.timeout_ms, &pending, &changed, &err);
+	return mygo_outcome(status, request.kind, pending, &changed, &err);
 }
 
-static struct mygo_outcome mygo_wait(struct myco_pending *pending, bool cancels)
+static struct mygo_outcome mygo_wait(struct myco_pending *pending, unsigned kind, bool cancels)
 {
-	struct mygo_outcome outcome = {.pending = pending};
+	struct myco_changed changed = {0};
 	struct myco_err err;
-	outcome.status = myco_change_wait(&outcome.pending, cancels, &outcome.changed, &err);
-	return mygo_outcome(outcome, &err);
+	int status = myco_change_wait(&pending, cancels, &changed, &err);
+	return mygo_outcome(status, kind, pending, &changed, &err);
 }
 
-static void mygo_release(struct myco_value value, const char *message)
-{
-	myco_value_release(&value);
-	free((void *)message);
-}
+static void mygo_release(union mygo_held held) { myco_value_release(&held.value); }
 */
 import "C"
 
@@ -61,39 +82,49 @@ import (
 	"unsafe"
 )
 
-// applyDirectly runs an operation on this goroutine's thread, without the node's event loop. If done
-// is false, the operation had no effect, and the loop must be asked. The loop also reports invalid
-// arguments. The library's pool of connections limits how many threads can block in here.
-func (b *Bucket) applyDirectly(ctx context.Context, op Op) (r Result, done bool, err error) {
+// applyDirectly runs an operation on this goroutine's thread, without the node's event loop, and
+// stores the outcome in r. If it returns false, the operation had no effect, and must be sent to the
+// loop. The library's pool of connections limits how many threads can block in here.
+func (b *Bucket) applyDirectly(ctx context.Context, op *Op, r *Result) bool {
 	if b.token != nil || op.hasTTL && op.ttl <= 0 || ctx.Err() != nil {
-		return r, false, nil
+		return false // The caller reports an invalid TTL or an ended context.
+	}
+	var a arguments
+	request := C.struct_mygo_request{
+		kind:       C.uint(op.kind),
+		delta:      C.int64_t(op.delta),
+		ttl_ms:     op.ttlMillis(&a),
+		keep_ttl:   C.bool(op.keepTTL),
+		if_version: C.uint64_t(op.ifVersion),
+		if_absent:  C.bool(op.ifAbsent),
+		if_present: C.bool(op.ifPresent),
+		timeout_ms: a.timeout(ctx),
 	}
 	b.node.mu.RLock()
 	if b.node.closed {
 		b.node.mu.RUnlock()
-		return r, true, errNodeClosed
+		return false
 	}
-	var a arguments
-	value := unsafe.String(unsafe.SliceData(op.value), len(op.value))
-	outcome := C.mygo_begin(b.c, op.options(&a), op.key, value, a.timeout(ctx))
+	outcome := C.mygo_begin(b.c, op.key, unsafe.String(unsafe.SliceData(op.value), len(op.value)), request)
 	b.node.mu.RUnlock()
 	for outcome.pending != nil { // The library ends the call at its deadline, or when the node closes.
-		outcome = C.mygo_wait(outcome.pending, ctx.Err() == context.Canceled)
+		outcome = C.mygo_wait(outcome.pending, request.kind, ctx.Err() == context.Canceled)
 	}
-	changed := &outcome.changed
-	if outcome.status != 0 {
-		message := C.GoString(outcome.message)
-		if outcome.message != nil {
-			C.mygo_release(C.struct_myco_value{}, outcome.message)
+	switch outcome.status {
+	case 0:
+		r.Key, r.Version, r.Count = op.key, uint64(outcome.version), int64(outcome.count)
+		r.TTL = time.Duration(outcome.expires_in_ms) * time.Millisecond
+		if outcome.data != nil {
+			r.Value = C.GoBytes(outcome.data, C.int(outcome.size))
+			C.mygo_release(outcome.held)
 		}
-		err = withContext(ctx, statusError(outcome.status, message))
-		return r, outcome.status != C.MYCO_EUNAVAILABLE, err
+	case C.MYCO_EUNAVAILABLE:
+		return false
+	default:
+		r.Err = withContext(ctx, statusError(outcome.status, C.GoString((*C.char)(outcome.data))))
+		if outcome.data != nil {
+			C.free(outcome.data)
+		}
 	}
-	r.Key, r.Version, r.Count = op.key, uint64(changed.value.version), int64(changed.count)
-	r.TTL, r.Value = time.Duration(changed.value.expires_in_ms)*time.Millisecond, []byte{}
-	if changed.value.data != nil {
-		r.Value = C.GoBytes(changed.value.data, C.int(changed.value.size))
-		C.mygo_release(changed.value, nil)
-	}
-	return r, true, nil
+	return true
 }

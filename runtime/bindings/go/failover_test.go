@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -56,6 +57,19 @@ func (p *process) kill() {
 	_ = p.Process.Kill() // It may have ended already.
 	<-p.exited
 }
+
+// pause returns when all threads of the process have stopped.
+func (p *process) pause(t *testing.T) {
+	check(p.Process.Signal(syscall.SIGSTOP))
+	eventually(t, "the process to stop", func() bool {
+		return !slices.ContainsFunc(must(filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.Process.Pid))), func(path string) bool {
+			stat, err := os.ReadFile(path)
+			return err == nil && !strings.Contains(string(stat), ") T ")
+		})
+	})
+}
+
+func (p *process) resume() { check(p.Process.Signal(syscall.SIGCONT)) }
 
 type cluster []*process
 
@@ -127,9 +141,9 @@ func TestFailover(t *testing.T) {
 	all.expectProgress(t)
 
 	paused, epoch := all.leader(t, nil)
-	check(paused.Process.Signal(syscall.SIGSTOP))
+	paused.pause(t)
 	all.leader(t, paused)
-	check(paused.Process.Signal(syscall.SIGCONT))
+	paused.resume()
 	cluster{paused}.expect(t, "lost", epoch)
 	all.expectProgress(t)
 	all.run(t, "sync")

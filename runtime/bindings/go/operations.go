@@ -73,10 +73,14 @@ func IfVersion(version uint64) WriteOption {
 }
 
 func (op Op) with(options ...WriteOption) Op {
-	for _, option := range options {
-		option(&op)
+	if len(options) == 0 {
+		return op
 	}
-	return op
+	changed := op // Only this copy moves to the heap.
+	for _, option := range options {
+		option(&changed)
+	}
+	return changed
 }
 
 func (op Op) hasCondition() bool { return op.ifAbsent || op.ifPresent || op.ifVersion != 0 }
@@ -95,26 +99,24 @@ func (op Op) convert(a *arguments) C.struct_myco_change {
 	case op.kind == C.MYCO_CHANGE_CHECK && !op.hasCondition():
 		reject("the check of %.80q has no condition: pass IfVersion, IfAbsent or IfPresent", op.key)
 	}
-	change := op.options(a)
-	change.key, change.value = a.text(op.key), a.bytes(op.value)
-	return change
-}
-
-// options converts everything but the key and the value.
-func (op Op) options(a *arguments) C.struct_myco_change {
-	change := C.struct_myco_change{
+	return C.struct_myco_change{
 		kind:       op.kind,
+		key:        a.text(op.key),
+		value:      a.bytes(op.value),
 		delta:      C.int64_t(op.delta),
-		ttl_ms:     a.millis(op.ttl),
+		ttl_ms:     op.ttlMillis(a),
 		keep_ttl:   C.bool(op.keepTTL),
 		if_version: C.uint64_t(op.ifVersion),
 		if_absent:  C.bool(op.ifAbsent),
 		if_present: C.bool(op.ifPresent),
 	}
+}
+
+func (op *Op) ttlMillis(a *arguments) C.uint64_t {
 	if op.ttl == NoExpiry {
-		change.ttl_ms = C.MYCO_TTL_NEVER
+		return C.MYCO_TTL_NEVER
 	}
-	return change
+	return a.millis(op.ttl)
 }
 
 // A Result is the outcome of one [Op].
@@ -158,11 +160,11 @@ func (b *Bucket) changeOptions(ctx context.Context, a *arguments) *C.struct_myco
 	}
 }
 
-func (b *Bucket) apply(ctx context.Context, op Op) (Result, error) {
-	if r, done, err := b.applyDirectly(ctx, op); done {
-		return r, err
+func (b *Bucket) apply(ctx context.Context, op Op) (r Result, err error) {
+	if b.applyDirectly(ctx, &op, &r) {
+		return r, r.Err
 	}
-	r, err := result(b.node.write(ctx, func(a *arguments) C.int {
+	r, err = result(b.node.write(ctx, func(a *arguments) C.int {
 		change := op.convert(a)
 		return C.myco_change_awaited(b.c, &change, b.changeOptions(ctx, a), onResult, a.data)
 	}))

@@ -15,7 +15,11 @@ const limit = 2 * time.Minute
 
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "member" {
-		runMember(os.Args[2], os.Args[3], os.Args[4:])
+		if os.Args[2] == "primary" {
+			runPrimary(os.Args[2], os.Args[3])
+		} else {
+			runMember(os.Args[2], os.Args[3], os.Args[4:])
+		}
 		return
 	}
 	m.Run()

@@ -200,7 +200,8 @@ int myco_change_begin(struct myco_septum *septum, const struct myco_change *chan
     if (rc && !writes) myco_err(err, rc, "%s", myco_strerror(rc));
     if (rc != MYCO_EUNAVAILABLE) return rc;
     struct myco_pending call = {.node = septum->node, .gates = gates, .writes = writes};
-    if (!send_call(&call, change, false, timeout_ms)) return MYCO_EUNAVAILABLE;
+    bool is_plain = change->kind == MYCO_CHANGE_PUT && !change->if_present && !change->keep_ttl;
+    if (!send_call(&call, change, is_plain, timeout_ms)) return MYCO_EUNAVAILABLE;
     if (await_call(&call, call.began_ns + 2 * SLICE_NS, &rc, changed, err)) return rc;
     *pending = myco_memdup(&call, sizeof call);
     return 0;

@@ -76,4 +76,46 @@ function M.callees(dump, caller)
   return callees
 end
 
+-- ── Recorded counts ──
+
+local RECORDED <const> = "scripts/bench/%s_instructions.txt"
+local TOLERANCE <const> = 1.15 -- for other versions of the compiler and the libraries, and for random hash seeds
+
+---@alias callgrind.count_all fun(found: fun(name: string, count: integer?, failure: string?))
+
+--- Stores the counts of a benchmark, and returns true.
+---@param benchmark string
+---@param unit string What one count covers, such as "call".
+---@param count_all callgrind.count_all
+function M.record(benchmark, unit, count_all)
+  local lines <const> = { ("# Instructions per %s. `scripts/bench/%s --record` writes this file.\n"):format(unit, benchmark) }
+  count_all(function(name, count, failure)
+    lines[#lines + 1] = ("%-32s %10d\n"):format(name, count or error(name .. ": " .. failure, 0))
+    io.write(lines[#lines])
+  end)
+  local file <close> = assert(io.open(RECORDED:format(benchmark), "w"))
+  assert(file:write(table.concat(lines)))
+  return true
+end
+
+--- Compares the counts of a benchmark with the recorded ones, prints TAP, and returns whether all are within the limit.
+---@param benchmark string
+---@param unit string
+---@param count_all callgrind.count_all
+function M.check(benchmark, unit, count_all)
+  local recorded, are_ok = {}, true
+  for line in io.lines(RECORDED:format(benchmark)) do
+    local name <const>, count <const> = line:match "^([^#].-) +(%d+)$"
+    if name then recorded[name] = tonumber(count) end
+  end
+  count_all(function(name, count, failure)
+    local limit <const> = math.floor(assert(recorded[name], name .. " has no recorded count") * TOLERANCE)
+    local is_ok <const> = count ~= nil and count <= limit
+    print(("%s - %s: %s (recorded: %d, limit: %d)"):format(is_ok and "ok" or "not ok", name,
+      failure or ("%d instructions per %s"):format(count, unit), recorded[name], limit))
+    are_ok = are_ok and is_ok
+  end)
+  return are_ok
+end
+
 return M

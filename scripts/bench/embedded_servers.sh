@@ -8,13 +8,17 @@
 directory=$(mktemp -d) port=$((20000 + $$ % 1200 * 8)) servers=()
 trap 'stop_servers; rm -rf "$directory"' EXIT
 
-# Builds $directory/embedded, and sets PREFIX if it is unset.
+# Installs the release build and sets PREFIX, unless PREFIX is set.
+install_library() {
+  [ -z "${PREFIX:-}" ] || return 0
+  PREFIX=${top:?}/build/bench-embedded
+  build release installed
+  cmake --install build/release --prefix "$PREFIX" >/dev/null
+}
+
+# Builds $directory/embedded.
 build_benchmark() {
-  if [ -z "${PREFIX:-}" ]; then
-    PREFIX=${top:?}/build/bench-embedded
-    build release installed
-    cmake --install build/release --prefix "$PREFIX" >/dev/null
-  fi
+  install_library
   cc -O2 -I"$PREFIX/include" scripts/bench/embedded.c -L"$PREFIX/lib" -Wl,-rpath,"$PREFIX/lib" -lmycorrizal -lhiredis -lm \
     -pthread -o "$directory/embedded" || die "cannot build the benchmark: run scripts/setup --bench"
 }

@@ -115,7 +115,7 @@ function LIST.demo(add)
 end
 
 function LIST.cost(add)
-  for _, name in ipairs { "records", "redis" } do
+  for _, name in ipairs { "embedded", "records", "redis" } do
     add("cost:" .. name, ("scripts/bench/%s --check"):format(name), "tap", RELEASE)
   end
 end

@@ -1,18 +1,15 @@
-// This program is the benchmark that scripts/bench/go builds and describes.
+// This program is the client and the embedded node of scripts/bench/go, which describes the method.
 package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"log"
 	"math/rand/v2"
-	"net"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,166 +18,156 @@ import (
 )
 
 var (
-	rounds   = flag.Int("rounds", 5, "number of rounds, of which the median is printed")
-	duration = flag.Duration("time", 200*time.Millisecond, "duration of one measurement")
-	keys     = make([]string, 1000)
-	value    = make([]byte, 100)
-	ctx      = context.Background()
+	directory = flag.String("directory", "", "data directory of the node")
+	port      = flag.Int("port", 0, "first of the ports that embedded_servers.sh describes")
+	size      = flag.Int("size", 1, "number of nodes")
+	rounds    = flag.Int("rounds", 5, "number of rounds, of which the median is printed")
+	duration  = flag.Duration("time", 200*time.Millisecond, "duration of one round")
+	value     = make([]byte, valueSize)
+	ctx       = context.Background()
 )
 
-// A store has the operations "get" and "put".
-type store map[string]func(key string) error
-
-// A bench owns the servers and their files.
-type bench struct {
-	directory string
-	servers   []*exec.Cmd
-	nodes     []*mycorrizal.Node
+type operation struct {
+	name   string
+	kind   int
+	keys   string // keyCount keys of keySize bytes each.
+	bucket *mycorrizal.Bucket
+	valkey *redis.Client
+	waits  bool // Valkey waits for its replica.
 }
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+func address(offset int) string { return fmt.Sprint("127.0.0.1:", *port+offset) }
 
 func main() {
 	flag.Parse()
-	directory, err := os.MkdirTemp("", "bench-go")
-	if err != nil {
-		log.Fatal(err)
+	options := mycorrizal.Options{Name: "n0", DataDir: *directory, Listen: address(0), Expect: *size}
+	if *size > 1 {
+		options.Join = []string{address(1)}
 	}
-	b := &bench{directory: directory}
-	if err := errors.Join(b.run(), b.close()); err != nil {
-		log.Fatal(err)
-	}
-}
-
-func (b *bench) run() error {
-	valkey, err1 := b.startValkey()
-	one, err2 := b.startCluster(1)
-	three, err3 := b.startCluster(3)
-	if err := errors.Join(err1, err2, err3); err != nil {
-		return err
-	}
-	stores := []store{valkey, one, three}
-	for i := range keys {
-		keys[i] = fmt.Sprint("key:", i)
-		for _, s := range stores {
-			if err := s["put"](keys[i]); err != nil {
-				return err
-			}
+	node, err := mycorrizal.Open(options)
+	check(err)
+	check(node.WaitReady(ctx))
+	keys := makeKeys("key")
+	cache, cacheValkey := load(node, "cache", 3, keys)
+	durable, durableValkey := load(node, "durable", 4, keys)
+	for _, o := range []operation{
+		{"cache-get", get, keys, cache, cacheValkey, false},
+		{"cache-put", put, keys, cache, cacheValkey, false},
+		{"incr", increment, makeKeys("sum"), cache, cacheValkey, false},
+		{"durable-put", put, keys, durable, durableValkey, *size > 1},
+	} {
+		if flag.NArg() == 0 || slices.Contains(flag.Args(), o.name) {
+			o.measure(1)
+			o.measure(callersMax)
 		}
 	}
-	fmt.Println("| Operation | Goroutines | go-redis and Valkey | One node | Three nodes |\n|---|--:|--:|--:|--:|")
-	for _, operation := range []string{"get", "put"} {
-		for _, goroutines := range []int{1, 50} {
-			if err := printRow(stores, operation, goroutines); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	check(node.Close())
 }
 
-func printRow(stores []store, operation string, goroutines int) error {
-	rates := make([][]float64, len(stores))
-	for range max(*rounds, 1) {
-		for i, s := range stores {
-			rate, err := measure(s[operation], goroutines)
-			if err != nil {
-				return err
-			}
-			rates[i] = append(rates[i], rate)
-		}
+func makeKeys(prefix string) string {
+	var keys strings.Builder
+	for i := range keyCount {
+		fmt.Fprintf(&keys, "%s:%06d", prefix, i)
 	}
-	fmt.Printf("| %s | %d |", operation, goroutines)
-	for _, samples := range rates {
-		slices.Sort(samples)
-		fmt.Printf(" %.0f k/s |", samples[len(samples)/2]/1000)
-	}
-	fmt.Println()
-	return nil
+	return keys.String()
 }
 
-// measure returns operations per second.
-func measure(operation func(string) error, goroutines int) (rate float64, err error) {
-	var stop atomic.Bool
+// load stores the keys in a new bucket, and in the Valkey at a port offset.
+func load(node *mycorrizal.Node, kind string, offset int, keys string) (*mycorrizal.Bucket, *redis.Client) {
+	bucket, err := node.Bucket(ctx, kind, "kind="+kind)
+	check(err)
+	valkey := redis.NewClient(&redis.Options{Addr: address(offset), PoolSize: callersMax})
+	for keys != "" {
+		ops, pipeline := make([]mycorrizal.Op, 1000), valkey.Pipeline()
+		for i := range ops {
+			ops[i] = mycorrizal.OpPut(keys[:keySize], value)
+			pipeline.Set(ctx, keys[:keySize], value, 0)
+			keys = keys[keySize:]
+		}
+		check(errorOf(bucket.Batch(ctx, ops...)))
+		check(errorOf(pipeline.Exec(ctx)))
+	}
+	return bucket, valkey
+}
+
+func (o *operation) callPackage(key string) error {
+	switch o.kind {
+	case get:
+		return errorOf(o.bucket.Get(ctx, key))
+	case put:
+		return errorOf(o.bucket.Put(ctx, key, value))
+	}
+	return errorOf(o.bucket.Increment(ctx, key, 1))
+}
+
+func (o *operation) callValkey(key string) error {
+	switch {
+	case o.kind == get:
+		return o.valkey.Get(ctx, key).Err()
+	case o.kind == increment:
+		return o.valkey.Incr(ctx, key).Err()
+	case !o.waits:
+		return o.valkey.Set(ctx, key, value, 0).Err()
+	}
+	pipeline := o.valkey.Pipeline()
+	pipeline.Set(ctx, key, value, 0)
+	pipeline.Do(ctx, "wait", 1, 0)
+	return errorOf(pipeline.Exec(ctx))
+}
+
+// runGoroutines returns the number of calls in one round.
+func runGoroutines(call func(key string) error, keys string, count int) int64 {
+	var isOver atomic.Bool
 	var total atomic.Int64
-	done := make(chan error)
-	start := time.Now()
-	time.AfterFunc(*duration, func() { stop.Store(true) })
-	for range goroutines {
-		go func() {
-			var err error
-			var count int64
-			for ; err == nil && !stop.Load(); count++ {
-				err = operation(keys[rand.N(len(keys))])
+	var group sync.WaitGroup
+	time.AfterFunc(*duration, func() { isOver.Store(true) })
+	for range count {
+		group.Go(func() {
+			var calls int64
+			for seed := rand.Uint32(); !isOver.Load(); calls++ {
+				seed = seed*1664525 + 1013904223
+				check(call(keys[(seed>>8)%keyCount*keySize:][:keySize]))
 			}
-			total.Add(count)
-			done <- err
-		}()
+			total.Add(calls)
+		})
 	}
-	for range goroutines {
-		err = errors.Join(err, <-done)
-	}
-	return float64(total.Load()) / time.Since(start).Seconds(), err
+	group.Wait()
+	return total.Load()
 }
 
-func (b *bench) startValkey() (store, error) {
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, err
+// measure prints one row.
+func (o operation) measure(callers int) {
+	sides := [...]func() int64{
+		func() int64 { return runGoroutines(o.callPackage, o.keys, callers) },
+		func() int64 { return runThreads(o, callers) },
+		func() int64 { return runGoroutines(o.callValkey, o.keys, callers) },
 	}
-	free.Close()
-	address := free.Addr().(*net.TCPAddr)
-	if err := b.spawn("valkey-server", "--bind", "127.0.0.1", "--port", fmt.Sprint(address.Port), "--save", ""); err != nil {
-		return nil, err
-	}
-	client := redis.NewClient(&redis.Options{Addr: address.String(), PoolSize: 50, DialerRetries: 100})
-	return store{
-		"get": func(key string) error { return client.Get(ctx, key).Err() },
-		"put": func(key string) error { return client.Set(ctx, key, value, 0).Err() },
-	}, client.Ping(ctx).Err()
-}
-
-// startCluster runs one node in this process, and each other node in its own.
-func (b *bench) startCluster(size int) (store, error) {
-	node, err := mycorrizal.Open(mycorrizal.Options{DataDir: filepath.Join(b.directory, fmt.Sprint(size)), Expect: size})
-	if err != nil {
-		return nil, err
-	}
-	b.nodes = append(b.nodes, node)
-	for i := range size - 1 {
-		err := b.spawn("mycorrizal", "run", "--name", fmt.Sprint("peer", i), "--listen", "127.0.0.1:0",
-			"--join", node.Addr(), "--expect", fmt.Sprint(size))
-		if err != nil {
-			return nil, err
+	var rates [len(sides)][]float64
+	for range max(*rounds, 1) {
+		for i, side := range sides {
+			start := time.Now()
+			calls := side()
+			rates[i] = append(rates[i], float64(calls)/time.Since(start).Seconds())
 		}
 	}
-	startup, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	if err := node.WaitReady(startup); err != nil {
-		return nil, err
+	goRate, cRate, valkeyRate := median(rates[0]), median(rates[1]), median(rates[2])
+	verdict := "met"
+	if isLocalGet := o.kind == get && *size == 1; goRate < valkeyRate || goRate < 0.8*cRate && !isLocalGet {
+		verdict = "NOT MET"
 	}
-	bucket, err := node.Bucket(startup, "bench", "kind=cache replicas=1")
-	return store{
-		"get": func(key string) error { _, err := bucket.Get(ctx, key); return err },
-		"put": func(key string) error { _, err := bucket.Put(ctx, key, value); return err },
-	}, err
+	fmt.Printf("%-5d %-12s %10d %9.0f %9.0f %6.2f %9.0f %7.2f  %s\n",
+		*size, o.name, callers, goRate, cRate, goRate/cRate, valkeyRate, goRate/valkeyRate, verdict)
 }
 
-func (b *bench) spawn(program string, args ...string) error {
-	server := exec.Command(program, args...)
-	server.Dir = b.directory
-	if err := server.Start(); err != nil {
-		return err
-	}
-	b.servers = append(b.servers, server)
-	return nil
-}
-
-func (b *bench) close() (err error) {
-	for _, node := range b.nodes {
-		err = errors.Join(err, node.Close())
-	}
-	for _, server := range b.servers {
-		err = errors.Join(err, server.Process.Kill())
-		_ = server.Wait() // It reports the kill.
-	}
-	return errors.Join(err, os.RemoveAll(b.directory))
+func median(samples []float64) float64 {
+	slices.Sort(samples)
+	return samples[len(samples)/2]
 }

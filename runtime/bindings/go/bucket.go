@@ -52,7 +52,14 @@ func (b *Bucket) Fenced(token FencingToken) *Bucket { return &Bucket{b.node, b.c
 // Get reads a key. It fails with [ErrNotFound] if the key does not exist.
 func (b *Bucket) Get(ctx context.Context, key string) (Entry, error) {
 	var r Result
-	if b.applyDirectly(ctx, &Op{kind: C.MYCO_CHANGE_GET, key: key}, &r) {
+	if b.applyDirectly(ctx, &Op{kind: C.MYCO_CHANGE_GET, key: key, isLocal: true}, &r) {
+		return r.Entry, r.Err
+	}
+	// A goroutine that waits in C holds one of the scheduler's processors for a while. If the gets
+	// outnumber those, the event loop is faster, because it sends them in batches.
+	isCrowded := b.node.remoteGets.Add(1) > b.node.processors
+	defer b.node.remoteGets.Add(-1)
+	if !isCrowded && b.applyDirectly(ctx, &Op{kind: C.MYCO_CHANGE_GET, key: key}, &r) {
 		return r.Entry, r.Err
 	}
 	r, err := result(b.node.read(ctx, func(a *arguments) C.int {

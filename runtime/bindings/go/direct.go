@@ -10,6 +10,7 @@ struct mygo_request {
 	int64_t delta;
 	unsigned kind, timeout_ms;
 	bool if_absent, if_present, keep_ttl;
+	bool is_local; // A get that must not be sent to another node.
 };
 
 // To Go, a union is an array of bytes.
@@ -57,10 +58,13 @@ static struct mygo_outcome mygo_begin(
 		.ttl_ms = request.ttl_ms,
 		.keep_ttl = request.keep_ttl,
 		.delta = request.delta};
-	struct myco_pending *pending;
-	struct myco_changed changed;
+	struct myco_pending *pending = NULL;
+	struct myco_changed changed = {0};
 	struct myco_err err;
-	int status = myco_change_begin(septum, &change, request.timeout_ms, &pending, &changed, &err);
+	int status = request.is_local
+		? myco_get_now(septum, change.key, &changed.value)
+		: myco_change_begin(septum, &change, request.timeout_ms, &pending, &changed, &err);
+	if (request.is_local && status && status != MYCO_ENOTFOUND) status = MYCO_EUNAVAILABLE;
 	return mygo_outcome(status, request.kind, pending, &changed, &err);
 }
 
@@ -98,7 +102,10 @@ func (b *Bucket) applyDirectly(ctx context.Context, op *Op, r *Result) bool {
 		if_version: C.uint64_t(op.ifVersion),
 		if_absent:  C.bool(op.ifAbsent),
 		if_present: C.bool(op.ifPresent),
-		timeout_ms: a.timeout(ctx),
+		is_local:   C.bool(op.isLocal),
+	}
+	if !op.isLocal {
+		request.timeout_ms = a.timeout(ctx)
 	}
 	b.node.mu.RLock()
 	if b.node.closed {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/pprof"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -55,7 +56,10 @@ func checkDirectCalls(t *testing.T, ctx context.Context, b *Bucket) {
 	equal(t, run(OpIncrement("n", -3)).Count, -3)
 	concurrently(100, func() {
 		for range 20 {
-			must(b.Increment(ctx, "n", 1))
+			count := must(b.Increment(ctx, "n", 1))
+			if read := must(strconv.ParseInt(string(must(b.Get(ctx, "n")).Value), 10, 64)); read < count {
+				t.Errorf("read %d after writing %d", read, count)
+			}
 		}
 	})
 	equal(t, run(OpIncrement("n", 3)).Count, 2000)

@@ -9,7 +9,9 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -52,6 +54,8 @@ type Node struct {
 	ctx        context.Context // Ends when the node starts to close.
 	cancel     context.CancelCauseFunc
 	closeOnce  func() error
+	processors int32        // GOMAXPROCS when the node was opened.
+	remoteGets atomic.Int32 // In flight.
 
 	loopMu sync.Mutex   // See onLoop.
 	mu     sync.RWMutex // Read-locked during each C call.
@@ -83,6 +87,7 @@ func Open(o Options) (*Node, error) {
 	}
 	n.c, n.name, n.addr = node, C.GoString(C.myco_name(node)), C.GoString(C.myco_listen(node))
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
+	n.processors = int32(runtime.GOMAXPROCS(0))
 	n.closeOnce = sync.OnceValue(n.shutDown)
 	return n, nil
 }

@@ -20,6 +20,7 @@ type Op struct {
 	ifVersion           uint64
 	ifAbsent, ifPresent bool
 	hasTTL, keepTTL     bool
+	isLocal             bool // For applyDirectly: the get must not be sent to another node.
 }
 
 // OpGet reads a key.

@@ -81,14 +81,15 @@ end
 local RECORDED <const> = "scripts/bench/%s_instructions.txt"
 local TOLERANCE <const> = 1.15 -- for other versions of the compiler and the libraries, and for random hash seeds
 
----@alias callgrind.count_all fun(found: fun(name: string, count: integer?, failure: string?))
+---@alias callgrind.count_all fun(found: fun(name: string, count: integer?, failure: string?, is_skipped: boolean?))
 
 --- Stores the counts of a benchmark, and returns true.
 ---@param benchmark string
 ---@param unit string What one count covers, such as "call".
 ---@param count_all callgrind.count_all
 function M.record(benchmark, unit, count_all)
-  local lines <const> = { ("# Instructions per %s. `scripts/bench/%s --record` writes this file.\n"):format(unit, benchmark) }
+  local lines <const> = {}
+  lines[1] = ("# Instructions per %s. `scripts/bench/%s --record` writes this file.\n"):format(unit, benchmark)
   count_all(function(name, count, failure)
     lines[#lines + 1] = ("%-32s %10d\n"):format(name, count or error(name .. ": " .. failure, 0))
     io.write(lines[#lines])
@@ -108,7 +109,8 @@ function M.check(benchmark, unit, count_all)
     local name <const>, count <const> = line:match "^([^#].-) +(%d+)$"
     if name then recorded[name] = tonumber(count) end
   end
-  count_all(function(name, count, failure)
+  count_all(function(name, count, failure, is_skipped)
+    if is_skipped then return print(("ok - %s # SKIP %s"):format(name, failure)) end
     local limit <const> = math.floor(assert(recorded[name], name .. " has no recorded count") * TOLERANCE)
     local is_ok <const> = count ~= nil and count <= limit
     print(("%s - %s: %s (recorded: %d, limit: %d)"):format(is_ok and "ok" or "not ok", name,

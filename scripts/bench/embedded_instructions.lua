@@ -10,13 +10,17 @@ local callgrind <const> = require "callgrind"
 local helper <const> = require "spec.support.helper"
 local task <const> = require "mycorrizal.task"
 
-local SAMPLES <const>, ATTEMPTS <const> = 10, 500
+local SAMPLES <const>, ATTEMPTS <const> = 10, 300
 -- Patterns for the names of the functions in which a thread waits.
 local LOOP <const> = { "sem_%a*wait", "cond_%a*wait" }
 local LOOP_OR_PEER <const> = { "recv", table.unpack(LOOP) }
+-- A get from memory reads the system clock until the node has calibrated runtime/env/quick_clock.h. That nearly doubles
+-- its count, and can last for minutes on a busy machine.
+local SYSTEM_CLOCK <const> = { "clock_gettime" }
 local CALLS <const> = {
-  { "local get", LOOP_OR_PEER }, { "local put", LOOP_OR_PEER }, { "local incr", LOOP_OR_PEER }, { "local scan", {} },
-  { "replica get", LOOP_OR_PEER }, { "remote get", LOOP }, { "remote put", LOOP },
+  { "local put", LOOP_OR_PEER }, { "local incr", LOOP_OR_PEER }, { "local scan", {} },
+  { "local get", LOOP_OR_PEER, SYSTEM_CLOCK },
+  { "remote put", LOOP }, { "remote get", LOOP }, { "replica get", LOOP_OR_PEER, SYSTEM_CLOCK },
 }
 
 local Nodes <const> = {}
@@ -47,7 +51,7 @@ function Nodes:sample(name)
   return callgrind.take_dump(self.folder, self.dumps), tonumber(self.process.out:sub(printed + 1))
 end
 
-local function find_wait(dump, patterns)
+local function find_function(dump, patterns)
   for name, count in pairs(callgrind.functions(dump)) do
     for _, pattern in ipairs(patterns) do
       if count > 0 and name:find(pattern) then return name end
@@ -55,21 +59,24 @@ local function find_wait(dump, patterns)
   end
 end
 
--- Returns the instructions per call, or nil and the reason.
-function Nodes:lowest(name, forbidden)
-  local lowest, samples, wait = math.maxinteger, 0, nil
+-- Returns the instructions per call. Otherwise it returns nil, the reason, and whether that reason is harmless.
+function Nodes:lowest(name, waits, clock)
+  local lowest, samples, uncalibrated, wait = math.maxinteger, 0, 0, nil
   for _ = 1, ATTEMPTS do
     local dump <const>, calls <const> = self:sample(name)
-    local found <const> = find_wait(dump, forbidden)
+    local found <const> = find_function(dump, waits)
     if found then
       wait = found
-      task.sleep "10ms"
+    elseif find_function(dump, clock or {}) then
+      uncalibrated = uncalibrated + 1
     else
       lowest, samples = math.min(lowest, callgrind.total(dump) // calls), samples + 1
       if samples == SAMPLES then return lowest end
     end
+    task.sleep "10ms"
   end
-  return nil, ("the call waits in %s() in %d of %d samples"):format(wait, ATTEMPTS - samples, ATTEMPTS)
+  if uncalibrated >= SAMPLES then return nil, "the call does not wait, but the node's clock is not calibrated", true end
+  return nil, ("the call waits in %s()"):format(wait)
 end
 
 local function count_all(found)

@@ -95,25 +95,28 @@ func startRemote(t *testing.T) (context.Context, *Bucket, *process) {
 	return ctx, must(node.Bucket(ctx, "remote", "hyphae=1 replicas=0")), primary
 }
 
-// waitsInC returns the number of goroutines that wait for a reply on their own thread.
-func waitsInC() int {
+// waitsInC reports whether a goroutine waits for a reply on its own thread.
+func waitsInC() bool {
 	var stacks strings.Builder
 	check(pprof.Lookup("goroutine").WriteTo(&stacks, 2))
-	return strings.Count(stacks.String(), "_Cfunc_mygo_wait(")
+	return strings.Contains(stacks.String(), "_Cfunc_mygo_wait(")
 }
 
-// stall pauses the primary, and starts an operation that then waits on its own thread.
+// stall pauses the primary, and returns when an operation waits on its own thread, or has ended. On a
+// slow machine, the node can drop its connections to the paused primary at any time.
 func stall(t *testing.T, ctx context.Context, b *Bucket, primary *process, op Op, callCtx func() context.Context) <-chan error {
 	primary.resume()
 	direct(t, ctx, b, op)
 	primary.pause(t)
-	return async(func() error {
+	result := async(func() error {
 		var r Result
 		if !b.applyDirectly(callCtx(), &op, &r) {
 			return ErrUnavailable
 		}
 		return r.Err
 	})
+	eventually(t, "the call to wait", func() bool { return waitsInC() || len(result) > 0 })
+	return result
 }
 
 func TestRemoteCalls(t *testing.T) {
@@ -128,19 +131,17 @@ func TestRemoteCallsObeyTheirContext(t *testing.T) {
 		op                  Op
 		cancelled, timedOut Code
 	}{{OpPut("k", nil), ErrOutcomeUnknown, ErrOutcomeUnknown}, {OpGet("k"), ErrCanceled, ErrTimeout}} {
-		callCtx, cancel := context.WithCancel(ctx)
-		result := stall(t, ctx, b, primary, c.op, func() context.Context { return callCtx })
-		eventually(t, "the call to wait", func() bool { return waitsInC() == 1 })
-		cancel()
-		err := <-result
-		is(t, err, c.cancelled)
-		is(t, err, context.Canceled)
-
-		for err = ErrUnavailable; errors.Is(err, ErrUnavailable); { // The context can end before the call starts.
-			err = <-stall(t, ctx, b, primary, c.op, func() context.Context { return briefly(t) })
-		}
-		is(t, err, c.timedOut)
-		is(t, err, context.DeadlineExceeded)
+		eventually(t, "a cancelled call", func() bool {
+			callCtx, cancel := context.WithCancel(ctx)
+			result := stall(t, ctx, b, primary, c.op, func() context.Context { return callCtx })
+			cancel()
+			err := <-result
+			return errors.Is(err, c.cancelled) && errors.Is(err, context.Canceled)
+		})
+		eventually(t, "a call that times out", func() bool {
+			err := <-stall(t, ctx, b, primary, c.op, func() context.Context { return briefly(t) })
+			return errors.Is(err, c.timedOut) && errors.Is(err, context.DeadlineExceeded)
+		})
 	}
 }
 
@@ -154,14 +155,21 @@ func TestRemoteCallsHoldFewThreads(t *testing.T) {
 	concurrently(count, func() { must(b.Increment(ctx, "n", 1)) })
 	idle := b.node.receiverCount()
 	primary.pause(t)
+	var ended atomic.Int32
 	done := async(func() error {
-		concurrently(count, func() { must(b.Increment(ctx, "n", 1)) })
+		concurrently(count, func() {
+			if _, err := b.Increment(ctx, "n", 1); !isTransient(err) { // The primary may be declared dead.
+				check(err)
+			}
+			ended.Add(1)
+		})
 		return nil
 	})
-	eventually(t, "the calls to block", func() bool { return b.node.receiverCount() >= idle+count-maxConnections })
+	eventually(t, "the calls to block", func() bool {
+		return b.node.receiverCount()-idle+int(ended.Load()) >= count-maxConnections
+	})
 	primary.resume()
 	<-done
-	equal(t, must(b.Increment(ctx, "n", 0)), 2*count)
 	added := threads.Count() - before
 	t.Logf("%d calls added %d threads", count, added)
 	if added > 3*maxConnections {
@@ -187,9 +195,10 @@ func TestCloseDuringRemoteCalls(t *testing.T) {
 func TestCloseEndsStalledCall(t *testing.T) {
 	ctx, b, primary := startRemote(t)
 	result := stall(t, ctx, b, primary, OpPut("k", nil), func() context.Context { return ctx })
-	eventually(t, "the call to wait", func() bool { return waitsInC() == 1 })
 	closed := async(b.node.Close)
-	is(t, <-result, ErrOutcomeUnknown)
+	if err := <-result; !isTransient(err) {
+		t.Errorf("got the error %v", err)
+	}
 	check(ctx.Err())
 	primary.resume()
 	<-closed

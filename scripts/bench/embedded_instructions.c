@@ -89,12 +89,12 @@ static void run_on_loop(struct view *view, myco_result_cb cb)
 /* ── Calls ── */
 
 /* Callgrind counts only this thread, and only inside the library. */
-#define COUNTED(call)             \
-    do {                          \
-        CALLGRIND_TOGGLE_COLLECT; \
-        int status = (call);      \
-        CALLGRIND_TOGGLE_COLLECT; \
-        check(status);            \
+#define COUNTED(call)                                                                              \
+    do {                                                                                           \
+        CALLGRIND_TOGGLE_COLLECT;                                                                  \
+        int status = (call);                                                                       \
+        CALLGRIND_TOGGLE_COLLECT;                                                                  \
+        check(status);                                                                             \
     } while (0)
 
 static int call_keys(struct myco_septum *septum, const char *operation)

@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -62,10 +61,9 @@ func (p *process) kill() {
 func (p *process) pause(t *testing.T) {
 	check(p.Process.Signal(syscall.SIGSTOP))
 	eventually(t, "the process to stop", func() bool {
-		return !slices.ContainsFunc(must(filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.Process.Pid))), func(path string) bool {
-			stat, err := os.ReadFile(path)
-			return err == nil && !strings.Contains(string(stat), ") T ")
-		})
+		var status syscall.WaitStatus
+		pid, err := syscall.Wait4(p.Process.Pid, &status, syscall.WUNTRACED|syscall.WNOHANG, nil)
+		return err == nil && pid != 0 && status.Stopped()
 	})
 }
 

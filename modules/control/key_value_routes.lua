@@ -182,6 +182,11 @@ end
 local function page_of(septum, query, limit)
   local cursor, items, size = text.from_hex(query.after or ""), {}, 0
   if not cursor then return nil, "the parameter 'after' must be the `next` cursor of a previous page", "EINVAL" end
+  for _, name in ipairs { "sorted", "reverse" } do
+    if query[name] and query[name] ~= "true" and query[name] ~= "false" then
+      return nil, ("the parameter '%s' must be true or false"):format(name), "EINVAL"
+    end
+  end
   local options <const> = {
     keys_only = query.keys == "true", start = query.start, stop = query.stop, sorted = query.sorted == "true",
     reverse = query.reverse == "true",

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -39,4 +40,12 @@ int myco_descriptors_prepare(struct myco_err *err)
 {
     int rc = fill_standard(err);
     return rc ? rc : myco_descriptors_check(err);
+}
+
+/* A new descriptor has the lowest free number, so all below it were in use. */
+bool myco_descriptors_can_spare(int fd, size_t count)
+{
+    struct rlimit limit;
+    return getrlimit(RLIMIT_NOFILE, &limit) == 0 && count < limit.rlim_cur / 16 &&
+           (rlim_t)fd < limit.rlim_cur / 2;
 }

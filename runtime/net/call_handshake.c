@@ -4,6 +4,7 @@
  *                   ◀─ HELLO, ACCEPT ───────
  *
  * After ACCEPT, the dialling side moves the socket from its event loop to the pool. */
+#include "base/descriptors.h"
 #include "net/calls.h"
 #include "net/net_private.h"
 #include "wire/feature.h"
@@ -51,13 +52,20 @@ bool myco_net_stop_calls(struct myco_net *net, uint64_t id)
 
 /* ── The answering side ── */
 
+static bool has_room_for(struct myco__conn *conn)
+{
+    size_t count = conn->net->answering.count;
+    int fd;
+    return count < MYCO_CALLS_INCOMING_MAX && uv_fileno((uv_handle_t *)&conn->tcp, &fd) == 0 &&
+           myco_descriptors_can_spare(fd, count);
+}
+
 void myco__calls_accept(struct myco__conn *conn)
 {
     struct myco_net *net = conn->net;
     const struct myco__peer *peer = myco__peer_get(net, conn->id);
     struct myco_buf frame = {0};
-    if (!peer || !peer->up || conn->generation != peer->generation ||
-        net->answering.count >= MYCO_CALLS_INCOMING_MAX ||
+    if (!peer || !peer->up || conn->generation != peer->generation || !has_room_for(conn) ||
         myco_map_get(&net->answering, conn->call_tag)) {
         myco__conn_goodbye(conn, MYCO_GOODBYE_UNWANTED);
         return;

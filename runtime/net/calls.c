@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/close_on_fork.h"
+#include "base/descriptors.h"
 #include "base/mem.h"
 #include "base/os.h"
 #include "net/net_private.h"
@@ -243,6 +244,7 @@ bool myco__calls_adopt(struct myco_calls *calls, struct myco__conn *from)
     unsigned index = 0;
     int fd;
     if (calls->count == MYCO_CALLS_MAX || uv_fileno((uv_handle_t *)&from->tcp, &fd)) return false;
+    if (!myco_descriptors_can_spare(fd, calls->count)) return false;
     fd = myco_os_blocking_copy(fd, BLOCK_MS);
     if (fd < 0) return false;
     myco_fd_own(fd);

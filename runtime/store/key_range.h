@@ -22,6 +22,12 @@ struct myco_key_range {
     struct myco_buf low, high;
 };
 
+static inline bool myco_key_range_has(const struct myco_key_range *range, struct myco_slice key)
+{
+    return myco_key_compare(key, myco_buf_as_slice(&range->low)) >= 0 &&
+           (!range->high.size || myco_key_compare(key, myco_buf_as_slice(&range->high)) < 0);
+}
+
 /* These functions only ever narrow the range. They ignore an empty key. */
 void myco_key_range_from(struct myco_key_range *range, struct myco_slice key);
 void myco_key_range_after(struct myco_key_range *range, struct myco_slice key);

@@ -22,6 +22,7 @@ bool myco_domain_poll(struct myco_domain *domain);
 /* Writer: calls myco_free() after a grace period. */
 void myco_domain_retire(struct myco_domain *domain, void *memory, size_t size);
 size_t myco_domain_retired(const struct myco_domain *domain);
+size_t myco_domain_retired_bytes(const struct myco_domain *domain); /* without whole tables */
 
 struct myco_container; /* store/container.h */
 

@@ -13,6 +13,8 @@
 /* Costs of the work that a budget pays for. The unit is one indexed key that a walk passes. */
 enum { MYCO_ORDER_VISIT_COST = 32, MYCO_ORDER_BUILD_COST = 256 };
 
+#define MYCO_ORDER_KEY_BYTES 24 /* The memory to plan for each key. */
+
 bool myco_order_has(const struct myco_table *table);
 /* Adds the table to the index of `sibling`. If `sibling` is NULL, creates an index for `shards`
  * tables. */

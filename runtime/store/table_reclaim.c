@@ -66,7 +66,7 @@ struct myco_domain {
     struct myco__chunks chunks;
     struct block *filling, *ready;
     unsigned closed_count; /* blocks since the last poll */
-    size_t retired;
+    size_t retired, retired_bytes;
     pthread_mutex_t readers_lock; /* never taken to read, only at a thread's first read */
     struct myco_visitor *readers;
     unsigned reader_count;
@@ -213,6 +213,7 @@ static void domain_retire(struct myco_domain *domain, void *memory, unsigned kin
     block->items[block->count++] = (uintptr_t)memory | kind;
     block->size += size;
     domain->retired++;
+    domain->retired_bytes += size;
     if (block->count == BLOCK_ITEMS || block->size >= BLOCK_SIZE) block_close(domain);
 }
 
@@ -289,6 +290,7 @@ static void free_ready(struct myco_domain *domain, size_t budget)
         }
         if (block->count > 0) return;
         domain->ready = block->next;
+        domain->retired_bytes -= block->size;
         myco_free(block);
     }
 }
@@ -315,6 +317,11 @@ bool myco_domain_poll(struct myco_domain *domain)
 size_t myco_domain_retired(const struct myco_domain *domain)
 {
     return domain->retired;
+}
+
+size_t myco_domain_retired_bytes(const struct myco_domain *domain)
+{
+    return domain->retired_bytes;
 }
 
 /* ── The domain ──────────────────────────────────────────────────────────────────────────────── */

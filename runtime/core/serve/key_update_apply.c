@@ -16,6 +16,7 @@
 #include "core/shards/replicas.h"
 #include "store/container.h"
 #include "store/hash_expiry.h"
+#include "store/shard_time.h"
 
 void core_reply_free(struct core_reply *reply)
 {
@@ -124,6 +125,7 @@ int core_serve_changed(struct myco_core *core, struct core_hypha *copy,
     struct core_outcome outcome = {0};
     struct myco_buf room = {0};
     MYCO_METRIC_ADD(core->env->metrics, CHANGES, 1);
+    myco_hypha_freeze_time(copy->hypha);
     rc = core_change_look(core, copy, septum, change, &latest, &world);
     if (rc == 0) core_change_run(core, septum, change, &world, &outcome);
     if (rc == 0) core_backing_delete_absent(copy, septum, change, &outcome);
@@ -131,6 +133,7 @@ int core_serve_changed(struct myco_core *core, struct core_hypha *copy,
     if (rc == 0) rc = core_give_outcome(core, copy, change->key, &outcome, fence, token);
     if (rc == 0 && world.item && !outcome.logs && !outcome.status)
         core_limits_note_use(copy, change->key);
+    myco_hypha_thaw_time(copy->hypha);
     myco_buf_free(&outcome.made);
     myco_buf_free(&latest.room);
     myco_buf_free(&room);

@@ -115,9 +115,12 @@ static void measure(struct myco_core *core, bool trimmed)
 
     uint64_t mark = usage.limit ? percent_of(usage.limit, EVICT_PERCENT) : UINT64_MAX;
     uint64_t excess = usage.used > mark ? usage.used - mark : 0;
+    if (!excess) memory->allowance += (int64_t)((mark - usage.used) / ALLOWANCE_SHARE);
+    /* Evicting does not help against memory that a suspended reader keeps from being freed. */
+    uint64_t retired = myco_domain_retired_bytes(core->domain);
+    excess -= retired < excess ? retired : excess;
     if (trimmed) memory->excess = memory->debt = excess;
     if (memory->debt > excess) memory->debt = excess;
-    if (!excess) memory->allowance += (int64_t)((mark - usage.used) / ALLOWANCE_SHARE);
     set_pressure(core, level_of(memory));
 }
 

@@ -22,6 +22,7 @@
 #include "core/stream/stream.h"
 #include "store/container.h"
 #include "store/hash_expiry.h"
+#include "store/shard_time.h"
 
 /* Expiry is judged by the log's time, which never runs back when the primary changes. */
 uint64_t core_expiry_now(const struct core_hypha *copy)
@@ -130,14 +131,11 @@ static int log_writes(struct myco_core *core, struct core_hypha *copy,
     return 0;
 }
 
-static int give(struct myco_core *core, struct core_hypha *copy, const struct myco_write *write,
-    size_t group, const struct core_token *token)
+static int log_with_backlog(struct myco_core *core, struct core_hypha *copy,
+    const struct myco_septum_record *septum, const struct myco_write *write, size_t group,
+    const struct core_token *token)
 {
-    const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
     size_t count = group ? group : 1;
-    if (!septum || !septum->writer_count)
-        return log_writes(core, copy, septum, write, group, token);
-
     struct myco_write *replaced;
     struct myco_table_item item;
     struct core_token answer = *token;
@@ -147,6 +145,18 @@ static int give(struct myco_core *core, struct core_hypha *copy, const struct my
     if (!rc) rc = log_writes(core, copy, septum, replaced ? replaced : write, group, &answer);
     if (!rc) core_backlog_logged(copy, septum, write, count);
     myco_free(replaced);
+    return rc;
+}
+
+/* A key must not expire between the logging of expiries and the check of the write's conditions. */
+static int give(struct myco_core *core, struct core_hypha *copy, const struct myco_write *write,
+    size_t group, const struct core_token *token)
+{
+    const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
+    bool has_backlog = septum && septum->writer_count;
+    myco_hypha_freeze_time(copy->hypha);
+    int rc = (has_backlog ? log_with_backlog : log_writes)(core, copy, septum, write, group, token);
+    myco_hypha_thaw_time(copy->hypha);
     return rc;
 }
 

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "core/serve/key_selection.h"
 #include "core/shards/replicas.h"
 #include "store/hash_expiry.h"
 #include "store/table_order.h"
@@ -10,6 +11,8 @@
 #define STEP_BUDGET ((size_t)1024 * MYCO_ORDER_BUILD_COST) /* About half a millisecond. */
 #define PASS_COST   (STEP_BUDGET / 64) /* Charged even if a pass finds nothing. */
 #define PASSES_MAX  256
+#define SELECTION_SLACK                                                                            \
+    1024 /* Keys beyond the limit, for those that have expired or are skipped. */
 
 /* The state of one step. The arrays have an element for each shard of the septum. */
 struct step {
@@ -59,32 +62,69 @@ static bool visit(const struct myco_table_item *item, uint32_t index, void *data
     return !pass->stopped;
 }
 
-/* ── Counting all keys, which needs no index ── */
+/* ── Walking the tables, without an index ── */
 
-static bool count_item(const struct myco_table_item *item, void *data)
+static bool counts_all(const struct core_pass_query *query)
 {
-    const struct step *step = data;
-    return visit(item, shard_at(step->pass, step->pass->counted_shards), data);
+    return !query->visit && !query->range.low.size && !query->range.high.size;
 }
 
-static bool count_all(struct step *step)
+static bool offer(const struct myco_table_item *item, void *data)
+{
+    const struct step *step = data;
+    struct core_pass *pass = step->pass;
+    uint32_t index = shard_at(pass, pass->walked_shards);
+    if (!myco_key_range_has(&pass->query.range, item->key)) return true;
+    if (!pass->selection) return visit(item, index, data);
+    core_selection_add(pass->selection, item->key, index);
+    return true;
+}
+
+static bool walk_tables(struct step *step)
 {
     struct core_pass *pass = step->pass;
     const size_t bucket_cost = 4 * MYCO_ORDER_VISIT_COST;
-    for (; pass->counted_shards < shard_count(pass); pass->counted_shards++) {
-        const struct core_hypha *copy = step->shards[shard_at(pass, pass->counted_shards)].copy;
+    for (; pass->walked_shards < shard_count(pass); pass->walked_shards++) {
+        const struct core_hypha *copy = step->shards[shard_at(pass, pass->walked_shards)].copy;
         const struct myco_table *table = myco_hypha_table(copy->hypha);
-        if (!pass->cursor && !core_expire_is_due(copy)) {
+        if (!pass->cursor && counts_all(&pass->query) && !core_expire_is_due(copy)) {
             pass->reply->count += myco_table_count(table);
             continue;
         }
         do {
             if (*step->budget < bucket_cost) return false;
             *step->budget -= bucket_cost;
-            pass->cursor = myco_table_walk(table, pass->cursor, count_item, step);
+            pass->cursor = myco_table_walk(table, pass->cursor, offer, step);
         } while (pass->cursor);
     }
     return true;
+}
+
+/* Selects the first keys and visits them. If the page has room for more, it starts again. */
+static bool select_page(struct step *step)
+{
+    struct core_pass *pass = step->pass;
+    struct core_pass_query *query = &pass->query;
+    if (query->gives_up) return pass->stopped = true;
+    if (!pass->selection)
+        pass->selection = core_selection_new(query->limit + SELECTION_SLACK, query->reverse);
+    if (!walk_tables(step)) return false;
+    struct core_selection *selection = pass->selection;
+    struct myco_slice key = {NULL, 0};
+    core_selection_sort(selection);
+    for (size_t i = 0; i < selection->count && !pass->stopped; i++) {
+        uint32_t index = selection->keys[i]->shard;
+        struct myco_table_item item;
+        key = myco_bytes(selection->keys[i]->key, selection->keys[i]->size);
+        if (myco_table_find(myco_hypha_table(step->shards[index].copy->hypha), key, &item))
+            visit(&item, index, step);
+    }
+    bool is_done = pass->stopped || !selection->bound;
+    (query->reverse ? myco_key_range_before : myco_key_range_after)(&query->range, key);
+    core_selection_free(selection);
+    pass->selection = NULL;
+    pass->walked_shards = 0;
+    return myco_key_range_failed(&query->range) ? fail(pass, MYCO_ENOMEM, NULL) : is_done;
 }
 
 /* ── Walking the index ── */
@@ -99,15 +139,25 @@ static const struct myco_table *find_indexed_table(const struct core_pass *pass)
     return NULL;
 }
 
+/* A read must not make the node reject writes, or evict much of a cache. */
+static bool can_index(const struct core_pass *pass)
+{
+    uint64_t keys = 0;
+    if (find_indexed_table(pass)) return true;
+    for (uint32_t index = 0; index < pass->septum->options.hyphae; index++) {
+        const struct core_hypha *copy = core_hypha_find(pass->core, pass->septum_id, index);
+        if (copy && myco_hypha_serving(copy->hypha))
+            keys += myco_table_count(myco_hypha_table(copy->hypha));
+    }
+    return keys * MYCO_ORDER_KEY_BYTES < core_memory_headroom(pass->core, CORE_PRESSURE_FULL, 0);
+}
+
 /* The index of a shard is missing, and one step was not enough to build it. */
 static bool await_index(struct core_pass *pass)
 {
     if (pass->query.gives_up) return pass->stopped = true;
     pass->waited = true;
-    if (pass->core->serve->memory.pressure < CORE_PRESSURE_CRITICAL) return false;
-    return fail(pass, MYCO_ENOMEM,
-        "the node is too close to its memory limit to build the index for a scan: delete data, or "
-        "raise --memory");
+    return false;
 }
 
 static bool walk_index(struct step *step)
@@ -164,10 +214,11 @@ static bool advance(struct core_pass *pass, size_t *budget)
     uint32_t shards = pass->septum->options.hyphae;
     struct step step = {pass, budget, myco_alloc(shards * (sizeof *step.shards + 1)), NULL};
     step.modes = (uint8_t *)&step.shards[shards];
-    bool counts_all = !query->visit && !query->range.low.size && !query->range.high.size;
-    bool done = !find_shards(&step) ? fail(pass, unserved, NULL)
-                : counts_all        ? count_all(&step)
-                                    : walk_index(&step);
+    if (!pass->is_unindexed) pass->is_unindexed = counts_all(query) || !can_index(pass);
+    bool done = !find_shards(&step)   ? fail(pass, unserved, NULL)
+                : !pass->is_unindexed ? walk_index(&step)
+                : query->visit        ? select_page(&step)
+                                      : walk_tables(&step);
     myco_free(step.shards);
     if (done && !pass->reply->status && query->finish) query->finish(pass);
     return pass->reply->value.failed ? fail(pass, MYCO_ENOMEM, NULL) : done;
@@ -184,6 +235,7 @@ static void pass_free(struct core_pass *pass)
     myco_list_remove(&pass->link);
     pass->core->copies->maintenance.pass_count--;
     query_free(&pass->query);
+    core_selection_free(pass->selection);
     myco_free(pass);
 }
 
@@ -196,6 +248,7 @@ static void run_passes(void *data)
         uint64_t number = pass->token;
         const struct core_token *token = myco_map_get(&core->serve->tokens, number);
         if (token->answered && !advance(pass, &budget)) {
+            if (pass->selection) break; /* Only one pass at a time holds selected keys. */
             myco_list_remove(&pass->link);
             myco_list_append(&state->passes, &pass->link);
             break;
@@ -254,6 +307,7 @@ int core_pass_start(
                                .count = reply.count});
     myco_buf_free(&reply.value);
     query_free(&pass.query);
+    core_selection_free(pass.selection);
     return 0;
 }
 

@@ -1,6 +1,6 @@
 /* Passes over a key range of this node's primaries of one septum: counts, scan pages and job
  * listings. A pass uses the ordered index (store/table_order.h), and first builds what is missing of
- * it. A long pass runs in short steps, so it is not a snapshot. It sees every key that exists from
+ * it. If the node has no memory for an index, the pass reads all keys. A long pass runs in short steps, so it is not a snapshot. It sees every key that exists from
  * its start to its end. */
 #ifndef MYCO_CORE_SERVE_PASS_H
 #define MYCO_CORE_SERVE_PASS_H
@@ -36,7 +36,9 @@ struct core_pass {
     struct myco_list link;
     struct myco_core *core;
     uint64_t septum_id, token, cursor;
-    uint32_t counted_shards;
+    uint32_t walked_shards;
+    bool is_unindexed;
+    struct core_selection *selection;
 };
 
 /* Returns true if the shard is too large to read in one step. */

@@ -11,6 +11,7 @@
 #include "core/serve/key_update.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
+#include "store/shard_time.h"
 
 #define ANSWER_SIZE_MAX (8u * 1024 * 1024) /* of all values that are read */
 
@@ -171,9 +172,11 @@ int core_serve_commit(struct myco_core *core, struct core_hypha *copy, struct my
     if (!commit.changes) return MYCO_EPROTO;
     commit.steps = myco_alloc(commit.count * sizeof *commit.steps);
     commit.writes = myco_alloc(commit.count * sizeof *commit.writes);
+    myco_hypha_freeze_time(copy->hypha);
     int rc = compute(core, copy, septum, &commit);
     if (rc == 0) rc = give(core, copy, &commit, fence, token);
     if (rc == 0) note_reads(copy, &commit);
+    myco_hypha_thaw_time(copy->hypha);
     MYCO_METRIC_ADD(core->env->metrics, COMMITS, 1);
     commit_free(&commit);
     return rc;

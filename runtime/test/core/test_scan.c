@@ -267,6 +267,29 @@ static void test_eviction_and_full_copies(void)
     ok(random_scans_match(), "scans after the failover");
 }
 
+static bool measure_full(uint64_t configured, struct myco_memory_usage *usage)
+{
+    (void)configured;
+    *usage = (struct myco_memory_usage){.limit = 100 << 20, .used = 76 << 20, .source = "the test"};
+    return true;
+}
+
+static void trim_nothing(void)
+{
+}
+
+static void test_full_nodes(void)
+{
+    create("full", "kind=durable hyphae=8", 15000);
+    await();
+    for (unsigned i = 0; i < CORE_TRIO; i++) {
+        trio.nodes[i].core->options.measure_memory = measure_full;
+        trio.nodes[i].core->options.trim_memory = trim_nothing;
+    }
+    ok(random_scans_match(), "scans and counts on nodes that are at their memory limit");
+    is_int(all_indexed_shards(), 0, "build no index");
+}
+
 int main(void)
 {
     core_trio_start(&trio, 59);
@@ -274,6 +297,7 @@ int main(void)
     test_orders_and_cursors();
     test_expired_keys();
     test_eviction_and_full_copies();
+    test_full_nodes();
     myco_buf_free(&cursor);
     myco_sim_free(trio.sim);
     return plan_done();

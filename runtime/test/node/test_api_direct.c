@@ -1,7 +1,10 @@
 /* Calls that bypass the event loop. Would catch: a result that differs from the loop's; a write that
  * overtakes an asynchronous one, or that a watch or a limit misses; a suspended caller that holds up
  * the node; an increment that is lost when a node leaves; a replica that answers with an old value. */
+#include <limits.h>
 #include <signal.h>
+#include <sys/resource.h>
+#include <unistd.h>
 
 #include "api_kit.h"
 #include "mycorrizal_ffi.h"
@@ -178,6 +181,42 @@ static void test_watch(struct myco_septum *septum, const char *where)
     ok(watched == count && !watch_errors, "%s, a watch sees exactly the later writes", where);
 }
 
+/* Each counter must be 1 exactly after an expiry. */
+static bool on_counters(const struct myco_watch_page *page, void *data)
+{
+    bool *is_present = data;
+    kit_lock();
+    for (const struct myco_change_event *at = page->events; at < page->events + page->count; at++) {
+        bool is_put = at->kind == MYCO_WATCH_PUT;
+        bool is_first = at->value.size == 1 && *(const char *)at->value.data == '1';
+        bool *was_present = &is_present[*(const char *)at->key.data - 'a'];
+        watch_errors += is_put && is_first == *was_present;
+        watched += is_put;
+        *was_present = is_put;
+    }
+    kit_unlock();
+    return true;
+}
+
+static void test_expiry_events(struct myco_septum *septum)
+{
+    static bool is_present[26];
+    struct myco_watch *watch;
+    unsigned count = 20000, seed = 1;
+    watched = watch_errors = 0;
+    if (myco_watch(septum, myco_str(""), myco_str(""), on_counters, is_present, &watch, &err))
+        bail_out("watch: %s", err.message);
+    for (unsigned i = 0; i < count; i++) {
+        char key = (char)('a' + rand_r(&seed) % 26);
+        struct myco_change change = {
+            .kind = MYCO_CHANGE_INCR, .key = myco_bytes(&key, 1), .delta = 1, .ttl_ms = 1};
+        if (myco_change(septum, &change, NULL, NULL, &err)) bail_out("incr: %s", err.message);
+    }
+    kit_wait(has_watched, &count, KIT_WAIT_MS);
+    myco_unwatch(watch, NULL, NULL);
+    ok(watched == count && !watch_errors, "expiry events agree with the counters");
+}
+
 static void test_limits(struct myco *node)
 {
     struct myco_septum *septum = warm_cache(node, "limited", "hyphae=2 entries=400");
@@ -351,6 +390,29 @@ static void test_interruptible(struct myco *nodes[])
     ok(add(caller, myco_str("other"), 1000) == 1000, "and the next call does not get its reply");
 }
 
+/* The three nodes share this process's limit, and each has an outgoing and an incoming pool. */
+static void test_few_descriptors(struct myco *nodes[])
+{
+    struct counter counters[60];
+    struct rlimit limit;
+    int lowest = dup(STDIN_FILENO), highest = 0;
+    close(lowest);
+    getrlimit(RLIMIT_NOFILE, &limit);
+    setrlimit(RLIMIT_NOFILE, &(struct rlimit){(rlim_t)lowest + 60, limit.rlim_max});
+    for (unsigned i = 0; i < 60; i++)
+        start_counting(&counters[i], kit_septum(nodes[i % KIT_NODES], "few", "kind=durable"));
+    for (unsigned ms = 0; ms < 500; ms += 5) {
+        nanosleep(&(struct timespec){.tv_nsec = 5000000}, NULL);
+        int fd = dup(STDIN_FILENO);
+        if (fd < 0 || fd > highest) highest = fd < 0 ? INT_MAX : fd;
+        if (fd >= 0) close(fd);
+    }
+    setrlimit(RLIMIT_NOFILE, &limit);
+    is_int(stop_counting(counters, 60), 0, "many threads work with a low limit on open files");
+    ok(highest < lowest + 50, "and leave descriptors for the host: %d of 60 used",
+        highest - lowest);
+}
+
 static void test_leaving(struct myco *nodes[])
 {
     struct counter counters[THREADS];
@@ -370,6 +432,7 @@ int main(void)
     test_without_loop(node);
     test_order(kit_septum(node, "order", "hyphae=3"), "on one node");
     test_watch(kit_septum(node, "watched", "hyphae=3"), "on one node");
+    test_expiry_events(kit_septum(node, "expiring", "hyphae=1"));
     test_limits(node);
     test_suspended_caller(node);
     myco_close(node);
@@ -380,6 +443,7 @@ int main(void)
     test_watch(kit_septum(nodes[0], "watched", "hyphae=12"), "on three nodes");
     test_replica_reads(nodes);
     test_interruptible(nodes);
+    test_few_descriptors(nodes);
     test_leaving(nodes);
     myco_close(nodes[0]);
     myco_close(nodes[1]);

@@ -1,0 +1,27 @@
+/* Selects the first keys in order from keys that arrive in any order, in bounded memory. Scans use it
+ * when the node has no memory for an ordered index. */
+#ifndef MYCO_CORE_SERVE_KEY_SELECTION_H
+#define MYCO_CORE_SERVE_KEY_SELECTION_H
+
+#include "base/buf.h"
+
+struct core_selected {
+    uint32_t shard, size;
+    uint8_t key[];
+};
+
+struct core_selection {
+    size_t wanted, count, bytes;
+    bool reverse;
+    const struct core_selected *bound; /* Keys beyond this one were dropped. NULL: none was. */
+    struct core_selected *keys[];
+};
+
+/* It keeps `wanted` keys, or fewer if they are long, but at least one. */
+struct core_selection *core_selection_new(size_t wanted, bool reverse);
+void core_selection_free(struct core_selection *selection);
+void core_selection_add(struct core_selection *selection, struct myco_slice key, uint32_t shard);
+/* Puts the keys in order, and drops those that are not kept. */
+void core_selection_sort(struct core_selection *selection);
+
+#endif

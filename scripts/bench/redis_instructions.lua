@@ -7,13 +7,10 @@
 package.path = "./?.lua;scripts/bench/?.lua;" .. package.path
 
 local callgrind <const> = require "callgrind"
-local helper <const> = require "spec.support.helper"
 local resp <const> = require "spec.support.resp"
 local servers <const> = require "redis_server"
 local workloads <const> = require "redis_workloads"
 
-local RECORDED <const> = "scripts/bench/redis_instructions.txt"
-local TOLERANCE <const> = 1.15 -- for other versions of the compiler and the libraries, and for random hash seeds
 local SAMPLES <const>, PIPELINE <const>, KEYS <const> = 3, 16, 1000
 local RENAMES <const> = 200 -- per sample, so that one extra iteration of the node's loop does not matter
 local RENAME_AND_BACK <const> = resp.command { "rename", "large", "new" } .. resp.command { "rename", "new", "large" }
@@ -110,30 +107,5 @@ local function count_all(found)
   count_durable(found)
 end
 
-local function record()
-  local lines = { "# Instructions per command. `scripts/bench/redis --record` writes this file.\n" }
-  count_all(function(name, count)
-    lines[#lines + 1] = ("%-32s %10d\n"):format(name, count)
-    io.write(lines[#lines])
-  end)
-  helper.write(RECORDED, table.concat(lines))
-  return true
-end
-
-local function check()
-  local recorded, is_ok = {}, true
-  for line in io.lines(RECORDED) do
-    local name <const>, count <const> = line:match "^([^#].-) +(%d+)$"
-    if name then recorded[name] = tonumber(count) end
-  end
-  count_all(function(name, count)
-    local limit <const> = math.floor(assert(recorded[name], name .. " has no recorded count") * TOLERANCE)
-    print(("%s - %s: %d instructions per command (recorded: %d, limit: %d)"):format(count <= limit and "ok" or "not ok",
-      name, count, recorded[name], limit))
-    is_ok = is_ok and count <= limit
-  end)
-  return is_ok
-end
-
 io.stdout:setvbuf "line"
-os.exit((arg[1] == "--record" and record or check)())
+os.exit((arg[1] == "--record" and callgrind.record or callgrind.check)("redis", "command", count_all))

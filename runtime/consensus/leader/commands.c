@@ -290,7 +290,7 @@ void myco_commands_receive(
                 err.message);
         }
         refuse(commands, from, head.sequence, &err);
-    } else if (myco_rlog_submit(commands->log, payload)) {
+    } else if (myco_rlog_submit_for(commands->log, from, payload)) {
         refuse(commands, from, head.sequence, NULL);
     }
 }

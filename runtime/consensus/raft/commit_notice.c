@@ -4,7 +4,7 @@
  * they serve what was taken from them, or not yet what was given to them. So what no message has
  * carried on within a millisecond goes in one of our own: an append without entries, anchored at an
  * entry that the follower has acknowledged. It is what libraft itself would send, and its answer
- * says nothing new.
+ * says nothing new. A follower that waits for a command of its own is told without that delay.
  *
  * And the other way round: one without a vote does not stand, so it needs no sign of the leader
  * each 50 ms; once it has acknowledged the whole log and knows what is committed, four a second
@@ -97,10 +97,23 @@ void myco__rlog_notice_init(struct myco_rlog *log)
 void myco__rlog_notice_settle(struct myco_rlog *log)
 {
     const struct raft_configuration *configuration = &log->raft.configuration;
-    if (raft_state(&log->raft) != RAFT_LEADER || myco_timer_active(&log->notice.timer)) return;
+    if (raft_state(&log->raft) != RAFT_LEADER) return;
     for (unsigned i = 0; i < configuration->n; i++) {
-        if (news_for(log, &configuration->servers[i]) == 0) continue;
-        myco_timer_start(&log->notice.timer, WAIT_MS, 0);
-        return;
+        uint64_t id = configuration->servers[i].id;
+        uint64_t index = news_for(log, &configuration->servers[i]);
+        if (index == 0) continue;
+        if (told(log, id)->index < told(log, id)->awaited)
+            send_notice(log, id, index);
+        else if (!myco_timer_active(&log->notice.timer))
+            myco_timer_start(&log->notice.timer, WAIT_MS, 0);
     }
+}
+
+int myco_rlog_submit_for(struct myco_rlog *log, uint64_t from, struct myco_slice command)
+{
+    int rc = myco_rlog_submit(log, command);
+    for (size_t i = 0; rc == 0 && i < MYCO__RLOG_SERVERS_MAX; i++)
+        if (log->notice.told[i].id == from)
+            log->notice.told[i].awaited = raft_last_index(&log->raft) + log->batch_count;
+    return rc;
 }

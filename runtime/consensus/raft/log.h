@@ -74,6 +74,8 @@ void myco_rlog_receive(struct myco_rlog *log, uint64_t from, struct myco_slice p
  * it, and may commit. If leadership is lost (`changed`), the outcome is unknown. ENOTLEADER (also
  * while handing over), ECLOSED (has failed), EFULL (too many uncommitted), ETOOBIG (1 MiB). */
 int myco_rlog_submit(struct myco_rlog *log, struct myco_slice command);
+/* The same for another node's command. That node hears of the commit without delay. */
+int myco_rlog_submit_for(struct myco_rlog *log, uint64_t from, struct myco_slice command);
 /* Leader; one at a time: EBUSY. Adding starts as spare or standby; promoting to voter catches up
  * first. MYCO_ROLE_NONE removes. The outcome shows in the configuration (changed). A leader can't
  * demote or remove itself (EINVAL): transfer first. EBUSY until it is established, too; ENOTFOUND:

@@ -7,14 +7,38 @@
  * Threads are woken after the lock is released. Otherwise they would block on it immediately. */
 #include "env/thread_pool.h"
 
+#include <sched.h>
 #include <signal.h>
 
 #include "base/assert.h"
+
+#define POLL_NS     100000
+#define BACKOFF_MAX 1023
 
 static struct myco_crew_job *next(struct myco_list *line)
 {
     struct myco_list *item = myco_list_pop(line);
     return item ? MYCO_CONTAINER(item, struct myco_crew_job, link) : NULL;
+}
+
+/* Waking a thread on an idle CPU takes a sixth as long as a fast fsync. So a thread polls briefly for
+ * its next job, but ever more rarely if that fails because jobs are rare or the CPUs are busy. */
+static void await_job(struct myco_crew_thread *thread)
+{
+    if (thread->sleeps_left) {
+        thread->sleeps_left--;
+        uv_sem_wait(&thread->wake);
+        return;
+    }
+    uint64_t until_ns = uv_hrtime() + POLL_NS;
+    bool has_job, is_late = false;
+    while (!(has_job = uv_sem_trywait(&thread->wake) == 0) && !is_late) {
+        sched_yield();
+        is_late = uv_hrtime() > until_ns;
+    }
+    thread->backoff = is_late ? (2 * thread->backoff + 1) & BACKOFF_MAX : thread->backoff / 2;
+    if (is_late) thread->sleeps_left = thread->backoff;
+    if (!has_job) uv_sem_wait(&thread->wake);
 }
 
 /* A thread registers as idle before it reports a job, so that it gets the job that follows. */
@@ -35,7 +59,7 @@ static void *run_thread(void *data)
         if (job)
             job->work(job);
         else
-            uv_sem_wait(&thread->wake);
+            await_job(thread);
         finished = job;
     }
 }

@@ -22,6 +22,7 @@ struct myco_crew_job {
 struct myco_crew_thread {
     struct myco_crew *crew;
     pthread_t id;
+    unsigned backoff, sleeps_left; /* So many waits go without polling. */
     uv_sem_t wake; /* Posted when the thread is taken off the idle stack, and to stop it. */
 };
 

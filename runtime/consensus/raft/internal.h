@@ -386,7 +386,7 @@ struct myco_rlog {
         struct myco_timer timer;
         struct myco__rlog_told {
             uint64_t id, index, at_ms;
-            uint64_t awaited; /* the index of its latest command */
+            uint64_t awaited;           /* the index of its latest command */
         } told[MYCO__RLOG_SERVERS_MAX]; /* as leader: the commits that each was told of, and when
                                            anything was sent to it */
     } notice;

@@ -21,7 +21,9 @@ void myco__conn_dirty(struct myco__conn *conn)
 {
     struct myco_net *net = conn->net;
     if (!myco_list_empty(&conn->dirty)) return;
-    myco_list_append(&net->dirty, &conn->dirty);
+    /* A reply to a blocked thread goes before the commit notices and batches of the same turn. */
+    myco_list_append(
+        conn->state == MYCO__CONN_ANSWERING ? net->dirty.next : &net->dirty, &conn->dirty);
 }
 
 /* Tells on_drain where it is owed; its receiver may send, unlink or close. */

@@ -204,6 +204,7 @@ static const struct operation operations[] = {
     {"durable-get", get, &durable, CACHE_PORT, {0, 2.5}, 0},
     {"get-replicas=2", get, &everywhere, CACHE_PORT, {0, 30}, 0},
     {"mixed", get_or_put, &durable, DURABLE_PORT, {0, 0}, 0},
+    {"mixed-replicas=2", get_or_put, &everywhere, DURABLE_PORT, {0, 0}, 0},
     {"lock", lock_and_unlock, NULL, DURABLE_PORT, {1.25, 1.25}, 0},
     {"scan", scan, &ordered, CACHE_PORT, {1.5, 0.5}, 0},
 };
@@ -354,7 +355,7 @@ static bool measure(const struct operation *operation, int threads, bool has_goa
     double least = has_goals ? operation->goals[node_count > 1] : 0;
     double cpu_most = has_goals && node_count > 1 ? operation->cpu_goal : 0;
     bool is_met = rate[0] >= least * rate[1] && (cpu_most == 0 || cpu[0] <= cpu_most * cpu[1]);
-    printf("%-5d %-14s %7d %10.0f %8.0f %7.2f %7.1f %7.1f %6.2f", node_count, operation->name,
+    printf("%-5d %-16s %7d %10.0f %8.0f %7.2f %7.1f %7.1f %6.2f", node_count, operation->name,
         threads, rate[0], rate[1], rate[0] / rate[1], cpu[0], cpu[1], cpu[0] / cpu[1]);
     if (least > 0) printf("  %g", least);
     if (cpu_most > 0) printf(" at %g", cpu_most);

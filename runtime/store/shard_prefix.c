@@ -77,6 +77,7 @@ int myco_prefix_follow(struct myco_hypha *hypha, const struct myco_container *be
         *count = result ? myco__prefix_step(before, result, &step, bytes, *count, out) : 0;
         myco_hypha_let_go(hypha, held);
         before = held = next;
+        if (!next) break;
     }
     myco_hypha_let_go(hypha, held);
     myco_buf_free(&one);

@@ -17,7 +17,7 @@ func (b *Bucket) Count(ctx context.Context, prefix string) (int64, error) {
 }
 
 // Scan iterates over the keys that start with prefix, ordered by shard and then by key. The scan is
-// not a snapshot. It stops after yielding an error.
+// not a snapshot. It stops after yielding an error, which is [ErrMissed] if the bucket was resharded.
 func (b *Bucket) Scan(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
 	return b.ScanWith(ctx, ScanOptions{Prefix: prefix})
 }

@@ -51,8 +51,8 @@ static int unpack_into(lua_State *L)
     struct rec_batch *batch = &myco__check_record_batch(L, 3)->batch;
     lua_Integer size_max = luaL_checkinteger(L, 4);
     struct myco_err err = {0};
-    luaL_argcheck(
-        L, *unpack && !(*unpack)->is_broken, 1, "the decompressor is closed or has failed");
+    if (!*unpack || (*unpack)->is_broken)
+        return luaL_argerror(L, 1, "the decompressor is closed or has failed");
     luaL_argcheck(
         L, !batch->row_count, 3, "the output batch must be empty, but it already has records");
     luaL_argcheck(L, size_max > 0 && size_max <= INT32_MAX, 4,

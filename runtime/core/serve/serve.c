@@ -72,7 +72,9 @@ int core_serve_table(
     struct myco_core *core, uint64_t septum, uint32_t index, struct core_hypha **copy)
 {
     int rc = serve_reads(core, septum, index, copy);
-    return !rc && (*copy)->buffer.writes && !core_buffer_close(*copy) ? MYCO_EUNAVAILABLE : rc;
+    if (rc) return rc;
+    MYCO_ASSERT(*copy);
+    return (*copy)->buffer.writes && !core_buffer_close(*copy) ? MYCO_EUNAVAILABLE : 0;
 }
 
 /* What compression saves. */

@@ -21,7 +21,7 @@ static struct myco_slice base_key(struct key *key, const char *name)
 {
     struct myco_slice text = myco_str(name);
     key->bytes[0] = CORE_GROUP_KIND;
-    memcpy(key->bytes + 1, text.data, text.size);
+    if (text.size) memcpy(key->bytes + 1, text.data, text.size);
     return myco_bytes(key->bytes, 1 + text.size);
 }
 

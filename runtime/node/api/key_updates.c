@@ -51,7 +51,7 @@ static int prepare(struct changing *asked, struct myco_septum *septum,
 static int begin(struct myco_septum *septum, const struct myco_change *change,
     const struct myco_change_options *options, bool is_awaited, myco_result_cb cb, void *data)
 {
-    struct changing given;
+    struct changing given = {0};
     int rc = prepare(&given, septum, change, options);
     if (rc) return rc;
     struct changing *asked = myco_try_alloc(sizeof *asked + change->key.size + change->value.size);
@@ -86,7 +86,7 @@ static int run(struct myco_septum *septum, const struct myco_change *change,
     const struct myco_change_options *options, struct myco_value *value, uint64_t *count,
     struct myco_err *err)
 {
-    struct changing asked;
+    struct changing asked = {0};
     struct myco_changed changed;
     struct node_waiter waiter;
     int rc = node_refuse_on_loop(septum->node, err);
@@ -123,7 +123,7 @@ int myco_incr(struct myco_septum *septum, struct myco_slice key, int64_t delta, 
     struct myco_err *err)
 {
     struct myco_change change = {.kind = MYCO_CHANGE_INCR, .key = key, .delta = delta};
-    uint64_t count;
+    uint64_t count = 0;
     int rc = run(septum, &change, NULL, NULL, &count, err);
     if (rc == 0 && sum) *sum = (int64_t)count;
     return rc;
@@ -133,7 +133,7 @@ int myco_append(struct myco_septum *septum, struct myco_slice key, struct myco_s
     size_t *size, struct myco_err *err)
 {
     struct myco_change change = {.kind = MYCO_CHANGE_APPEND, .key = key, .value = value};
-    uint64_t count;
+    uint64_t count = 0;
     int rc = run(septum, &change, NULL, NULL, &count, err);
     if (rc == 0 && size) *size = (size_t)count;
     return rc;

@@ -2,6 +2,7 @@
  * overtakes an asynchronous one, or that a watch or a limit misses; a suspended caller that holds up
  * the node; an increment that is lost when a node leaves; a replica that answers with an old value. */
 #include <limits.h>
+#include <poll.h>
 #include <signal.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -278,8 +279,7 @@ static void suspend(int signal)
 {
     (void)signal;
     __atomic_store_n(&suspended, 1, __ATOMIC_SEQ_CST);
-    while (__atomic_load_n(&suspended, __ATOMIC_SEQ_CST))
-        nanosleep(&(struct timespec){.tv_nsec = 100000}, NULL);
+    while (__atomic_load_n(&suspended, __ATOMIC_SEQ_CST)) poll(NULL, 0, 1);
 }
 
 static void test_suspended_caller(struct myco *node)

@@ -63,7 +63,7 @@ static double put(struct cache *cache, uint32_t count, bool is_new, bool is_batc
 static void compare(
     struct cache caches[2], int rounds, const char *what, bool is_new, bool is_batched)
 {
-    double plain[ROUNDS_MAX], extra[ROUNDS_MAX];
+    double plain[ROUNDS_MAX] = {0}, extra[ROUNDS_MAX] = {0};
     uint32_t count = (is_batched ? 20 : 2) * BATCH;
     char text[100];
     for (int round = 0; round < rounds; round++) {

@@ -21,7 +21,6 @@ static bool take(struct myco_reader *in, const char *token)
     return true;
 }
 
-/* Accepts only printable ASCII, so that an error can quote a name in a status line. */
 /* Returns 0 unless the escape stands for an ASCII character. Go writes ">" as \u003e. */
 static uint8_t read_escape(struct myco_reader *in)
 {
@@ -34,6 +33,7 @@ static uint8_t read_escape(struct myco_reader *in)
     return code < 128 ? (uint8_t)code : 0;
 }
 
+/* Accepts only printable ASCII, so that an error can quote a name in a status line. */
 static bool read_text(struct myco_reader *in, char *text, size_t capacity)
 {
     size_t size = 0;

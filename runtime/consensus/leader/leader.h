@@ -35,7 +35,7 @@ struct myco_council_options {
     /* Until then, replicas may hold read leases that this node granted before it restarted. */
     uint64_t inherited_leases_end_ms;
     unsigned calm_ms; /* a voter that lives gives its vote up when the same others have been
-                                 wanted for so long; 0: 5,000 */
+                         wanted for so long; 0: 5,000 */
     /* What a peer announced in the handshake, in that generation; 0: not known. NULL: never. */
     uint64_t (*peer_features)(uint64_t node, uint64_t generation, void *data);
     void *data;

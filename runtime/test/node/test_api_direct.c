@@ -413,13 +413,24 @@ static void test_few_descriptors(struct myco *nodes[])
         highest - lowest);
 }
 
+struct write_goal {
+    struct myco *node;
+    uint64_t count;
+};
+
+static bool has_written_directly(void *data)
+{
+    const struct write_goal *goal = data;
+    return direct_writes(goal->node) >= goal->count;
+}
+
 static void test_leaving(struct myco *nodes[])
 {
     struct counter counters[THREADS];
     for (unsigned i = 0; i < THREADS; i++)
         start_counting(&counters[i], kit_septum(nodes[i % 2], "counters", "hyphae=12"));
-    for (uint64_t before = direct_writes(nodes[0]); direct_writes(nodes[0]) < before + 2000;)
-        nanosleep(&(struct timespec){.tv_nsec = 5000000}, NULL);
+    struct write_goal goal = {nodes[0], direct_writes(nodes[0]) + 2000};
+    ok(kit_poll(has_written_directly, &goal, KIT_WAIT_MS), "threads write directly");
     myco_close(nodes[2]);
     is_int(stop_counting(counters, THREADS), 0, "no increment fails or is lost when a node leaves");
 }

@@ -21,7 +21,7 @@ static uint64_t last_version;
 
 static struct myco_slice key_of(unsigned number)
 {
-    return myco_bytes("abcde" + number, 1);
+    return myco_bytes(&"abcde"[number], 1);
 }
 
 static uint64_t latest(struct myco_slice key)

@@ -127,7 +127,10 @@
         "Stores streams in segment files, and transfers shards of any size in bounded memory")     \
     X(DIRECT_ACCESS, 15, 1, "direct_access",                                                       \
         "Adds linearizable reads on replicas, requests that application threads send on their "    \
-        "own connections, and scans by range")
+        "own connections, and scans by range")                                                     \
+    X(OUTBOX, 17, 1, "outbox",                                                                     \
+        "Lets transactions publish messages and push jobs, and lets shards forget the fencing "    \
+        "tokens of released locks")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

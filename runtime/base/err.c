@@ -40,7 +40,7 @@ const char *myco_errname(int code)
     }
 }
 
-int myco_complain(const struct myco_err *err)
+int myco_perror(const struct myco_err *err)
 {
     static const struct myco_err unknown = {
         MYCO_EUNKNOWN, "a Mycorrizal function failed, and no error details are available"};
@@ -75,9 +75,11 @@ struct myco_err *myco_err_said(void)
     return &said;
 }
 
-const char *myco_why(int code)
+const struct myco_err *myco_last_error(int code)
 {
-    return said.code == code && said.message[0] != '\0' ? said.message : myco_strerror(code);
+    if (said.code != code || said.message[0] == '\0')
+        myco_err(&said, code, "%s", myco_strerror(code));
+    return &said;
 }
 
 #define GIVEN_MAX 4096 /* no struct of options is larger: it is no size */

@@ -11,8 +11,8 @@
 int myco_err(struct myco_err *err, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* For calls that have no `struct myco_err`: what they put here the program gets by myco_why(). Of
- * this thread. */
+/* For calls that have no `struct myco_err`: what they put here the program gets by
+ * myco_last_error(). Of this thread. */
 struct myco_err *myco_err_said(void);
 
 /* Options that a program gave: a struct that begins with its size. Fills `options`, which has

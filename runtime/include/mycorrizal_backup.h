@@ -14,10 +14,10 @@ extern "C" {
 /* Flag for myco_accept_loss_async(): accept the loss even if the nodes that hold the data are only
  * unreachable and might return. You do not need this flag for a shard that has durability level
  * `object` and a backup, because the backup has all its acknowledged writes. */
-#define MYCO_LOSS_AWAY 1u
+#define MYCO_LOSS_UNREACHABLE 1u
 
 /* Flag for myco_accept_loss_async(): only report what would happen (a dry run). */
-#define MYCO_LOSS_LOOK 2u
+#define MYCO_LOSS_DRY_RUN 2u
 
 /* Flag for myco_accept_loss_async(): ignore the backup in the object store. With this flag, shards
  * that are still waiting to be loaded from the backup start empty. */
@@ -30,14 +30,14 @@ extern "C" {
  * higher version numbers than it used before, so a new write never gets the same version as a lost
  * write.
  *
- * The array `hyphae` lists the shards of `septum` by number. `count` is its length, at most 512. If
- * `hyphae` is NULL, the call selects all lost shards, up to 512 per call. `reason` is a string of
+ * The array `shards` lists the shards of `septum` by number. `count` is its length, at most 512. If
+ * `shards` is NULL, the call selects all lost shards, up to 512 per call. `reason` is a string of
  * at most 127 bytes, or NULL. The `reason` that you pass appears in the log and in the events of
  * all nodes.
  *
  * `result->value` is a MessagePack array with one report per shard. A report has these fields:
  *
- * - `septum`, `hypha` and `epoch`: the septum's name, the shard's number, and the shard's epoch
+ * - `septum`, `shard` and `epoch`: the septum's name, the shard's number, and the shard's epoch
  *   before the call. A shard's epoch increases when it gets a new primary.
  * - `in_sync`: the nodes that held the shard's in-sync replicas, each with its name (`node`) and
  *   `state` (alive, dead, left, removed or replaced).
@@ -54,7 +54,7 @@ extern "C" {
  *   request was rejected.
  *
  * Fails with MYCO_EBUSY if a node that holds an in-sync replica of the shard is alive. Unless
- * MYCO_LOSS_AWAY is set, the call also fails with MYCO_EBUSY if a node that holds an in-sync
+ * MYCO_LOSS_UNREACHABLE is set, the call also fails with MYCO_EBUSY if a node that holds an in-sync
  * replica might come back online. Even if the call fails with MYCO_EBUSY, `result->value` contains
  * the report of each shard. Fails with MYCO_ENOTFOUND if the septum does not exist, and with
  * MYCO_ECONFLICT if a lost node came back online during the call. Fails with MYCO_EUNAVAILABLE if
@@ -62,9 +62,16 @@ extern "C" {
  * cluster member runs a version that is too old to support this operation. If `timeout_ms` is 0,
  * the node's default timeout applies. May be called from any thread. The callback runs once on the
  * event-loop thread, unless the call itself returns an error. */
-MYCO_API int myco_accept_loss_async(struct myco *node, const char *septum, const uint32_t *hyphae,
+MYCO_API int myco_accept_loss_async(struct myco *node, const char *septum, const uint32_t *shards,
     unsigned count, unsigned flags, const char *reason, unsigned timeout_ms, myco_result_cb cb,
     void *data);
+
+/* Blocking form of myco_accept_loss_async(). If `reports` is not NULL, it receives the array,
+ * even if the call fails with MYCO_EBUSY. The caller must release it with myco_value_release()
+ * in every case. */
+MYCO_API int myco_accept_loss(struct myco *node, const char *septum, const uint32_t *shards,
+    unsigned count, unsigned flags, const char *reason, unsigned timeout_ms,
+    struct myco_value *reports, struct myco_err *err);
 
 /* Makes the whole cluster use the object store that this node is configured with, and claims that
  * store for this cluster. After the claim, no other cluster can write to the store, and all nodes
@@ -83,6 +90,9 @@ MYCO_API int myco_accept_loss_async(struct myco *node, const char *septum, const
 MYCO_API int myco_store_claim_async(
     struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data);
 
+/* Blocking form of myco_store_claim_async(). */
+MYCO_API int myco_store_claim(struct myco *node, unsigned timeout_ms, struct myco_err *err);
+
 /* Detaches the cluster from its object store. Until the next call of myco_store_claim_async(), the
  * cluster also admits nodes that are configured with a different object store, or with none. Fails
  * with MYCO_EVERSION if any cluster member runs a version that is too old to support this
@@ -91,6 +101,9 @@ MYCO_API int myco_store_claim_async(
  * error. */
 MYCO_API int myco_store_release_async(
     struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Blocking form of myco_store_release_async(). */
+MYCO_API int myco_store_release(struct myco *node, unsigned timeout_ms, struct myco_err *err);
 
 /* Flag for myco_restore_septum_async(): delete an existing septum that has the target name. */
 #define MYCO_RESTORE_REPLACE 1u
@@ -107,6 +120,10 @@ MYCO_API int myco_store_release_async(
  * itself returns an error. */
 MYCO_API int myco_restore_septum_async(struct myco *node, const char *manifest, const char *septum,
     const char *name, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Blocking form of myco_restore_septum_async(). */
+MYCO_API int myco_restore_septum(struct myco *node, const char *manifest, const char *septum,
+    const char *name, unsigned flags, unsigned timeout_ms, struct myco_err *err);
 
 /* Mode of myco_backup_async(): upload all data again, and encrypt all objects with the current key.
  */
@@ -125,7 +142,7 @@ MYCO_API int myco_restore_septum_async(struct myco *node, const char *manifest, 
  * has confirmed that the objects exist. `result->value` is a MessagePack map with these fields:
  *
  * - `time_ms`: the time at which the backup was written.
- * - `hyphae`, `objects` and `bytes`: the number of shards and objects in the backup, and its size.
+ * - `shards`, `objects` and `bytes`: the number of shards and objects in the backup, and its size.
  * - `reencrypted`: the number of older objects that a full backup re-encrypted with the current
  *   key.
  * - `unreadable`: the number of older objects that a full backup could not read to re-encrypt them.
@@ -141,6 +158,11 @@ MYCO_API int myco_restore_septum_async(struct myco *node, const char *manifest, 
  * runs once on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_backup_async(
     struct myco *node, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Blocking form of myco_backup_async(). If `summary` is not NULL, it receives the map, and the
+ * caller must release it with myco_value_release(). */
+MYCO_API int myco_backup(struct myco *node, unsigned flags, unsigned timeout_ms,
+    struct myco_value *summary, struct myco_err *err);
 
 #ifdef __cplusplus
 }

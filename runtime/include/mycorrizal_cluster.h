@@ -26,8 +26,12 @@ extern "C" {
  * MYCO_EBUSY if you try to remove the key that is used for encryption. Fails with MYCO_EVERSION if
  * any cluster member runs a version that is too old to support this operation. May be called from
  * any thread. */
-MYCO_API int myco_keys_change(
+MYCO_API int myco_gossip_keys_change(
     struct myco *node, const char *verb, const char *key, struct myco_err *err);
+
+/* Asynchronous form of myco_gossip_keys_change(). */
+MYCO_API int myco_gossip_keys_change_async(
+    struct myco *node, const char *verb, const char *key, myco_result_cb cb, void *data);
 
 /* ── Cluster events ──────────────────────────────────────────────────────────────────────────── */
 
@@ -52,9 +56,9 @@ struct myco_event {
 /* Receives an event on the event-loop thread. `event` is valid until the callback returns. */
 typedef void (*myco_event_cb)(const struct myco_event *event, void *data);
 
-/* An opaque handle for a subscription to cluster events. It is freed by myco_unfollow(), or when
- * the node closes. */
-struct myco_follower;
+/* An opaque handle for a subscription to cluster events. It is freed by myco_unwatch_events(), or
+ * when the node closes. */
+struct myco_event_watch;
 
 /* Calls `cb` for each event in order, starting at sequence number `from`. To start with the oldest
  * retained event, pass 0. To receive only new events, pass UINT64_MAX. A gap in the sequence
@@ -63,13 +67,14 @@ struct myco_follower;
  *
  * Fails with MYCO_EFULL if the node already has 256 subscriptions to cluster events. May be called
  * from any thread. */
-MYCO_API int myco_follow(struct myco *node, uint64_t from, myco_event_cb cb, void *data,
-    struct myco_follower **follower, struct myco_err *err);
+MYCO_API int myco_watch_events(struct myco *node, uint64_t from, myco_event_cb cb, void *data,
+    struct myco_event_watch **follower, struct myco_err *err);
 
 /* Ends a subscription to cluster events, and frees its handle. After this call, none of the
  * handle's callbacks will start. If you pass a `done` callback, it runs on the calling thread
  * before this function returns. A NULL handle is ignored. May be called from any thread. */
-MYCO_API void myco_unfollow(struct myco_follower *follower, void (*done)(void *data), void *data);
+MYCO_API void myco_unwatch_events(
+    struct myco_event_watch *follower, void (*done)(void *data), void *data);
 
 /* ── Policies ────────────────────────────────────────────────────────────────────────────────── */
 
@@ -85,6 +90,12 @@ MYCO_API int myco_policy_apply_async(struct myco *node, const char *kind, const 
     struct myco_slice source, const char *author, unsigned timeout_ms, myco_result_cb cb,
     void *data);
 
+/* Blocking form of myco_policy_apply_async(). If `version` is not NULL, it receives the policy's
+ * new version. */
+MYCO_API int myco_policy_apply(struct myco *node, const char *kind, const char *name,
+    struct myco_slice source, const char *author, unsigned timeout_ms, uint64_t *version,
+    struct myco_err *err);
+
 /* Rolls back the policy of the given `kind`, so that its previous version is active again. Each
  * further call goes back one more version, until the built-in policy is active. The restored policy
  * gets a new version number, which is returned in `result->version`.
@@ -94,6 +105,11 @@ MYCO_API int myco_policy_apply_async(struct myco *node, const char *kind, const 
  * event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_policy_rollback_async(struct myco *node, const char *kind, const char *author,
     unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Blocking form of myco_policy_rollback_async(). If `version` is not NULL, it receives the
+ * policy's new version. */
+MYCO_API int myco_policy_rollback(struct myco *node, const char *kind, const char *author,
+    unsigned timeout_ms, uint64_t *version, struct myco_err *err);
 
 /* A special value for the version fields of `struct myco_policy_options`. It denotes the built-in
  * policy. */
@@ -131,12 +147,24 @@ MYCO_API int myco_policy_apply_with_async(struct myco *node, const char *kind, c
     struct myco_slice source, const struct myco_policy_options *options, unsigned timeout_ms,
     myco_result_cb cb, void *data);
 
+/* Blocking form of myco_policy_apply_with_async(). If `version` is not NULL, it receives the
+ * policy's new version. */
+MYCO_API int myco_policy_apply_with(struct myco *node, const char *kind, const char *name,
+    struct myco_slice source, const struct myco_policy_options *options, unsigned timeout_ms,
+    uint64_t *version, struct myco_err *err);
+
 /* Like myco_policy_rollback_async(), with options. `options` may be NULL. Fails with MYCO_ENOTFOUND
  * if the requested version is no longer retained. Fails with MYCO_EVERSION if any cluster member
  * runs a version that is too old to support this operation. May be called from any thread. The
  * callback runs once on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_policy_rollback_with_async(struct myco *node, const char *kind,
     const struct myco_policy_options *options, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Blocking form of myco_policy_rollback_with_async(). If `version` is not NULL, it receives the
+ * policy's new version. */
+MYCO_API int myco_policy_rollback_with(struct myco *node, const char *kind,
+    const struct myco_policy_options *options, unsigned timeout_ms, uint64_t *version,
+    struct myco_err *err);
 
 /* ── Consensus and membership ────────────────────────────────────────────────────────────────── */
 
@@ -156,8 +184,8 @@ MYCO_API int myco_sync(struct myco *node, unsigned timeout_ms, struct myco_err *
  * event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_sync_async(struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Flag for myco_remove_async(): remove the member even if it is running or has the last replica of
- * durable data. */
+/* Flag for myco_remove_member_async(): remove the member even if it is running or has the last
+ * replica of durable data. */
 #define MYCO_REMOVE_FORCE 1u
 
 /* Removes a node from the cluster permanently. `member` is the node's name, or its ID as 16
@@ -172,8 +200,12 @@ MYCO_API int myco_sync_async(struct myco *node, unsigned timeout_ms, myco_result
  * you must call this function on the Raft leader, or it fails with MYCO_ENOTLEADER. If `timeout_ms`
  * is 0, the node's default timeout applies. May be called from any thread. The callback runs once
  * on the event-loop thread, unless the call itself returns an error. */
-MYCO_API int myco_remove_async(struct myco *node, const char *member, unsigned flags,
+MYCO_API int myco_remove_member_async(struct myco *node, const char *member, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Blocking form of myco_remove_member_async(). */
+MYCO_API int myco_remove_member(struct myco *node, const char *member, unsigned flags,
+    unsigned timeout_ms, struct myco_err *err);
 
 /* Flag for myco_drain_async(): cancel the drain, so that the member can hold data and vote
  * again. */
@@ -194,6 +226,10 @@ MYCO_API int myco_remove_async(struct myco *node, const char *member, unsigned f
 MYCO_API int myco_drain_async(struct myco *node, const char *member, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
+/* Blocking form of myco_drain_async(). If `id` is not NULL, it receives the member's ID. */
+MYCO_API int myco_drain(struct myco *node, const char *member, unsigned flags, unsigned timeout_ms,
+    uint64_t *id, struct myco_err *err);
+
 /* Sets the minimum duration of node leases for the whole cluster, from 50 to 60,000 ms. If
  * round-trip times are too long for this duration, the cluster uses a longer lease. On success,
  * `result->version` is the duration in effect, in milliseconds.
@@ -205,6 +241,11 @@ MYCO_API int myco_drain_async(struct myco *node, const char *member, unsigned fl
 MYCO_API int myco_set_lease_async(
     struct myco *node, unsigned lease_ms, unsigned timeout_ms, myco_result_cb cb, void *data);
 
+/* Blocking form of myco_set_lease_async(). If `effective_ms` is not NULL, it receives the
+ * duration in effect. */
+MYCO_API int myco_set_lease(struct myco *node, unsigned lease_ms, unsigned timeout_ms,
+    uint64_t *effective_ms, struct myco_err *err);
+
 /* ── Tracing an operation ────────────────────────────────────────────────────────────────────── */
 
 /* Flag for myco_trace_async(): trace a read instead of a write. */
@@ -214,7 +255,7 @@ MYCO_API int myco_set_lease_async(
  * delivers no message. `result->value` is a MessagePack document.
  *
  * If `septum` is not NULL, the call traces a write of `key`. The document gives the `septum`, its
- * durability `level`, the key's shard (`hypha`), and the shard's `primary` and `in_sync` replicas.
+ * durability `level`, the key's `shard`, and the shard's `primary` and `in_sync` replicas.
  * `steps` is an array that gives each step's name (`step`), `node` and time (`at_ns`). A write
  * starts with the steps "asked" (the call began), "sent" (the write was sent to the primary),
  * "taken" (the primary received it) and "logged" (the primary added it to its log). The later steps
@@ -246,6 +287,11 @@ MYCO_API int myco_set_lease_async(
 MYCO_API int myco_trace_async(struct myco *node, const char *septum, struct myco_slice key,
     unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
 
+/* Blocking form of myco_trace_async(). If `trace` is not NULL, it receives the document, and the
+ * caller must release it with myco_value_release(). */
+MYCO_API int myco_trace(struct myco *node, const char *septum, struct myco_slice key,
+    unsigned flags, unsigned timeout_ms, struct myco_value *trace, struct myco_err *err);
+
 /* ── Host functions ──────────────────────────────────────────────────────────────────────────── */
 
 /* An opaque handle for the return value of a host function. The handle is valid until the host
@@ -266,19 +312,6 @@ MYCO_API int myco_expose(struct myco *node, const char *name, myco_function_cb c
 /* Sets the return value of a host function to one MessagePack value, which is copied. Call it only
  * inside the host function. Fails with MYCO_ENOMEM if memory is exhausted. */
 MYCO_API int myco_reply_set(struct myco_reply *reply, struct myco_slice msgpack);
-
-/* Calls the host function `name` with a MessagePack array of arguments. The caller must release
- * `*value` with myco_value_release().
- *
- * Returns the function's error code, or MYCO_ENOTFOUND if there is no such function. Call this
- * function only on the event-loop thread. On any other thread, the call fails with MYCO_EINVAL. */
-MYCO_API int myco_call(struct myco *node, const char *name, struct myco_slice arguments,
-    struct myco_value *value, struct myco_err *err);
-
-/* Calls `cb` with the name of each host function, newest first. All calls of `cb` happen before
- * myco_functions() returns. Call myco_functions() only on the event-loop thread. */
-MYCO_API void myco_functions(
-    struct myco *node, void (*cb)(const char *name, void *data), void *data);
 
 #ifdef __cplusplus
 }

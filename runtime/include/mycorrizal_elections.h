@@ -16,7 +16,7 @@ extern "C" {
 struct myco_election;
 
 /* The state of an election, as one candidate sees it. */
-struct myco_duty {
+struct myco_election_state {
     /* Name of the election. */
     const char *name;
     /* True if this node is the leader now. */
@@ -29,8 +29,8 @@ struct myco_duty {
 };
 
 /* Called on the event-loop thread when this node becomes the leader or stops being the leader, or
- * when the leader changes. `duty` is valid until the callback returns. */
-typedef void (*myco_duty_cb)(const struct myco_duty *duty, void *data);
+ * when the leader changes. `state` is valid until the callback returns. */
+typedef void (*myco_election_cb)(const struct myco_election_state *state, void *data);
 
 /* Makes this node a candidate in the election `name`, until myco_resign() is called or the node
  * closes. The function does not wait for the outcome. `cb` always runs when the node gains or loses
@@ -39,7 +39,7 @@ typedef void (*myco_duty_cb)(const struct myco_duty *duty, void *data);
  *
  * Fails with MYCO_EINVAL unless `name` has 1 to 63 printable characters without spaces. May be
  * called from any thread. */
-MYCO_API int myco_campaign(struct myco *node, const char *name, myco_duty_cb cb, void *data,
+MYCO_API int myco_campaign(struct myco *node, const char *name, myco_election_cb cb, void *data,
     struct myco_election **election, struct myco_err *err);
 
 /* Options for myco_campaign_with(). */
@@ -71,7 +71,7 @@ struct myco_campaign_options {
  * Fails with MYCO_EINVAL if the name, the labels or `options->size` are invalid. May be called from
  * any thread. */
 MYCO_API int myco_campaign_with(struct myco *node, const char *name,
-    const struct myco_campaign_options *options, myco_duty_cb cb, void *data,
+    const struct myco_campaign_options *options, myco_election_cb cb, void *data,
     struct myco_election **election, struct myco_err *err);
 
 /* Withdraws the candidacy and frees the handle. If this node is the leader, it gives up the
@@ -89,7 +89,11 @@ MYCO_API void myco_resign(struct myco_election *election, void (*done)(void *dat
  * the leader. Fails with MYCO_ENOTFOUND if there is no such member or no other voter, MYCO_EINVAL
  * if the member is not a voter, and MYCO_EBUSY if a transfer is in progress. May be called from any
  * thread. */
-MYCO_API int myco_lead_transfer(struct myco *node, const char *to, struct myco_err *err);
+MYCO_API int myco_transfer_raft_leader(struct myco *node, const char *to, struct myco_err *err);
+
+/* Asynchronous form of myco_transfer_raft_leader(). */
+MYCO_API int myco_transfer_raft_leader_async(
+    struct myco *node, const char *to, myco_result_cb cb, void *data);
 
 /* A change of leadership, as reported to an observer. */
 struct myco_leadership {
@@ -132,8 +136,12 @@ MYCO_API void myco_unobserve(struct myco_observer *observer, void (*done)(void *
  * Fails with MYCO_ENOTFOUND if the election has no leader, or if `to` is not a candidate. If
  * `timeout_ms` is 0, the node's default timeout applies. May be called from any thread. The
  * callback runs once on the event-loop thread, unless the call itself returns an error. */
-MYCO_API int myco_transfer_async(struct myco *node, const char *name, const char *to,
+MYCO_API int myco_transfer_leader_async(struct myco *node, const char *name, const char *to,
     unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Blocking form of myco_transfer_leader_async(). */
+MYCO_API int myco_transfer_leader(
+    struct myco *node, const char *name, const char *to, unsigned timeout_ms, struct myco_err *err);
 
 #ifdef __cplusplus
 }

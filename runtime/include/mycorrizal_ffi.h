@@ -27,8 +27,9 @@ MYCO_API void myco_access_change_init(struct myco_access_change *options, size_t
 /* Function form of MYCO_LOADER_OPTIONS_INIT. See myco_options_init(). */
 MYCO_API void myco_loader_options_init(struct myco_loader_options *options, size_t size);
 
-/* Function form of MYCO_BEHIND_OPTIONS_INIT. See myco_options_init(). */
-MYCO_API void myco_behind_options_init(struct myco_behind_options *options, size_t size);
+/* Function form of MYCO_WRITE_BEHIND_OPTIONS_INIT. See myco_options_init(). */
+MYCO_API void myco_write_behind_options_init(
+    struct myco_write_behind_options *options, size_t size);
 
 /* Function form of MYCO_READ_OPTIONS_INIT. See myco_options_init(). */
 MYCO_API void myco_read_options_init(struct myco_read_options *options, size_t size);
@@ -51,8 +52,8 @@ MYCO_API void myco_publish_options_init(struct myco_publish_options *options, si
 /* Function form of MYCO_GATHER_OPTIONS_INIT. See myco_options_init(). */
 MYCO_API void myco_gather_options_init(struct myco_gather_options *options, size_t size);
 
-/* Function form of MYCO_LATER_INIT. See myco_options_init(). */
-MYCO_API void myco_later_init(struct myco_later *options, size_t size);
+/* Function form of MYCO_SCHEDULE_INIT. See myco_options_init(). */
+MYCO_API void myco_schedule_init(struct myco_schedule *options, size_t size);
 
 /* Function form of MYCO_LOCKING_OPTIONS_INIT. See myco_options_init(). */
 MYCO_API void myco_locking_options_init(struct myco_locking_options *options, size_t size);
@@ -109,8 +110,8 @@ MYCO_API struct myco_slice myco_slice_from_str(const char *text);
 MYCO_API unsigned myco_redis_database(unsigned number);
 
 /* Looks up a numeric macro, enum constant or error code of the public headers by its name, such as
- * "MYCO_KEY_SIZE_MAX", "MYCO_LATER_PUSH" or "MYCO_ETIMEDOUT". Returns false if the name is unknown.
- * A constant that equals UINT64_MAX is stored as -1: cast it to uint64_t. */
+ * "MYCO_KEY_SIZE_MAX", "MYCO_SCHEDULE_PUSH" or "MYCO_ETIMEDOUT". Returns false if the name is
+ * unknown. A constant that equals UINT64_MAX is stored as -1: cast it to uint64_t. */
 MYCO_API bool myco_constant(const char *name, int64_t *value);
 
 #ifdef __cplusplus

@@ -22,18 +22,18 @@ extern "C" {
 #define MYCO_REDIS_ATOMIC 4u
 
 /* Flag for myco_redis(): reject PUBLISH, also inside scripts. */
-#define MYCO_REDIS_MUTE 8u
+#define MYCO_REDIS_NO_PUBLISH 8u
 
 /* Flag for myco_redis(): reply before the call returns, if the commands can be committed without
  * waiting for a disk or another node. Do not set this flag when you call myco_redis() from one of
- * the node's callbacks. Do not set MYCO_REDIS_PROMPT if you will call myco_redis() again in the
+ * the node's callbacks. Do not set MYCO_REDIS_INLINE if you will call myco_redis() again in the
  * same event-loop iteration. */
-#define MYCO_REDIS_PROMPT 16u
+#define MYCO_REDIS_INLINE 16u
 
 /* Flag for myco_redis(): allow replies that are larger than 12 MiB. For a reply that is larger than
  * 12 MiB, `result->value` is `@ID\r\n`, where ID is a decimal number. Use this ID with
  * MYCO_REDIS_FETCH to read the reply in pieces. */
-#define MYCO_REDIS_PIECES 32u
+#define MYCO_REDIS_CHUNKED 32u
 
 /* Flag for myco_redis(), together with MYCO_REDIS_READS: fetch the next piece of a large reply.
  * `commands` contains the reply's ID and an offset, as two little-endian 64-bit numbers.
@@ -57,7 +57,7 @@ extern "C" {
  * myco_redis_swap(). */
 #define MYCO_REDIS_BY_NAME (1u << 29)
 
-/* Runs RESP-encoded Redis commands in order on the primary of a single-shard septum (hyphae=1).
+/* Runs RESP-encoded Redis commands in order on the primary of a single-shard septum (shards=1).
  * `result->value` contains the RESP replies. `result->count` is the number of bytes at the start of
  * `commands` that were processed. Commands after the first `result->count` bytes did not run, so
  * submit them again. If `timeout_ms` is 0, the node's default timeout applies.
@@ -94,16 +94,16 @@ MYCO_API bool myco_redis_swapped(const struct myco_septum *septum);
 MYCO_API size_t myco_redis_peek(struct myco_septum *septum, const struct myco_slice *keys,
     size_t count, struct myco_slice *values);
 
-/* This node's view of where a single-shard septum (hyphae=1) is stored. */
-struct myco_redis_place {
+/* This node's view of where a single-shard septum (shards=1) is stored. */
+struct myco_redis_placement {
     uint64_t primary;  /* ID of the primary's node, or 0 if no primary is reachable. */
     unsigned replicas; /* Number of replicas that receive each write before it is acknowledged. */
 };
 
-/* Returns the primary and the replica count of a single-shard septum (hyphae=1). Call it on the
+/* Returns the primary and the replica count of a single-shard septum (shards=1). Call it on the
  * event-loop thread. If you call it on another thread, or if the septum was deleted, all fields of
  * the result are 0. */
-MYCO_API struct myco_redis_place myco_redis_place(struct myco_septum *septum);
+MYCO_API struct myco_redis_placement myco_redis_placement(struct myco_septum *septum);
 
 /* Returns how many Redis clients of all connected nodes would receive a PUBLISH on `channel`, or an
  * SPUBLISH if `is_shard` is true. Call it on the event-loop thread. On another thread, it returns

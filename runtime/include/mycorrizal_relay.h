@@ -16,7 +16,7 @@ extern "C" {
 /* Returns the name of the stream that stores messages on `subject`, or NULL if there is none. The
  * string is valid until the next event-loop iteration. Call this function only on the event-loop
  * thread. */
-MYCO_API const char *myco_stream_keeper(struct myco *node, struct myco_slice subject);
+MYCO_API const char *myco_stream_for_subject(struct myco *node, struct myco_slice subject);
 
 /* Appends a message to the stream that stores messages on its subject, and then delivers the
  * message to subscribers. The call copies the fields `subject`, `data`, `reply`, `id` and `headers`
@@ -28,20 +28,20 @@ MYCO_API const char *myco_stream_keeper(struct myco *node, struct myco_slice sub
  * non-empty `result->value` means that the message was a duplicate: the stream already had a
  * message with this ID. Fails with MYCO_ENOTFOUND if no stream stores messages on the subject. Call
  * this function only on the event-loop thread. */
-MYCO_API int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if_next,
-    myco_result_cb cb, void *data, struct myco_err *err);
+MYCO_API int myco_stream_relay_publish(struct myco *node, const struct myco_msg *msg,
+    uint64_t if_next, myco_result_cb cb, void *data, struct myco_err *err);
 
-/* The same as myco_publish_kept(), with the options `if_next`, `if_subject`, `if_subject_last`,
- * `if_last_id`, `rollup` and `ttl_ms`. The other options are ignored, and `options` may be NULL. If
- * `stored_subject` is not NULL, the stream stores the message under that subject. Subscribers
- * receive the original message, even if the stream rejects it. */
-MYCO_API int myco_publish_kept_with(struct myco *node, const struct myco_msg *msg,
+/* The same as myco_stream_relay_publish(), with the options `if_next`, `if_subject`,
+ * `if_subject_last`, `if_last_id`, `rollup` and `ttl_ms`. The other options are ignored, and
+ * `options` may be NULL. If `stored_subject` is not NULL, the stream stores the message under that
+ * subject. Subscribers receive the original message, even if the stream rejects it. */
+MYCO_API int myco_stream_relay_publish_with(struct myco *node, const struct myco_msg *msg,
     const char *stored_subject, const struct myco_stream_publish_options *options,
     myco_result_cb cb, void *data, struct myco_err *err);
 
 /* One message for myco_stream_relay_batch(). */
 struct myco_relay_message {
-    /* The message, as for myco_publish_kept(). */
+    /* The message, as for myco_stream_relay_publish(). */
     struct myco_msg msg;
     /* The subject under which the stream stores the message, or NULL for its own. */
     const char *stored_subject;
@@ -82,52 +82,70 @@ MYCO_API int myco_stream_relay_bind(struct myco *node, const char *name, const c
  * thread. */
 MYCO_API const char *myco_stream_relay_settings(struct myco *node, struct myco_slice subject);
 
-/* How myco_stream_settle_async() acknowledges a message. */
-enum myco_verdict {
-    MYCO_VERDICT_ACK,      /* The message was processed, as with myco_ack(). */
-    MYCO_VERDICT_NACK,     /* Processing failed, as with myco_nack(). */
-    MYCO_VERDICT_WORKING,  /* Processing needs more time, as with myco_working(). */
-    MYCO_VERDICT_PUT_BACK, /* Processing has not started, as with myco_put_back(). */
+/* How myco_stream_ack_async() acknowledges a message. */
+enum myco_ack_kind {
+    MYCO_ACK_POSITIVE, /* The message was processed, as with myco_ack(). */
+    MYCO_ACK_NEGATIVE, /* Processing failed, as with myco_nack(). */
+    MYCO_ACK_EXTEND,   /* Processing needs more time, as with myco_extend_ack(). */
+    MYCO_ACK_REQUEUE,  /* Processing has not started, as with myco_requeue(). */
 };
 
 /* Acknowledges a message of the consumer group `group`, regardless of which member received it.
- * `after_ms` is the retry delay for MYCO_VERDICT_NACK. The call completes when the acknowledgement
+ * `after_ms` is the retry delay for MYCO_ACK_NEGATIVE. The call completes when the acknowledgement
  * is committed. Fails with MYCO_ENOTFOUND if the group does not exist. If `timeout_ms` is 0, the
  * node's default timeout applies. May be called from any thread. The callback runs once on the
  * event-loop thread, unless the call itself returns an error. */
-MYCO_API int myco_stream_settle_async(struct myco_stream *stream, const char *group,
-    const struct myco_position *position, enum myco_verdict verdict, unsigned after_ms,
+MYCO_API int myco_stream_ack_async(struct myco_stream *stream, const char *group,
+    const struct myco_position *position, enum myco_ack_kind verdict, unsigned after_ms,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* One acknowledgement for myco_stream_settle_many_async(). */
-struct myco_settlement {
-    uint64_t offset;           /* The offset of the message. */
-    enum myco_verdict verdict; /* What became of the message. */
-    unsigned after_ms;         /* The retry delay for MYCO_VERDICT_NACK. */
+/* Blocking form of myco_stream_ack_async(). */
+MYCO_API int myco_stream_ack(struct myco_stream *stream, const char *group,
+    const struct myco_position *position, enum myco_ack_kind verdict, unsigned after_ms,
+    unsigned timeout_ms, struct myco_err *err);
+
+/* One acknowledgement for myco_stream_ack_many_async(). */
+struct myco_acknowledgement {
+    uint64_t offset;            /* The offset of the message. */
+    enum myco_ack_kind verdict; /* What became of the message. */
+    unsigned after_ms;          /* The retry delay for MYCO_ACK_NEGATIVE. */
 };
 
-/* Like myco_stream_settle_async(), but for 1 to 1,024 messages of one partition. `items` is copied,
+/* Like myco_stream_ack_async(), but for 1 to 1,024 messages of one partition. `items` is copied,
  * and is applied in order. If `timeout_ms` is 0, the node's default timeout applies. May be called
  * from any thread. The callback runs once on the event-loop thread, unless the call itself returns
  * an error. */
-MYCO_API int myco_stream_settle_many_async(struct myco_stream *stream, const char *group,
-    uint32_t partition, const struct myco_settlement *items, size_t count, unsigned timeout_ms,
+MYCO_API int myco_stream_ack_many_async(struct myco_stream *stream, const char *group,
+    uint32_t partition, const struct myco_acknowledgement *items, size_t count, unsigned timeout_ms,
     myco_result_cb cb, void *data);
+
+/* Blocking form of myco_stream_ack_many_async(). */
+MYCO_API int myco_stream_ack_many(struct myco_stream *stream, const char *group, uint32_t partition,
+    const struct myco_acknowledgement *items, size_t count, unsigned timeout_ms,
+    struct myco_err *err);
 
 /* Acknowledges the messages of the consumer group `group` up to and including `position`. Fails
  * with MYCO_ENOTFOUND if the group does not exist. Until all cluster members support the feature
- * `subject_index`, it creates the group instead, like myco_stream_reached_async(). If `timeout_ms`
- * is 0, the node's default timeout applies. May be called from any thread. The callback runs once
- * on the event-loop thread, unless the call itself returns an error. */
-MYCO_API int myco_stream_settle_through_async(struct myco_stream *stream, const char *group,
+ * `subject_index`, it creates the group instead, like myco_stream_commit_offset_async(). If
+ * `timeout_ms` is 0, the node's default timeout applies. May be called from any thread. The
+ * callback runs once on the event-loop thread, unless the call itself returns an error. */
+MYCO_API int myco_stream_ack_through_async(struct myco_stream *stream, const char *group,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Like myco_stream_forget_async(), but fails with MYCO_ECONFLICT if the group has an owner other
- * than `owner` (see `struct myco_consume_options`). If `timeout_ms` is 0, the node's default
+/* Blocking form of myco_stream_ack_through_async(). */
+MYCO_API int myco_stream_ack_through(struct myco_stream *stream, const char *group,
+    const struct myco_position *position, unsigned timeout_ms, struct myco_err *err);
+
+/* Like myco_stream_delete_group_async(), but fails with MYCO_ECONFLICT if the group has an owner
+ * other than `owner` (see `struct myco_consume_options`). If `timeout_ms` is 0, the node's default
  * timeout applies. May be called from any thread. The callback runs once on the event-loop thread,
  * unless the call itself returns an error. */
-MYCO_API int myco_stream_forget_owned_async(struct myco_stream *stream, const char *group,
+MYCO_API int myco_stream_delete_group_if_async(struct myco_stream *stream, const char *group,
     uint32_t partition, uint64_t owner, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Blocking form of myco_stream_delete_group_if_async(). */
+MYCO_API int myco_stream_delete_group_if(struct myco_stream *stream, const char *group,
+    uint32_t partition, uint64_t owner, unsigned timeout_ms, struct myco_err *err);
 
 /* Makes a consumer group continue at `position`, which may be earlier or later than its current
  * position. The group forgets its deliveries, attempts and acknowledgements in that partition.
@@ -138,13 +156,22 @@ MYCO_API int myco_stream_forget_owned_async(struct myco_stream *stream, const ch
 MYCO_API int myco_stream_seek_async(struct myco_stream *stream, const char *group,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Describes one partition, as one entry of myco_stream_look_async(). Its field `groups` has only
+/* Blocking form of myco_stream_seek_async(). */
+MYCO_API int myco_stream_seek(struct myco_stream *stream, const char *group,
+    const struct myco_position *position, unsigned timeout_ms, struct myco_err *err);
+
+/* Describes one partition, as one entry of myco_stream_info_async(). Its field `groups` has only
  * the consumer group `group`, and is empty if that is NULL or does not exist. During a rolling
  * upgrade, it may list all groups. If `timeout_ms` is 0, the node's default timeout applies. May be
  * called from any thread. The callback runs once on the event-loop thread, unless the call itself
  * returns an error. */
-MYCO_API int myco_stream_look_group_async(struct myco_stream *stream, const char *group,
+MYCO_API int myco_stream_group_info_async(struct myco_stream *stream, const char *group,
     uint32_t partition, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Blocking form of myco_stream_group_info_async(). If `info` is not NULL, it receives the
+ * description, and the caller must release it with myco_value_release(). */
+MYCO_API int myco_stream_group_info(struct myco_stream *stream, const char *group,
+    uint32_t partition, unsigned timeout_ms, struct myco_value *info, struct myco_err *err);
 
 #ifdef __cplusplus
 }

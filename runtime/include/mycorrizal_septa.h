@@ -24,15 +24,16 @@ struct myco_septum;
 
 /* Opens a septum (a key-value bucket). If it does not exist and `spec` is not NULL, the call
  * creates it. `spec` contains space-separated options, such as "kind=durable ttl=30d replicas=1
- * hyphae=64 idle=10m size=1GiB". `pulse septum NAME` shows all options. Opening a septum twice
+ * shards=64 idle=10m size=1GiB". `pulse septum NAME` shows all options. Opening a septum twice
  * returns the same handle. In a newly created cluster, the call may wait until the nodes have
  * confirmed that they all support the capabilities that the septum needs.
  *
- * Fails with MYCO_ENOTFOUND if `spec` is NULL and the septum does not exist. Fails with
- * MYCO_EEXISTS if the septum already exists with a different kind, a different number of shards, or
- * a weaker durability level than `spec` requests. If any other option differs from `spec`, the
- * septum stays unchanged, and the node logs a warning and emits the event `septum.differs`. This
- * function blocks. If you call it on the event-loop thread, it fails with MYCO_EBUSY. */
+ * If the septum exists, only the options in `spec` are compared with it, so "" opens any septum.
+ * Fails with MYCO_EEXISTS if `spec` requests a different kind, a different number of shards, or
+ * a stronger durability level than the septum has. If any other option differs from `spec`, the
+ * septum stays unchanged, and the node logs a warning and emits the event `septum.differs`.
+ * Fails with MYCO_ENOTFOUND if `spec` is NULL and the septum does not exist. This function
+ * blocks. If you call it on the event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_septum(struct myco *node, const char *name, const char *spec,
     struct myco_septum **septum, struct myco_err *err);
 
@@ -52,9 +53,9 @@ MYCO_API int myco_septum_async(struct myco *node, const char *name, const char *
 
 /* A fencing token. A leader or lock holder can lose its leadership or lock without noticing. The
  * token prevents a former leader or holder from changing data. For an election, take the token's
- * epoch from `struct myco_duty`. For a lock, take the epoch from `struct myco_lock_state`. You can
- * also use your own number as the epoch, provided that it increases with every new holder of the
- * resource.
+ * epoch from `struct myco_election_state`. For a lock, take the epoch from `struct
+ * myco_lock_state`. You can also use your own number as the epoch, provided that it increases with
+ * every new holder of the resource.
  *
  * Each shard records the highest epoch that it has seen for each token name, in both reads and
  * writes. The shard stores the recorded epochs as durably as its data. If an operation's token has
@@ -126,9 +127,14 @@ MYCO_API int myco_septum_alter_async(struct myco *node, const char *name, const 
 MYCO_API int myco_septum_alter_if_async(struct myco *node, const char *name, uint64_t version,
     const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Starts to redistribute a septum's keys across a new set of shards. The argument `hyphae` is the
+/* Blocking form of myco_septum_alter_if_async(). If `new_version` is not NULL, it receives the
+ * new version of the options. */
+MYCO_API int myco_septum_alter_if(struct myco *node, const char *name, uint64_t version,
+    const char *spec, unsigned timeout_ms, uint64_t *new_version, struct myco_err *err);
+
+/* Starts to redistribute a septum's keys across a new set of shards. The argument `shards` is the
  * new number of shards, and the active `sharding` policy decides which shard holds each key. The
- * septum stays available in the meantime. If `hyphae` is 0, the number of shards does not change.
+ * septum stays available in the meantime. If `shards` is 0, the number of shards does not change.
  * The call returns when the cluster has recorded the request. Once the request is recorded, the
  * cluster completes the resharding even if this node stops. The septum's handles and watches stay
  * valid during and after the resharding. To see the progress, read the field `reshard` in the
@@ -140,12 +146,12 @@ MYCO_API int myco_septum_alter_if_async(struct myco *node, const char *name, uin
  * that is too old. This function blocks. If you call it on the event-loop thread, it fails with
  * MYCO_EBUSY. */
 MYCO_API int myco_septum_reshard(
-    struct myco *node, const char *name, uint32_t hyphae, struct myco_err *err);
+    struct myco *node, const char *name, uint32_t shards, struct myco_err *err);
 
 /* Asynchronous form of myco_septum_reshard(). If `timeout_ms` is 0, the node's default timeout
  * applies. May be called from any thread. The callback runs once on the event-loop thread, unless
  * the call itself returns an error. */
-MYCO_API int myco_septum_reshard_async(struct myco *node, const char *name, uint32_t hyphae,
+MYCO_API int myco_septum_reshard_async(struct myco *node, const char *name, uint32_t shards,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
 /* Cancels a resharding that is in progress. The septum keeps its old shards. Fails with
@@ -154,6 +160,10 @@ MYCO_API int myco_septum_reshard_async(struct myco *node, const char *name, uint
  * the call itself returns an error. */
 MYCO_API int myco_septum_reshard_cancel_async(
     struct myco *node, const char *name, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Blocking form of myco_septum_reshard_cancel_async(). */
+MYCO_API int myco_septum_reshard_cancel(
+    struct myco *node, const char *name, unsigned timeout_ms, struct myco_err *err);
 
 /* Deletes a septum and all its data on every node. A node that is offline deletes its replicas when
  * it comes back online. A new septum with the same name starts empty, and calls with an old handle
@@ -176,7 +186,7 @@ MYCO_API int myco_septum_delete_async(
  * handle with myco_septum(). May be called from any thread. */
 MYCO_API bool myco_septum_deleted(const struct myco_septum *septum);
 
-/* Returns the number of the shard that `key` belongs to. The `hyphae` report of myco_inspect() uses
+/* Returns the number of the shard that `key` belongs to. The `shards` report of myco_inspect() uses
  * the same shard numbers. Each shard numbers its versions separately, so you can compare the
  * versions of two keys only if both keys are in the same shard. */
 MYCO_API uint32_t myco_septum_hypha(const struct myco_septum *septum, struct myco_slice key);
@@ -251,7 +261,7 @@ MYCO_API int myco_get(struct myco_septum *septum, struct myco_slice key, struct 
  * After MYCO_EUNAVAILABLE, read the key with myco_get() or myco_get_async(). The call always fails
  * with MYCO_EUNAVAILABLE until myco_get() has been called once on the septum. May be called from
  * any thread or callback. */
-MYCO_API int myco_get_now(
+MYCO_API int myco_try_get(
     struct myco_septum *septum, struct myco_slice key, struct myco_value *value);
 
 /* Like myco_get(), with a timeout and a fencing token. `options` may be NULL. The caller must

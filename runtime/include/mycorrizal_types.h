@@ -134,6 +134,13 @@ MYCO_API int myco_edit(struct myco_septum *septum, struct myco_slice key, enum m
     const struct myco_edit *edits, size_t count, const struct myco_change_options *options,
     struct myco_edited *edited, struct myco_err *err);
 
+/* Asynchronous form of myco_edit(). `result->version` is the key's new version, and
+ * `result->count` is the new number of elements. To get the removed elements, call
+ * myco_elements_unpack(). */
+MYCO_API int myco_edit_async(struct myco_septum *septum, struct myco_slice key, enum myco_type type,
+    const struct myco_edit *edits, size_t count, const struct myco_change_options *options,
+    myco_result_cb cb, void *data);
+
 /* Selects elements of a collection. A zeroed query selects all elements. */
 struct myco_query {
     /* The hash fields or set members to look up. The result omits any field or member that does not
@@ -166,6 +173,11 @@ struct myco_query {
 MYCO_API int myco_elements(struct myco_septum *septum, struct myco_slice key,
     const struct myco_query *query, const struct myco_change_options *options,
     struct myco_elements *elements, struct myco_err *err);
+
+/* Asynchronous form of myco_elements(). Decode the result with myco_elements_unpack(). */
+MYCO_API int myco_elements_async(struct myco_septum *septum, struct myco_slice key,
+    const struct myco_query *query, const struct myco_change_options *options, myco_result_cb cb,
+    void *data);
 
 /* ── Collections in asynchronous calls and transactions ──────────────────────────────────────── */
 

@@ -1,6 +1,6 @@
-/* Job workers, which wait for the jobs of a queue without polling. To add jobs, use myco_later().
- * This header is included by mycorrizal.h. The rules in mycorrizal.h for threads, errors and
- * ownership also apply here. */
+/* Job workers, which wait for the jobs of a queue without polling. To add jobs, use
+ * myco_schedule(). This header is included by mycorrizal.h. The rules in mycorrizal.h for threads,
+ * errors and ownership also apply here. */
 #include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
 
 #ifndef MYCORRIZAL_WORKER_H

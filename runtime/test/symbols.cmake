@@ -11,6 +11,8 @@ if(NOT result EQUAL 0)
   message(FATAL_ERROR "nm ${LIBRARY}: ${result}")
 endif()
 file(STRINGS ${SYMBOLS} wanted REGEX "^[a-z]")
+file(STRINGS ${CMAKE_CURRENT_LIST_DIR}/symbols_compat.txt renamed REGEX "^[a-z]")
+list(APPEND wanted ${renamed})
 
 string(REPLACE "\n" ";" lines "${output}")
 list(FILTER lines INCLUDE REGEX " ") # an archive has a line for each member

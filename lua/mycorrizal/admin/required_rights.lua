@@ -113,6 +113,7 @@ local FREE <const> = { hello = true, login = true, tunnel = true }
 local TOPICS <const> = {
   access = "admin:read =access", keys = "hypha:read =keys", hot = "mycel:read =hot", policies = "policy:read",
   subscriptions = "cytoplasm:read =topics", log = "hypha:read =log", health = "hypha:read =hyphae",
+  shards = "hypha:read =hyphae",
 }
 for _, topic in ipairs {
   "members", "leaders", "septa", "hyphae", "status", "metrics", "voters", "holdings", "events", "features", "locks",

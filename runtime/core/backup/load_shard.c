@@ -567,9 +567,10 @@ void persist_pack_failing_loads(struct core_persist *persist, msgpack_packer *pa
     MYCO_LIST_EACH (item, &persist->loads) {
         struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
         if (!load->failure[0] || !copy_of(load)) continue;
-        msgpack_pack_map(pack, 3);
+        msgpack_pack_map(pack, 4);
         myco_pack_key_str(
             pack, "septum", myco_state_septum(persist->core->state, load->septum)->name);
+        myco_pack_key_u64(pack, "shard", load->hypha);
         myco_pack_key_u64(pack, "hypha", load->hypha);
         myco_pack_key_str(pack, "error", load->failure);
     }

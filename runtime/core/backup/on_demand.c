@@ -129,8 +129,9 @@ static void succeed(struct core_persist *persist)
     bool is_full = upkeep->job.is_full;
     for (uint32_t i = 0; i < manifest->object_count; i++) bytes += manifest->objects[i].size;
     myco_pack_init(&pack, &document);
-    msgpack_pack_map(&pack, 6);
+    msgpack_pack_map(&pack, 7);
     myco_pack_key_u64(&pack, "time_ms", manifest->written_ms);
+    myco_pack_key_u64(&pack, "shards", manifest->hypha_count);
     myco_pack_key_u64(&pack, "hyphae", manifest->hypha_count);
     myco_pack_key_u64(&pack, "objects", manifest->object_count);
     myco_pack_key_u64(&pack, "bytes", bytes);

@@ -237,7 +237,7 @@ static void pack_septum(
     msgpack_packer *pack, struct myco_core *core, const struct myco_septum_record *septum)
 {
     char sharding[64];
-    msgpack_pack_map(pack, septum->subjects ? 14 : 13);
+    msgpack_pack_map(pack, septum->subjects ? 15 : 14);
     myco_pack_str(pack, "reshard");
     core_reshard_pack(pack, septum);
     myco_pack_key_str(
@@ -251,6 +251,7 @@ static void pack_septum(
     myco_pack_key_u64(pack, "id", septum->origin);
     myco_pack_key_str(
         pack, "kind", septum->options.kind == MYCO_SEPTUM_DURABLE ? "durable" : "cache");
+    myco_pack_key_u64(pack, "shards", septum->options.hyphae);
     myco_pack_key_u64(pack, "hyphae", septum->options.hyphae);
     myco_pack_key_u64(pack, "replicas", septum->options.copies - 1);
     myco_pack_key_u64(pack, "min_in_sync", septum->options.min_in_sync);
@@ -355,8 +356,9 @@ static void pack_hypha(msgpack_packer *pack, struct myco_core *core,
 {
     const struct myco_hypha_record *record = &septum->hyphae[index];
     struct core_hypha *copy = core_hypha_find(core, septum->id, index);
-    msgpack_pack_map(pack, copy ? 14 : 9);
+    msgpack_pack_map(pack, copy ? 15 : 10);
     myco_pack_key_str(pack, "septum", septum->name);
+    myco_pack_key_u64(pack, "shard", index);
     myco_pack_key_u64(pack, "hypha", index);
     myco_pack_str(pack, "primary");
     if (record->set.primary)
@@ -500,10 +502,10 @@ int myco_core_inspect(struct myco_core *core, const char *topic, struct myco_buf
         const char *topic;
         void (*pack)(struct myco_core *core, msgpack_packer *pack);
     } topics[] = {{"members", members}, {"leaders", leaders}, {"elections", elections},
-        {"septa", septa}, {"hyphae", hyphae}, {"policies", policies}, {"status", status},
-        {"metrics", metrics}, {"keys", core_keys_pack}, {"voters", inspect_voters},
-        {"holdings", inspect_holdings}, {"events", inspect_events}, {"features", inspect_features},
-        {"locks", inspect_locks}, {"topology", inspect_topology},
+        {"septa", septa}, {"shards", hyphae}, {"hyphae", hyphae}, {"policies", policies},
+        {"status", status}, {"metrics", metrics}, {"keys", core_keys_pack},
+        {"voters", inspect_voters}, {"holdings", inspect_holdings}, {"events", inspect_events},
+        {"features", inspect_features}, {"locks", inspect_locks}, {"topology", inspect_topology},
         {"discovery", core_pack_discovery}, {"subscriptions", inspect_subscriptions},
         {"hot", core_hot_pack}, {"access", core_access_pack}, {"septum_names", septum_names},
         {"health", inspect_health}, {"backup", core_persist_inspect}, {"store", core_store_pack},
@@ -513,7 +515,8 @@ int myco_core_inspect(struct myco_core *core, const char *topic, struct myco_buf
     static const struct {
         const char *prefix;
         int (*pack)(struct myco_core *core, const char *name, msgpack_packer *pack);
-    } named[] = {{"septa/", one_septum}, {"hyphae/", hyphae_of}, {"streams_of/", streams_of}};
+    } named[] = {{"septa/", one_septum}, {"shards/", hyphae_of}, {"hyphae/", hyphae_of},
+        {"streams_of/", streams_of}};
     msgpack_packer pack;
     myco_pack_init(&pack, out);
     if (strchr(topic, '/') && core_unformed(core, NULL)) return MYCO_EUNAVAILABLE;

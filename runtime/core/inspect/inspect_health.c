@@ -94,8 +94,9 @@ static void pack_failures(struct myco_core *core, msgpack_packer *pack)
     msgpack_pack_array(pack, failures->count);
     for (uint32_t i = 0; i < failures->count; i++) {
         const struct core_failure *entry = &failures->entries[i];
-        msgpack_pack_map(pack, 6);
+        msgpack_pack_map(pack, 7);
         myco_pack_key_str(pack, "septum", myco_state_septum(core->state, entry->septum)->name);
+        myco_pack_key_u64(pack, "shard", entry->shard);
         myco_pack_key_u64(pack, "hypha", entry->shard);
         myco_pack_key_bool(pack, "write", entry->is_write);
         myco_pack_key_str(pack, "code", myco_errname(entry->status));

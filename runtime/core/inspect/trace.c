@@ -227,8 +227,9 @@ static void report(const struct tracing *tracing, const struct myco_septum_recor
     const struct myco_set *set = &septum->hyphae[hypha].set;
     msgpack_packer pack;
     myco_pack_init(&pack, out);
-    msgpack_pack_map(&pack, 6);
+    msgpack_pack_map(&pack, 7);
     myco_pack_key_str(&pack, "septum", septum->name);
+    myco_pack_key_u64(&pack, "shard", hypha);
     myco_pack_key_u64(&pack, "hypha", hypha);
     myco_pack_key_str(&pack, "level", myco_septum_level_name(&septum->options));
     myco_pack_key_str(&pack, "primary", witness_name(core, set->primary));

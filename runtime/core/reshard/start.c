@@ -90,9 +90,10 @@ void core_reshard_pack(msgpack_packer *pack, const struct myco_septum_record *se
     uint64_t percent = 0;
     for (uint32_t i = 0; reshard && i < septum->options.hyphae; i++)
         percent += reshard->reports[i].percent;
-    msgpack_pack_map(pack, 6);
+    msgpack_pack_map(pack, 7);
     myco_pack_key_u64(pack, "layout", septum->layout);
     myco_pack_key_str(pack, "phase", reshard ? phases[reshard->phase] : "idle");
+    myco_pack_key_u64(pack, "shards", reshard ? reshard->hyphae : septum->options.hyphae);
     myco_pack_key_u64(pack, "hyphae", reshard ? reshard->hyphae : septum->options.hyphae);
     myco_pack_key_u64(pack, "percent", percent / septum->options.hyphae);
     myco_pack_key_u64(pack, "attempts", reshard ? reshard->attempts : 0);

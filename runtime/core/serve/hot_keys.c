@@ -134,10 +134,11 @@ void core_hot_pack(struct myco_core *core, struct msgpack_packer *pack)
         const struct hot_key *key = &hot->keys[i];
         const struct myco_septum_record *septum = myco_state_septum(core->state, key->septum);
         uint64_t sure = (uint64_t)(key->count - key->error) * SAMPLED;
-        msgpack_pack_map(pack, 4);
+        msgpack_pack_map(pack, 5);
         myco_pack_key_str(pack, "septum", septum ? septum->name : "?");
         myco_pack_str(pack, "key");
         myco_pack_slice(pack, myco_bytes(key->key, key->size));
+        myco_pack_key_u64(pack, "shard", key->hypha);
         myco_pack_key_u64(pack, "hypha", key->hypha);
         myco_pack_key_u64(pack, "per_second", sure * 1000 / (HALVED_MS + now - hot->halved_ms));
     }

@@ -385,8 +385,9 @@ static void pack_lost(msgpack_packer *pack, const struct core_loss *loss,
 {
     struct myco_core *core = loss->core;
     const struct myco_set *set = &septum->hyphae[lost->loss.index].set;
-    msgpack_pack_map(pack, 12);
+    msgpack_pack_map(pack, 13);
     myco_pack_key_str(pack, "septum", septum->name);
+    myco_pack_key_u64(pack, "shard", lost->loss.index);
     myco_pack_key_u64(pack, "hypha", lost->loss.index);
     myco_pack_key_u64(pack, "epoch", lost->loss.epoch);
     myco_pack_str(pack, "in_sync");

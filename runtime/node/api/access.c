@@ -9,7 +9,7 @@
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "core/election/access.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 #include "node/logins.h"
 #include "node/token_enrolment.h"
 
@@ -118,6 +118,13 @@ int myco_login_async(struct myco *node, struct myco_slice credential, myco_resul
     return rc;
 }
 
+int myco_login(
+    struct myco *node, struct myco_slice credential, struct myco_value *user, struct myco_err *err)
+{
+    struct node_blocking call = {node, err, .value = user};
+    return NODE_BLOCK(&call, myco_login_async, node, credential);
+}
+
 /* ── changes ────────────────────────────────────────────────────────────────────────────────── */
 
 struct change_post {
@@ -194,7 +201,7 @@ static void run_change(struct myco *node, struct node_post *post, bool closed)
     submit(change, kept ? bytes : &none, kept ? CORE_ACCESS_SECRET_SIZE : 1);
 }
 
-int myco_access_async(
+int myco_access_update_async(
     struct myco *node, const struct myco_access_change *given, myco_result_cb cb, void *data)
 {
     struct myco_access_change wanted;
@@ -221,6 +228,13 @@ int myco_access_async(
     myco_buf_free(&change->document);
     myco_free(change);
     return rc;
+}
+
+int myco_access_update(struct myco *node, const struct myco_access_change *change,
+    uint64_t *version, struct myco_err *err)
+{
+    struct node_blocking call = {node, err, .version = version};
+    return NODE_BLOCK(&call, myco_access_update_async, node, change);
 }
 
 static int get_version(struct myco *node, void *arg)

@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "core/backup/store_check.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 struct request {
     struct node_ask ask;
@@ -31,6 +31,12 @@ int myco_store_claim_async(struct myco *node, unsigned timeout_ms, myco_result_c
     return node_ask(node, &new_request(begin_claim, timeout_ms, cb, data)->ask);
 }
 
+int myco_store_claim(struct myco *node, unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking call = {node, err};
+    return NODE_BLOCK(&call, myco_store_claim_async, node, timeout_ms);
+}
+
 static void begin_release(struct myco *node, struct node_ask *ask)
 {
     const struct request *request = MYCO_CONTAINER(ask, struct request, ask);
@@ -40,6 +46,12 @@ static void begin_release(struct myco *node, struct node_ask *ask)
 int myco_store_release_async(struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     return node_ask(node, &new_request(begin_release, timeout_ms, cb, data)->ask);
+}
+
+int myco_store_release(struct myco *node, unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking call = {node, err};
+    return NODE_BLOCK(&call, myco_store_release_async, node, timeout_ms);
 }
 
 static void begin_restore(struct myco *node, struct node_ask *ask)
@@ -67,4 +79,12 @@ int myco_restore_septum_async(struct myco *node, const char *manifest, const cha
     strcpy(request->septum, septum);
     strcpy(request->name, name);
     return node_ask(node, &request->ask);
+}
+
+int myco_restore_septum(struct myco *node, const char *manifest, const char *septum,
+    const char *name, unsigned flags, unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking call = {node, err};
+    return NODE_BLOCK(
+        &call, myco_restore_septum_async, node, manifest, septum, name, flags, timeout_ms);
 }

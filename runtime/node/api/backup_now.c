@@ -2,7 +2,7 @@
 #include "base/mem.h"
 #include "core/core.h"
 #include "mycorrizal_backup.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 struct backup_request {
     struct node_ask ask;
@@ -27,4 +27,11 @@ int myco_backup_async(
     *request = (struct backup_request){
         {.begin = begin_backup, .cb = cb, .data = data}, .flags = flags, .timeout_ms = timeout_ms};
     return node_ask(node, &request->ask);
+}
+
+int myco_backup(struct myco *node, unsigned flags, unsigned timeout_ms, struct myco_value *summary,
+    struct myco_err *err)
+{
+    struct node_blocking call = {node, err, .value = summary};
+    return NODE_BLOCK(&call, myco_backup_async, node, flags, timeout_ms);
 }

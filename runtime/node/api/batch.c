@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "core/client/batch.h"
 #include "core/serve/key_update.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 struct asked {
     struct node_ask ask;
@@ -107,8 +107,8 @@ static int begin(struct myco_septum *septum, const struct myco_change *changes, 
     return rc;
 }
 
-int myco_many_async(struct myco_septum *septum, const struct myco_change *changes, size_t count,
-    const struct myco_change_options *options, myco_results_cb cb, void *data)
+int myco_change_many_async(struct myco_septum *septum, const struct myco_change *changes,
+    size_t count, const struct myco_change_options *options, myco_results_cb cb, void *data)
 {
     return begin(septum, changes, count, false, options, cb, data);
 }
@@ -122,10 +122,9 @@ int myco_commit_async(struct myco_septum *septum, const struct myco_change *chan
 /* ── waiting ── */
 
 struct gathering {
-    struct node_waiter waiter;
+    struct node_blocking call;
     struct myco_changed *changed;
     struct myco_value *values; /* in place of changed */
-    bool whole;
 };
 
 static void gather(const struct myco_result *results, size_t count, void *data)
@@ -148,48 +147,48 @@ static void gather(const struct myco_result *results, size_t count, void *data)
         all.status = status;
         all.message = results[i].status ? results[i].message : myco_strerror(status);
     }
-    node_waiter_wake(&all, &gathering->waiter);
+    node_waiter_wake(&all, &gathering->call.waiter);
 }
 
-static int wait_for(struct myco_septum *septum, const struct myco_change *changes, size_t count,
-    const struct myco_change_options *options, struct gathering *gathering, struct myco_err *err)
-{
-    int rc = node_refuse_on_loop(septum->node, err);
-    if (rc) return rc;
-    node_waiter_init(&gathering->waiter, septum->node, err, NULL);
-    rc = begin(septum, changes, count, gathering->whole, options, gather, gathering);
-    return node_waiter_wait(&gathering->waiter, rc, "many");
-}
-
-int myco_many(struct myco_septum *septum, const struct myco_change *changes, size_t count,
+int myco_change_many(struct myco_septum *septum, const struct myco_change *changes, size_t count,
     const struct myco_change_options *options, struct myco_changed *changed, struct myco_err *err)
 {
-    struct gathering gathering = {.changed = changed};
+    struct gathering gathering = {{septum->node, err}, changed};
     if (changed) memset(changed, 0, count * sizeof *changed);
-    return wait_for(septum, changes, count, options, &gathering, err);
+    return NODE_BLOCK_ON(&gathering.call,
+        myco_change_many_async(septum, changes, count, options, gather, &gathering));
 }
 
 int myco_commit(struct myco_septum *septum, const struct myco_change *changes, size_t count,
     const struct myco_change_options *options, struct myco_changed *changed, struct myco_err *err)
 {
-    struct gathering gathering = {.changed = changed, .whole = true};
+    struct gathering gathering = {{septum->node, err}, changed};
     if (changed) memset(changed, 0, count * sizeof *changed);
-    return wait_for(septum, changes, count, options, &gathering, err);
+    return NODE_BLOCK_ON(
+        &gathering.call, myco_commit_async(septum, changes, count, options, gather, &gathering));
 }
 
-static int same_many(struct myco_septum *septum, enum myco_change_kind kind,
+static int begin_same(struct myco_septum *septum, enum myco_change_kind kind,
     const struct myco_slice *keys, const struct myco_slice *values, size_t count,
-    struct gathering *gathering, struct myco_err *err)
+    myco_results_cb cb, void *data)
 {
     struct myco_change *changes = myco_try_alloc(count * sizeof *changes + 1);
-    if (!changes) return myco_err(err, MYCO_ENOMEM, "%s", myco_strerror(MYCO_ENOMEM));
+    if (!changes) return MYCO_ENOMEM;
     for (size_t i = 0; i < count; i++) {
         changes[i] = (struct myco_change){.kind = kind, .key = keys[i]};
         if (values) changes[i].value = values[i];
     }
-    int rc = wait_for(septum, changes, count, NULL, gathering, err);
+    int rc = myco_change_many_async(septum, changes, count, NULL, cb, data);
     myco_free(changes);
     return rc;
+}
+
+static int get_on_loop(struct myco_septum *septum, const struct myco_slice *keys, size_t count,
+    struct myco_value *values, struct myco_err *err)
+{
+    struct gathering gathering = {{septum->node, err}, .values = values};
+    return NODE_BLOCK_ON(
+        &gathering.call, myco_get_many_async(septum, keys, count, gather, &gathering));
 }
 
 /* ── many gets ── what this node can answer is read here, the rest is asked for */
@@ -204,10 +203,9 @@ struct rest {
 static int ask_rest(struct myco_septum *septum, const struct myco_slice *keys, struct rest *rest,
     struct myco_value *values, struct myco_err *err)
 {
-    struct gathering gathering = {.values = rest->values};
     memset(rest->values, 0, rest->count * sizeof *rest->values);
     for (size_t i = 0; i < rest->count; i++) rest->keys[i] = keys[rest->indexes[i]];
-    int rc = same_many(septum, MYCO_CHANGE_GET, rest->keys, NULL, rest->count, &gathering, err);
+    int rc = get_on_loop(septum, rest->keys, rest->count, rest->values, err);
     for (size_t i = 0; i < rest->count; i++) values[rest->indexes[i]] = rest->values[i];
     return rc;
 }
@@ -247,22 +245,34 @@ static bool all_good(const struct myco_slice *keys, size_t count)
 int myco_get_many(struct myco_septum *septum, const struct myco_slice *keys, size_t count,
     struct myco_value *values, struct myco_err *err)
 {
-    struct gathering gathering = {.values = values};
     struct core_gates *gates = __atomic_load_n(&septum->gates, __ATOMIC_ACQUIRE);
     memset(values, 0, count * sizeof *values);
     int *statuses = NULL, rc = node_refuse_on_loop(septum->node, err);
     if (rc) return rc;
     if (gates && all_good(keys, count)) statuses = myco_try_alloc(count * sizeof *statuses);
-    if (!statuses) return same_many(septum, MYCO_CHANGE_GET, keys, NULL, count, &gathering, err);
+    if (!statuses) return get_on_loop(septum, keys, count, values, err);
     core_reads_get_many(gates, keys, count, values, statuses);
     rc = get_rest(septum, keys, count, statuses, values, err);
     myco_free(statuses);
     return rc;
 }
 
+int myco_get_many_async(struct myco_septum *septum, const struct myco_slice *keys, size_t count,
+    myco_results_cb cb, void *data)
+{
+    return begin_same(septum, MYCO_CHANGE_GET, keys, NULL, count, cb, data);
+}
+
 int myco_put_many(struct myco_septum *septum, const struct myco_slice *keys,
     const struct myco_slice *values, size_t count, struct myco_err *err)
 {
-    struct gathering gathering = {0};
-    return same_many(septum, MYCO_CHANGE_PUT, keys, values, count, &gathering, err);
+    struct gathering gathering = {{septum->node, err}};
+    return NODE_BLOCK_ON(
+        &gathering.call, myco_put_many_async(septum, keys, values, count, gather, &gathering));
+}
+
+int myco_put_many_async(struct myco_septum *septum, const struct myco_slice *keys,
+    const struct myco_slice *values, size_t count, myco_results_cb cb, void *data)
+{
+    return begin_same(septum, MYCO_CHANGE_PUT, keys, values, count, cb, data);
 }

@@ -107,9 +107,55 @@ int myco_channel_send(struct myco_channel *channel, const uint64_t *nodes, size_
     return rc;
 }
 
+struct sending {
+    size_t pending; /* Atomic. The messages that have no result yet. */
+    struct myco_err failure;
+    myco_result_cb cb;
+    void *data;
+};
+
+static void count_down(struct sending *sending, size_t count)
+{
+    if (__atomic_sub_fetch(&sending->pending, count, __ATOMIC_ACQ_REL) > 0) return;
+    struct myco_result result = {sending->failure.code, sending->failure.message};
+    if (sending->cb) sending->cb(&result, sending->data);
+    myco_free(sending);
+}
+
+static void on_sent(const struct myco_result *result, void *data)
+{
+    struct sending *sending = data;
+    if (result->status && !sending->failure.code)
+        myco_err(&sending->failure, result->status, "%s", result->message);
+    count_down(sending, 1);
+}
+
+int myco_channel_send_async(struct myco_channel *channel, const uint64_t *nodes, size_t count,
+    struct myco_slice data, myco_result_cb cb, void *cb_data)
+{
+    char subject[SUBJECT_SIZE];
+    size_t total = count ? count : 1;
+    struct sending *sending = myco_alloc(sizeof *sending);
+    *sending = (struct sending){.pending = total, .cb = cb, .data = cb_data};
+    for (size_t i = 0; i < total; i++) {
+        subject_of(channel, count ? nodes[i] : 0, subject);
+        int rc = myco_publish_async(channel->handle.node, subject, data, NULL, on_sent, sending);
+        if (rc == 0) continue;
+        sending->cb = NULL;
+        count_down(sending, total - i);
+        return rc;
+    }
+    return 0;
+}
+
 int myco_channel_nodes(struct myco_channel *channel, struct myco_value *value, struct myco_err *err)
 {
     return myco_lookup(channel->handle.node, channel->name, "channel", value, err);
+}
+
+int myco_channel_nodes_async(struct myco_channel *channel, myco_result_cb cb, void *data)
+{
+    return myco_lookup_async(channel->handle.node, channel->name, "channel", 0, cb, data);
 }
 
 void myco_channel_close(struct myco_channel *channel)

@@ -4,7 +4,7 @@
 #include "core/inspect/event_log.h"
 #include "node/call.h"
 
-struct myco_follower {
+struct myco_event_watch {
     struct node_handle handle;
     struct chronicle_follower *follower;
 };
@@ -13,7 +13,7 @@ struct follow {
     uint64_t from;
     myco_event_cb cb;
     void *data;
-    struct myco_follower *handle;
+    struct myco_event_watch *handle;
 };
 
 static int do_follow(struct myco *node, void *arg)
@@ -23,8 +23,8 @@ static int do_follow(struct myco *node, void *arg)
     return ask->handle->follower ? 0 : MYCO_EFULL;
 }
 
-int myco_follow(struct myco *node, uint64_t from, myco_event_cb cb, void *data,
-    struct myco_follower **follower, struct myco_err *err)
+int myco_watch_events(struct myco *node, uint64_t from, myco_event_cb cb, void *data,
+    struct myco_event_watch **follower, struct myco_err *err)
 {
     NODE_REQUIRE(cb, err);
     struct follow ask = {.from = from, .cb = cb, .data = data};
@@ -41,14 +41,14 @@ int myco_follow(struct myco *node, uint64_t from, myco_event_cb cb, void *data,
 
 static int do_unfollow(struct myco *node, void *arg)
 {
-    struct myco_follower *follower = arg;
+    struct myco_event_watch *follower = arg;
     (void)node;
     chronicle_unfollow(follower->follower);
     return 0;
 }
 
 /* After a node began to close, its chronicle has let go of the follower itself. */
-void myco_unfollow(struct myco_follower *follower, void (*done)(void *data), void *data)
+void myco_unwatch_events(struct myco_event_watch *follower, void (*done)(void *data), void *data)
 {
     if (!follower) return;
     node_end(follower->handle.node, do_unfollow, follower);

@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "core/stream/stream.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 #include "stream/subjects.h"
 
 struct myco_consumer {
@@ -162,12 +162,12 @@ int myco_nack(struct myco_consumer *consumer, const struct myco_position *positi
     return settle(consumer, position, CORE_SETTLE_NACK, after_ms, reason);
 }
 
-int myco_working(struct myco_consumer *consumer, const struct myco_position *position)
+int myco_extend_ack(struct myco_consumer *consumer, const struct myco_position *position)
 {
     return settle(consumer, position, CORE_SETTLE_WORKING, 0, NULL);
 }
 
-int myco_put_back(struct myco_consumer *consumer, const struct myco_position *position)
+int myco_requeue(struct myco_consumer *consumer, const struct myco_position *position)
 {
     return settle(consumer, position, CORE_SETTLE_RETURN, 0, NULL);
 }
@@ -178,21 +178,21 @@ struct fetching {
     struct node_ask ask;
     struct myco_consumer *consumer;
     unsigned count, wait_ms;
-    myco_kept_cb cb;
+    myco_stream_page_cb cb;
     void *data;
 };
 
 static void refuse_fetch(const struct myco_result *result, void *data)
 {
     const struct fetching *asked = data;
-    struct myco_kept_page page = {.status = result->status, .message = result->message};
+    struct myco_stream_page page = {.status = result->status, .message = result->message};
     asked->cb(&page, asked->data);
 }
 
 static void begin_fetch(struct myco *node, struct node_ask *ask)
 {
     const struct fetching *asked = MYCO_CONTAINER(ask, struct fetching, ask);
-    struct myco_kept_page closed = {
+    struct myco_stream_page closed = {
         .status = MYCO_ECLOSED, .message = "the stream consumer is closed"};
     (void)node;
     if (asked->consumer->consumer)
@@ -202,8 +202,8 @@ static void begin_fetch(struct myco *node, struct node_ask *ask)
         asked->cb(&closed, asked->data);
 }
 
-int myco_fetch_async(
-    struct myco_consumer *consumer, unsigned count, unsigned wait_ms, myco_kept_cb cb, void *data)
+int myco_fetch_async(struct myco_consumer *consumer, unsigned count, unsigned wait_ms,
+    myco_stream_page_cb cb, void *data)
 {
     NODE_REQUIRE(cb, myco_err_said());
     if (node_refuse_deleted(consumer->stream, myco_err_said())) return MYCO_ECLOSED;
@@ -214,22 +214,22 @@ int myco_fetch_async(
 }
 
 struct fetched {
-    struct node_waiter waiter;
-    struct myco_kept_page *page;
+    struct node_blocking call;
+    struct myco_stream_page *page;
 };
 
-static size_t size_of(const struct myco_kept *kept)
+static size_t size_of(const struct myco_stream_record *kept)
 {
     return kept->msg.subject.size + kept->msg.headers.size + kept->msg.data.size + kept->key.size +
            kept->id.size;
 }
 
 /* Items, and behind them all that they point to. */
-static void keep_page(struct myco_kept_page *to, const struct myco_kept_page *from)
+static void keep_page(struct myco_stream_page *to, const struct myco_stream_page *from)
 {
     size_t size = 0;
     for (size_t i = 0; i < from->count; i++) size += size_of(&from->items[i]);
-    struct myco_kept *items = myco_alloc(from->count * sizeof *items + size + 1);
+    struct myco_stream_record *items = myco_alloc(from->count * sizeof *items + size + 1);
     char *at = (char *)&items[from->count];
     for (size_t i = 0; i < from->count; i++) {
         items[i] = from->items[i];
@@ -239,44 +239,46 @@ static void keep_page(struct myco_kept_page *to, const struct myco_kept_page *fr
         items[i].key = node_copy(&at, from->items[i].key);
         items[i].id = node_copy(&at, from->items[i].id);
     }
-    *to = (struct myco_kept_page){
+    *to = (struct myco_stream_page){
         .message = "", .items = items, .count = from->count, .next = from->next};
 }
 
-static void on_page(const struct myco_kept_page *page, void *data)
+static void on_page(const struct myco_stream_page *page, void *data)
 {
     struct fetched *fetched = data;
     struct myco_result result = {.status = page->status, .message = page->message};
     if (!page->status) keep_page(fetched->page, page);
-    node_waiter_wake(&result, &fetched->waiter);
+    node_waiter_wake(&result, &fetched->call.waiter);
 }
 
 int myco_fetch(struct myco_consumer *consumer, unsigned count, unsigned wait_ms,
-    struct myco_kept_page *page, struct myco_err *err)
+    struct myco_stream_page *page, struct myco_err *err)
 {
-    struct fetched fetched = {.page = page};
-    memset(page, 0, sizeof *page);
-    int rc = node_refuse_on_loop(consumer->handle.node, err);
-    if (rc) return rc;
-    node_waiter_init(&fetched.waiter, consumer->handle.node, err, NULL);
-    rc = myco_fetch_async(consumer, count, wait_ms, on_page, &fetched);
-    return node_waiter_wait(&fetched.waiter, rc, "fetch");
+    struct fetched fetched = {{consumer->handle.node, err}, page};
+    *page = (struct myco_stream_page){0};
+    return NODE_BLOCK_ON(
+        &fetched.call, myco_fetch_async(consumer, count, wait_ms, on_page, &fetched));
 }
 
 int myco_stream_read(struct myco_stream *stream, uint32_t partition, enum myco_from from,
-    uint64_t at, unsigned count, unsigned wait_ms, struct myco_kept_page *page,
+    uint64_t at, unsigned count, unsigned wait_ms, struct myco_stream_page *page,
     struct myco_err *err)
 {
-    struct fetched fetched = {.page = page};
-    memset(page, 0, sizeof *page);
-    int rc = node_refuse_on_loop(stream->septum.node, err);
-    if (rc) return rc;
-    node_waiter_init(&fetched.waiter, stream->septum.node, err, NULL);
-    rc = myco_stream_read_async(stream, partition, from, at, count, wait_ms, on_page, &fetched);
-    return node_waiter_wait(&fetched.waiter, rc, "read");
+    struct fetched fetched = {{stream->septum.node, err}, page};
+    *page = (struct myco_stream_page){0};
+    return NODE_BLOCK_ON(&fetched.call,
+        myco_stream_read_async(stream, partition, from, at, count, wait_ms, on_page, &fetched));
 }
 
-void myco_kept_page_release(struct myco_kept_page *page)
+int myco_stream_select(struct myco_stream *stream, const struct myco_stream_query *query,
+    struct myco_stream_page *page, struct myco_err *err)
+{
+    struct fetched fetched = {{stream->septum.node, err}, page};
+    *page = (struct myco_stream_page){0};
+    return NODE_BLOCK_ON(&fetched.call, myco_stream_select_async(stream, query, on_page, &fetched));
+}
+
+void myco_stream_page_release(struct myco_stream_page *page)
 {
     myco_free((void *)(uintptr_t)page->items);
     memset(page, 0, sizeof *page);

@@ -7,6 +7,8 @@
 #include "node/call.h"
 #include "store/container.h"
 
+#define MALFORMED "the value is not the result of an operation on a collection"
+
 /* Takes what was written, for the caller. */
 static int give(struct myco_buf *written, struct myco_value *bytes)
 {
@@ -126,10 +128,10 @@ int myco_elements_unpack(
     size_t count = 0;
     while (myco_read_left(&ahead) > 0 && myco_element_read(&ahead, &element)) {
         if (elements->type == MYCO_TYPE_SORTED && element.value.size != MYCO_SCORE_SIZE)
-            return MYCO_EPROTO;
+            return node_refuse(MYCO_EPROTO, MALFORMED);
         count++;
     }
-    if (in.bad || myco_read_left(&ahead) > 0) return MYCO_EPROTO;
+    if (in.bad || myco_read_left(&ahead) > 0) return node_refuse(MYCO_EPROTO, MALFORMED);
     return read_elements(in, count, elements);
 }
 
@@ -201,10 +203,40 @@ int myco_edit(struct myco_septum *septum, struct myco_slice key, enum myco_type 
     return 0;
 }
 
+/* Releases `value`. */
+static int submit(struct myco_septum *septum, struct myco_slice key, enum myco_change_kind kind,
+    struct myco_value *value, const struct myco_change_options *options, myco_result_cb cb,
+    void *data)
+{
+    struct myco_change change = {
+        .kind = kind, .key = key, .value = myco_bytes(value->data, value->size)};
+    int rc = myco_change_async(septum, &change, options, cb, data);
+    myco_value_release(value);
+    return rc;
+}
+
+int myco_edit_async(struct myco_septum *septum, struct myco_slice key, enum myco_type type,
+    const struct myco_edit *edits, size_t count, const struct myco_change_options *options,
+    myco_result_cb cb, void *data)
+{
+    struct myco_value bytes = {0};
+    int rc = myco_edits_pack(type, edits, count, &bytes, myco_err_said());
+    return rc ? rc : submit(septum, key, MYCO_CHANGE_EDIT, &bytes, options, cb, data);
+}
+
 int myco_elements(struct myco_septum *septum, struct myco_slice key, const struct myco_query *query,
     const struct myco_change_options *options, struct myco_elements *elements, struct myco_err *err)
 {
     struct myco_value bytes = {0};
     int rc = myco_query_pack(query, &bytes, err);
     return rc ? rc : ask(septum, key, MYCO_CHANGE_ELEMENTS, &bytes, options, elements, NULL, err);
+}
+
+int myco_elements_async(struct myco_septum *septum, struct myco_slice key,
+    const struct myco_query *query, const struct myco_change_options *options, myco_result_cb cb,
+    void *data)
+{
+    struct myco_value bytes = {0};
+    int rc = myco_query_pack(query, &bytes, myco_err_said());
+    return rc ? rc : submit(septum, key, MYCO_CHANGE_ELEMENTS, &bytes, options, cb, data);
 }

@@ -1,6 +1,6 @@
 /* The public calls that invalidate a cached key and remove a write-behind writer. */
 #include "core/client/backing.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 struct named_call {
     struct node_ask ask;
@@ -37,12 +37,8 @@ int myco_invalidate_async(
 
 int myco_invalidate(struct myco_septum *septum, struct myco_slice key, struct myco_err *err)
 {
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(septum->node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, septum->node, err, NULL);
-    rc = myco_invalidate_async(septum, key, node_waiter_wake, &waiter);
-    return node_waiter_wait(&waiter, rc, "invalidate");
+    struct node_blocking call = {septum->node, err};
+    return NODE_BLOCK(&call, myco_invalidate_async, septum, key);
 }
 
 static void begin_remove(struct myco *node, struct node_ask *ask)
@@ -51,7 +47,7 @@ static void begin_remove(struct myco *node, struct node_ask *ask)
     core_writer_remove(node->core, call->septum->id, call->name, ask->cb, ask->data);
 }
 
-int myco_behind_remove_async(
+int myco_write_behind_remove_async(
     struct myco_septum *septum, const char *name, myco_result_cb cb, void *data)
 {
     if (!name || !*name || strlen(name) > MYCO_WRITER_NAME_MAX)
@@ -61,12 +57,8 @@ int myco_behind_remove_async(
         septum, myco_str(name), (struct node_ask){.begin = begin_remove, .cb = cb, .data = data});
 }
 
-int myco_behind_remove(struct myco_septum *septum, const char *name, struct myco_err *err)
+int myco_write_behind_remove(struct myco_septum *septum, const char *name, struct myco_err *err)
 {
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(septum->node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, septum->node, err, NULL);
-    rc = myco_behind_remove_async(septum, name, node_waiter_wake, &waiter);
-    return node_waiter_wait(&waiter, rc, "remove write-behind");
+    struct node_blocking call = {septum->node, err};
+    return NODE_BLOCK(&call, myco_write_behind_remove_async, septum, name);
 }

@@ -92,7 +92,7 @@ static int run(struct myco_septum *septum, const struct myco_change *change,
     int rc = node_refuse_on_loop(septum->node, err);
     if (rc) return rc;
     rc = prepare(&asked, septum, change, options);
-    if (rc) return myco_err(err, rc, "change: %s", myco_why(rc));
+    if (rc) return myco_err(err, rc, "change: %s", myco_last_error(rc)->message);
     rc = change->kind == MYCO_CHANGE_GET || asked.fence.name
              ? MYCO_EUNAVAILABLE
              : node_call_directly(septum, change, false, &asked.timeout_ms, &changed, err);
@@ -129,6 +129,13 @@ int myco_incr(struct myco_septum *septum, struct myco_slice key, int64_t delta, 
     return rc;
 }
 
+int myco_incr_async(
+    struct myco_septum *septum, struct myco_slice key, int64_t delta, myco_result_cb cb, void *data)
+{
+    struct myco_change change = {.kind = MYCO_CHANGE_INCR, .key = key, .delta = delta};
+    return myco_change_async(septum, &change, NULL, cb, data);
+}
+
 int myco_append(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
     size_t *size, struct myco_err *err)
 {
@@ -139,6 +146,13 @@ int myco_append(struct myco_septum *septum, struct myco_slice key, struct myco_s
     return rc;
 }
 
+int myco_append_async(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
+    myco_result_cb cb, void *data)
+{
+    struct myco_change change = {.kind = MYCO_CHANGE_APPEND, .key = key, .value = value};
+    return myco_change_async(septum, &change, NULL, cb, data);
+}
+
 int myco_touch(struct myco_septum *septum, struct myco_slice key, uint64_t ttl_ms,
     struct myco_value *value, struct myco_err *err)
 {
@@ -147,10 +161,25 @@ int myco_touch(struct myco_septum *septum, struct myco_slice key, uint64_t ttl_m
     return run(septum, &change, NULL, value, NULL, err);
 }
 
+int myco_touch_async(struct myco_septum *septum, struct myco_slice key, uint64_t ttl_ms,
+    myco_result_cb cb, void *data)
+{
+    struct myco_change change = {.kind = MYCO_CHANGE_TOUCH, .key = key, .ttl_ms = ttl_ms};
+    return myco_change_async(septum, &change, NULL, cb, data);
+}
+
 int myco_process(struct myco_septum *septum, struct myco_slice key, const char *processor,
     struct myco_slice argument, struct myco_value *answer, struct myco_err *err)
 {
     struct myco_change change = {
         .kind = MYCO_CHANGE_PROCESS, .key = key, .value = argument, .processor = processor};
     return run(septum, &change, NULL, answer, NULL, err);
+}
+
+int myco_process_async(struct myco_septum *septum, struct myco_slice key, const char *processor,
+    struct myco_slice argument, myco_result_cb cb, void *data)
+{
+    struct myco_change change = {
+        .kind = MYCO_CHANGE_PROCESS, .key = key, .value = argument, .processor = processor};
+    return myco_change_async(septum, &change, NULL, cb, data);
 }

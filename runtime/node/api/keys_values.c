@@ -242,7 +242,7 @@ static inline int get_now(
     return gates ? core_reads_get(gates, key, value) : MYCO_EUNAVAILABLE;
 }
 
-int myco_get_now(struct myco_septum *septum, struct myco_slice key, struct myco_value *value)
+int myco_try_get(struct myco_septum *septum, struct myco_slice key, struct myco_value *value)
 {
     int rc = get_now(septum, key, value);
     return rc == MYCO_EUNAVAILABLE && myco_septum_deleted(septum) ? MYCO_ECLOSED : rc;

@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 struct myco_observer {
     struct node_handle handle;
@@ -71,8 +71,8 @@ static void begin_transfer(struct myco *node, struct node_ask *ask)
     myco_core_transfer(node->core, asked->name, asked->to, asked->timeout_ms, ask->cb, ask->data);
 }
 
-int myco_transfer_async(struct myco *node, const char *name, const char *to, unsigned timeout_ms,
-    myco_result_cb cb, void *data)
+int myco_transfer_leader_async(struct myco *node, const char *name, const char *to,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     if (!name || !to || !myco__state_name_ok(name) || strlen(to) > MYCO_STATE_NAME_MAX)
         return node_refuse(MYCO_EINVAL, "the election name or the node name is invalid");
@@ -82,4 +82,11 @@ int myco_transfer_async(struct myco *node, const char *name, const char *to, uns
     myco_text_copy(asked->name, sizeof asked->name, name);
     myco_text_copy(asked->to, sizeof asked->to, to);
     return node_ask(node, &asked->ask);
+}
+
+int myco_transfer_leader(
+    struct myco *node, const char *name, const char *to, unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking call = {node, err};
+    return NODE_BLOCK(&call, myco_transfer_leader_async, node, name, to, timeout_ms);
 }

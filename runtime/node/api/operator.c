@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "core/internal.h"
 #include "core/member/member.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 struct syncing {
     struct node_ask ask;
@@ -28,12 +28,8 @@ int myco_sync_async(struct myco *node, unsigned timeout_ms, myco_result_cb cb, v
 
 int myco_sync(struct myco *node, unsigned timeout_ms, struct myco_err *err)
 {
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, node, err, NULL);
-    rc = myco_sync_async(node, timeout_ms, node_waiter_wake, &waiter);
-    return node_waiter_wait(&waiter, rc, "sync");
+    struct node_blocking call = {node, err};
+    return NODE_BLOCK(&call, myco_sync_async, node, timeout_ms);
 }
 
 struct setting_lease {
@@ -57,6 +53,13 @@ int myco_set_lease_async(
     *asked = (struct setting_lease){
         {.begin = begin_set_lease, .cb = cb, .data = data}, lease_ms, timeout_ms};
     return node_ask(node, &asked->ask);
+}
+
+int myco_set_lease(struct myco *node, unsigned lease_ms, unsigned timeout_ms,
+    uint64_t *effective_ms, struct myco_err *err)
+{
+    struct node_blocking call = {node, err, .version = effective_ms};
+    return NODE_BLOCK(&call, myco_set_lease_async, node, lease_ms, timeout_ms);
 }
 
 struct member_request {
@@ -83,12 +86,19 @@ static void begin_remove(struct myco *node, struct node_ask *ask)
         ask->cb, ask->data);
 }
 
-int myco_remove_async(struct myco *node, const char *member, unsigned flags, unsigned timeout_ms,
-    myco_result_cb cb, void *data)
+int myco_remove_member_async(struct myco *node, const char *member, unsigned flags,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(member, myco_err_said());
     struct node_ask ask = {.begin = begin_remove, .cb = cb, .data = data};
     return ask_about_member(node, member, flags, timeout_ms, ask);
+}
+
+int myco_remove_member(struct myco *node, const char *member, unsigned flags, unsigned timeout_ms,
+    struct myco_err *err)
+{
+    struct node_blocking call = {node, err};
+    return NODE_BLOCK(&call, myco_remove_member_async, node, member, flags, timeout_ms);
 }
 
 static void begin_drain(struct myco *node, struct node_ask *ask)
@@ -106,11 +116,18 @@ int myco_drain_async(struct myco *node, const char *member, unsigned flags, unsi
     return ask_about_member(node, member, flags, timeout_ms, ask);
 }
 
+int myco_drain(struct myco *node, const char *member, unsigned flags, unsigned timeout_ms,
+    uint64_t *id, struct myco_err *err)
+{
+    struct node_blocking call = {node, err, .version = id};
+    return NODE_BLOCK(&call, myco_drain_async, node, member, flags, timeout_ms);
+}
+
 /* ── accepted losses ── */
 
 struct losing {
     struct node_ask ask;
-    uint32_t hyphae[MYCO_LOSSES_MAX];
+    uint32_t shards[MYCO_LOSSES_MAX];
     unsigned count, flags, timeout_ms;
     bool all;
     char septum[MYCO_STATE_NAME_MAX + 1], reason[MYCO_LOSS_REASON_MAX + 1];
@@ -119,11 +136,11 @@ struct losing {
 static void begin_lose(struct myco *node, struct node_ask *ask)
 {
     const struct losing *lose = MYCO_CONTAINER(ask, struct losing, ask);
-    myco_core_accept_loss(node->core, lose->septum, lose->all ? NULL : lose->hyphae, lose->count,
+    myco_core_accept_loss(node->core, lose->septum, lose->all ? NULL : lose->shards, lose->count,
         lose->flags, lose->reason, lose->timeout_ms, ask->cb, ask->data);
 }
 
-int myco_accept_loss_async(struct myco *node, const char *septum, const uint32_t *hyphae,
+int myco_accept_loss_async(struct myco *node, const char *septum, const uint32_t *shards,
     unsigned count, unsigned flags, const char *reason, unsigned timeout_ms, myco_result_cb cb,
     void *data)
 {
@@ -138,9 +155,9 @@ int myco_accept_loss_async(struct myco *node, const char *septum, const uint32_t
     struct losing *lose = myco_try_alloc(sizeof *lose);
     if (!lose) return MYCO_ENOMEM;
     *lose = (struct losing){.ask = {.begin = begin_lose, .cb = cb, .data = data}};
-    lose->all = !hyphae;
-    lose->count = hyphae ? count : 0;
-    if (lose->count) memcpy(lose->hyphae, hyphae, count * sizeof *hyphae);
+    lose->all = !shards;
+    lose->count = shards ? count : 0;
+    if (lose->count) memcpy(lose->shards, shards, count * sizeof *shards);
     strcpy(lose->septum, septum);
     strcpy(lose->reason, reason);
     lose->flags = flags;
@@ -148,12 +165,79 @@ int myco_accept_loss_async(struct myco *node, const char *septum, const uint32_t
     return node_ask(node, &lose->ask);
 }
 
-/* ── the lead of the consensus group ── */
-
-struct transfer {
-    const char *to;
-    struct myco_err *err;
+struct reporting {
+    struct node_blocking call;
+    struct myco_value *reports;
 };
+
+/* Unlike other operations, this one also has a value when it fails. */
+static void on_reports(const struct myco_result *result, void *data)
+{
+    struct reporting *reporting = data;
+    struct myco_result outcome = *result;
+    if (reporting->reports && result->value.size &&
+        myco_value_give(reporting->reports, result->value, 0, 0) && !outcome.status)
+        outcome = (struct myco_result){
+            MYCO_ENOMEM, "the call succeeded, but there is no memory for its reports"};
+    node_waiter_wake(&outcome, &reporting->call.waiter);
+}
+
+int myco_accept_loss(struct myco *node, const char *septum, const uint32_t *shards, unsigned count,
+    unsigned flags, const char *reason, unsigned timeout_ms, struct myco_value *reports,
+    struct myco_err *err)
+{
+    struct reporting reporting = {{node, err}, reports};
+    if (reports) *reports = (struct myco_value){0};
+    return NODE_BLOCK_ON(&reporting.call, myco_accept_loss_async(node, septum, shards, count, flags,
+                                              reason, timeout_ms, on_reports, &reporting));
+}
+
+/* ── Operations that complete on this node ── */
+
+struct local_call {
+    struct node_ask ask;
+    int (*run)(struct myco *node, void *arg);
+    struct request {
+        const char *verb, *argument; /* Either may be NULL. */
+        struct myco_err err;
+    } request;
+};
+
+static void begin_local(struct myco *node, struct node_ask *ask)
+{
+    struct local_call *call = MYCO_CONTAINER(ask, struct local_call, ask);
+    int rc = call->run(node, &call->request);
+    ask->cb(&(struct myco_result){rc, call->request.err.message}, ask->data);
+}
+
+static void release_local(struct node_ask *ask)
+{
+    const struct request *request = &MYCO_CONTAINER(ask, struct local_call, ask)->request;
+    myco_free((char *)request->verb);
+    myco_free((char *)request->argument);
+}
+
+static int post_local(struct myco *node, int (*run)(struct myco *node, void *arg), const char *verb,
+    const char *argument, myco_result_cb cb, void *data)
+{
+    struct local_call *call = myco_alloc(sizeof *call);
+    *call = (struct local_call){
+        {.begin = begin_local, .release = release_local, .cb = cb, .data = data}, run,
+        {verb ? myco_strdup(verb) : NULL, argument ? myco_strdup(argument) : NULL}};
+    return node_ask(node, &call->ask);
+}
+
+/* Unlike NODE_BLOCK, this also works on the event-loop thread. */
+static int run_local(struct myco *node, int (*run)(struct myco *node, void *arg), const char *verb,
+    const char *argument, struct myco_err *err)
+{
+    struct request request = {verb, argument};
+    int rc = node_call(node, run, &request);
+    return rc ? myco_err(err, rc, "%s", request.err.code ? request.err.message : myco_strerror(rc))
+              : 0;
+}
+
+/* ── the lead of the consensus group ── */
 
 static const char *name_of(const struct myco_core *core, uint64_t id)
 {
@@ -176,57 +260,59 @@ static uint64_t find(const struct myco_core *core, const char *name)
 
 static int transfer(struct myco *node, void *arg)
 {
-    const struct transfer *ask = arg;
+    struct request *ask = arg;
     struct myco_core *core = node->core;
-    const char *to = ask->to ? ask->to : "another";
-    uint64_t id = ask->to ? find(core, ask->to) : 0;
-    if (ask->to && !id)
-        return myco_err(ask->err, MYCO_ENOTFOUND, "there is no member '%.63s'", ask->to);
+    const char *to = ask->argument ? ask->argument : "another";
+    uint64_t id = ask->argument ? find(core, ask->argument) : 0;
+    if (ask->argument && !id)
+        return myco_err(&ask->err, MYCO_ENOTFOUND, "there is no member '%.63s'", ask->argument);
     if (!myco_rlog_is_leader(core->log))
-        return myco_err(ask->err, MYCO_ENOTLEADER,
+        return myco_err(&ask->err, MYCO_ENOTLEADER,
             "%s does not lead the consensus group: %s does. Send the request to that node",
             core->name, name_of(core, myco_rlog_leader(core->log)));
     if (id == core->identity.id) return 0;
     if (id && myco_rlog_role(core->log, id) != MYCO_ROLE_VOTER)
-        return myco_err(ask->err, MYCO_EINVAL,
+        return myco_err(&ask->err, MYCO_EINVAL,
             "%s cannot lead the consensus group: it is not a voter (its role is %s)", to,
             myco_role_name(myco_rlog_role(core->log, id)));
     myco_lease_prepare(core->lease);
     int rc = myco_rlog_transfer(core->log, id);
-    return rc ? myco_err(ask->err, rc, "cannot transfer consensus leadership to %s: %s", to,
+    return rc ? myco_err(&ask->err, rc, "cannot transfer consensus leadership to %s: %s", to,
                     rc == MYCO_ENOTFOUND ? "there is no other voter" : myco_strerror(rc))
               : 0;
 }
 
-int myco_lead_transfer(struct myco *node, const char *to, struct myco_err *err)
+int myco_transfer_raft_leader(struct myco *node, const char *to, struct myco_err *err)
 {
-    struct myco_err failure = {0};
-    struct transfer ask = {to, &failure};
-    int rc = node_call(node, transfer, &ask);
-    if (rc) return myco_err(err, rc, "%s", failure.code ? failure.message : myco_strerror(rc));
-    return 0;
+    return run_local(node, transfer, NULL, to, err);
+}
+
+int myco_transfer_raft_leader_async(
+    struct myco *node, const char *to, myco_result_cb cb, void *data)
+{
+    return post_local(node, transfer, NULL, to, cb, data);
 }
 
 /* ── the keys of gossip ── */
 
-struct change {
-    const char *verb, *key;
-    struct myco_err *err;
-};
-
 static int change(struct myco *node, void *arg)
 {
-    const struct change *ask = arg;
-    return core_keys_change(node->core, ask->verb, ask->key, ask->err);
+    struct request *ask = arg;
+    return core_keys_change(node->core, ask->verb, ask->argument, &ask->err);
 }
 
-int myco_keys_change(struct myco *node, const char *verb, const char *key, struct myco_err *err)
+int myco_gossip_keys_change(
+    struct myco *node, const char *verb, const char *key, struct myco_err *err)
 {
     NODE_REQUIRE(verb, err);
     NODE_REQUIRE(key, err);
-    struct myco_err failure = {0};
-    struct change ask = {verb, key, &failure};
-    int rc = node_call(node, change, &ask);
-    if (rc) return myco_err(err, rc, "%s", failure.code ? failure.message : myco_strerror(rc));
-    return 0;
+    return run_local(node, change, verb, key, err);
+}
+
+int myco_gossip_keys_change_async(
+    struct myco *node, const char *verb, const char *key, myco_result_cb cb, void *data)
+{
+    NODE_REQUIRE(verb, myco_err_said());
+    NODE_REQUIRE(key, myco_err_said());
+    return post_local(node, change, verb, key, cb, data);
 }

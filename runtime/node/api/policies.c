@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "core/internal.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 #define OPTIONS_SIZE_MIN offsetof(struct myco_policy_options, if_version)
 
@@ -158,6 +158,15 @@ int myco_policy_apply_with_async(struct myco *node, const char *kind, const char
     return start(node, policy, kind, options);
 }
 
+int myco_policy_apply_with(struct myco *node, const char *kind, const char *name,
+    struct myco_slice source, const struct myco_policy_options *options, unsigned timeout_ms,
+    uint64_t *version, struct myco_err *err)
+{
+    struct node_blocking call = {node, err, .version = version};
+    return NODE_BLOCK(
+        &call, myco_policy_apply_with_async, node, kind, name, source, options, timeout_ms);
+}
+
 int myco_policy_rollback_with_async(struct myco *node, const char *kind,
     const struct myco_policy_options *options, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
@@ -168,6 +177,14 @@ int myco_policy_rollback_with_async(struct myco *node, const char *kind,
     return start(node, policy, kind, options);
 }
 
+int myco_policy_rollback_with(struct myco *node, const char *kind,
+    const struct myco_policy_options *options, unsigned timeout_ms, uint64_t *version,
+    struct myco_err *err)
+{
+    struct node_blocking call = {node, err, .version = version};
+    return NODE_BLOCK(&call, myco_policy_rollback_with_async, node, kind, options, timeout_ms);
+}
+
 int myco_policy_apply_async(struct myco *node, const char *kind, const char *name,
     struct myco_slice source, const char *author, unsigned timeout_ms, myco_result_cb cb,
     void *data)
@@ -176,9 +193,24 @@ int myco_policy_apply_async(struct myco *node, const char *kind, const char *nam
     return myco_policy_apply_with_async(node, kind, name, source, &options, timeout_ms, cb, data);
 }
 
+int myco_policy_apply(struct myco *node, const char *kind, const char *name,
+    struct myco_slice source, const char *author, unsigned timeout_ms, uint64_t *version,
+    struct myco_err *err)
+{
+    struct node_blocking call = {node, err, .version = version};
+    return NODE_BLOCK(&call, myco_policy_apply_async, node, kind, name, source, author, timeout_ms);
+}
+
 int myco_policy_rollback_async(struct myco *node, const char *kind, const char *author,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     struct myco_policy_options options = {.size = sizeof options, .author = author};
     return myco_policy_rollback_with_async(node, kind, &options, timeout_ms, cb, data);
+}
+
+int myco_policy_rollback(struct myco *node, const char *kind, const char *author,
+    unsigned timeout_ms, uint64_t *version, struct myco_err *err)
+{
+    struct node_blocking call = {node, err, .version = version};
+    return NODE_BLOCK(&call, myco_policy_rollback_async, node, kind, author, timeout_ms);
 }

@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "core/stream/stream.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 #include "stream/headers.h"
 #include "stream/subjects.h"
 
@@ -13,7 +13,7 @@ struct carrying {
     uint64_t septum;
     struct core_numbered carried; /* points into what follows */
     struct myco_buf messages;
-    char producer[MYCO_STREAM_TEXT_MAX], fence[MYCO_FENCE_NAME_SIZE_MAX + 1];
+    char producer[MYCO_STREAM_KEY_SIZE_MAX], fence[MYCO_FENCE_NAME_SIZE_MAX + 1];
 };
 
 static void begin_carry(struct myco *node, struct node_ask *ask)
@@ -30,7 +30,7 @@ static void release_carry(struct node_ask *ask)
 #define NO_PRODUCER "a producer name must be 1 to 255 bytes long"
 
 static int write_message(const struct myco_stream *stream,
-    const struct myco_stream_numbered *message, struct myco_buf *out)
+    const struct myco_stream_sequenced_message *message, struct myco_buf *out)
 {
     uint32_t value_max = stream->septum.node->options.value_size_max;
     struct myco_slice subject = myco_str(message->subject);
@@ -40,9 +40,9 @@ static int write_message(const struct myco_stream *stream,
         myco_subject_check_option(
             subject, stream->septum.node->options.long_subjects, myco_err_said()))
         return MYCO_EINVAL;
-    if (message->key.size > MYCO_STREAM_TEXT_MAX)
+    if (message->key.size > MYCO_STREAM_KEY_SIZE_MAX)
         return node_refuse(
-            MYCO_ETOOBIG, "the key of a message is longer than %d bytes", MYCO_STREAM_TEXT_MAX);
+            MYCO_ETOOBIG, "the key of a message is longer than %d bytes", MYCO_STREAM_KEY_SIZE_MAX);
     if (message->data.size > value_max)
         return node_refuse(MYCO_ETOOBIG, "the message is %zu bytes long; the node's limit is %u",
             message->data.size, value_max);
@@ -59,7 +59,7 @@ static int write_message(const struct myco_stream *stream,
 
 /* The numbers rise, from above `after` up to `upto`. */
 static int write_messages(const struct myco_stream *stream, uint64_t after, uint64_t upto,
-    const struct myco_stream_numbered *messages, size_t count, struct myco_buf *out)
+    const struct myco_stream_sequenced_message *messages, size_t count, struct myco_buf *out)
 {
     for (size_t i = 0; i < count; after = messages[i++].number) {
         if (messages[i].number <= after || messages[i].number > upto)
@@ -74,21 +74,21 @@ static int write_messages(const struct myco_stream *stream, uint64_t after, uint
     return out->failed ? MYCO_ENOMEM : 0;
 }
 
-int myco_stream_carry_async(struct myco_stream *stream, const char *producer, uint64_t after,
-    uint64_t upto, const struct myco_stream_numbered *messages, size_t count, unsigned timeout_ms,
-    myco_result_cb cb, void *data)
+int myco_stream_publish_sequenced_async(struct myco_stream *stream, const char *producer,
+    uint64_t after, uint64_t upto, const struct myco_stream_sequenced_message *messages,
+    size_t count, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(producer, myco_err_said());
     size_t size = strlen(producer);
     if (!upto && count) upto = messages[count - 1].number;
-    if (!size || size > MYCO_STREAM_TEXT_MAX) return node_refuse(MYCO_EINVAL, NO_PRODUCER);
+    if (!size || size > MYCO_STREAM_KEY_SIZE_MAX) return node_refuse(MYCO_EINVAL, NO_PRODUCER);
     if (!upto || upto < after)
         return node_refuse(MYCO_EINVAL,
             "the argument `upto` (the batch's last sequence number) must be greater "
             "than `after` (the previous one), and there must be at least one message");
-    if (count > MYCO_STREAM_NUMBERED_MAX)
+    if (count > MYCO_STREAM_SEQUENCED_MAX)
         return node_refuse(MYCO_ETOOBIG, "the batch has %zu messages; the limit is %d", count,
-            MYCO_STREAM_NUMBERED_MAX);
+            MYCO_STREAM_SEQUENCED_MAX);
     struct carrying *carrying = myco_alloc(sizeof *carrying);
     int rc = write_messages(stream, after, upto, messages, count, &carrying->messages);
     if (rc) {
@@ -108,6 +108,15 @@ int myco_stream_carry_async(struct myco_stream *stream, const char *producer, ui
     return node_ask(stream->septum.node, &carrying->ask);
 }
 
+int myco_stream_publish_sequenced(struct myco_stream *stream, const char *producer, uint64_t after,
+    uint64_t upto, const struct myco_stream_sequenced_message *messages, size_t count,
+    unsigned timeout_ms, uint64_t *sequence, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err, .version = sequence};
+    return NODE_BLOCK(&call, myco_stream_publish_sequenced_async, stream, producer, after, upto,
+        messages, count, timeout_ms);
+}
+
 /* ── marks ── */
 
 struct marking {
@@ -115,7 +124,7 @@ struct marking {
     uint64_t septum;
     enum core_verb verb;
     unsigned timeout_ms;
-    char producer[MYCO_STREAM_TEXT_MAX + 1];
+    char producer[MYCO_STREAM_KEY_SIZE_MAX + 1];
 };
 
 static void begin_marks(struct myco *node, struct node_ask *ask)
@@ -129,7 +138,7 @@ static int ask_of(struct myco_stream *stream, enum core_verb verb, const char *p
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     size_t size = strlen(producer);
-    if (!size || size > MYCO_STREAM_TEXT_MAX) return node_refuse(MYCO_EINVAL, NO_PRODUCER);
+    if (!size || size > MYCO_STREAM_KEY_SIZE_MAX) return node_refuse(MYCO_EINVAL, NO_PRODUCER);
     struct marking *marking = myco_alloc(sizeof *marking);
     marking->ask = (struct node_ask){.begin = begin_marks, .cb = cb, .data = data};
     marking->septum = stream->septum.id;
@@ -139,16 +148,30 @@ static int ask_of(struct myco_stream *stream, enum core_verb verb, const char *p
     return node_ask(stream->septum.node, &marking->ask);
 }
 
-int myco_stream_marks_async(struct myco_stream *stream, const char *producer, unsigned timeout_ms,
-    myco_result_cb cb, void *data)
+int myco_stream_producer_info_async(struct myco_stream *stream, const char *producer,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(producer, myco_err_said());
     return ask_of(stream, CORE_VERB_MARK, producer, timeout_ms, cb, data);
 }
 
-int myco_stream_unmark_async(struct myco_stream *stream, const char *producer, unsigned timeout_ms,
-    myco_result_cb cb, void *data)
+int myco_stream_producer_info(struct myco_stream *stream, const char *producer, unsigned timeout_ms,
+    struct myco_value *info, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err, .value = info};
+    return NODE_BLOCK(&call, myco_stream_producer_info_async, stream, producer, timeout_ms);
+}
+
+int myco_stream_delete_producer_async(struct myco_stream *stream, const char *producer,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(producer, myco_err_said());
     return ask_of(stream, CORE_VERB_UNMARK, producer, timeout_ms, cb, data);
+}
+
+int myco_stream_delete_producer(
+    struct myco_stream *stream, const char *producer, unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err};
+    return NODE_BLOCK(&call, myco_stream_delete_producer_async, stream, producer, timeout_ms);
 }

@@ -77,7 +77,13 @@ int myco_publish_with(struct myco *node, const char *subject, struct myco_slice 
     return rc;
 }
 
-int myco_publish_now(
+int myco_publish_with_async(struct myco *node, const char *subject, struct myco_slice data,
+    const struct myco_publish_options *options, myco_result_cb cb, void *cb_data)
+{
+    return myco_publish_async(node, subject, data, options, cb, cb_data);
+}
+
+int myco_try_publish(
     struct myco *node, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
 {
     int status;
@@ -86,7 +92,7 @@ int myco_publish_now(
             "the node belongs to the parent process and cannot be used after fork");
     if (!node_on_loop(node))
         return myco_err(
-            err, MYCO_EINVAL, "myco_publish_now() must be called on the node's event-loop thread");
+            err, MYCO_EINVAL, "myco_try_publish() must be called on the node's event-loop thread");
     if (!node->core) return myco_err(err, MYCO_ECLOSED, "the node is closing");
     if (myco_core_publish_now(node->core, msg, receivers, &status, err)) return status;
     return myco_err(err, MYCO_EBUSY,

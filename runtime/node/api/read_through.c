@@ -120,7 +120,7 @@ int myco_loader_get(struct myco_loader *loader, struct myco_slice key, struct my
     struct node_waiter waiter;
     int rc = node_refuse_on_loop(loader->handle.node, err);
     if (rc) return rc;
-    rc = myco_get_now(loader->septum, key, value);
+    rc = myco_try_get(loader->septum, key, value);
     if (rc == 0) return 0;
     if (rc == MYCO_EINVAL || rc == MYCO_ETOOBIG)
         return myco_err(err, rc, "cannot load: the key is %s",
@@ -170,7 +170,7 @@ void myco_load_failed(struct myco_load *load, int status, const char *message)
     post_answer(answer);
 }
 
-void myco_loaded(struct myco_load *load, struct myco_slice value, uint64_t ttl_ms)
+void myco_load_complete(struct myco_load *load, struct myco_slice value, uint64_t ttl_ms)
 {
     if (value.size > node_value_max(load->owner)) {
         myco_load_failed(load, MYCO_ETOOBIG,

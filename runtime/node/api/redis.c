@@ -51,11 +51,11 @@ size_t myco_redis_peek(struct myco_septum *septum, const struct myco_slice *keys
     return core_redis_peek(node->core, septum->id, keys, count, values);
 }
 
-struct myco_redis_place myco_redis_place(struct myco_septum *septum)
+struct myco_redis_placement myco_redis_placement(struct myco_septum *septum)
 {
     struct myco *node = septum->node;
     if (node_is_forked(node) || !node_on_loop(node) || !node->core)
-        return (struct myco_redis_place){0};
+        return (struct myco_redis_placement){0};
     return core_redis_place(node->core, septum->id);
 }
 

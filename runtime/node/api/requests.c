@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 #include "stream/headers.h"
 
 struct asking {
@@ -77,14 +77,36 @@ int myco_gather_async(struct myco *node, const char *subject, struct myco_slice 
     return ask(node, &asked, options.headers, options.header_count);
 }
 
+struct gathering {
+    struct node_blocking call;
+    myco_msg_cb answer;
+    void *data;
+};
+
+static void on_reply(const struct myco_msg *msg, void *data)
+{
+    const struct gathering *gathering = data;
+    if (gathering->answer) gathering->answer(msg, gathering->data);
+}
+
+static void on_gathered(const struct myco_result *result, void *data)
+{
+    struct gathering *gathering = data;
+    node_waiter_wake(result, &gathering->call.waiter);
+}
+
+int myco_gather(struct myco *node, const char *subject, struct myco_slice request,
+    const struct myco_gather_options *options, myco_msg_cb answer, void *data, uint64_t *count,
+    struct myco_err *err)
+{
+    struct gathering gathering = {{node, err, .count = count}, answer, data};
+    return NODE_BLOCK_ON(&gathering.call,
+        myco_gather_async(node, subject, request, options, on_reply, on_gathered, &gathering));
+}
+
 int myco_request(struct myco *node, const char *subject, struct myco_slice request,
     unsigned timeout_ms, struct myco_value *reply, struct myco_err *err)
 {
-    NODE_REQUIRE(subject, err);
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, node, err, reply);
-    rc = myco_request_async(node, subject, request, timeout_ms, node_waiter_wake, &waiter);
-    return node_waiter_wait(&waiter, rc, "request");
+    struct node_blocking call = {node, err, .value = reply};
+    return NODE_BLOCK(&call, myco_request_async, node, subject, request, timeout_ms);
 }

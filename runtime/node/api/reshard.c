@@ -2,11 +2,11 @@
 #include "core/reshard/reshard.h"
 
 #include "base/parse_units.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 struct resharding {
     struct node_ask ask;
-    uint32_t hyphae;
+    uint32_t shards;
     bool cancels;
     unsigned timeout_ms;
     char name[MYCO_STATE_NAME_MAX + 1];
@@ -15,7 +15,7 @@ struct resharding {
 static void begin(struct myco *node, struct node_ask *ask)
 {
     const struct resharding *asked = MYCO_CONTAINER(ask, struct resharding, ask);
-    core_reshard_start(node->core, asked->name, asked->hyphae, asked->cancels, asked->timeout_ms,
+    core_reshard_start(node->core, asked->name, asked->shards, asked->cancels, asked->timeout_ms,
         ask->cb, ask->data);
 }
 
@@ -29,11 +29,11 @@ static int post(struct myco *node, const char *name, const struct resharding *wa
     return node_refuse(MYCO_ENOTFOUND, "the name is too long for a septum");
 }
 
-int myco_septum_reshard_async(struct myco *node, const char *name, uint32_t hyphae,
+int myco_septum_reshard_async(struct myco *node, const char *name, uint32_t shards,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     struct resharding wanted = {
-        .ask = {.cb = cb, .data = data}, .hyphae = hyphae, .timeout_ms = timeout_ms};
+        .ask = {.cb = cb, .data = data}, .shards = shards, .timeout_ms = timeout_ms};
     return post(node, name, &wanted);
 }
 
@@ -45,12 +45,15 @@ int myco_septum_reshard_cancel_async(
     return post(node, name, &wanted);
 }
 
-int myco_septum_reshard(struct myco *node, const char *name, uint32_t hyphae, struct myco_err *err)
+int myco_septum_reshard_cancel(
+    struct myco *node, const char *name, unsigned timeout_ms, struct myco_err *err)
 {
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, node, err, NULL);
-    rc = myco_septum_reshard_async(node, name, hyphae, 0, node_waiter_wake, &waiter);
-    return node_waiter_wait(&waiter, rc, "reshard");
+    struct node_blocking call = {node, err};
+    return NODE_BLOCK(&call, myco_septum_reshard_cancel_async, node, name, timeout_ms);
+}
+
+int myco_septum_reshard(struct myco *node, const char *name, uint32_t shards, struct myco_err *err)
+{
+    struct node_blocking call = {node, err};
+    return NODE_BLOCK(&call, myco_septum_reshard_async, node, name, shards, 0);
 }

@@ -1,6 +1,6 @@
 /* The public functions that count and scan keys. */
 #include "base/mem.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 /* ── Counting ── */
 
@@ -46,14 +46,8 @@ int myco_count(struct myco_septum *septum, uint64_t *count, struct myco_err *err
 int myco_count_prefix(
     struct myco_septum *septum, struct myco_slice prefix, uint64_t *count, struct myco_err *err)
 {
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(septum->node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, septum->node, err, NULL);
-    rc = node_waiter_wait(
-        &waiter, myco_count_prefix_async(septum, prefix, 0, node_waiter_wake, &waiter), "count");
-    if (rc == 0) *count = waiter.result.count;
-    return rc;
+    struct node_blocking call = {septum->node, err, .count = count};
+    return NODE_BLOCK(&call, myco_count_prefix_async, septum, prefix, 0);
 }
 
 /* ── Scanning ── */
@@ -116,7 +110,7 @@ int myco_scan_async(struct myco_septum *septum, struct myco_slice prefix, struct
 }
 
 struct scan {
-    struct node_waiter waiter;
+    struct node_blocking call;
     struct myco_page *page;
 };
 
@@ -149,19 +143,15 @@ static void on_page(const struct myco_page *page, void *data)
     if (!page->status && !copy_page(scan->page, page))
         result = (struct myco_result){.status = MYCO_ENOMEM,
             .message = "out of memory for a page of the scan: use a lower limit"};
-    node_waiter_wake(&result, &scan->waiter);
+    node_waiter_wake(&result, &scan->call.waiter);
 }
 
 int myco_scan_with(struct myco_septum *septum, const struct myco_scan_options *options,
     struct myco_page *page, struct myco_err *err)
 {
-    struct scan scan = {.page = page};
+    struct scan scan = {{septum->node, err}, page};
     *page = (struct myco_page){0};
-    int rc = node_refuse_on_loop(septum->node, err);
-    if (rc) return rc;
-    node_waiter_init(&scan.waiter, septum->node, err, NULL);
-    rc = myco_scan_with_async(septum, options, on_page, &scan);
-    return node_waiter_wait(&scan.waiter, rc, "scan");
+    return NODE_BLOCK_ON(&scan.call, myco_scan_with_async(septum, options, on_page, &scan));
 }
 
 int myco_scan(struct myco_septum *septum, struct myco_slice prefix, struct myco_slice cursor,

@@ -4,15 +4,15 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "core/schedule/schedule.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 struct keeping {
     struct node_ask ask;
-    struct myco_later later; /* its texts and data are owned */
-    struct myco_err refused; /* code 0: it was not */
+    struct myco_schedule later; /* its texts and data are owned */
+    struct myco_err refused;    /* code 0: it was not */
 };
 
-static const char **text_at(struct myco_later *later, unsigned at)
+static const char **text_at(struct myco_schedule *later, unsigned at)
 {
     const char **texts[] = {&later->queue, &later->id, &later->subject, &later->line, &later->text,
         &later->shown.name, NULL};
@@ -37,14 +37,14 @@ static void begin_later(struct myco *node, struct node_ask *ask)
         myco_core_later(node->core, &asked->later, ask->cb, ask->data);
 }
 
-int myco_later_async(
-    struct myco *node, const struct myco_later *later, myco_result_cb cb, void *data)
+int myco_schedule_async(
+    struct myco *node, const struct myco_schedule *later, myco_result_cb cb, void *data)
 {
     struct keeping *asked = myco_alloc(sizeof *asked);
     asked->ask =
         (struct node_ask){.begin = begin_later, .release = release_later, .cb = cb, .data = data};
-    struct myco_later wanted;
-    if (!NODE_GIVEN(wanted, myco_later, later, &asked->refused) &&
+    struct myco_schedule wanted;
+    if (!NODE_GIVEN(wanted, myco_schedule, later, &asked->refused) &&
         !core_later_check(&wanted, &asked->refused)) {
         asked->later = wanted;
         asked->later.data.data =
@@ -57,13 +57,9 @@ int myco_later_async(
     return node_ask(node, &asked->ask);
 }
 
-int myco_later(struct myco *node, const struct myco_later *later, struct myco_value *answer,
+int myco_schedule(struct myco *node, const struct myco_schedule *later, struct myco_value *answer,
     struct myco_err *err)
 {
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, node, err, answer);
-    return node_waiter_wait(
-        &waiter, myco_later_async(node, later, node_waiter_wake, &waiter), "later");
+    struct node_blocking call = {node, err, .value = answer};
+    return NODE_BLOCK(&call, myco_schedule_async, node, later);
 }

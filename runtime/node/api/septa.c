@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "core/client/client_internal.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 struct myco_septum *node_septum(struct myco *node, uint64_t id, const char *name)
 {
@@ -130,17 +130,14 @@ int myco_septum(struct myco *node, const char *name, const char *spec, struct my
     struct myco_err *err)
 {
     NODE_REQUIRE(name, err);
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, node, err, NULL);
-    rc = node_open_septum(node, myco_core_septum, name, spec, 0, node_waiter_wake, &waiter);
-    rc = node_waiter_wait(&waiter, rc, "septum");
+    uint64_t id = 0;
+    struct node_blocking call = {node, err, .version = &id};
+    int rc = NODE_BLOCK(&call, node_open_septum, node, myco_core_septum, name, spec, 0);
     if (rc) {
         myco_err_wrap(err, "septum %s", name);
         return rc;
     }
-    *septum = node_septum(node, waiter.result.version, name);
+    *septum = node_septum(node, id, name);
     node_call(node, check_name, *septum); /* A swap may have preceded the handle. */
     return 0;
 }
@@ -182,6 +179,13 @@ int myco_septum_alter_if_async(struct myco *node, const char *name, uint64_t ver
     return node_ask(node, &asked->ask);
 }
 
+int myco_septum_alter_if(struct myco *node, const char *name, uint64_t version, const char *spec,
+    unsigned timeout_ms, uint64_t *new_version, struct myco_err *err)
+{
+    struct node_blocking call = {node, err, .version = new_version};
+    return NODE_BLOCK(&call, myco_septum_alter_if_async, node, name, version, spec, timeout_ms);
+}
+
 int myco_septum_alter_async(struct myco *node, const char *name, const char *spec,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
@@ -191,13 +195,8 @@ int myco_septum_alter_async(struct myco *node, const char *name, const char *spe
 
 int myco_septum_alter(struct myco *node, const char *name, const char *spec, struct myco_err *err)
 {
-    NODE_REQUIRE(name, err);
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, node, err, NULL);
-    rc = myco_septum_alter_async(node, name, spec, 0, node_waiter_wake, &waiter);
-    return node_waiter_wait(&waiter, rc, "alter");
+    struct node_blocking call = {node, err};
+    return NODE_BLOCK(&call, myco_septum_alter_async, node, name, spec, 0);
 }
 
 /* ── deleting ── */
@@ -228,16 +227,6 @@ static int delete (struct myco *node, const char *name, bool stream, unsigned ti
     return node_refuse(MYCO_ENOTFOUND, "the name is too long for a septum or stream");
 }
 
-static int delete_now(struct myco *node, const char *name, bool stream, struct myco_err *err)
-{
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, node, err, NULL);
-    rc = delete (node, name, stream, 0, node_waiter_wake, &waiter);
-    return node_waiter_wait(&waiter, rc, "delete");
-}
-
 int myco_septum_delete_async(
     struct myco *node, const char *name, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
@@ -247,8 +236,8 @@ int myco_septum_delete_async(
 
 int myco_septum_delete(struct myco *node, const char *name, struct myco_err *err)
 {
-    NODE_REQUIRE(name, err);
-    return delete_now(node, name, false, err);
+    struct node_blocking call = {node, err};
+    return NODE_BLOCK(&call, myco_septum_delete_async, node, name, 0);
 }
 
 int myco_stream_delete_async(
@@ -260,8 +249,8 @@ int myco_stream_delete_async(
 
 int myco_stream_delete(struct myco *node, const char *name, struct myco_err *err)
 {
-    NODE_REQUIRE(name, err);
-    return delete_now(node, name, true, err);
+    struct node_blocking call = {node, err};
+    return NODE_BLOCK(&call, myco_stream_delete_async, node, name, 0);
 }
 
 /* ── which hypha ── */

@@ -5,14 +5,14 @@
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "core/bus/services.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 struct myco_service {
     struct node_handle handle;
     struct core_service *service; /* on the loop */
     const char *name;             /* both only while it is made */
     const struct myco_service_options *options;
-    bool well;
+    bool healthy;
 };
 
 static int do_advertise(struct myco *node, void *arg)
@@ -46,13 +46,13 @@ static int do_health(struct myco *node, void *arg)
 {
     struct myco_service *service = arg;
     (void)node;
-    core_service_health(service->service, service->well);
+    core_service_health(service->service, service->healthy);
     return 0;
 }
 
-int myco_service_health(struct myco_service *service, bool well)
+int myco_service_health(struct myco_service *service, bool healthy)
 {
-    __atomic_store_n(&service->well, well, __ATOMIC_SEQ_CST);
+    __atomic_store_n(&service->healthy, healthy, __ATOMIC_SEQ_CST);
     return node_call(service->handle.node, do_health, service);
 }
 
@@ -151,10 +151,6 @@ int myco_lookup_async(struct myco *node, const char *name, const char *tag, unsi
 int myco_lookup(struct myco *node, const char *name, const char *tag, struct myco_value *value,
     struct myco_err *err)
 {
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, node, err, value);
-    return node_waiter_wait(
-        &waiter, myco_lookup_async(node, name, tag, 0, node_waiter_wake, &waiter), "lookup");
+    struct node_blocking call = {node, err, .value = value};
+    return NODE_BLOCK(&call, myco_lookup_async, node, name, tag, 0);
 }

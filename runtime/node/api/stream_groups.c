@@ -3,7 +3,7 @@
 #include "base/mem.h"
 #include "core/stream/group_requests.h"
 #include "mycorrizal_relay.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 #define BAD_NAME "a consumer group's name must be 1 to 63 printable characters without spaces"
 
@@ -39,8 +39,8 @@ static int post(struct myco_stream *stream, uint32_t partition, struct myco_buf 
     return node_ask(stream->septum.node, &call->ask);
 }
 
-int myco_stream_settle_many_async(struct myco_stream *stream, const char *group, uint32_t partition,
-    const struct myco_settlement *items, size_t count, unsigned timeout_ms, myco_result_cb cb,
+int myco_stream_ack_many_async(struct myco_stream *stream, const char *group, uint32_t partition,
+    const struct myco_acknowledgement *items, size_t count, unsigned timeout_ms, myco_result_cb cb,
     void *data)
 {
     static const enum core_verdict verdicts[] = {
@@ -49,25 +49,43 @@ int myco_stream_settle_many_async(struct myco_stream *stream, const char *group,
     if (!items || !count || count > CORE_FETCH_COUNT_MAX)
         return node_refuse(MYCO_EINVAL, "one call can acknowledge 1 to 1,024 messages");
     for (size_t i = 0; i < count; i++)
-        if ((unsigned)items[i].verdict > MYCO_VERDICT_PUT_BACK)
+        if ((unsigned)items[i].verdict > MYCO_ACK_REQUEUE)
             return node_refuse(MYCO_EINVAL, "invalid acknowledgement verdict");
     struct myco_buf request = core_settle_request(group);
-    for (const struct myco_settlement *item = items; item < items + count; item++)
+    for (const struct myco_acknowledgement *item = items; item < items + count; item++)
         core_settle_request_add(
             &request, item->offset, verdicts[item->verdict], item->after_ms, "");
     return post(stream, partition, request, 0, timeout_ms, cb, data);
 }
 
-int myco_stream_settle_async(struct myco_stream *stream, const char *group,
-    const struct myco_position *position, enum myco_verdict verdict, unsigned after_ms,
+int myco_stream_ack_many(struct myco_stream *stream, const char *group, uint32_t partition,
+    const struct myco_acknowledgement *items, size_t count, unsigned timeout_ms,
+    struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err};
+    return NODE_BLOCK(
+        &call, myco_stream_ack_many_async, stream, group, partition, items, count, timeout_ms);
+}
+
+int myco_stream_ack_async(struct myco_stream *stream, const char *group,
+    const struct myco_position *position, enum myco_ack_kind verdict, unsigned after_ms,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    struct myco_settlement item = {position->offset, verdict, after_ms};
-    return myco_stream_settle_many_async(
+    struct myco_acknowledgement item = {position->offset, verdict, after_ms};
+    return myco_stream_ack_many_async(
         stream, group, position->partition, &item, 1, timeout_ms, cb, data);
 }
 
-int myco_stream_settle_through_async(struct myco_stream *stream, const char *group,
+int myco_stream_ack(struct myco_stream *stream, const char *group,
+    const struct myco_position *position, enum myco_ack_kind verdict, unsigned after_ms,
+    unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err};
+    return NODE_BLOCK(
+        &call, myco_stream_ack_async, stream, group, position, verdict, after_ms, timeout_ms);
+}
+
+int myco_stream_ack_through_async(struct myco_stream *stream, const char *group,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     if (!group || !myco__state_name_ok(group)) return node_refuse(MYCO_EINVAL, BAD_NAME);
@@ -77,7 +95,14 @@ int myco_stream_settle_through_async(struct myco_stream *stream, const char *gro
     return post(stream, position->partition, request, sizeof(uint8_t), timeout_ms, cb, data);
 }
 
-int myco_stream_forget_owned_async(struct myco_stream *stream, const char *group,
+int myco_stream_ack_through(struct myco_stream *stream, const char *group,
+    const struct myco_position *position, unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err};
+    return NODE_BLOCK(&call, myco_stream_ack_through_async, stream, group, position, timeout_ms);
+}
+
+int myco_stream_delete_group_if_async(struct myco_stream *stream, const char *group,
     uint32_t partition, uint64_t owner, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     if (!group || !myco__state_name_ok(group)) return node_refuse(MYCO_EINVAL, BAD_NAME);
@@ -89,6 +114,14 @@ int myco_stream_forget_owned_async(struct myco_stream *stream, const char *group
     return post(stream, partition, request, sizeof(uint32_t) + sizeof owner, timeout_ms, cb, data);
 }
 
+int myco_stream_delete_group_if(struct myco_stream *stream, const char *group, uint32_t partition,
+    uint64_t owner, unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err};
+    return NODE_BLOCK(
+        &call, myco_stream_delete_group_if_async, stream, group, partition, owner, timeout_ms);
+}
+
 int myco_stream_seek_async(struct myco_stream *stream, const char *group,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
@@ -98,10 +131,24 @@ int myco_stream_seek_async(struct myco_stream *stream, const char *group,
     return post(stream, position->partition, request, 0, timeout_ms, cb, data);
 }
 
-int myco_stream_look_group_async(struct myco_stream *stream, const char *group, uint32_t partition,
+int myco_stream_seek(struct myco_stream *stream, const char *group,
+    const struct myco_position *position, unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err};
+    return NODE_BLOCK(&call, myco_stream_seek_async, stream, group, position, timeout_ms);
+}
+
+int myco_stream_group_info_async(struct myco_stream *stream, const char *group, uint32_t partition,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     if (group && !myco__state_name_ok(group)) return node_refuse(MYCO_EINVAL, BAD_NAME);
     struct myco_buf request = core_group_request(CORE_VERB_LOOK, group ? group : "");
     return post(stream, partition, request, 0, timeout_ms, cb, data);
+}
+
+int myco_stream_group_info(struct myco_stream *stream, const char *group, uint32_t partition,
+    unsigned timeout_ms, struct myco_value *info, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err, .value = info};
+    return NODE_BLOCK(&call, myco_stream_group_info_async, stream, group, partition, timeout_ms);
 }

@@ -27,7 +27,7 @@ static uint64_t keeper_of(struct myco *node, struct myco_slice subject)
                                                             : core_bound_to(node->core, subject);
 }
 
-const char *myco_stream_keeper(struct myco *node, struct myco_slice subject)
+const char *myco_stream_for_subject(struct myco *node, struct myco_slice subject)
 {
     uint64_t stream = keeper_of(node, subject);
     return stream ? myco_state_septum(node->core->state, stream)->name : NULL;
@@ -129,14 +129,14 @@ static int publish(struct myco *node, const struct myco_msg *msg, const char *st
     return 0;
 }
 
-int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if_next,
+int myco_stream_relay_publish(struct myco *node, const struct myco_msg *msg, uint64_t if_next,
     myco_result_cb cb, void *data, struct myco_err *err)
 {
     struct myco_stream_publish_options options = {.if_next = if_next};
     return publish(node, msg, NULL, &options, false, cb, data, err);
 }
 
-int myco_publish_kept_with(struct myco *node, const struct myco_msg *msg,
+int myco_stream_relay_publish_with(struct myco *node, const struct myco_msg *msg,
     const char *stored_subject, const struct myco_stream_publish_options *given, myco_result_cb cb,
     void *data, struct myco_err *err)
 {

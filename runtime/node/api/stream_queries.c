@@ -2,14 +2,14 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "core/stream/query.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 struct query_call {
     struct node_ask ask;
     uint64_t septum;
     enum core_verb verb;
     struct myco_stream_query query;
-    myco_kept_cb on_page;
+    myco_stream_page_cb on_page;
     void *page_data;
     char filter[];
 };
@@ -26,12 +26,13 @@ static void begin(struct myco *node, struct node_ask *ask)
 static void fail_page(const struct myco_result *result, void *data)
 {
     const struct query_call *call = data;
-    struct myco_kept_page page = {.status = result->status, .message = result->message};
+    struct myco_stream_page page = {.status = result->status, .message = result->message};
     call->on_page(&page, call->page_data);
 }
 
 static int post(struct myco_stream *stream, enum core_verb verb,
-    const struct myco_stream_query *given, myco_kept_cb on_page, myco_result_cb cb, void *data)
+    const struct myco_stream_query *given, myco_stream_page_cb on_page, myco_result_cb cb,
+    void *data)
 {
     struct myco_stream_query query;
     int rc = NODE_GIVEN(query, myco_stream_query, given, myco_err_said());
@@ -54,8 +55,8 @@ static int post(struct myco_stream *stream, enum core_verb verb,
     return node_ask(stream->septum.node, &call->ask);
 }
 
-int myco_stream_select_async(
-    struct myco_stream *stream, const struct myco_stream_query *query, myco_kept_cb cb, void *data)
+int myco_stream_select_async(struct myco_stream *stream, const struct myco_stream_query *query,
+    myco_stream_page_cb cb, void *data)
 {
     NODE_REQUIRE(cb, myco_err_said());
     return post(stream, CORE_VERB_SELECT, query, cb, fail_page, data);
@@ -67,10 +68,24 @@ int myco_stream_count_async(struct myco_stream *stream, const struct myco_stream
     return post(stream, CORE_VERB_COUNT, query, NULL, cb, data);
 }
 
+int myco_stream_count(struct myco_stream *stream, const struct myco_stream_query *query,
+    uint64_t *count, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err, .count = count};
+    return NODE_BLOCK(&call, myco_stream_count_async, stream, query);
+}
+
 int myco_stream_count_subjects_async(struct myco_stream *stream,
     const struct myco_stream_query *query, myco_result_cb cb, void *data)
 {
     return post(stream, CORE_VERB_SUBJECTS, query, NULL, cb, data);
+}
+
+int myco_stream_count_subjects(struct myco_stream *stream, const struct myco_stream_query *query,
+    struct myco_value *subjects, uint64_t *count, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err, .value = subjects, .count = count};
+    return NODE_BLOCK(&call, myco_stream_count_subjects_async, stream, query);
 }
 
 int myco_stream_purge_async(struct myco_stream *stream, const struct myco_stream_query *query,
@@ -78,4 +93,11 @@ int myco_stream_purge_async(struct myco_stream *stream, const struct myco_stream
 {
     NODE_REQUIRE(query, myco_err_said());
     return post(stream, CORE_VERB_PURGE, query, NULL, cb, data);
+}
+
+int myco_stream_purge(struct myco_stream *stream, const struct myco_stream_query *query,
+    uint64_t *count, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err, .count = count};
+    return NODE_BLOCK(&call, myco_stream_purge_async, stream, query);
 }

@@ -6,7 +6,7 @@
 #include "base/parse_units.h"
 #include "core/stream/stream.h"
 #include "mycorrizal_relay.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 #include "stream/headers.h"
 #include "stream/subjects.h"
 
@@ -51,17 +51,14 @@ int myco_stream(struct myco *node, const char *name, const char *spec, struct my
     struct myco_err *err)
 {
     NODE_REQUIRE(name, err);
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, node, err, NULL);
-    rc = node_open_septum(node, myco_core_stream, name, spec, 0, node_waiter_wake, &waiter);
-    rc = node_waiter_wait(&waiter, rc, "stream");
+    uint64_t id = 0;
+    struct node_blocking call = {node, err, .version = &id};
+    int rc = NODE_BLOCK(&call, node_open_septum, node, myco_core_stream, name, spec, 0);
     if (rc) {
         myco_err_wrap(err, "stream %s", name);
         return rc;
     }
-    *stream = stream_of(node, waiter.result.version, name);
+    *stream = stream_of(node, id, name);
     return 0;
 }
 
@@ -105,9 +102,9 @@ static int check_publish(const struct myco_stream *stream, struct myco_slice sub
         myco_subject_check_option(
             subject, stream->septum.node->options.long_subjects, myco_err_said()))
         return MYCO_EINVAL;
-    if (options->key.size > MYCO_STREAM_TEXT_MAX || options->id.size > MYCO_STREAM_TEXT_MAX)
+    if (options->key.size > MYCO_STREAM_KEY_SIZE_MAX || options->id.size > MYCO_STREAM_KEY_SIZE_MAX)
         return node_refuse(MYCO_ETOOBIG, "the key or the ID of a message is longer than %d bytes",
-            MYCO_STREAM_TEXT_MAX);
+            MYCO_STREAM_KEY_SIZE_MAX);
     if (data.size <= value_max) return 0;
     return node_refuse(MYCO_ETOOBIG, "the message is %zu bytes long; the node's limit is %u",
         data.size, value_max);
@@ -168,18 +165,18 @@ int myco_stream_publish_async(struct myco_stream *stream, const char *subject,
     return rc;
 }
 
+static struct myco_position position_of(const struct myco_result *result)
+{
+    return (struct myco_position){(uint32_t)result->count, result->version};
+}
+
 int myco_stream_publish(struct myco_stream *stream, const char *subject, struct myco_slice data,
     const struct myco_stream_publish_options *options, struct myco_position *position,
     struct myco_err *err)
 {
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(stream->septum.node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, stream->septum.node, err, NULL);
-    rc = myco_stream_publish_async(stream, subject, data, options, node_waiter_wake, &waiter);
-    rc = node_waiter_wait(&waiter, rc, "publish");
-    if (rc == 0 && position)
-        *position = (struct myco_position){(uint32_t)waiter.result.count, waiter.result.version};
+    struct node_blocking call = {stream->septum.node, err};
+    int rc = NODE_BLOCK(&call, myco_stream_publish_async, stream, subject, data, options);
+    if (rc == 0 && position) *position = position_of(&call.waiter.result);
     return rc;
 }
 
@@ -246,15 +243,9 @@ int myco_stream_publish_many(struct myco_stream *stream, const struct myco_strea
     size_t count, const struct myco_stream_publish_options *options, struct myco_position *position,
     struct myco_err *err)
 {
-    struct node_waiter waiter;
-    int rc = node_refuse_on_loop(stream->septum.node, err);
-    if (rc) return rc;
-    node_waiter_init(&waiter, stream->septum.node, err, NULL);
-    rc =
-        myco_stream_publish_many_async(stream, messages, count, options, node_waiter_wake, &waiter);
-    rc = node_waiter_wait(&waiter, rc, "publish");
-    if (rc == 0 && position)
-        *position = (struct myco_position){(uint32_t)waiter.result.count, waiter.result.version};
+    struct node_blocking call = {stream->septum.node, err};
+    int rc = NODE_BLOCK(&call, myco_stream_publish_many_async, stream, messages, count, options);
+    if (rc == 0 && position) *position = position_of(&call.waiter.result);
     return rc;
 }
 
@@ -266,14 +257,14 @@ struct reading {
     uint32_t partition;
     enum myco_from from;
     unsigned count, wait_ms;
-    myco_kept_cb cb;
+    myco_stream_page_cb cb;
     void *data;
 };
 
 static void refuse_read(const struct myco_result *result, void *data)
 {
     const struct reading *asked = data;
-    struct myco_kept_page page = {.status = result->status, .message = result->message};
+    struct myco_stream_page page = {.status = result->status, .message = result->message};
     asked->cb(&page, asked->data);
 }
 
@@ -285,7 +276,7 @@ static void begin_read(struct myco *node, struct node_ask *ask)
 }
 
 int myco_stream_read_async(struct myco_stream *stream, uint32_t partition, enum myco_from from,
-    uint64_t at, unsigned count, unsigned wait_ms, myco_kept_cb cb, void *data)
+    uint64_t at, unsigned count, unsigned wait_ms, myco_stream_page_cb cb, void *data)
 {
     NODE_REQUIRE(cb, myco_err_said());
     struct reading *asked = myco_alloc(sizeof *asked);
@@ -336,10 +327,17 @@ static void look(struct myco_core *core, const struct asking *asked)
     core_stream_look(core, asked->septum, asked->timeout_ms, asked->ask.cb, asked->ask.data);
 }
 
-int myco_stream_look_async(
+int myco_stream_info_async(
     struct myco_stream *stream, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     return post_ask(stream, look, (struct myco_position){0, 0}, NULL, timeout_ms, cb, data);
+}
+
+int myco_stream_info(
+    struct myco_stream *stream, unsigned timeout_ms, struct myco_value *info, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err, .value = info};
+    return NODE_BLOCK(&call, myco_stream_info_async, stream, timeout_ms);
 }
 
 static void drop(struct myco_core *core, const struct asking *asked)
@@ -348,12 +346,19 @@ static void drop(struct myco_core *core, const struct asking *asked)
         core, asked->septum, &asked->at, asked->timeout_ms, asked->ask.cb, asked->ask.data);
 }
 
-int myco_stream_drop_async(struct myco_stream *stream, const struct myco_position *position,
-    unsigned timeout_ms, myco_result_cb cb, void *data)
+int myco_stream_delete_message_async(struct myco_stream *stream,
+    const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     if (!position->offset)
         return node_refuse(MYCO_EINVAL, "the offset must not be 0: stream offsets begin at 1");
     return post_ask(stream, drop, *position, NULL, timeout_ms, cb, data);
+}
+
+int myco_stream_delete_message(struct myco_stream *stream, const struct myco_position *position,
+    unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err};
+    return NODE_BLOCK(&call, myco_stream_delete_message_async, stream, position, timeout_ms);
 }
 
 static void trim(struct myco_core *core, const struct asking *asked)
@@ -370,6 +375,13 @@ int myco_stream_trim_async(struct myco_stream *stream, const struct myco_positio
     return post_ask(stream, trim, *first, NULL, timeout_ms, cb, data);
 }
 
+int myco_stream_trim(struct myco_stream *stream, const struct myco_position *first,
+    unsigned timeout_ms, uint64_t *offset, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err, .version = offset};
+    return NODE_BLOCK(&call, myco_stream_trim_async, stream, first, timeout_ms);
+}
+
 #define NO_READER "a reader name must be 1 to 63 printable characters without spaces or '/'"
 
 static void reach(struct myco_core *core, const struct asking *asked)
@@ -378,11 +390,18 @@ static void reach(struct myco_core *core, const struct asking *asked)
         asked->ask.cb, asked->ask.data);
 }
 
-int myco_stream_reached_async(struct myco_stream *stream, const char *reader,
+int myco_stream_commit_offset_async(struct myco_stream *stream, const char *reader,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     if (!reader || !myco__state_name_ok(reader)) return node_refuse(MYCO_EINVAL, NO_READER);
     return post_ask(stream, reach, *position, reader, timeout_ms, cb, data);
+}
+
+int myco_stream_commit_offset(struct myco_stream *stream, const char *reader,
+    const struct myco_position *position, unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err};
+    return NODE_BLOCK(&call, myco_stream_commit_offset_async, stream, reader, position, timeout_ms);
 }
 
 static void forget(struct myco_core *core, const struct asking *asked)
@@ -391,12 +410,19 @@ static void forget(struct myco_core *core, const struct asking *asked)
         asked->ask.cb, asked->ask.data);
 }
 
-int myco_stream_forget_async(struct myco_stream *stream, const char *reader, uint32_t partition,
-    unsigned timeout_ms, myco_result_cb cb, void *data)
+int myco_stream_delete_group_async(struct myco_stream *stream, const char *reader,
+    uint32_t partition, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     struct myco_position at = {partition, 0};
     if (!reader || !myco__state_name_ok(reader)) return node_refuse(MYCO_EINVAL, NO_READER);
     return post_ask(stream, forget, at, reader, timeout_ms, cb, data);
+}
+
+int myco_stream_delete_group(struct myco_stream *stream, const char *reader, uint32_t partition,
+    unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err};
+    return NODE_BLOCK(&call, myco_stream_delete_group_async, stream, reader, partition, timeout_ms);
 }
 
 static void bind_subjects(struct myco_core *core, const struct asking *asked)
@@ -405,7 +431,7 @@ static void bind_subjects(struct myco_core *core, const struct asking *asked)
         core, asked->septum, asked->text, asked->timeout_ms, asked->ask.cb, asked->ask.data);
 }
 
-int myco_stream_subjects_async(struct myco_stream *stream, const char *subjects,
+int myco_stream_set_subjects_async(struct myco_stream *stream, const char *subjects,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(subjects, myco_err_said());
@@ -417,6 +443,13 @@ int myco_stream_subjects_async(struct myco_stream *stream, const char *subjects,
         return node_refuse(
             MYCO_ETOOBIG, "the subjects of the stream exceed %d bytes in total", MYCO_SUBJECTS_MAX);
     return post_ask(stream, bind_subjects, none, subjects, timeout_ms, cb, data);
+}
+
+int myco_stream_set_subjects(
+    struct myco_stream *stream, const char *subjects, unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking call = {stream->septum.node, err};
+    return NODE_BLOCK(&call, myco_stream_set_subjects_async, stream, subjects, timeout_ms);
 }
 
 static int do_partitions(struct myco *node, void *arg)

@@ -201,7 +201,7 @@ static void run_handled(struct myco *node, struct node_post *post, bool closed)
     myco_free(handled);
 }
 
-void myco_handled(struct myco_sub *sub, unsigned count)
+void myco_sub_ack(struct myco_sub *sub, unsigned count)
 {
     struct myco *node = sub->handle.node;
     if (!node_on_loop(node))
@@ -217,7 +217,7 @@ struct myco_election {
     struct myco_campaign *campaign;
     char name[MYCO_STATE_NAME_MAX + 1];
     const struct myco_campaign_options *options; /* lent until the call returns */
-    myco_duty_cb cb;
+    myco_election_cb cb;
     void *data;
 };
 
@@ -230,7 +230,7 @@ static int do_campaign(struct myco *node, void *arg)
     return 0;
 }
 
-int myco_campaign(struct myco *node, const char *name, myco_duty_cb cb, void *data,
+int myco_campaign(struct myco *node, const char *name, myco_election_cb cb, void *data,
     struct myco_election **election, struct myco_err *err)
 {
     return myco_campaign_with(node, name, NULL, cb, data, election, err);
@@ -250,7 +250,7 @@ static int check_campaign(
 }
 
 int myco_campaign_with(struct myco *node, const char *name,
-    const struct myco_campaign_options *given, myco_duty_cb cb, void *data,
+    const struct myco_campaign_options *given, myco_election_cb cb, void *data,
     struct myco_election **election_out, struct myco_err *err)
 {
     NODE_REQUIRE(name, err);

@@ -3,7 +3,7 @@
 
 #include "base/mem.h"
 #include "consensus/state/state.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 struct tracing {
     struct node_ask ask;
@@ -39,4 +39,11 @@ int myco_trace_async(struct myco *node, const char *septum, struct myco_slice ke
     if (septum) strcpy(trace->septum, septum);
     if (key.size) memcpy(trace->key, key.data, key.size);
     return node_ask(node, &trace->ask);
+}
+
+int myco_trace(struct myco *node, const char *septum, struct myco_slice key, unsigned flags,
+    unsigned timeout_ms, struct myco_value *trace, struct myco_err *err)
+{
+    struct node_blocking call = {node, err, .value = trace};
+    return NODE_BLOCK(&call, myco_trace_async, node, septum, key, flags, timeout_ms);
 }

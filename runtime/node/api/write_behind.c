@@ -9,12 +9,12 @@
 #include "core/client/write_behind.h"
 #include "node/call.h"
 
-struct myco_behind {
+struct myco_write_behind_writer {
     struct node_handle handle;
     struct core_behind *behind; /* on the loop */
     struct myco_septum *septum;
     const char *name; /* these only while it begins */
-    const struct myco_behind_options *options;
+    const struct myco_write_behind_options *options;
     struct myco_err *err;
     myco_batch_cb cb;
     void *data;
@@ -22,14 +22,14 @@ struct myco_behind {
 
 static void on_batch(struct myco_batch *batch, void *data)
 {
-    struct myco_behind *behind = data;
+    struct myco_write_behind_writer *behind = data;
     batch->owner = behind->handle.node;
     behind->cb(batch, behind->data);
 }
 
 static int do_begin(struct myco *node, void *arg)
 {
-    struct myco_behind *behind = arg;
+    struct myco_write_behind_writer *behind = arg;
     int rc = core_behind_check_prefix(node->core, behind->septum->id, behind->septum->name,
         behind->name, behind->options->prefix, behind->err);
     if (rc) return rc;
@@ -39,18 +39,18 @@ static int do_begin(struct myco *node, void *arg)
 }
 
 int myco_write_behind(struct myco_septum *septum, const char *name,
-    const struct myco_behind_options *given, myco_batch_cb cb, void *data,
-    struct myco_behind **behind_out, struct myco_err *err)
+    const struct myco_write_behind_options *given, myco_batch_cb cb, void *data,
+    struct myco_write_behind_writer **behind_out, struct myco_err *err)
 {
     NODE_REQUIRE(name, err);
     NODE_REQUIRE(cb, err);
-    struct myco_behind_options options;
-    int rc = NODE_GIVEN(options, myco_behind_options, given, err);
+    struct myco_write_behind_options options;
+    int rc = NODE_GIVEN(options, myco_write_behind_options, given, err);
     if (!rc) rc = core_behind_check(septum->name, name, &options, err);
     if (!rc) rc = node_refuse_deleted(septum, err);
     if (rc) return rc;
-    struct myco_behind *behind = myco_alloc(sizeof *behind);
-    *behind = (struct myco_behind){
+    struct myco_write_behind_writer *behind = myco_alloc(sizeof *behind);
+    *behind = (struct myco_write_behind_writer){
         .septum = septum, .name = name, .options = &options, .err = err, .cb = cb, .data = data};
     *behind_out = behind;
     rc = node_handle_start(&behind->handle, septum->node, do_begin, behind);
@@ -80,13 +80,14 @@ int myco__flush_writers(struct myco_septum *septum, myco_result_cb cb, void *dat
 
 static int do_close(struct myco *node, void *arg)
 {
-    struct myco_behind *behind = arg;
+    struct myco_write_behind_writer *behind = arg;
     (void)node;
     core_behind_free(behind->behind);
     return 0;
 }
 
-void myco_behind_close(struct myco_behind *behind, void (*done)(void *data), void *data)
+void myco_write_behind_close(
+    struct myco_write_behind_writer *behind, void (*done)(void *data), void *data)
 {
     if (!behind) return;
     node_end(behind->handle.node, do_close, behind);
@@ -113,7 +114,7 @@ static void run_written(struct myco *node, struct node_post *post, bool closed)
 }
 
 /* Posted, also when called on the loop: a batch is not answered before its callback returned. */
-void myco_written(struct myco_batch *batch, int status, const char *message)
+void myco_batch_complete(struct myco_batch *batch, int status, const char *message)
 {
     struct written_post *written = myco_alloc(sizeof *written);
     written->post = (struct node_post){.run = run_written, .late = true};

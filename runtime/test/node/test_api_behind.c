@@ -53,7 +53,7 @@ static void on_batch(struct myco_batch *batch, void *data)
     for (size_t i = 0; i < batch->count && !refuses && !holds; i++)
         write_change(mirror, &batch->changes[i]);
     kit_unlock();
-    if (!holds) myco_written(batch, refuses ? MYCO_EIO : 0, refuses ? "it is away" : NULL);
+    if (!holds) myco_batch_complete(batch, refuses ? MYCO_EIO : 0, refuses ? "it is away" : NULL);
 }
 
 struct expected {
@@ -98,11 +98,11 @@ static void put(struct myco_septum *septum, const char *key, const char *value)
         bail_out("put: %s", err.message);
 }
 
-static struct myco_behind *open_behind(
+static struct myco_write_behind_writer *open_behind(
     struct myco_septum *septum, const char *name, struct mirror *mirror)
 {
-    struct myco_behind *behind;
-    struct myco_behind_options options = {
+    struct myco_write_behind_writer *behind;
+    struct myco_write_behind_options options = {
         .size = sizeof options, .prefix = myco_str("u:"), .wait_ms = 20};
     if (myco_write_behind(septum, name, &options, on_batch, mirror, &behind, &err))
         bail_out("write-behind: %s", err.message);
@@ -134,7 +134,7 @@ static void wait_for_position(struct myco *node, const char *key)
 static void test_changes(struct myco *node, struct myco_septum *septum)
 {
     struct mirror mirror = {0};
-    struct myco_behind *behind = open_behind(septum, "mirror", &mirror);
+    struct myco_write_behind_writer *behind = open_behind(septum, "mirror", &mirror);
     wait_for_position(node, "users.mirror");
     put(septum, "u:1", "one");
     ok(told(&mirror, "u:1", "one"), "a change is written");
@@ -159,24 +159,24 @@ static void test_changes(struct myco *node, struct myco_septum *septum)
     is_int(mirror.resyncs, 0, "nothing was missed");
     put(septum, "u:0", "zero"); /* comes once it is kept that the batch before was written */
     ok(told(&mirror, "u:0", "zero"), "it goes on");
-    myco_behind_close(behind, NULL, NULL);
+    myco_write_behind_close(behind, NULL, NULL);
 }
 
 /* The batch that was under way comes again, what was written before does not. */
 static void test_going_on(struct myco_septum *septum)
 {
     struct mirror before = {.holds = true}, after = {0};
-    struct myco_behind *behind = open_behind(septum, "mirror", &before);
+    struct myco_write_behind_writer *behind = open_behind(septum, "mirror", &before);
     put(septum, "u:3", "three");
     ok(kit_wait(has_held, &before, KIT_WAIT_MS), "a batch is under way");
-    myco_behind_close(behind, NULL, NULL);
-    myco_written(before.held, 0, NULL);
+    myco_write_behind_close(behind, NULL, NULL);
+    myco_batch_complete(before.held, 0, NULL);
     behind = open_behind(septum, "mirror", &after);
     ok(told(&after, "u:3", "three"), "who comes next gets it again");
     put(septum, "u:4", "four");
     ok(told(&after, "u:4", "four"), "and what follows");
     ok(!knows(&after, "u:2") && !knows(&after, "u:9"), "but nothing that was written before");
-    myco_behind_close(behind, NULL, NULL);
+    myco_write_behind_close(behind, NULL, NULL);
 }
 
 /* A writer that was away for longer than the log goes back still receives every change. */
@@ -188,12 +188,12 @@ static void test_missed(struct myco_septum *septum)
     myco_del(septum, myco_str("u:3"), NULL, &err);
     for (int i = 0; i < 64; i++) put(septum, "u:2", large);
     put(septum, "u:2", "last");
-    struct myco_behind *behind = open_behind(septum, "mirror", &mirror);
+    struct myco_write_behind_writer *behind = open_behind(septum, "mirror", &mirror);
     ok(told(&mirror, "u:2", "last") && told(&mirror, "u:3", ""), "it receives puts and deletions");
     put(septum, "u:8", "eight");
     ok(told(&mirror, "u:8", "eight"), "then it goes on");
     is_int(mirror.resyncs, 0, "without a resync");
-    myco_behind_close(behind, NULL, NULL);
+    myco_write_behind_close(behind, NULL, NULL);
 }
 
 static unsigned count_knowing(struct mirror mirrors[], const char *key)
@@ -227,7 +227,7 @@ static void let_go(struct mirror *mirror)
     mirror->holds = false;
     mirror->held = NULL;
     kit_unlock();
-    if (batch) myco_written(batch, MYCO_EIO, "again");
+    if (batch) myco_batch_complete(batch, MYCO_EIO, "again");
 }
 
 /* On one node at a time; when that leaves, on another. Which one is not for us to say: one that is
@@ -264,8 +264,8 @@ static unsigned test_nodes(struct myco *nodes[])
 
 static void test_refusals(struct myco_septum *septum)
 {
-    struct myco_behind *none;
-    struct myco_behind_options options = {.size = 1};
+    struct myco_write_behind_writer *none;
+    struct myco_write_behind_options options = {.size = 1};
     char name[60] = {0};
     memset(name, 'x', sizeof name - 1);
     is_int(myco_write_behind(septum, name, NULL, on_batch, NULL, &none, &err), MYCO_EINVAL, "%s",

@@ -15,11 +15,11 @@ struct objects {
     struct myco *node;
     struct myco_septum *septum;
     struct myco_stream *stream;
-    struct myco_behind *behind;
+    struct myco_write_behind_writer *behind;
     struct myco_channel *channel;
     struct myco_consumer *consumer;
     struct myco_election *election;
-    struct myco_follower *follower;
+    struct myco_event_watch *follower;
     struct myco_loader *loader;
     struct myco_lock *lock;
     struct myco_observer *observer;
@@ -31,7 +31,7 @@ struct objects {
     const struct myco_job *job;
     struct myco_value value;
     struct myco_page page;
-    struct myco_kept_page messages;
+    struct myco_stream_page messages;
     struct myco_elements elements;
     uint64_t number;
 };
@@ -97,17 +97,17 @@ static void complete(struct run *run, int status)
 static void on_result(const struct myco_result *result, void *run) { complete(run, result->status); }
 static void on_results(const struct myco_result *results, size_t count, void *run) { complete(run, results[count - 1].status); }
 static void on_page(const struct myco_page *page, void *run) { complete(run, page->status); }
-static void on_messages(const struct myco_kept_page *page, void *run) { complete(run, page->status); }
+static void on_messages(const struct myco_stream_page *page, void *run) { complete(run, page->status); }
 static void on_septum(struct myco_septum *septum, int status, const char *message, void *run) { (void)septum, (void)message, complete(run, status); }
 static void on_stream(struct myco_stream *stream, int status, const char *message, void *run) { (void)stream, (void)message, complete(run, status); }
 static void on_job(const struct myco_job *job, int status, const char *message, void *run) { (void)job, (void)message, complete(run, status); }
 static bool on_changes(const struct myco_watch_page *page, void *run) { (void)page, notice(run); return true; }
-static void on_load(struct myco_load *load, void *run) { notice(run), myco_loaded(load, myco_str("loaded"), 0); }
-static void on_batch(struct myco_batch *batch, void *run) { notice(run), myco_written(batch, 0, NULL); }
+static void on_load(struct myco_load *load, void *run) { notice(run), myco_load_complete(load, myco_str("loaded"), 0); }
+static void on_batch(struct myco_batch *batch, void *run) { notice(run), myco_batch_complete(batch, 0, NULL); }
 static void on_message(const struct myco_msg *msg, void *run) { (void)msg, notice(run); }
 static void on_channel(uint64_t from, struct myco_slice data, void *run) { (void)from, (void)data, notice(run); }
-static void on_consumed(const struct myco_kept *msg, void *run) { (void)msg, notice(run); }
-static void on_duty(const struct myco_duty *duty, void *run) { (void)duty, notice(run); }
+static void on_consumed(const struct myco_stream_record *msg, void *run) { (void)msg, notice(run); }
+static void on_duty(const struct myco_election_state *duty, void *run) { (void)duty, notice(run); }
 static void on_leader(const struct myco_leadership *leadership, void *run) { (void)leadership, notice(run); }
 static void on_lock(const struct myco_lock_state *state, void *run) { (void)state, notice(run); }
 static void on_instances(const struct myco_result *result, void *run) { (void)result, notice(run); }
@@ -170,7 +170,7 @@ static void *expect_handle(struct run *run, void *handle)
 #define MESSAGE ((struct myco_msg){.subject = myco_str("news")})
 #define FIRST   ((struct myco_position){0, 1})
 #define PUSH(name)                                                                                 \
-    ((struct myco_later){sizeof(struct myco_later), MYCO_LATER_PUSH, .queue = (name)})
+    ((struct myco_schedule){sizeof(struct myco_schedule), MYCO_SCHEDULE_PUSH, .queue = (name)})
 
 /* ── The table ── */
 
@@ -236,8 +236,10 @@ static void *call(void *data)
 {
     struct run *run = data;
     calling = run;
+    myco_last_error(0); /* Forgets the failures of earlier runs. */
     int rc = run->row->call(run);
     calling = NULL;
+    if (!run->uses_err) run->err = *myco_last_error(rc);
     kit_lock();
     run->rc = rc;
     run->returned = true;
@@ -259,11 +261,11 @@ static bool has_ended(void *data)
 
 static void release(struct objects *objects)
 {
-    myco_behind_close(objects->behind, NULL, NULL);
+    myco_write_behind_close(objects->behind, NULL, NULL);
     myco_channel_close(objects->channel);
     myco_consumer_close(objects->consumer, NULL, NULL);
     myco_resign(objects->election, NULL, NULL);
-    myco_unfollow(objects->follower, NULL, NULL);
+    myco_unwatch_events(objects->follower, NULL, NULL);
     myco_loader_close(objects->loader, NULL, NULL);
     myco_unlock(objects->lock, NULL, NULL);
     myco_unobserve(objects->observer, NULL, NULL);
@@ -274,7 +276,7 @@ static void release(struct objects *objects)
     myco_worker_close(objects->worker);
     myco_value_release(&objects->value);
     myco_page_release(&objects->page);
-    myco_kept_page_release(&objects->messages);
+    myco_stream_page_release(&objects->messages);
     myco_elements_release(&objects->elements);
 }
 
@@ -292,7 +294,7 @@ static struct run *run_row(const struct row *row, struct variant variant)
     struct run *run = new_run(row, variant);
     if (!variant.on_loop)
         call(run);
-    else if (myco_ready_async(live.node, 0, call_on_loop, run))
+    else if (myco_wait_ready_async(live.node, 0, call_on_loop, run))
         bail_out("cannot reach the event loop");
     return finish(run);
 }
@@ -301,6 +303,9 @@ static struct run *run_row(const struct row *row, struct variant variant)
 static int status_of(const struct row *row, struct variant variant)
 {
     const struct run *run = run_row(row, variant);
+    if (run->rc && row->has_status && !run->uses_err)
+        ok(strcmp(run->err.message, myco_strerror(run->rc)) != 0,
+            "%s, %s: myco_last_error() has the details", row->name, variant.title);
     if (!run->rc || !run->uses_err) return run->status;
     ok(run->err.code == run->rc && *run->err.message, "%s, %s: err has the code and a message",
         row->name, variant.title);
@@ -419,7 +424,7 @@ static void check_close_after_fetch(void)
     static const struct row row = {"myco_fetch_async"};
     struct run *run = new_run(&row, (struct variant){"closed in the same callback"});
     if (myco_consume(live.stream, NULL, NULL, NULL, NULL, OUT(consumer), NULL) ||
-        myco_ready_async(live.node, 0, on_closing_fetch, run))
+        myco_wait_ready_async(live.node, 0, on_closing_fetch, run))
         bail_out("cannot create a consumer");
     is_int(finish(run)->status, MYCO_ECLOSED,
         "a fetch fails if its consumer is closed before it starts");
@@ -492,7 +497,7 @@ static void check_deletion(void)
 {
     struct myco_err err;
     struct myco_stream *stream;
-    struct myco_kept_page page;
+    struct myco_stream_page page;
     uint64_t keys;
     if (myco_septum_delete(live.node, "old", &err) ||
         myco_stream_delete(live.node, "old-stream", &err))
@@ -505,7 +510,7 @@ static void check_deletion(void)
         myco_stream_read(stream, 0, MYCO_FROM_START, 0, 1, 0, &page, &err))
         bail_out("%s", err.message);
     is_int(keys + page.count, 0, "old handles wrote nothing to the new septum and stream");
-    myco_kept_page_release(&page);
+    myco_stream_page_release(&page);
 }
 
 int main(void)
@@ -521,12 +526,12 @@ int main(void)
     }
     check_close_after_fetch();
     check_deletion();
-    myco_keep(live.node);
+    myco_ref(live.node);
     myco_close(live.node);
     check_closed_node();
     release(&live);
     release(&stale);
-    myco_let_go(live.node);
+    myco_unref(live.node);
     check_callback_counts();
     return plan_done();
 }

@@ -65,7 +65,7 @@ static void *fetch(void *data)
     char page[128];
     int size = snprintf(
         page, sizeof page, "the page %.*s", (int)load->key.size, (const char *)load->key.data);
-    myco_loaded(load, myco_bytes(page, (size_t)size), 0);
+    myco_load_complete(load, myco_bytes(page, (size_t)size), 0);
     return NULL;
 }
 
@@ -110,11 +110,11 @@ static void test_once(struct myco *nodes[])
     for (unsigned i = 0; i < KIT_NODES; i++) {
         char key[] = {'o', (char)('0' + i), 0};
         ask(&hosts[i], key, &others[i]);
-        myco_loaded(load_number(&hosts[i], i ? 1 : 2), myco_str("other"), 0);
+        myco_load_complete(load_number(&hosts[i], i ? 1 : 2), myco_str("other"), 0);
         is_int(kit_result_wait(&others[i]), 0, "%s loads something else meanwhile", kit_names[i]);
         is_str(hosts[i].keys[hosts[i].loads - 1], key, "and only that");
     }
-    myco_loaded(load, myco_str("v"), 0);
+    myco_load_complete(load, myco_str("v"), 0);
     unsigned right = 0, lasting = 0;
     for (unsigned i = 0; i < 3 * KIT_NODES; i++) {
         kit_result_wait(&results[i]);
@@ -139,7 +139,7 @@ static void test_failure(struct myco_septum *septum)
     ask(&host, "{x}bad", &second);
     struct kit_result marker; /* of the same hypha, looked for after `second` was */
     ask(&host, "{x}marker", &marker);
-    myco_loaded(load_number(&host, 2), myco_str("m"), 50000);
+    myco_load_complete(load_number(&host, 2), myco_str("m"), 50000);
     kit_result_wait(&marker);
     ok(marker.expires_in_ms > 0 && marker.expires_in_ms <= 50000, "a load has its own lifetime");
     myco_load_failed(load, MYCO_EIO, "the disk is away");
@@ -148,7 +148,7 @@ static void test_failure(struct myco_septum *septum)
     is_int(kit_result_wait(&second), MYCO_EIO, "so does who came later");
     is_int(host.loads, 2, "there was one load for both");
     ask(&host, "{x}bad", &first);
-    myco_loaded(load_number(&host, 3), myco_str("good"), 0);
+    myco_load_complete(load_number(&host, 3), myco_str("good"), 0);
     is_int(kit_result_wait(&first), 0, "an error is not kept");
     is_str(first.value, "good", "the next load counts");
     myco_loader_close(host.loader, NULL, NULL);
@@ -181,9 +181,9 @@ static void test_limit(struct myco_septum *septum)
     myco_cancel(load->owner, &cancelled);
     is_int(kit_result_wait(&cancelled), MYCO_ECANCELED, "who waits can be cancelled");
     is_int(host.loads, 1, "another key waits for its turn");
-    myco_loaded(load, myco_str("1"), 0);
+    myco_load_complete(load, myco_str("1"), 0);
     is_int(kit_result_wait(&first), 0, "the first is there");
-    myco_loaded(load_number(&host, 2), myco_str("2"), 0);
+    myco_load_complete(load_number(&host, 2), myco_str("2"), 0);
     is_int(kit_result_wait(&second), 0, "then it is loaded");
     options.size--;
     struct myco_loader *none;
@@ -206,7 +206,7 @@ static void test_closing(struct myco *nodes[], struct myco_septum *septum)
     myco_loader_close(host.loader, NULL, NULL);
     is_int(kit_result_wait(&result), MYCO_ECLOSED, "the loader is closed: %s", result.message);
     is_int(kit_result_wait(&queued), MYCO_ECLOSED, "for those in the queue, too");
-    myco_loaded(load, myco_str("nobody"), 0);
+    myco_load_complete(load, myco_str("nobody"), 0);
     open_loader(&left, septum, NULL);
     ask(&left, "c3", &result);
     load_number(&left, 1);
@@ -215,7 +215,7 @@ static void test_closing(struct myco *nodes[], struct myco_septum *septum)
     myco_close(nodes[0]);
     is_int(result.calls, 1, "a node closes while something is being loaded");
     is_int(result.status, MYCO_ECLOSED, "who waited hears of it");
-    myco_loaded(load_number(&other, 1), myco_str("three"), 0);
+    myco_load_complete(load_number(&other, 1), myco_str("three"), 0);
     is_int(kit_result_wait(&later), 0, "who waited elsewhere loads it there: %s", later.message);
 }
 

@@ -23,7 +23,7 @@ static struct myco_err err;
 static struct myco_value value;
 static struct myco_changed changed;
 static struct myco_position position;
-static struct myco_kept_page kept;
+static struct myco_stream_page kept;
 static struct myco_page page;
 static uint64_t count;
 static const struct myco_job *job;
@@ -69,7 +69,7 @@ static void on_closed(void *data)
     on_result(&(struct myco_result){0}, data);
 }
 
-static void on_duty(const struct myco_duty *duty, void *data)
+static void on_duty(const struct myco_election_state *duty, void *data)
 {
     if (duty->held) on_closed(data);
 }
@@ -106,14 +106,14 @@ static void on_load(struct myco_load *load, void *data)
 {
     (void)data;
     if (load->key.size == fresh.size)
-        myco_loaded(load, text, 0);
+        myco_load_complete(load, text, 0);
     else
         myco_load_failed(load, MYCO_ENOTFOUND, "absent");
 }
 
 static void on_batch(struct myco_batch *batch, void *data)
 {
-    myco_written(batch, 0, NULL);
+    myco_batch_complete(batch, 0, NULL);
     on_closed(data);
 }
 
@@ -130,13 +130,13 @@ static int load(void)
 
 static int write_behind(void)
 {
-    struct myco_behind_options options = {.size = sizeof options, .wait_ms = 1};
-    struct myco_behind *behind;
+    struct myco_write_behind_options options = {.size = sizeof options, .wait_ms = 1};
+    struct myco_write_behind_writer *behind;
     check(myco_write_behind(septum, "c", &options, on_batch, NULL, &behind, &err));
     await(myco_put(septum, key, text, NULL, NULL, &err));
-    myco_behind_close(behind, on_closed, NULL);
+    myco_write_behind_close(behind, on_closed, NULL);
     await(0);
-    return myco_behind_remove(septum, "c", &err);
+    return myco_write_behind_remove(septum, "c", &err);
 }
 
 static int watch_keys(void)
@@ -149,9 +149,9 @@ static int watch_keys(void)
 
 static int follow(void)
 {
-    struct myco_follower *follower;
-    check(myco_follow(node, UINT64_MAX, on_event, NULL, &follower, &err));
-    myco_unfollow(follower, on_closed, NULL);
+    struct myco_event_watch *follower;
+    check(myco_watch_events(node, UINT64_MAX, on_event, NULL, &follower, &err));
+    myco_unwatch_events(follower, on_closed, NULL);
     return await(0);
 }
 
@@ -179,7 +179,7 @@ static int create_stream(void)
 {
     struct myco_stream *created;
     check(myco_stream(node, "c", "hyphae=1", &created, &err));
-    await(myco_stream_subjects_async(created, "bound.>", 0, on_result, NULL));
+    await(myco_stream_set_subjects_async(created, "bound.>", 0, on_result, NULL));
     return myco_stream_delete(node, "c", &err);
 }
 
@@ -204,7 +204,7 @@ static int settle_through(void)
 {
     check(myco_stream_publish(stream, "orders.c", text, NULL, &position, &err));
     check(myco_fetch(consumer, 1, WAIT_MS, &kept, &err));
-    return await(myco_stream_settle_through_async(stream, "c", &position, 0, on_result, NULL));
+    return await(myco_stream_ack_through_async(stream, "c", &position, 0, on_result, NULL));
 }
 
 static int join_group(void)
@@ -218,9 +218,9 @@ static int join_group(void)
 
 static int work(void)
 {
-    struct myco_later push = {.size = sizeof push, .verb = MYCO_LATER_PUSH, .queue = "mail"};
+    struct myco_schedule push = {.size = sizeof push, .verb = MYCO_SCHEDULE_PUSH, .queue = "mail"};
     struct myco_worker *worker;
-    check(myco_later(node, &push, &value, &err));
+    check(myco_schedule(node, &push, &value, &err));
     check(myco_worker_open(node, "mail", &worker, &err));
     check(myco_worker_next(worker, WAIT_MS, &job, &err));
     check(myco_job_progress(job, 50, NULL));
@@ -271,7 +271,7 @@ static int open_channel(void)
 /* X(name, expression that returns a status) */
 #define STEPS(X)                                                                                   \
     X(myco_get, myco_get(septum, key, &value, &err))                                               \
-    X(myco_get_now, myco_get_now(septum, key, &value))                                             \
+    X(myco_try_get, myco_try_get(septum, key, &value))                                             \
     X(myco_get_async, await(myco_get_async(septum, key, 0, on_result, NULL)))                      \
     X(myco_get_with, myco_get_with(septum, key, NULL, &value, &err))                               \
     X(myco_get_with_async, await(myco_get_with_async(septum, key, NULL, on_result, NULL)))         \
@@ -285,7 +285,7 @@ static int open_channel(void)
     X(myco_touch, myco_touch(septum, key, MYCO_TTL_NEVER, &value, &err))                           \
     X(myco_process, myco_process(septum, key, "keep", text, &value, &err))                         \
     X(myco_change, myco_change(septum, &swap, NULL, &changed, &err))                               \
-    X(myco_many, myco_many(septum, &swap, 1, NULL, &changed, &err))                                \
+    X(myco_change_many, myco_change_many(septum, &swap, 1, NULL, &changed, &err))                  \
     X(myco_commit, myco_commit(septum, &swap, 1, NULL, &changed, &err))                            \
     X(myco_count, myco_count(septum, &count, &err))                                                \
     X(myco_count_async, await(myco_count_async(septum, 0, on_result, NULL)))                       \
@@ -297,7 +297,7 @@ static int open_channel(void)
     X(myco_loader, load())                                                                         \
     X(myco_write_behind, write_behind())                                                           \
     X(myco_watch_keys, watch_keys())                                                               \
-    X(myco_follow, follow())                                                                       \
+    X(myco_watch_events, follow())                                                                 \
     X(myco_edit, edit())                                                                           \
     X(myco_septum, create_septum())                                                                \
     X(myco_septum_alter, myco_septum_alter(node, "data", "ttl=30d", &err))                         \
@@ -312,7 +312,7 @@ static int open_channel(void)
     X(myco_stream_read, myco_stream_read(stream, 0, MYCO_FROM_OFFSET, middle, 1, 0, &kept, &err))  \
     X(myco_consume, join_group())                                                                  \
     X(myco_fetch, fetch())                                                                         \
-    X(myco_stream_settle_through_async, settle_through())                                          \
+    X(myco_stream_ack_through_async, settle_through())                                             \
     X(myco_worker_next, work())                                                                    \
     X(myco_campaign, campaign())                                                                   \
     X(myco_lock, lock())                                                                           \
@@ -323,7 +323,7 @@ static int open_channel(void)
     X(myco_inspect, myco_inspect(node, "status", &value, &err))                                    \
     X(myco_inspect_async, await(myco_inspect_async(node, "status", on_result, NULL)))              \
     X(myco_wait_ready, myco_wait_ready(node, WAIT_MS, &err))                                       \
-    X(myco_ready_async, await(myco_ready_async(node, WAIT_MS, on_result, NULL)))                   \
+    X(myco_wait_ready_async, await(myco_wait_ready_async(node, WAIT_MS, on_result, NULL)))         \
     X(myco_cancel, myco_cancel(node, &count) < 0)
 
 static int run_step(const char *name)
@@ -343,7 +343,7 @@ void c_operations_run(const char *name)
     myco_value_release(&value);
     myco_value_release(&changed.value);
     myco_page_release(&page);
-    myco_kept_page_release(&kept);
+    myco_stream_page_release(&kept);
 }
 
 void c_operations_open(struct myco *opened, unsigned size)

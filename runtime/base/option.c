@@ -23,6 +23,7 @@ const struct myco_option *myco__option_find(
 {
     for (; options->name != NULL; options++) {
         if (same_name(options->name, name, size)) return options;
+        if (options->alias != NULL && same_name(options->alias, name, size)) return options;
     }
     return NULL;
 }

@@ -60,7 +60,7 @@ describe("the options of a septum", function()
     assert(node.mycel:septum("light", { kind = "durable", level = "replicated", hyphae = 2 }))
     for spec, message in pairs {
       ["kind=cache hyphae=2"] = "light already exists with kind=durable, not cache",
-      ["kind=durable"] = "light already exists with hyphae=2, not 64",
+      ["shards=64"] = "light already exists with hyphae=2, not 64",
       ["kind=durable hyphae=2 level=disk"] = "light already exists with level=replicated, not disk",
     } do
       local opened, said, code = node.mycel:septum("light", spec)

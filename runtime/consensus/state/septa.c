@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/mem.h"
 #include "base/parse_units.h"
 #include "consensus/state/internal.h"
 
@@ -142,8 +143,9 @@ static bool has_bucket(const struct myco_state *state, const char *bucket)
 /* Name and options are read: the septum is made, or found as it is. `sharding` is borrowed, and is
  * the result of version `policy_version` of the sharding policy, or of the built-in one for 0. */
 static int make(struct myco__apply *apply, const char *name, struct myco_septum_options *options,
-    uint64_t policy_version, const struct myco_sharding *sharding)
+    const char *subjects, uint64_t policy_version, const struct myco_sharding *sharding)
 {
+    struct myco_err err;
     if (apply->in.bad || !myco__state_name_ok(name))
         return myco__refuse(apply, MYCO_EINVAL,
             "a septum name must be 1 to 63 printable characters without spaces or '/'");
@@ -171,7 +173,10 @@ static int make(struct myco__apply *apply, const char *name, struct myco_septum_
         if ((policy ? policy->version : 0) != policy_version)
             return myco__refuse(
                 apply, MYCO_ECONFLICT, "the sharding policy was changed concurrently: retry");
+        if (myco_state_check_subjects(apply->state, NULL, subjects, &err))
+            return myco__refuse(apply, err.code, err.message);
         septum = myco__state_septum_add(apply->state, name, options);
+        if (*subjects) septum->subjects = myco_strdup(subjects);
         septum->sharding = myco_sharding_copy(sharding);
         tell(apply->state, septum);
     }
@@ -185,7 +190,7 @@ int myco__apply_septum(struct myco__apply *apply)
     struct myco_septum_options options;
     myco_read_str(&apply->in, name, sizeof name);
     myco__state_read_options(&apply->in, &options);
-    return make(apply, name, &options, 0, NULL);
+    return make(apply, name, &options, "", 0, NULL);
 }
 
 int myco__apply_septum_make(struct myco__apply *apply)
@@ -195,7 +200,11 @@ int myco__apply_septum_make(struct myco__apply *apply)
     myco_read_str(&apply->in, name, sizeof name);
     myco__state_read_options(&apply->in, &options);
     myco__septum_extras_read(&apply->in, &options);
-    return make(apply, name, &options, 0, NULL);
+    char subjects[MYCO_SUBJECTS_MAX + 1] = "";
+    if (options.stream && myco_read_left(&apply->in) &&
+        myco_state_feature(apply->state, MYCO_FEATURE_OUTBOX))
+        myco_read_str(&apply->in, subjects, sizeof subjects);
+    return make(apply, name, &options, subjects, 0, NULL);
 }
 
 int myco__apply_septum_sharded(struct myco__apply *apply)
@@ -207,7 +216,7 @@ int myco__apply_septum_sharded(struct myco__apply *apply)
     myco__septum_extras_read(&apply->in, &options);
     uint64_t policy_version = myco_read_u64(&apply->in);
     struct myco_sharding *sharding = myco_sharding_read(&apply->in, options.hyphae);
-    make(apply, name, &options, policy_version, sharding);
+    make(apply, name, &options, "", policy_version, sharding);
     myco_sharding_free(sharding);
     return 0;
 }

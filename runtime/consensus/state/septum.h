@@ -73,7 +73,7 @@ struct myco_septum_options {
     bool types;            /* values may be containers: store/container.h */
 };
 
-/* X(number, name, type, initial, min, max, choices, hint, fixed, doc) — number 0: has its fixed
+/* X(number, name, type, initial, min, max, choices, alias, fixed, doc) — number 0: has its fixed
  * place; the others are for ever. fixed: why it can't change later, NULL: it can. */
 #define MYCO_SEPTUM_OPTIONS(X)                                                                     \
     X(0, kind, CHOICE, "cache", 0, 0, "cache,durable", NULL,                                       \
@@ -85,8 +85,8 @@ struct myco_septum_options {
         "the existing data was stored for the septum's current durability level",                  \
         "Durability level that a write must reach before it is acknowledged. 'auto' means 'disk' " \
         "for a durable septum and 'memory' for a cache")                                           \
-    X(0, hyphae, U64, "64", 1, MYCO_HYPHAE_MAX, NULL, NULL,                                        \
-        "existing keys would map to different shards", "Number of shards")                         \
+    X(0, hyphae, U64, "64", 1, MYCO_HYPHAE_MAX, NULL, "shards",                                    \
+        "existing keys would map to different shards", "Number of shards (also named 'shards')")   \
     X(0, replicas, U64, "1", 0, MYCO_COPIES_MAX - 1, NULL, NULL, NULL,                             \
         "Number of replicas in addition to the primary")                                           \
     X(0, min_in_sync, U64, "1", 1, MYCO_COPIES_MAX, NULL, NULL, NULL,                              \
@@ -177,13 +177,16 @@ struct myco_septum_options {
  */
 int myco_septum_options_parse(
     struct myco_septum_options *options, const char *spec, struct myco_err *err);
-/* The same, on top of what is there. EINVAL also for an option that can't change, with the reason:
- * unless it stays what it is. */
+/* Reads `spec` on top of `defaults`, which may be NULL, without myco_septum_options_check(). */
+int myco_septum_options_read(struct myco_septum_options *options, const char *defaults,
+    const char *spec, struct myco_err *err);
+/* Parses `spec` on top of what is there. EINVAL also for an option that can't change, with the
+ * reason: unless it stays what it is. */
 int myco_septum_options_alter(
     struct myco_septum_options *options, const char *spec, struct myco_err *err);
-/* What a septum has other than was asked for, as "ttl=30d, not 1d; …": its kind, hyphae and whether
- * it is a stream, and of the rest what `given` names. true: it can't be so, since it is of another
- * shape or promises less. */
+/* Compares an existing septum with the options in `given`, and with `asked->stream`. Describes the
+ * differences as "ttl=30d, not 1d; …". Returns true if the septum has another shape, or promises
+ * less. */
 bool myco_septum_options_differ(const struct myco_septum_options *there,
     const struct myco_septum_options *asked, const char *given, struct myco_buf *said);
 /* EINVAL: they contradict each other. */

@@ -16,9 +16,9 @@ struct spec {
 };
 
 static const struct myco_option table[] = {
-#define X(number, name, type, initial, min, max, choices, hint, fixed, doc)                        \
-    {#name, MYCO_OPTION_##type, MYCO_OPTION_AT(struct spec, name), initial, doc, choices, hint,    \
-        NULL, min, max, NULL},
+#define X(number, name, type, initial, min, max, choices, other, fixed, doc)                       \
+    {#name, MYCO_OPTION_##type, MYCO_OPTION_AT(struct spec, name), initial, doc, choices, NULL,    \
+        NULL, min, max, .alias = (other)},
     MYCO_SEPTUM_OPTIONS(X)
 #undef X
         {0}};
@@ -28,7 +28,7 @@ struct trait {
     const char *fixed;
 };
 static const struct trait traits[] = {
-#define X(number, name, type, initial, min, max, choices, hint, fixed, doc) {number, fixed},
+#define X(number, name, type, initial, min, max, choices, other, fixed, doc) {number, fixed},
     MYCO_SEPTUM_OPTIONS(X)
 #undef X
 };
@@ -198,16 +198,23 @@ static int read_spec(struct spec *spec, const char *text, struct myco_err *err)
     return rc ? myco_err_wrap(err, "invalid septum options") : 0;
 }
 
-int myco_septum_options_parse(
-    struct myco_septum_options *options, const char *spec, struct myco_err *err)
+int myco_septum_options_read(struct myco_septum_options *options, const char *defaults,
+    const char *spec, struct myco_err *err)
 {
     struct spec read;
     memset(&read, 0, sizeof read);
     myco_options_set_defaults(table, &read);
-    int rc = read_spec(&read, spec, err);
-    if (rc) return rc;
-    from_spec(options, &read);
-    return myco_septum_options_check(options, err);
+    int rc = read_spec(&read, defaults, err);
+    if (!rc) rc = read_spec(&read, spec, err);
+    if (!rc) from_spec(options, &read);
+    return rc;
+}
+
+int myco_septum_options_parse(
+    struct myco_septum_options *options, const char *spec, struct myco_err *err)
+{
+    int rc = myco_septum_options_read(options, NULL, spec, err);
+    return rc ? rc : myco_septum_options_check(options, err);
 }
 
 int myco_septum_options_alter(
@@ -273,8 +280,6 @@ static struct myco_septum_options with(const struct myco_septum_options *there,
 {
     struct myco_septum_options options;
     struct spec spec = to_spec(there);
-    spec.kind = asked->kind;
-    spec.hyphae = asked->hyphae;
     spec.stream = asked->stream;
     read_spec(&spec, given, NULL); /* it was read before */
     from_spec(&options, &spec);

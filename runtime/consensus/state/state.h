@@ -410,7 +410,8 @@ void myco_command_grant(struct myco_buf *out, const char *name, uint64_t node, u
     uint64_t epoch_before);
 void myco_command_septum(
     struct myco_buf *out, const char *name, const struct myco_septum_options *options);
-/* With all options: needs the feature septum_options. */
+/* With all options: needs the feature septum_options. With the feature outbox, the subjects of a new
+ * stream may follow as a string. */
 void myco_command_septum_make(
     struct myco_buf *out, const char *name, const struct myco_septum_options *options);
 /* version_before: of the options that these replace. */
@@ -428,6 +429,9 @@ void myco_command_septum_swap(struct myco_buf *out, const char *first, const cha
 void myco_command_subjects(struct myco_buf *out, const char *stream, const char *subjects);
 /* One pattern after the other of such a text, which *at goes through; false: no more. */
 bool myco_subjects_next(const char **at, struct myco_slice *pattern);
+/* Checks that `stream` may store these subjects. `stream` is NULL for a new stream. */
+int myco_state_check_subjects(const struct myco_state *state,
+    const struct myco_septum_record *stream, const char *subjects, struct myco_err *err);
 void myco_command_place(struct myco_buf *out, uint64_t septum, uint32_t hypha,
     const uint64_t *targets, uint8_t count); /* repeat */
 /* PLACED: all septa were placed with this member among those who are there. */

@@ -37,6 +37,27 @@ static const struct myco_septum_record *find_taken(const struct myco_state *stat
     return NULL;
 }
 
+int myco_state_check_subjects(const struct myco_state *state,
+    const struct myco_septum_record *stream, const char *subjects, struct myco_err *err)
+{
+    struct myco_slice pattern;
+    if (strlen(subjects) > MYCO_SUBJECTS_MAX)
+        return myco_err(err, MYCO_ETOOBIG, "the subjects of the stream exceed %d bytes in total",
+            MYCO_SUBJECTS_MAX);
+    for (const char *at = subjects; myco_subjects_next(&at, &pattern);) {
+        if (myco_subject_check(pattern, true, err))
+            return myco_err_wrap(err, "a subject in the stream's list of subjects is malformed");
+        if (myco_subject_is_long(pattern) && !myco_state_feature(state, MYCO_FEATURE_SUBJECT_INDEX))
+            return myco_err(err, MYCO_EINVAL,
+                "a subject of more than 255 bytes needs the feature subject_index: upgrade all "
+                "nodes");
+        if (find_taken(state, stream, pattern))
+            return myco_err(err, MYCO_EEXISTS,
+                "another stream already stores some of these subjects: see pulse streams");
+    }
+    return 0;
+}
+
 static void set_text(char **field, const char *text)
 {
     myco_free(*field);
@@ -46,7 +67,7 @@ static void set_text(char **field, const char *text)
 int myco__apply_subjects(struct myco__apply *apply)
 {
     char name[MYCO_STATE_NAME_MAX + 1], subjects[MYCO_SUBJECTS_MAX + 1];
-    struct myco_slice pattern;
+    struct myco_err err;
     myco_read_str(&apply->in, name, sizeof name);
     myco_read_str(&apply->in, subjects, sizeof subjects);
     char settings[MYCO_SUBJECTS_MAX + 1];
@@ -57,19 +78,8 @@ int myco__apply_subjects(struct myco__apply *apply)
     struct myco_septum_record *septum = myco_state_septum_named(apply->state, name);
     if (!septum || !septum->options.stream)
         return myco__refuse(apply, MYCO_ENOTFOUND, "no such stream");
-    for (const char *at = subjects; myco_subjects_next(&at, &pattern);) {
-        if (myco_subject_check(pattern, true, NULL))
-            return myco__refuse(
-                apply, MYCO_EINVAL, "a subject in the stream's list of subjects is malformed");
-        if (myco_subject_is_long(pattern) &&
-            !myco_state_feature(apply->state, MYCO_FEATURE_SUBJECT_INDEX))
-            return myco__refuse(apply, MYCO_EINVAL,
-                "a subject of more than 255 bytes needs the feature subject_index: upgrade all "
-                "nodes");
-        if (find_taken(apply->state, septum, pattern))
-            return myco__refuse(apply, MYCO_EEXISTS,
-                "another stream already stores some of these subjects: see pulse streams");
-    }
+    if (myco_state_check_subjects(apply->state, septum, subjects, &err))
+        return myco__refuse(apply, err.code, err.message);
     set_text(&septum->subjects, subjects);
     if (has_settings) set_text(&septum->relay_settings, settings);
     apply->result->value = septum->id;

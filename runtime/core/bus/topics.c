@@ -162,7 +162,8 @@ static void go_on(struct core_topics *topics)
     const struct myco_septum_record *septum = myco_state_septum_named(core->state, topic->name);
     struct myco_result there = {.message = ""};
     if (!septum || !septum->options.stream)
-        myco_core_stream(core, topic->name, topic->options, TIMEOUT_MS, made, topics);
+        core_stream_open(
+            core, topic->name, topic->options, topic->subjects, TIMEOUT_MS, bound, topics);
     else if (differs(septum, topic->options))
         myco_core_septum_alter(
             core, topic->name, MYCO_CORE_ANY_VERSION, topic->options, TIMEOUT_MS, made, topics);

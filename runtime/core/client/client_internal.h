@@ -29,10 +29,11 @@ struct core_ask {
 
 /* ── septa.c ── */
 
-/* Creates or finds; answered with the septum's id in result->version. spec NULL: it has to exist.
- * What it has in `defaults` is asked for when it is made, and no difference when it is there. */
-void core_septum_open(struct myco_core *core, const char *name, const char *defaults,
-    const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data);
+/* Creates or finds a septum, whose ID is then in result->version. If `spec` is NULL, it must exist.
+ * `subjects` is NULL for a key-value septum. For a stream, it lists the subjects that must be free
+ * for the stream to be created. The caller must still bind them. */
+void core_septum_open(struct myco_core *core, const char *name, const char *spec,
+    const char *subjects, unsigned timeout_ms, myco_result_cb cb, void *data);
 /* Deletes it for all, with what is in it. EINVAL: it is a stream and `stream` is false, or the other
  * way round; or it is the runtime's own. */
 void core_septum_delete(struct myco_core *core, const char *name, bool stream, unsigned timeout_ms,

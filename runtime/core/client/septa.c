@@ -17,6 +17,7 @@
 
 #define FEATURE_MS      50 /* between attempts */
 #define DIFFERENCES_MAX 256
+#define STREAM_DEFAULTS "kind=durable stream=yes shards=1 size=1GiB"
 
 struct search {
     struct myco_core *core;
@@ -24,11 +25,11 @@ struct search {
     struct myco_timer timer;
     uint64_t until_ms;
     char name[MYCO_STATE_NAME_MAX + 1];
-    char *spec;        /* NULL: it has to exist */
-    const char *given; /* the part of it that the caller wrote */
-    struct myco_septum_options options;
-    bool deletes, stream; /* it, if it is a stream or not */
-    uint64_t found;       /* which one; 0: none yet */
+    char *spec;                         /* NULL: it has to exist */
+    char *subjects;                     /* See core_septum_open(). */
+    struct myco_septum_options options; /* `spec` on top of the defaults, for a creation. */
+    bool deletes, stream;               /* it, if it is a stream or not */
+    uint64_t found;                     /* which one; 0: none yet */
     myco_result_cb cb;
     void *data;
 };
@@ -39,6 +40,7 @@ static void end_search(struct search *search, const struct myco_result *result)
     myco_list_remove(&search->link);
     search->cb(result, search->data);
     myco_free(search->spec);
+    myco_free(search->subjects);
     myco_free(search);
 }
 
@@ -61,7 +63,7 @@ static void compare(struct search *search, const struct myco_septum_record *sept
     struct myco_septum_options there = septum->options;
     /* Programs keep opening a resharded septum with the shard count that they created it with. */
     if (septum->layout) there.hyphae = search->options.hyphae;
-    bool is_weaker = myco_septum_options_differ(&there, &search->options, search->given, &said);
+    bool is_weaker = myco_septum_options_differ(&there, &search->options, search->spec, &said);
     myco_buf_u8(&said, 0);
     const char *text = said.failed ? "different options" : (const char *)said.data;
     if (is_weaker) {
@@ -72,6 +74,22 @@ static void compare(struct search *search, const struct myco_septum_record *sept
         tell_difference(search->core, search->name, text);
     }
     myco_buf_free(&said);
+}
+
+/* Only a creation is checked in this way, because an existing septum may not have the defaults. */
+static int check_creation(const struct search *search, struct myco_err *err)
+{
+    const struct myco_core *core = search->core;
+    const struct myco_septum_options *options = &search->options;
+    if (myco_septum_options_check(options, err)) return MYCO_EINVAL;
+    if (options->object && !core->options.store)
+        return myco_err(err, MYCO_EINVAL,
+            "level=object requires an object store: start the nodes with --store");
+    if (options->memory_max && !core->options.store)
+        return myco_err(err, MYCO_EINVAL,
+            "the stream option 'memory' requires an object store: start the nodes with --store");
+    if (!search->subjects) return 0;
+    return myco_state_check_subjects(core->state, NULL, search->subjects, err);
 }
 
 static void ask(void *data);
@@ -127,13 +145,20 @@ static void look_again(const struct myco_result *result, void *data)
         deleted(search, result);
         return;
     }
-    if (septum && !result->status) found.version = septum->origin;
-    if (!septum && !result->status) {
-        found.status = myco_err(&err, MYCO_ENOTFOUND, "there is no septum %s", search->name);
+    if (septum && (!result->status || result->status == MYCO_EEXISTS)) {
+        found = (struct myco_result){.message = "", .version = septum->origin};
+        if (search->spec) compare(search, septum, &found, &err);
+    } else if (!result->status) {
+        found.status = search->spec
+                           ? check_creation(search, &err)
+                           : myco_err(&err, MYCO_ENOTFOUND, "there is no septum %s", search->name);
         found.message = err.message;
+        if (!found
+                 .status) { /* The septum, or an obstacle to its creation, was deleted meanwhile. */
+            ask(search);
+            return;
+        }
     }
-    if (septum && search->spec && (!result->status || result->status == MYCO_EEXISTS))
-        compare(search, septum, &found, &err);
     end_search(search, &found);
 }
 
@@ -181,7 +206,8 @@ static void ask(void *data)
     struct myco_buf body = {0};
     uint64_t now = myco_now_ms(core->env);
     uint8_t kind = MYCO_COMMAND_BARRIER;
-    bool creates = search->spec && !myco_state_septum_named(core->state, search->name);
+    bool creates = search->spec && !myco_state_septum_named(core->state, search->name) &&
+                   check_creation(search, NULL) == 0;
     const struct myco_policy_version *sharding =
         creates ? myco_state_sharding_policy(core->state, search->name, &search->options) : NULL;
     if (sharding) {
@@ -190,12 +216,14 @@ static void ask(void *data)
     } else if (search->found) {
         kind = MYCO_COMMAND_SEPTUM_DELETE;
         myco_command_septum_delete(&body, search->found);
-    } else if (search->spec && myco_septum_options_plain(&search->options)) {
+    } else if (creates && myco_septum_options_plain(&search->options)) {
         kind = MYCO_COMMAND_SEPTUM;
         myco_command_septum(&body, search->name, &search->options);
-    } else if (search->spec) {
+    } else if (creates) {
         kind = MYCO_COMMAND_SEPTUM_MAKE;
         myco_command_septum_make(&body, search->name, &search->options);
+        if (search->subjects && myco_state_feature(core->state, MYCO_FEATURE_OUTBOX))
+            myco_buf_str(&body, search->subjects);
     }
     unsigned left_ms = search->until_ms > now ? (unsigned)(search->until_ms - now) : 1;
     myco_core_submit(core, kind, &body, left_ms, look_again, search);
@@ -211,20 +239,6 @@ void core_septa_close(struct myco_core *core)
     }
 }
 
-static int read_spec(const struct myco_core *core, struct myco_septum_options *options,
-    const char *spec, struct myco_err *err)
-{
-    int rc = myco_septum_options_parse(options, spec, err);
-    if (rc || core->options.store) return rc;
-    if (options->object)
-        return myco_err(err, MYCO_EINVAL,
-            "level=object requires an object store: start the nodes with --store");
-    if (options->memory_max)
-        return myco_err(err, MYCO_EINVAL,
-            "the stream option 'memory' requires an object store: start the nodes with --store");
-    return 0;
-}
-
 static struct search *new_search(
     struct myco_core *core, const char *name, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
@@ -238,8 +252,8 @@ static struct search *new_search(
     return search;
 }
 
-void core_septum_open(struct myco_core *core, const char *name, const char *defaults,
-    const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data)
+void core_septum_open(struct myco_core *core, const char *name, const char *spec,
+    const char *subjects, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     struct myco_err err = {0};
     struct myco_result result = {.message = ""};
@@ -247,12 +261,13 @@ void core_septum_open(struct myco_core *core, const char *name, const char *defa
         spec ? NULL : myco_state_septum_named(core->state, name);
     struct search *search = new_search(core, name, timeout_ms, cb, data);
     if (spec) {
-        size_t before = strlen(defaults), size = strlen(spec);
-        search->spec = myco_alloc(before + size + 1);
-        memcpy(search->spec, defaults, before);
-        memcpy(search->spec + before, spec, size + 1);
-        search->given = search->spec + before;
-        result.status = read_spec(core, &search->options, search->spec, &err);
+        search->spec = myco_strdup(spec);
+        search->subjects = subjects ? myco_strdup(subjects) : NULL;
+        result.status = myco_septum_options_read(
+            &search->options, subjects ? STREAM_DEFAULTS : NULL, spec, &err);
+        if (!result.status && subjects && !search->options.stream)
+            result.status =
+                myco_err(&err, MYCO_EINVAL, "a stream cannot have the option stream=no");
         if (result.status) result.message = err.message;
     }
     if (!result.status && strlen(name) > MYCO_STATE_NAME_MAX) {
@@ -279,7 +294,7 @@ void core_septum_delete(struct myco_core *core, const char *name, bool stream, u
 void myco_core_septum(struct myco_core *core, const char *name, const char *spec,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    core_septum_open(core, name, "", spec, timeout_ms, cb, data);
+    core_septum_open(core, name, spec, NULL, timeout_ms, cb, data);
 }
 
 /* ── altered ── what is asked for is put on top of what is known here, and logged as a

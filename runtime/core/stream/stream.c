@@ -1,4 +1,4 @@
-/* Streams as this node asks for them: made, appended to, read. Each request goes to the primary of
+/* Streams as this node asks for them: appended to, and read. Each request goes to the primary of
  * its partition as an operation (client/client.c): tried again while it certainly did not happen, and
  * with an id even when it may have. */
 #include <stdio.h>
@@ -13,55 +13,6 @@
 
 #define APPEND_ROOM   48 /* for numbers and sizes */
 #define KEPT_SIZE_MIN 32 /* No message of a page is shorter. */
-
-/* ── made, or found ── */
-
-struct making {
-    struct myco_core *core;
-    char name[MYCO_STATE_NAME_MAX + 1];
-    myco_result_cb cb;
-    void *data;
-};
-
-static void made(const struct myco_result *result, void *data)
-{
-    struct making *making = data;
-    struct myco_result checked = *result;
-    struct myco_err err = {0};
-    const struct myco_septum_record *septum =
-        result->status ? NULL : myco_state_septum(making->core->state, result->version);
-    if (septum && !septum->options.stream) {
-        checked.status = MYCO_EEXISTS;
-        checked.message = "a septum with this name exists and is not a stream: choose another name";
-    }
-    if (result->status == MYCO_ENOTFOUND) {
-        myco_err(&err, MYCO_ENOTFOUND, "there is no stream %s", making->name);
-        checked.message = err.message;
-    }
-    making->cb(&checked, making->data);
-    myco_free(making);
-}
-
-static bool names(const char *spec, const char *option)
-{
-    size_t size = strlen(option);
-    for (const char *at = spec; (at = strstr(at, option)); at += size)
-        if (at[size] == '=' && (at == spec || at[-1] == ' ' || at[-1] == ',')) return true;
-    return false;
-}
-
-void myco_core_stream(struct myco_core *core, const char *name, const char *spec,
-    unsigned timeout_ms, myco_result_cb cb, void *data)
-{
-    struct making *making = myco_alloc(sizeof *making);
-    *making = (struct making){.core = core, .cb = cb, .data = data};
-    myco_text_copy(making->name, sizeof making->name, name);
-    char defaults[64] = "";
-    if (spec)
-        snprintf(defaults, sizeof defaults, "kind=durable stream=yes %s%s",
-            names(spec, "hyphae") ? "" : "hyphae=1 ", names(spec, "size") ? "" : "size=1GiB ");
-    core_septum_open(core, name, defaults, spec, timeout_ms, made, making);
-}
 
 /* ── asked ── */
 

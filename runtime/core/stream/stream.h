@@ -455,6 +455,11 @@ void core_stream_carry(struct myco_core *core, uint64_t septum, const struct cor
 /* u64 offset, u32 attempt, slice entry; lends. */
 bool core_kept_read(struct myco_reader *in, uint32_t partition, struct myco_kept *kept);
 
+/* ── core/stream/open.c ── */
+/* Like myco_core_stream(), with the option `subjects` apart from `spec`. It may be NULL. */
+void core_stream_open(struct myco_core *core, const char *name, const char *spec,
+    const char *subjects, unsigned timeout_ms, myco_result_cb cb, void *data);
+
 /* ── core/stream/subject_bindings.c ── */
 /* Patterns with spaces between, in place of all that the stream had. EEXISTS: another has some. */
 void core_stream_bind(struct myco_core *core, uint64_t septum, const char *subjects,

@@ -1,0 +1,85 @@
+/* Opens or creates a stream, and binds its subjects.
+ *
+ * A new stream gets its subjects in the Raft command that creates it, so rejected subjects leave no
+ * stream behind. While a member lacks the feature outbox, only this node checks them beforehand. */
+#include <string.h>
+
+#include "base/parse_units.h"
+#include "core/client/client_internal.h"
+#include "core/stream/stream.h"
+
+#define SUBJECTS_OPTION "subjects="
+
+struct opening {
+    struct myco_core *core;
+    char name[MYCO_STATE_NAME_MAX + 1];
+    char *subjects; /* NULL leaves them unchanged. */
+    unsigned timeout_ms;
+    myco_result_cb cb;
+    void *data;
+};
+
+static void on_opened(const struct myco_result *result, void *data)
+{
+    struct opening *opening = data;
+    struct myco_core *core = opening->core;
+    struct myco_err err = {0};
+    const struct myco_septum_record *septum =
+        result->status ? NULL : myco_state_septum_current(core->state, result->version);
+    if (result->status == MYCO_ENOTFOUND)
+        myco_err(&err, MYCO_ENOTFOUND, "there is no stream %s", opening->name);
+    else if (septum && !septum->options.stream)
+        myco_err(&err, MYCO_EEXISTS,
+            "a septum with this name exists and is not a stream: choose another name");
+    else if (septum && opening->subjects)
+        myco_state_check_subjects(core->state, septum, opening->subjects, &err);
+
+    if (err.code)
+        opening->cb(&(struct myco_result){err.code, err.message}, opening->data);
+    else if (septum && opening->subjects)
+        core_stream_bind(
+            core, septum->id, opening->subjects, opening->timeout_ms, opening->cb, opening->data);
+    else
+        opening->cb(result, opening->data);
+    myco_free(opening->subjects);
+    myco_free(opening);
+}
+
+void core_stream_open(struct myco_core *core, const char *name, const char *spec,
+    const char *subjects, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct opening *opening = myco_alloc(sizeof *opening);
+    *opening = (struct opening){.core = core, .timeout_ms = timeout_ms, .cb = cb, .data = data};
+    myco_text_copy(opening->name, sizeof opening->name, name);
+    if (subjects) opening->subjects = myco_strdup(subjects);
+    core_septum_open(core, name, spec, subjects ? subjects : "", timeout_ms, on_opened, opening);
+}
+
+/* Replaces the option `subjects` in `spec` with spaces, and returns a copy of its value. Returns NULL
+ * if the option is missing or lacks its closing quote. The parser of the other options cannot do
+ * this, because a subject may contain commas and quotes. */
+static char *take_subjects(char *spec)
+{
+    char *option = strstr(spec, SUBJECTS_OPTION);
+    if (!option || (option > spec && !strchr(" ,", option[-1]))) return NULL;
+    char *value = option + strlen(SUBJECTS_OPTION), *end = value + strcspn(value, " ");
+    if (*value == '"') {
+        end = strchr(++value, '"');
+        while (end && end[1] && end[1] != ' ') end = strchr(end + 1, '"');
+        if (!end) return NULL;
+    }
+    char *subjects = myco_alloc((size_t)(end - value) + 1);
+    memcpy(subjects, value, (size_t)(end - value));
+    memset(option, ' ', (size_t)(end - option) + (*end == '"'));
+    return subjects;
+}
+
+void myco_core_stream(struct myco_core *core, const char *name, const char *spec,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    char *rest = spec ? myco_strdup(spec) : NULL;
+    char *subjects = rest ? take_subjects(rest) : NULL;
+    core_stream_open(core, name, rest, subjects, timeout_ms, cb, data);
+    myco_free(subjects);
+    myco_free(rest);
+}

@@ -41,7 +41,8 @@ endfunction()
 
 myco_library(myco_shared SHARED ${objects})
 target_link_libraries(myco_shared PRIVATE ${libraries})
-target_link_options(myco_shared PRIVATE LINKER:--exclude-libs,ALL)
+# dlclose() must not unload code that threads, signal handlers and exit handlers still run.
+target_link_options(myco_shared PRIVATE LINKER:--exclude-libs,ALL LINKER:-z,nodelete)
 if(PROJECT_IS_TOP_LEVEL AND NOT MYCO_SANITIZE)
   target_link_options(myco_shared PRIVATE LINKER:--no-undefined)
 endif()

@@ -7,7 +7,8 @@ function(myco_module name)
   target_include_directories(myco_module_${name} PRIVATE ${PROJECT_SOURCE_DIR}/modules
     $<TARGET_PROPERTY:myco_node,INTERFACE_INCLUDE_DIRECTORIES>)
   target_link_libraries(myco_module_${name} PRIVATE myco_warnings myco_parts ${ARG_LIBS})
-  target_link_options(myco_module_${name} PRIVATE LINKER:--exclude-libs,ALL LINKER:--as-needed)
+  # Lua unloads its modules when a state closes, but their threads and the exit handlers of their libraries may remain.
+  target_link_options(myco_module_${name} PRIVATE LINKER:--exclude-libs,ALL LINKER:--as-needed LINKER:-z,nodelete)
   set_target_properties(myco_module_${name} PROPERTIES PREFIX "" OUTPUT_NAME ${name}
     LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib/mycorrizal)
   set(component mycorrizal_library)

@@ -1,12 +1,12 @@
 /* A thread for a library that waits. */
 #include "connectors/worker_thread.h"
 
-#include <signal.h>
 #include <sys/eventfd.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/thread.h"
 
 /* Whoever comes last, the thread or who closes it, frees it. With the lock, which is let go. */
 static void release(struct worker *worker, bool is_last)
@@ -44,18 +44,6 @@ static void *run_thread(void *data)
     return NULL;
 }
 
-static bool begin_thread(struct worker *worker)
-{
-    sigset_t all, before;
-    pthread_t thread;
-    sigfillset(&all); /* signals are for the host's threads */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    bool began = pthread_create(&thread, NULL, run_thread, worker) == 0;
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    if (began) pthread_detach(thread);
-    return began;
-}
-
 bool worker_begin(struct worker *worker, const struct worker_kind *kind)
 {
     *worker = (struct worker){.is_asked = true, .kind = kind};
@@ -63,7 +51,7 @@ bool worker_begin(struct worker *worker, const struct worker_kind *kind)
     if (worker->event < 0) return false;
     pthread_mutex_init(&worker->lock, NULL);
     pthread_cond_init(&worker->changed, NULL);
-    if (begin_thread(worker)) return true;
+    if (myco_thread_start(NULL, run_thread, worker) == 0) return true;
     close(worker->event);
     return false;
 }

@@ -14,6 +14,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "http/response.h"
 #include "http/server_private.h"
 
@@ -228,15 +229,8 @@ static int make_sockets(struct http_server *server, int fd, struct myco_err *err
 
 static bool begin_thread(struct http_server *server)
 {
-    sigset_t all, before;
-    pthread_t thread;
-    sigfillset(&all); /* signals are for the host's threads */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
     http_server_hold(server);
-    bool began = pthread_create(&thread, NULL, http_thread_run, server) == 0;
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    if (began) pthread_detach(thread);
-    return began;
+    return myco_thread_start(NULL, http_thread_run, server) == 0;
 }
 
 static char *copy(const char *text)

@@ -6,5 +6,3 @@ myco_module(nats
     consumer.c consumer_ack.c consumer_advisories.c consumer_binding.c consumer_feed.c consumer_priority.c consumer_pull.c
     consumer_copies.c consumer_push.c consumer_receivers.c consumer_request.c flat_json.c
   LIBS PkgConfig::MYCO_UV PkgConfig::MYCO_LUA OpenSSL::SSL OpenSSL::Crypto Threads::Threads)
-# Lua unloads what it loaded when its state is closed; the loop may still close sockets then.
-target_link_options(myco_module_nats PRIVATE LINKER:-z,nodelete)

@@ -3,8 +3,6 @@ myco_module(parquet
   SOURCES module.c column_type.c duckdb_api.c footer.c json_output.c reader.c scalar.c spool.c survey.c writer.c
     ../connectors/worker_thread.c
   LIBS PkgConfig::MYCO_LUA Threads::Threads ${CMAKE_DL_LIBS})
-# A job's thread may still be running when Lua unloads the module.
-target_link_options(myco_module_parquet PRIVATE LINKER:-z,nodelete)
 # The build tree uses the library that scripts/tools/duckdb installs. The link is not installed or packaged.
 file(MAKE_DIRECTORY ${PROJECT_BINARY_DIR}/lib/mycorrizal)
 file(CREATE_LINK ${PROJECT_SOURCE_DIR}/build/duckdb ${PROJECT_BINARY_DIR}/lib/mycorrizal/duckdb SYMBOLIC)

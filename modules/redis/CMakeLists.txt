@@ -3,8 +3,6 @@ if(MYCO_BUILD_REDIS)
   myco_module(redis
     SOURCES ${redis_sources} ../listener/tls.c ../listener/certificate.c
     LIBS PkgConfig::MYCO_UV PkgConfig::MYCO_LUA OpenSSL::SSL OpenSSL::Crypto Threads::Threads)
-  # Lua unloads what it loaded when its state is closed; the loop may still close sockets then.
-  target_link_options(myco_module_redis PRIVATE LINKER:-z,nodelete)
 endif()
 
 # The engine for scripts. Its Lua 5.1 is linked in, and none of its names is open: the process holds Lua 5.4, too.

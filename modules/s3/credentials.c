@@ -16,6 +16,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "env/shell.h"
 #include "s3/url.h"
 
 #define PATH_MAX_SIZE 4096
@@ -249,12 +250,13 @@ int myco_s3_process(const char *command, struct myco_s3_credentials *out, struct
     struct myco_buf answer = {0};
     char part[4096];
     size_t got;
-    FILE *from = popen(command, "re");
-    if (from == NULL) return myco_err_sys(err, errno, "credential_process %.100s", command);
+    FILE *from;
+    pid_t pid = myco_shell_start(command, "r", &from);
+    if (pid < 0) return myco_err_sys(err, errno, "credential_process %.100s", command);
     while ((got = fread(part, 1, sizeof(part), from)) > 0)
         if (answer.size < ANSWER_MAX) myco_buf_bytes(&answer, part, got);
     myco_buf_u8(&answer, 0);
-    int status = pclose(from);
+    int status = myco_shell_wait(pid, from);
     int rc = status != 0 ? myco_err(err, MYCO_EDENIED,
                                "the credential_process command exited with status %d",
                                WIFEXITED(status) ? WEXITSTATUS(status) : status)

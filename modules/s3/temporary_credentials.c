@@ -17,6 +17,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "base/thread.h"
 
 #define TIMEOUT_MS 5000L
 #define CONNECT_MS 2000L
@@ -257,9 +258,7 @@ static void *ask_again(void *data)
 /* With the mutex. When no thread can be had, the next call tries again. */
 static void start_asking(struct myco_s3_lender *lender)
 {
-    pthread_t thread;
-    if (lender->asking || pthread_create(&thread, NULL, ask_again, lender) != 0) return;
-    pthread_detach(thread);
+    if (lender->asking || myco_thread_start(NULL, ask_again, lender) != 0) return;
     lender->asking = true;
     lender->users++;
 }

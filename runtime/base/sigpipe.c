@@ -1,7 +1,6 @@
 /* SIGPIPE comes to the thread that wrote, within its write: so the handler knows whose it is. */
 #include "base/sigpipe.h"
 
-#include <pthread.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stddef.h>
@@ -33,16 +32,6 @@ void myco_sigpipe_spare(void)
     struct sigaction current;
     spared = true;
     if (sigaction(SIGPIPE, NULL, &current) == 0 && current.sa_handler == SIG_DFL) handle(on_spared);
-}
-
-void myco_sigpipe_block(void)
-{
-    struct sigaction current;
-    sigset_t set;
-    if (sigaction(SIGPIPE, NULL, &current) == 0 && current.sa_handler == on_any) return;
-    sigemptyset(&set);
-    sigaddset(&set, SIGPIPE);
-    pthread_sigmask(SIG_BLOCK, &set, NULL);
 }
 
 void myco_sigpipe_ignore(void)

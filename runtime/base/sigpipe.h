@@ -7,9 +7,6 @@
 /* This thread is a host's: it gets no SIGPIPE from now on, for others it means what it did. When the
  * host handles or ignores it, that is left as it is. */
 void myco_sigpipe_spare(void);
-/* This thread is ours: the same, whatever the host does later. Unless this program is ours, too, and
- * ignores it already: what a node's Lua starts would inherit that it is blocked. */
-void myco_sigpipe_block(void);
 /* This program is ours: none of its threads gets it. */
 void myco_sigpipe_ignore(void);
 /* In a process that was forked off: it means there what it does to all programs. */

@@ -90,6 +90,7 @@ static int ask_policy(lua_State *L)
 static int work_start(lua_State *L)
 {
     struct starting *starting = lua_touserdata(L, 1);
+    myco__replace_shell_functions(L);
     lua_getglobal(L, "require");
     lua_pushliteral(L, "mycorrizal.start");
     lua_call(L, 1, 1);

@@ -53,7 +53,7 @@ static int config_secret(lua_State *L)
     lua_pushlstring(L, file, slash ? (size_t)(slash + 1 - file) : 0);
     lua_pushstring(L, name);
     lua_concat(L, 2);
-    FILE *source = fopen(lua_tostring(L, -1), "rb");
+    FILE *source = fopen(lua_tostring(L, -1), "rbe");
     size_t size = source ? fread(text, 1, sizeof text, source) : 0;
     bool is_read = source && !ferror(source);
     if (source) fclose(source);
@@ -103,7 +103,7 @@ static const char *where(const char *file, const char *const names[], char text[
 {
     char line[1024];
     int number = 0, found = 0;
-    FILE *source = fopen(file, "r");
+    FILE *source = fopen(file, "re");
     while (source && *names && fgets(line, sizeof line, source)) {
         number++;
         while (*names && begins_entry(line, *names)) {

@@ -7,7 +7,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/sigpipe.h"
+#include "base/thread.h"
 #include "bridge/bind/bind.h"
 #include "bridge/mailbox.h"
 #include "sandbox/msgpack.h"
@@ -108,6 +108,7 @@ static void push_function(lua_State *L, struct myco__runner *runner, lua_CFuncti
 static int work_prepare(lua_State *L)
 {
     struct myco__runner *runner = lua_touserdata(L, 1);
+    myco__replace_shell_functions(L);
     lua_getglobal(L, "package");
     lua_pushstring(L, runner->options.path);
     lua_setfield(L, -2, "path");
@@ -174,7 +175,6 @@ static void *run(void *data)
 {
     struct myco__runner *runner = data;
     struct myco_err err = {0};
-    myco_sigpipe_block();
     int rc = open_state(runner, &err);
     report_start(runner, &err);
     if (rc) {
@@ -201,7 +201,7 @@ int myco__runner_open(
     myco_keep(options->node);
     pthread_mutex_init(&runner->mutex, NULL);
     pthread_cond_init(&runner->changed, NULL);
-    int rc = pthread_create(&runner->thread, NULL, run, runner);
+    int rc = myco_thread_start(&runner->thread, run, runner);
     if (rc) {
         runner->holds = 1;
         myco_err_sys(err, rc, "cannot start the thread for workflows");

@@ -50,6 +50,8 @@ int myco__state_open(struct myco__state *state, uv_loop_t *loop, const char *lua
 void myco__state_adopt(lua_State *L, const char *lua_path);
 /* Adds the names that modules of the layer had before they got a room: see module_aliases.c. */
 void myco__offer_names(lua_State *L);
+/* Makes os.execute() and io.popen() start their commands with no blocked signals. */
+void myco__replace_shell_functions(lua_State *L);
 /* Starts closing every luv handle; how many handles, requests and nodes are still there: 0
  * means that it may be closed. */
 unsigned myco__state_drain(struct myco__state *state);

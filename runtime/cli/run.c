@@ -203,7 +203,6 @@ static void on_second_signal(int number)
     _exit(MYCO_EXIT_INTERRUPTED);
 }
 
-/* Not blocked: programs that are started from a node would inherit that. */
 static void take_signals(void (*handler)(int number))
 {
     struct sigaction action = {.sa_handler = handler, .sa_flags = SA_RESTART};

@@ -2,12 +2,10 @@
 #include "env/coroutine.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <uv.h>
 
 #include "base/mem.h"
-
-#define STACK_SIZE (8u * 1024 * 1024)
+#include "base/thread.h"
 
 struct myco_coroutine {
     pthread_t thread;
@@ -27,21 +25,6 @@ static void *thread_main(void *data)
     return NULL;
 }
 
-/* The thread blocks all signals: they belong to the host program. */
-static bool start_thread(struct myco_coroutine *coroutine)
-{
-    pthread_attr_t attributes;
-    sigset_t all, before;
-    if (pthread_attr_init(&attributes)) return false;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    bool started = !pthread_attr_setstacksize(&attributes, STACK_SIZE) &&
-                   !pthread_create(&coroutine->thread, &attributes, thread_main, coroutine);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    pthread_attr_destroy(&attributes);
-    return started;
-}
-
 struct myco_coroutine *myco_coroutine_new(void (*function)(void *data), void *data)
 {
     struct myco_coroutine *coroutine = myco_alloc(sizeof *coroutine);
@@ -49,7 +32,8 @@ struct myco_coroutine *myco_coroutine_new(void (*function)(void *data), void *da
     coroutine->data = data;
     if (!uv_sem_init(&coroutine->resumed, 0)) {
         if (!uv_sem_init(&coroutine->paused, 0)) {
-            if (start_thread(coroutine)) return coroutine;
+            if (myco_thread_start(&coroutine->thread, thread_main, coroutine) == 0)
+                return coroutine;
             uv_sem_destroy(&coroutine->paused);
         }
         uv_sem_destroy(&coroutine->resumed);

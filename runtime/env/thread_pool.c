@@ -8,9 +8,9 @@
 #include "env/thread_pool.h"
 
 #include <sched.h>
-#include <signal.h>
 
 #include "base/assert.h"
+#include "base/thread.h"
 
 #define POLL_NS     100000
 #define BACKOFF_MAX 1023
@@ -67,16 +67,12 @@ static void *run_thread(void *data)
 static void begin_thread(struct myco_crew *crew)
 {
     struct myco_crew_thread *thread = &crew->threads[crew->thread_count];
-    sigset_t all, before;
     thread->crew = crew;
     if (uv_sem_init(&thread->wake, 0)) return;
-    sigfillset(&all); /* signals are for the host's threads */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    if (pthread_create(&thread->id, NULL, run_thread, thread) == 0)
+    if (myco_thread_start(&thread->id, run_thread, thread) == 0)
         crew->thread_count++;
     else
         uv_sem_destroy(&thread->wake);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
 /* ── On the loop ── */

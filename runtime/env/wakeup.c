@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/thread.h"
 
 /* The eventfd is reset first, so that a later send wakes the loop again. */
 static void on_readable(uv_poll_t *poll, int status, int events)
@@ -35,6 +36,7 @@ int myco_wakeup_open(struct myco_wakeup *wakeup, uv_loop_t *loop, void (*woken)(
 
 void myco_wakeup_send(const struct myco_wakeup *wakeup)
 {
+    MYCO_DEFER_CANCEL();
     int rc = eventfd_write(wakeup->fd, 1);
     MYCO_ASSERT(rc == 0);
 }

@@ -99,6 +99,10 @@ void node_waiter_init(
 void node_waiter_wake(const struct myco_result *result, void *data); /* the callback */
 /* rc: whether the call began. Its status; the waiter is gone then. */
 int node_waiter_wait(struct node_waiter *waiter, int rc, const char *what);
+/* The same for a call that has begun, as a cancellation point. If the thread is cancelled, `cancelled`
+ * must make the operation end, and then call node_waiter_wait(). */
+int node_waiter_wait_cancellable(
+    struct node_waiter *waiter, void (*cancelled)(void *data), void *data);
 void node_waiter_free(struct node_waiter *waiter); /* if no callback will come */
 /* Loop, before the first get: what this node leads of it may be read by other threads from then on.
  */

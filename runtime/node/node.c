@@ -1,6 +1,7 @@
 /* The life of a node: made from its options, opened on a loop thread of its own or on the host's,
  * closed and freed. Its parts are in startup_order.c. */
 #include <sched.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -10,6 +11,7 @@
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "base/sigpipe.h"
+#include "base/thread.h"
 #include "bridge/lua_conflict.h"
 #include "node/join.h"
 #include "node/logins.h"
@@ -38,6 +40,7 @@ static void watch_forks(void)
 static void let_go(struct myco *node)
 {
     if (__atomic_sub_fetch(&node->holds, 1, __ATOMIC_ACQ_REL) > 0) return;
+    MYCO_DEFER_CANCEL();
     char *strings[] = {node->name, node->cluster, node->listen, node->advertise, node->admin,
         node->join, node->data, node->store, node->labels, node->tls, node->key, node->store_key,
         node->lua_path, node->config, node->folder, node->anew};
@@ -119,16 +122,13 @@ static int start(struct myco *node, struct myco_err *err)
     return from_system && myco_descriptors_check(err) ? MYCO_EMFILE : rc;
 }
 
-static void *run_thread(void *data)
+static void run_loop(struct myco *node)
 {
-    struct myco *node = data;
-    node->thread = pthread_self();
-    myco_sigpipe_block();
     int rc = uv_loop_init(node->loop);
     if (rc) {
         myco_err(&node->start_error, MYCO_EIO, "libuv: %s", uv_strerror(rc));
         report_start(node, false);
-        return NULL;
+        return;
     }
     rc = start(node, &node->start_error);
     if (rc) {
@@ -142,6 +142,26 @@ static void *run_thread(void *data)
     if (rc)
         MYCO_ERROR(&node->log, "hypha", "cannot close the event loop", "error=%s", uv_strerror(rc));
     if (node->start_error.code) report_start(node, false);
+}
+
+/* Without its thread, the node would leave every caller waiting, and could never close. */
+static void on_thread_exit(void *data)
+{
+    const struct myco *node = data;
+    fprintf(stderr,
+        "mycorrizal: a callback of node %s called pthread_exit(): callbacks must return\n",
+        node->name);
+    abort();
+}
+
+static void *run_thread(void *data)
+{
+    MYCO_DEFER_CANCEL();
+    struct myco *node = data;
+    node->thread = pthread_self();
+    pthread_cleanup_push(on_thread_exit, node);
+    run_loop(node);
+    pthread_cleanup_pop(0);
     return NULL;
 }
 
@@ -224,6 +244,7 @@ static struct myco *make(const struct myco_options *given, struct myco_err *err)
 static int open_node(
     struct myco **node_out, const struct myco_options *options, bool alone, struct myco_err *err)
 {
+    MYCO_DEFER_CANCEL();
     struct myco_err local = {0};
     struct myco *node = make(options, err ? err : &local);
     if (!node) return err ? err->code : local.code;
@@ -231,7 +252,7 @@ static int open_node(
     node->alone = alone;
     node->loop = &node->own_loop;
     pthread_t thread;
-    int rc = pthread_create(&thread, NULL, run_thread, node);
+    int rc = myco_thread_start(&thread, run_thread, node);
     if (rc) {
         let_go(node);
         return myco_err_sys(err, rc, "cannot start the event-loop thread");
@@ -271,6 +292,14 @@ static void run_close(struct myco *node, struct node_post *post, bool closed)
 void node_close_watched(struct myco *node, void (*on_hung)(void))
 {
     if (!node || !node->own_thread || node_is_forked(node)) return;
+    if (node_on_loop(node)) { /* This includes the exit handlers of a callback that calls exit(). */
+        MYCO_ERROR(&node->log, "hypha",
+            "myco_close() was ignored, because a callback called it: close the node from another "
+            "thread",
+            "name=%s", node->name);
+        return;
+    }
+    MYCO_DEFER_CANCEL();
     pthread_t thread = node->thread;
     struct node_close_watch watch;
     node_close_watch_start(&watch, node, on_hung);
@@ -308,6 +337,7 @@ static void open_failed(void *data)
 int myco_open_uv(struct myco **node_out, uv_loop_t *loop, const struct myco_options *options,
     struct myco_err *err)
 {
+    MYCO_DEFER_CANCEL();
     struct myco_err local = {0};
     if (!err) err = &local;
     struct myco *node = make(options, err);

@@ -1,6 +1,7 @@
 /* See shutdown_watchdog.h. */
 #include "node/shutdown_watchdog.h"
 
+#include "base/thread.h"
 #include "env/stall_meter.h"
 #include "node/node.h"
 
@@ -55,7 +56,7 @@ void node_close_watch_start(
     watch->stalls = myco_stall_meter_retain(myco_uv_disk_stall_meter(node->disk));
     pthread_mutex_init(&watch->mutex, NULL);
     node_wait_init(&watch->changed);
-    int rc = pthread_create(&watch->thread, NULL, run_watch, watch);
+    int rc = myco_thread_start(&watch->thread, run_watch, watch);
     watch->running = rc == 0;
     if (rc)
         MYCO_WARN(&node->log, "hypha",

@@ -1,6 +1,7 @@
 /* What a node is made of: opened in order, closed in the opposite one, each step's callback going
  * on with the next; and what the core tells it. */
 #include <errno.h>
+#include <limits.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -316,9 +317,32 @@ static void advise_on_full_disk(struct myco_err *err)
     myco_err(err, MYCO_ENOSPC, "%s. %s", cause.message + (excess > 0 ? excess : 0), advice);
 }
 
+/* The host may change its working directory while the node runs. */
+static void make_absolute(char **path)
+{
+    char directory[PATH_MAX];
+    if (!*path || **path == '/' || !getcwd(directory, sizeof directory)) return;
+    size_t size = strlen(directory) + strlen(*path) + 2;
+    char *absolute = myco_alloc(size);
+    snprintf(absolute, size, "%s/%s", directory, *path);
+    myco_free(*path);
+    *path = absolute;
+}
+
+/* This runs last, so that startup errors show the paths as they were given. */
+static void pin_paths(struct myco *node)
+{
+    make_absolute(&node->data);
+    make_absolute(&node->anew);
+    make_absolute(&node->key);
+    if (node->store_key && strncmp(node->store_key, "env:", 4) != 0)
+        make_absolute(&node->store_key);
+}
+
 int node_parts_open(struct myco *node, struct myco_err *err)
 {
     struct port port = {.held = -1};
+    if (!node->alone) make_absolute(&node->tls); /* The network layer keeps this path. */
     int rc = node_join_read(node, err);
     if (rc == 0) rc = open_policies(node, err);
     if (rc == 0) rc = open_sockets(node, &port, err);
@@ -328,6 +352,7 @@ int node_parts_open(struct myco *node, struct myco_err *err)
     let_go(&port);
     if (rc == 0) rc = open_bridge(node, err);
     if (rc) return rc;
+    if (!node->alone) pin_paths(node);
     node_join_start(node);
     return 0;
 }

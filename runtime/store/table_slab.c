@@ -12,13 +12,13 @@
 #include "store/table_slab.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <sys/mman.h>
 
 #include "base/assert.h"
 #include "base/fault.h"
 #include "base/mem.h"
 #include "base/os.h"
+#include "base/thread.h"
 #include "store/table_internal.h"
 
 #if defined(__SANITIZE_ADDRESS__)
@@ -134,13 +134,9 @@ static void *prepare_spare(void *data)
 
 static void spare_begin(struct myco__spare *spare)
 {
-    sigset_t all, before;
     if (spare->begun) return;
     spare->ready = false;
-    sigfillset(&all); /* signals are for the host's threads */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    spare->begun = pthread_create(&spare->thread, NULL, prepare_spare, spare) == 0;
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    spare->begun = myco_thread_start(&spare->thread, prepare_spare, spare) == 0;
 }
 
 /* Waits for the thread. NULL: none was begun, or there was no memory. */

@@ -4,5 +4,3 @@ myco_module(bucket
     ../../s3/request.c ../../s3/multipart_upload.c ../../s3/signature_v4.c ../../s3/xml.c
   LIBS PkgConfig::MYCO_UV PkgConfig::MYCO_CURL PkgConfig::MYCO_EXPAT PkgConfig::MYCO_LUA OpenSSL::Crypto
     Threads::Threads)
-# Lua unloads what it loaded when its state is closed; a line's thread may still end then.
-target_link_options(myco_module_bucket PRIVATE LINKER:-z,nodelete)

@@ -2,7 +2,6 @@
 #include "request_thread.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -12,6 +11,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "base/thread.h"
 #include "env/uv_env.h"
 #include "s3/curl.h"
 #include "s3/temporary_credentials.h"
@@ -274,18 +274,6 @@ static void *run_thread(void *data)
 
 /* ── On the loop ── */
 
-static bool begin_thread(struct line *line)
-{
-    sigset_t all, before;
-    pthread_t thread;
-    sigfillset(&all); /* signals are for the host's threads */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    bool began = pthread_create(&thread, NULL, run_thread, line) == 0;
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    if (began) pthread_detach(thread);
-    return began;
-}
-
 struct line *line_open(const char *url, const char *key_id, const char *secret)
 {
     struct line *line = myco_alloc(sizeof *line);
@@ -303,7 +291,7 @@ struct line *line_open(const char *url, const char *key_id, const char *secret)
     if (line->event >= 0 && uv_loop_init(&line->loop) == 0) {
         uv_async_init(&line->loop, &line->wake, on_wake);
         line->wake.data = line;
-        if (begin_thread(line)) return line;
+        if (myco_thread_start(NULL, run_thread, line) == 0) return line;
         uv_close((uv_handle_t *)&line->wake, NULL);
         uv_run(&line->loop, UV_RUN_DEFAULT);
         uv_loop_close(&line->loop);

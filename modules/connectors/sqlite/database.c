@@ -1,6 +1,5 @@
 /* A database on its thread. */
 #include <pthread.h>
-#include <signal.h>
 #include <sqlite3.h>
 #include <stdio.h>
 #include <string.h>
@@ -9,6 +8,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "sqlite.h"
 
 struct sq_database {
@@ -257,18 +257,6 @@ static void *run_thread(void *data)
 
 /* ── On the loop ── */
 
-static bool begin_thread(struct sq_database *database)
-{
-    sigset_t all, before;
-    pthread_t thread;
-    sigfillset(&all); /* signals are for the host's threads */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    bool began = pthread_create(&thread, NULL, run_thread, database) == 0;
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    if (began) pthread_detach(thread);
-    return began;
-}
-
 struct sq_database *sq_open(const char *path, int flags, int busy_ms)
 {
     struct sq_database *database = myco_alloc(sizeof *database);
@@ -279,7 +267,7 @@ struct sq_database *sq_open(const char *path, int flags, int busy_ms)
     database->flags = flags;
     database->busy_ms = busy_ms;
     database->is_asked = true;
-    if (database->event >= 0 && begin_thread(database)) return database;
+    if (database->event >= 0 && myco_thread_start(NULL, run_thread, database) == 0) return database;
     free_database(database);
     return NULL;
 }

@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "bridge/bind/bind.h"
 #include "bridge/mailbox.h"
 #include "mycorrizal_uv.h"
@@ -244,7 +245,7 @@ static void leave_apart(struct closing *closing)
     lua_pushcclosure(L, on_left, 1);
     closing->left = myco__call_new(L, -1);
     lua_pop(L, 1);
-    if (pthread_create(&closing->thread, NULL, leave, closing) == 0) return;
+    if (myco_thread_start(&closing->thread, leave, closing) == 0) return;
     myco__call_drop(closing->left);
     myco_close(closing->node); /* there is no other thread: here, then */
     on_closed(closing);

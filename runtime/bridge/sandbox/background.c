@@ -2,10 +2,10 @@
 #include "sandbox/background.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 
 #include "base/mem.h"
+#include "base/thread.h"
 #include "sandbox/source.h"
 
 struct myco__evaluation {
@@ -27,17 +27,6 @@ static void *evaluate(void *data)
     return NULL;
 }
 
-/* Signals are for the host's threads. */
-static int start_thread(struct myco__evaluation *evaluation)
-{
-    sigset_t all, before;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    int rc = pthread_create(&evaluation->thread, NULL, evaluate, evaluation);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    return rc;
-}
-
 static void release(struct myco__evaluation *evaluation)
 {
     myco_buf_free(&evaluation->source);
@@ -55,7 +44,8 @@ struct myco__evaluation *myco__evaluation_start(
     evaluation->name = myco_strdup(name);
     myco_buf_bytes(&evaluation->source, source.data, source.size);
     myco_buf_bytes(&evaluation->world, world.data, world.size);
-    if (!evaluation->source.failed && !evaluation->world.failed && start_thread(evaluation) == 0)
+    if (!evaluation->source.failed && !evaluation->world.failed &&
+        myco_thread_start(&evaluation->thread, evaluate, evaluation) == 0)
         return evaluation;
     release(evaluation);
     return NULL;

@@ -5,6 +5,7 @@
 #include <uv.h>
 
 #include "base/err.h"
+#include "base/thread.h"
 
 enum { LOOK_EVERY_MS = 50, IDLE_LOOKS = 20, HOOK_EVERY = 1000 };
 
@@ -69,7 +70,7 @@ static void wake_up(void)
 static int start(void)
 {
     if (uv_cond_init(&watch.wake)) return MYCO_ENOMEM;
-    if (pthread_create(&watch.thread, NULL, run, NULL) == 0) return 0;
+    if (myco_thread_start(&watch.thread, run, NULL) == 0) return 0;
     uv_cond_destroy(&watch.wake);
     return MYCO_ENOMEM;
 }

@@ -22,7 +22,7 @@ struct myco_zone *core_zone_read(const char *name, struct myco_err *err)
 {
     char path[MYCO_INSTALLED_PATH_MAX];
     myco_zone_path(name, path);
-    FILE *file = fopen(path, "rb");
+    FILE *file = fopen(path, "rbe");
     struct myco_buf bytes = {0};
     struct myco_zone *zone = NULL;
     if (!file) {

@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "node/call.h"
 
 #define LOAD(at)         __atomic_load_n((at), __ATOMIC_RELAXED)
@@ -89,6 +90,7 @@ void node_waiter_free(struct node_waiter *waiter)
 /* Every operation ends by its own deadline, or when the node closes: there is no deadline here. */
 int node_waiter_wait(struct node_waiter *waiter, int rc, const char *what)
 {
+    MYCO_DEFER_CANCEL();
     if (rc == 0) {
         if (!spin(waiter)) uv_sem_wait(&waiter->done);
         rc = waiter->result.status;
@@ -97,6 +99,16 @@ int node_waiter_wait(struct node_waiter *waiter, int rc, const char *what)
     }
     node_waiter_free(waiter);
     return rc;
+}
+
+int node_waiter_wait_cancellable(
+    struct node_waiter *waiter, void (*cancelled)(void *data), void *data)
+{
+    pthread_cleanup_push(cancelled, data);
+    uv_sem_wait(&waiter->done);
+    pthread_cleanup_pop(0);
+    node_waiter_free(waiter);
+    return waiter->result.status;
 }
 
 int node_refuse_on_loop(const struct myco *node, struct myco_err *err)

@@ -4,6 +4,7 @@
  * The route to a primary is what the loop last used. If it is out of date, the peer refuses the
  * request. Whenever a call has certainly had no effect, the caller sends it to the loop instead. */
 #include "base/mem.h"
+#include "base/thread.h"
 #include "core/client/op.h"
 #include "core/serve/direct_writes.h"
 #include "core/serve/key_update.h"
@@ -152,15 +153,13 @@ static bool await_call(struct myco_pending *call, uint64_t until_ns, int *status
 
 /* ── Blocking calls ── */
 
-/* A thread that was cancelled in a system call would keep the connection, and the node open. */
 static int call_remotely(struct myco_pending *call, const struct myco_change *change, bool is_plain,
     unsigned *timeout_ms, struct myco_changed *changed, struct myco_err *err)
 {
-    int status = MYCO_EUNAVAILABLE, cancel_state;
-    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
+    MYCO_DEFER_CANCEL();
+    int status = MYCO_EUNAVAILABLE;
     if (send_call(call, change, is_plain, *timeout_ms))
         await_call(call, UINT64_MAX, &status, changed, err);
-    pthread_setcancelstate(cancel_state, NULL);
     if (status != MYCO_EUNAVAILABLE || !call->until_ns) return status;
     uint64_t now_ns = uv_hrtime();
     *timeout_ms = (unsigned)(call->until_ns > now_ns ? (call->until_ns - now_ns) / 1000000 : 0) + 1;
@@ -199,6 +198,7 @@ int myco_change_begin(struct myco_septum *septum, const struct myco_change *chan
                 : core_reads_get(gates, change->key, &changed->value);
     if (rc && !writes) myco_err(err, rc, "%s", myco_strerror(rc));
     if (rc != MYCO_EUNAVAILABLE) return rc;
+    MYCO_DEFER_CANCEL();
     struct myco_pending call = {.node = septum->node, .gates = gates, .writes = writes};
     bool is_plain = change->kind == MYCO_CHANGE_PUT && !change->if_present && !change->keep_ttl;
     if (!send_call(&call, change, is_plain, timeout_ms)) return MYCO_EUNAVAILABLE;
@@ -210,6 +210,7 @@ int myco_change_begin(struct myco_septum *septum, const struct myco_change *chan
 int myco_change_wait(
     struct myco_pending **pending, bool cancels, struct myco_changed *changed, struct myco_err *err)
 {
+    MYCO_DEFER_CANCEL();
     struct myco_pending *call = *pending;
     int rc = 0;
     if (!await_call(call, cancels ? 0 : uv_hrtime() + SLICE_NS, &rc, changed, err)) {

@@ -138,14 +138,27 @@ int myco_inspect(
 
 /* ── ready, names ── */
 
+static void unlock(void *mutex)
+{
+    pthread_mutex_unlock(mutex);
+}
+
+/* This is a cancellation point, because the wait may have no limit. The caller holds the mutex. */
+static void await_ready(struct myco *node, unsigned timeout_ms)
+{
+    pthread_cleanup_push(unlock, &node->mutex);
+    uint64_t until_ns = timeout_ms ? uv_hrtime() + timeout_ms * UINT64_C(1000000) : 0;
+    while (!node->ready && !node->failed && node_wait(&node->changed, &node->mutex, until_ns))
+        continue;
+    pthread_cleanup_pop(0);
+}
+
 int myco_wait_ready(struct myco *node, unsigned timeout_ms, struct myco_err *err)
 {
-    uint64_t until_ns = timeout_ms ? uv_hrtime() + timeout_ms * UINT64_C(1000000) : 0;
     int rc = node_refuse_on_loop(node, err);
     if (rc) return rc;
     pthread_mutex_lock(&node->mutex);
-    while (!node->ready && !node->failed && node_wait(&node->changed, &node->mutex, until_ns))
-        continue;
+    await_ready(node, timeout_ms);
     bool ready = node->ready && !node->failed;
     if (node->failed && err) *err = node->fail_error;
     int failure = node->failed ? node->fail_error.code : 0;

@@ -120,7 +120,7 @@ static inline int kit_try_open(
     node->log = (struct myco_log){.level = MYCO_LOG_DEBUG, .sink = kit_log, .data = node};
     options.log = &node->log;
     options.metrics = &node->metrics;
-    myco_sigpipe_block();
+    myco_sigpipe_ignore();
     int status = myco_net_open(&options, &events, &node->net, &node->addr, err);
     if (status == 0) node->transport = myco_net_transport(node->net);
     return status;

@@ -1,0 +1,37 @@
+/* See thread.h. */
+#include "base/thread.h"
+
+#include <signal.h>
+
+/* The default depends on the C library, on `ulimit -s` and on the host. Unused pages cost nothing. */
+#define STACK_SIZE_MIN ((size_t)8 * 1024 * 1024)
+
+/* A fault must reach the host's crash handler. If its signal were blocked, the kernel would end the
+ * process without calling the handler. */
+static void fill_asynchronous(sigset_t *signals)
+{
+    static const int faults[] = {SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
+    sigfillset(signals);
+    for (size_t i = 0; i < sizeof faults / sizeof *faults; i++) sigdelset(signals, faults[i]);
+}
+
+int myco_thread_start(pthread_t *thread, void *(*run)(void *data), void *data)
+{
+    pthread_attr_t attributes;
+    pthread_t detached;
+    sigset_t blocked, previous;
+    size_t stack_size;
+    int rc = pthread_attr_init(&attributes);
+    if (rc) return rc;
+    pthread_attr_getstacksize(&attributes, &stack_size);
+    if (stack_size < STACK_SIZE_MIN) pthread_attr_setstacksize(&attributes, STACK_SIZE_MIN);
+    if (!thread) pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED);
+
+    /* The thread inherits the mask, so that no signal can arrive before it runs. */
+    fill_asynchronous(&blocked);
+    pthread_sigmask(SIG_SETMASK, &blocked, &previous);
+    rc = pthread_create(thread ? thread : &detached, &attributes, run, data);
+    pthread_sigmask(SIG_SETMASK, &previous, NULL);
+    pthread_attr_destroy(&attributes);
+    return rc;
+}

@@ -1,0 +1,29 @@
+/* The threads of the library, and its conduct on the threads of the host program. */
+#ifndef MYCO_BASE_THREAD_H
+#define MYCO_BASE_THREAD_H
+
+#include <pthread.h>
+
+/* Starts a thread that blocks all asynchronous signals, and has a stack of at least 8 MiB. If
+ * `thread` is NULL, the thread is detached. Returns 0 or an errno value. */
+int myco_thread_start(pthread_t *thread, void *(*run)(void *data), void *data);
+
+/* Defers pthread_cancel() until the end of the enclosing block. Use it around every system call that
+ * the library makes on a host's thread: a cancelled thread would abandon its locks, and the event
+ * loop would keep pointers into its stack. */
+#define MYCO_DEFER_CANCEL()                                                                        \
+    int cancel_state __attribute__((cleanup(myco__restore_cancel), unused)) = myco__disable_cancel()
+
+static inline int myco__disable_cancel(void)
+{
+    int state;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
+    return state;
+}
+
+static inline void myco__restore_cancel(const int *state)
+{
+    pthread_setcancelstate(*state, NULL);
+}
+
+#endif

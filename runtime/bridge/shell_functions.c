@@ -1,0 +1,56 @@
+/* os.execute() and io.popen() for the Lua states that run on the library's threads. See env/shell.h. */
+#include <lauxlib.h>
+#include <string.h>
+
+#include "bridge/state.h"
+#include "env/shell.h"
+
+struct command {
+    luaL_Stream stream;
+    pid_t pid;
+};
+
+static int os_execute(lua_State *L)
+{
+    FILE *none;
+    const char *command = luaL_optstring(L, 1, NULL);
+    pid_t pid = myco_shell_start(command ? command : "exit 0", NULL, &none);
+    int status = pid < 0 ? -1 : myco_shell_wait(pid, NULL);
+    if (command) return luaL_execresult(L, status);
+    lua_pushboolean(
+        L, status == 0); /* Without a command, the result tells whether a shell exists. */
+    return 1;
+}
+
+static int close_command(lua_State *L)
+{
+    struct command *command = luaL_checkudata(L, 1, LUA_FILEHANDLE);
+    return luaL_execresult(L, myco_shell_wait(command->pid, command->stream.f));
+}
+
+static int io_popen(lua_State *L)
+{
+    const char *line = luaL_checkstring(L, 1), *mode = luaL_optstring(L, 2, "r");
+    luaL_argcheck(L, strcmp(mode, "r") == 0 || strcmp(mode, "w") == 0, 2, "invalid mode");
+    struct command *command = lua_newuserdatauv(L, sizeof *command, 0);
+    command->stream.closef = NULL; /* This marks the file as closed. */
+    luaL_setmetatable(L, LUA_FILEHANDLE);
+    command->pid = myco_shell_start(line, mode, &command->stream.f);
+    if (command->pid < 0) return luaL_fileresult(L, 0, line);
+    command->stream.closef = close_command;
+    return 1;
+}
+
+static void replace(lua_State *L, const char *library, const char *name, lua_CFunction function)
+{
+    lua_getglobal(L, library);
+    lua_pushcfunction(L, function);
+    lua_setfield(L, -2, name);
+    lua_pop(L, 1);
+}
+
+void myco__replace_shell_functions(lua_State *L)
+{
+    replace(L, "os", "execute", os_execute);
+    replace(L, "io", "popen", io_popen);
+}

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "base/thread.h"
 #include "core/bus/subject_limits.h"
 #include "core/internal.h"
 #include "node/call.h"
@@ -40,6 +41,7 @@ static int call_loop(
     MYCO_ASSERT(rc == 0);
     rc = node_post(node, &call.post);
     if (rc == 0) {
+        MYCO_DEFER_CANCEL();
         uv_sem_wait(&call.done);
         rc = call.result;
     }

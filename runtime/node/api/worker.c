@@ -297,10 +297,9 @@ static void begin_request(struct myco *node, struct node_post *post, bool closed
     take(request);
 }
 
-int myco_worker_next_async(struct myco_worker *worker, unsigned wait_ms, myco_job_cb cb, void *data)
+static int post_request(struct request *request, struct myco_worker *worker, unsigned wait_ms,
+    myco_job_cb cb, void *data)
 {
-    NODE_REQUIRE(cb, myco_err_said());
-    struct request *request = myco_alloc(sizeof *request);
     *request = (struct request){
         .post.run = begin_request, .worker = worker, .wait_ms = wait_ms, .cb = cb, .data = data};
     __atomic_add_fetch(&worker->references, 1, __ATOMIC_RELAXED);
@@ -311,28 +310,66 @@ int myco_worker_next_async(struct myco_worker *worker, unsigned wait_ms, myco_jo
     return rc;
 }
 
+int myco_worker_next_async(struct myco_worker *worker, unsigned wait_ms, myco_job_cb cb, void *data)
+{
+    NODE_REQUIRE(cb, myco_err_said());
+    return post_request(myco_alloc(sizeof(struct request)), worker, wait_ms, cb, data);
+}
+
 struct job_waiter {
     struct node_waiter waiter;
+    struct request *request; /* NULL once it has completed. */
     const struct myco_job **job;
 };
 
 static void on_job(const struct myco_job *job, int status, const char *message, void *data)
 {
     struct job_waiter *waiting = data;
+    waiting->request = NULL;
     *waiting->job = job;
     node_waiter_wake(&(struct myco_result){.status = status, .message = message}, &waiting->waiter);
+}
+
+static int withdraw(struct myco *node, void *arg)
+{
+    struct request *request = ((struct job_waiter *)arg)->request;
+    (void)node;
+    if (!request) return 0;
+    request->deadline_ms = 0; /* A take that is in flight is the last one. */
+    if (myco_list_empty(&request->link)) return 0;
+    myco_timer_stop(&request->timer);
+    myco_list_remove(&request->link);
+    complete(request, NULL, MYCO_ECANCELED, "the thread was cancelled");
+    return 0;
+}
+
+/* A job that arrives for a cancelled thread returns to its queue. */
+static void on_thread_cancelled(void *data)
+{
+    struct job_waiter *waiting = data;
+    struct myco *node = waiting->waiter.node;
+    node_call(node, withdraw, waiting); /* If the node has closed, so has the request. */
+    if (node_waiter_wait(&waiting->waiter, 0, NULL) == 0)
+        myco_job_finish_async(*waiting->job, MYCO_JOB_RELEASE, NULL, NULL, NULL);
+    *waiting->job = NULL;
+    myco_let_go(node);
 }
 
 int myco_worker_next(
     struct myco_worker *worker, unsigned wait_ms, const struct myco_job **job, struct myco_err *err)
 {
-    struct job_waiter waiting = {.job = job};
+    struct myco *node = worker->handle.node;
     *job = NULL;
-    int rc = node_refuse_on_loop(worker->handle.node, err);
+    int rc = node_refuse_on_loop(node, err);
     if (rc) return rc;
-    node_waiter_init(&waiting.waiter, worker->handle.node, err, NULL);
-    rc = myco_worker_next_async(worker, wait_ms, on_job, &waiting);
-    return node_waiter_wait(&waiting.waiter, rc, "cannot take a job from the queue");
+    struct job_waiter waiting = {.request = myco_alloc(sizeof(struct request)), .job = job};
+    node_waiter_init(&waiting.waiter, node, err, NULL);
+    myco_keep(node); /* Another thread may close the node while this one is being cancelled. */
+    rc = post_request(waiting.request, worker, wait_ms, on_job, &waiting);
+    rc = rc ? node_waiter_wait(&waiting.waiter, rc, "cannot take a job from the queue")
+            : node_waiter_wait_cancellable(&waiting.waiter, on_thread_cancelled, &waiting);
+    myco_let_go(node);
+    return rc;
 }
 
 /* ── Workers ── */

@@ -10,6 +10,7 @@ local text <const> = require "mycorrizal.text"
 local M <const> = {}
 
 local check <const> = known("a lock", { "on_lost" }, { "wait" })
+local check_release <const> = known("lock:release", {}, { "timeout" })
 local check_barrier <const> = known("a barrier", {}, { "wait" })
 
 --- An acquired lock or semaphore permit, as `nodosum:lock()` returns it.
@@ -24,12 +25,34 @@ local Lock <const> = {}
 Lock.__index = Lock
 Lock.__tostring = function(self) return ("lock %s"):format(self.name) end
 
---- Releases the lock or the semaphore permit.
+--- Releases the lock or the semaphore permit, without waiting for the cluster. Another node can still find the lock
+--- busy for a moment.
 function Lock:unlock()
   belongings.remove(self)
   self.held = false
   if self.handle then core.release(self.handle) end
   self.handle = nil
+end
+
+local function release(lock, timeout_ms, callback)
+  local started, message, code = core.lock_release(lock.handle, timeout_ms, callback)
+  lock:unlock()
+  return started, message, code
+end
+
+--- Like `lock:unlock()`, but waits until the cluster has committed the release. Any node can then acquire the lock.
+--- Fails with EUNKNOWN after the timeout, and the node then completes the release in the background. If you have
+--- already called `unlock` or `release`, the call returns true immediately.
+---@param options { timeout: number|string? }? `timeout` is the maximum time to wait (default: the node's timeout).
+---@return true?
+---@return string? message
+---@return string? code
+function Lock:release(options)
+  check_release(options)
+  local timeout_ms <const> = text.optional_ms(options, "timeout")
+  if not self.handle then return true end
+  local _ <close> = self -- A cancelled task releases the lock too.
+  return task.await(release, self, timeout_ms)
 end
 
 --- An alias of `lock:unlock()`.

@@ -11,7 +11,8 @@ extern "C" {
 
 /* ── Locks and semaphores ────────────────────────────────────────────────────────────────────── */
 
-/* An opaque handle for a lock that is held or requested. Free it with myco_unlock(). */
+/* An opaque handle for a lock that is held or requested. Free it with myco_unlock() or
+ * myco_lock_release(). */
 struct myco_lock;
 
 /* Options for myco_lock(). This struct has no `size` field, so later library versions cannot extend
@@ -112,10 +113,27 @@ MYCO_API int myco_lock_with(struct myco *node, const char *name,
  * is valid until myco_unlock(). May be called from any thread. */
 MYCO_API bool myco_lock_held(struct myco_lock *lock, struct myco_fence *fence);
 
-/* Releases a lock, or stops waiting for it, and frees the handle. After this call, none of the
- * handle's callbacks will start. If you pass a `done` callback, it runs on the calling thread
- * before this function returns. A NULL handle is ignored. May be called from any thread. */
+/* Releases a lock, or stops waiting for it, and frees the handle. The call does not wait for the
+ * cluster, so another node can still find the lock busy for a moment: see myco_lock_release().
+ * After this call, none of the handle's callbacks will start. If you pass a `done` callback, it runs
+ * on the calling thread before this function returns. A NULL handle is ignored. May be called from
+ * any thread. */
 MYCO_API void myco_unlock(struct myco_lock *lock, void (*done)(void *data), void *data);
+
+/* Like myco_unlock(), but waits until the cluster has committed the release. Any node can then
+ * acquire the lock. If `timeout_ms` is 0, the node's default timeout applies. A NULL handle is
+ * ignored.
+ *
+ * Fails with MYCO_EUNKNOWN if the release is not committed in time. The node then completes the
+ * release in the background. The handle is freed even if the call fails, unless the error is
+ * MYCO_EBUSY. This function blocks. If you call it on the event-loop thread, it fails with
+ * MYCO_EBUSY. */
+MYCO_API int myco_lock_release(struct myco_lock *lock, unsigned timeout_ms, struct myco_err *err);
+
+/* Asynchronous form of myco_lock_release(). `lock` must not be NULL. May be called from any thread.
+ * The callback runs once on the event-loop thread, unless the call itself returns an error. */
+MYCO_API int myco_lock_release_async(
+    struct myco_lock *lock, unsigned timeout_ms, myco_result_cb cb, void *data);
 
 /* ── Barriers ────────────────────────────────────────────────────────────────────────────────── */
 

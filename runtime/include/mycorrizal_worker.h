@@ -54,6 +54,17 @@ MYCO_API int myco_worker_next_async(
  * thread. */
 MYCO_API int myco_job_progress(const struct myco_job *job, unsigned percent, const char *note);
 
+/* Calls `cb` when the attempt at a job from myco_worker_next() ends, so that you can interrupt work
+ * that is no longer wanted. The status is MYCO_ENOTFOUND if the job was cancelled, MYCO_EFENCED if
+ * the attempt has timed out, MYCO_ECLOSED if the node is closing, and 0 if you have finished the
+ * job. You must still call myco_job_finish(). Once the worker has stopped, a cancellation can take
+ * a quarter of the job's timeout to arrive.
+ *
+ * A job can have one callback, and further ones receive MYCO_EEXISTS. `cb` must not be NULL. May be
+ * called from any thread. The callback runs once on the event-loop thread, unless the call itself
+ * returns an error. */
+MYCO_API int myco_job_watch(const struct myco_job *job, myco_result_cb cb, void *data);
+
 /* The outcome of an attempt at a job. */
 enum myco_job_outcome {
     MYCO_JOB_DONE,    /* The job is complete. */

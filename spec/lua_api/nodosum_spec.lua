@@ -108,6 +108,14 @@ describe("nodosum", function()
     assert(node.nodosum:lock("twice")):unlock()
   end)
 
+  it("has committed the release of a lock when lock:release() returns", function()
+    local lock <close> = assert(node.nodosum:lock("committed"))
+    assert.is_true(lock:release { timeout = "20s" })
+    assert.is_false(lock.held)
+    for _, other in ipairs(node.nodosum:locks()) do assert.not_equal("committed", other.name) end
+    assert.is_true(lock:release())
+  end)
+
   it("checks what a campaign asks for", function()
     assert.has_error(function() node.nodosum:campaign("shown", {}, { labels = { ["a,b"] = 1 } }) end,
       "campaign: 'a,b=1' is not a valid label")

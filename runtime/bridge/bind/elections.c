@@ -146,7 +146,8 @@ static void on_lock(const struct myco_lock_state *state, void *data)
 
 static void unlock(struct myco__held *held)
 {
-    myco_unlock(held->handle, on_resigned, held->call);
+    myco_unlock(held->handle, NULL, NULL); /* The handle is NULL after lock_release(). */
+    myco__call_drop(held->call);
 }
 
 static unsigned check_permits(lua_State *L, int index)
@@ -172,6 +173,19 @@ static int nodosum_lock(lua_State *L)
         return myco__hold_failed(L, held, &err);
     held->handle = lock;
     return 1;
+}
+
+/* lock_release(lock, timeout_ms, callback): true. The caller must still call release(). */
+static int nodosum_lock_release(lua_State *L)
+{
+    struct myco__held *held = myco__check_held(L, 1);
+    if (!held) return myco__push_failure(L, MYCO_ECLOSED, "the node is closed");
+    luaL_argcheck(L, held->release == unlock && held->handle, 1, "not an open lock");
+    unsigned timeout_ms = myco__optional_ms(L, 2);
+    struct myco__call *call = myco__call_new(L, 3);
+    struct myco_lock *lock = held->handle;
+    held->handle = NULL;
+    return myco__started(L, myco_lock_release_async(lock, timeout_ms, on_done, call), call);
 }
 
 /* barrier(node, name, parties, wait_ms, callback): its epoch. */
@@ -391,7 +405,8 @@ static int nodosum_trace(lua_State *L)
 }
 
 const luaL_Reg myco__bind_nodosum[] = {{"campaign", nodosum_campaign}, {"observe", nodosum_observe},
-    {"hand_over", nodosum_hand_over}, {"lock", nodosum_lock}, {"barrier", nodosum_barrier},
+    {"hand_over", nodosum_hand_over}, {"lock", nodosum_lock},
+    {"lock_release", nodosum_lock_release}, {"barrier", nodosum_barrier},
     {"policy_apply", nodosum_policy_apply}, {"policy_rollback", nodosum_policy_rollback},
     {"sync", nodosum_sync}, {"remove", nodosum_remove}, {"drain", nodosum_drain},
     {"accept_loss", nodosum_accept_loss}, {"store_claim", nodosum_store_claim},

@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "bridge/bind/bind.h"
-#include "bridge/flush_writers.h"
 
 /* NULL: it is closed, and what was owed to it is gone. */
 static struct myco *open_node(lua_State *L)
@@ -224,7 +223,7 @@ static int behind_flush(lua_State *L)
 {
     struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco__call *call = myco__call_new(L, 2);
-    return myco__started(L, myco__flush_writers(septum, on_dropped, call), call);
+    return myco__started(L, myco_write_behind_flush_async(septum, on_dropped, call), call);
 }
 
 const luaL_Reg myco__bind_backing[] = {{"behind_flush", behind_flush}, {"invalidate", invalidate},

@@ -31,6 +31,10 @@ void core_locks_lease(struct myco_core *core); /* gained or lost */
 void core_locks_tick(struct myco_core *core);
 void core_locks_close(struct myco_core *core);
 bool core_locks_any(const struct myco_core *core); /* held or waited for */
+/* Like myco_core_unlock(). `cb` runs later: with 0 once the release is committed, with EUNKNOWN
+ * after the timeout (0: the default), or with ECLOSED. */
+void core_lock_release(
+    struct myco_core_lock *lock, unsigned timeout_ms, myco_result_cb cb, void *data);
 
 /* ── campaigns.c ── */
 

@@ -29,6 +29,7 @@ struct myco_core_lock {
     bool end_told, unknown; /* unknown: not all members know locks yet */
     uint64_t ticket, epoch, deadline_ns;
     myco_lock_cb cb;
+    myco_result_cb on_released; /* Of core_lock_release(), until it has been called. */
     void *data;
     struct myco_deferred later;
     int status;
@@ -40,12 +41,43 @@ static void send_unlock(struct myco_core_lock *lock);
 
 /* ── ends ── */
 
+static bool is_over(const struct myco_core_lock *lock)
+{
+    return lock->released && !lock->asked && !lock->entered && !lock->leaving;
+}
+
+static void finish_release(void *data);
+
 static void free_if_over(struct myco_core_lock *lock)
 {
-    if (!lock->released || lock->asked || lock->entered || lock->leaving) return;
+    if (!is_over(lock)) return;
+    if (lock->on_released) {
+        myco_defer(lock->core->env, &lock->later, finish_release, lock);
+        return;
+    }
     myco_map_del(&lock->core->duty->locks, lock->ticket);
     core_refresh_soon(lock->core);
     myco_free(lock);
+}
+
+static void report_release(struct myco_core_lock *lock, int status, const char *message)
+{
+    myco_result_cb cb = lock->on_released;
+    lock->on_released = NULL;
+    if (cb) cb(&(struct myco_result){.status = status, .message = message}, lock->data);
+}
+
+/* Runs when the release is committed, or when its deadline has passed. */
+static void finish_release(void *data)
+{
+    struct myco_core_lock *lock = data;
+    if (is_over(lock))
+        report_release(lock, 0, "");
+    else
+        report_release(lock, MYCO_EUNKNOWN,
+            "the cluster did not commit the release of the lock in time: the node keeps trying. "
+            "Check that the cluster has a quorum");
+    free_if_over(lock);
 }
 
 static void tell(void *data)
@@ -232,12 +264,19 @@ void core_locks_tick(struct myco_core *core)
                     : "timed out waiting for the lock to be released");
         else if (lock->stage == ASKED && !lock->asked && !lock->released)
             send_lock(lock);
+        else if (lock->on_released && now >= lock->deadline_ns)
+            myco_defer(core->env, &lock->later, finish_release, lock);
         if (lock->stage == ENDED || lock->released) send_unlock(lock);
         free_if_over(lock);
     }
 }
 
 /* ── asking ── */
+
+static uint64_t deadline_after(const struct myco_core *core, unsigned ms)
+{
+    return myco_now_ns(core->env) + (uint64_t)(ms ? ms : core->options.timeout_ms) * 1000000;
+}
 
 struct myco_core_lock *myco_core_lock(struct myco_core *core, enum myco_lock_kind kind,
     const char *name, uint32_t permits, bool try, unsigned wait_ms, myco_lock_cb cb, void *data)
@@ -250,8 +289,7 @@ struct myco_core_lock *myco_core_lock(struct myco_core *core, enum myco_lock_kin
     lock->cb = cb;
     lock->data = data;
     lock->ticket = ++core->duty->next_ticket;
-    lock->deadline_ns =
-        myco_now_ns(core->env) + (uint64_t)(wait_ms ? wait_ms : core->options.timeout_ms) * 1000000;
+    lock->deadline_ns = deadline_after(core, wait_ms);
     myco_text_copy(lock->name, sizeof lock->name, name);
     myco_map_put(&core->duty->locks, lock->ticket, lock);
     core_refresh_soon(core); /* the lease is to be there when it is given */
@@ -270,6 +308,15 @@ void myco_core_unlock(struct myco_core_lock *lock)
     free_if_over(lock);
 }
 
+void core_lock_release(
+    struct myco_core_lock *lock, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    lock->on_released = cb;
+    lock->data = data;
+    lock->deadline_ns = deadline_after(lock->core, timeout_ms);
+    myco_core_unlock(lock);
+}
+
 /* Closing, also in the middle of a leave: the handles go with the core. */
 void core_locks_close(struct myco_core *core)
 {
@@ -283,6 +330,7 @@ void core_locks_close(struct myco_core *core)
         lock->leaving = true; /* no command goes any more, and it is freed here */
         myco_defer_cancel(&lock->later);
         tell(lock);
+        report_release(lock, MYCO_ECLOSED, "the node closed before it had released the lock");
         myco_defer_cancel(&lock->later);
         myco_free(lock);
     }

@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "core/election/election.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 struct myco_lock {
     struct node_handle handle;
@@ -161,6 +161,39 @@ void myco_unlock(struct myco_lock *lock, void (*done)(void *data), void *data)
     if (waits) node_end(node, do_unlock, lock);
     if (waits || node_post(node, &lock->post)) node_handle_free(&lock->handle);
     if (done) done(data);
+}
+
+struct release {
+    struct myco_lock *lock;
+    unsigned timeout_ms;
+    myco_result_cb cb;
+    void *data;
+};
+
+static int do_release(struct myco *node, void *arg)
+{
+    const struct release *release = arg;
+    (void)node;
+    core_lock_release(release->lock->lock, release->timeout_ms, release->cb, release->data);
+    return 0;
+}
+
+int myco_lock_release_async(
+    struct myco_lock *lock, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    NODE_REQUIRE(lock, myco_err_said());
+    struct release release = {lock, timeout_ms, cb ? cb : node_ignore_result, data};
+    int rc = node_end(lock->handle.node, do_release, &release);
+    if (rc) node_refuse(rc, "lock %s: %s", lock->name, myco_strerror(rc));
+    node_handle_free(&lock->handle);
+    return rc;
+}
+
+int myco_lock_release(struct myco_lock *lock, unsigned timeout_ms, struct myco_err *err)
+{
+    if (!lock) return 0;
+    struct node_blocking call = {lock->handle.node, err};
+    return NODE_BLOCK(&call, myco_lock_release_async, lock, timeout_ms);
 }
 
 static struct myco_lock_options first_of(const struct myco_locking_options *options)

@@ -42,7 +42,9 @@ struct attempt {
     struct myco_list link; /* In node->attempts, while the attempt is being renewed. */
     struct myco_job job;   /* Points into `bytes`. */
     struct myco_timer renewal;
-    int lost; /* ENOTFOUND or EFENCED, once a report has failed in that way. */
+    int lost;              /* ENOTFOUND or EFENCED, once a report has failed in that way. */
+    myco_result_cb on_end; /* Of myco_job_watch(), until it has been called. */
+    void *on_end_data;
     bool reporting, outdated, finished;
     unsigned percent;
     char queue[QUEUE_SIZE], id[MYCO_LATER_ID_MAX + 1], note[TEXT_SIZE];
@@ -65,10 +67,21 @@ static struct myco_later operation_on(const struct attempt *attempt, enum myco_l
         .fence = attempt->job.fence};
 }
 
-static void stop_renewing(struct attempt *attempt)
+static const char *describe_end(int status)
 {
+    return status == MYCO_ENOTFOUND ? "the job was cancelled"
+           : status == MYCO_EFENCED ? "this attempt to run the job has timed out"
+                                    : myco_strerror(status);
+}
+
+static void end_attempt(struct attempt *attempt, int status)
+{
+    struct myco_result result = {.status = status, .message = status ? describe_end(status) : ""};
+    myco_result_cb on_end = attempt->on_end;
     myco_timer_stop(&attempt->renewal);
     myco_list_remove(&attempt->link);
+    attempt->on_end = NULL;
+    if (on_end) on_end(&result, attempt->on_end_data);
 }
 
 static void report(void *data);
@@ -82,7 +95,7 @@ static void on_reported(const struct myco_result *result, void *data)
         node_handle_free(&attempt->handle);
     } else if (result->status == MYCO_ENOTFOUND || result->status == MYCO_EFENCED) {
         attempt->lost = result->status;
-        stop_renewing(attempt);
+        end_attempt(attempt, attempt->lost);
     } else if (attempt->outdated) {
         report(attempt);
     }
@@ -144,10 +157,36 @@ int myco_job_progress(const struct myco_job *job, unsigned percent, const char *
     struct progress progress = {attempt_of(job), percent, note};
     int rc = node_call(progress.attempt->handle.node, set_progress, &progress);
     if (rc == 0) return 0;
-    return node_refuse(rc, "cannot report the progress of job %s: %s", progress.attempt->id,
-        rc == MYCO_ENOTFOUND ? "the job was cancelled"
-        : rc == MYCO_EFENCED ? "this attempt to run the job has timed out"
-                             : myco_strerror(rc));
+    return node_refuse(
+        rc, "cannot report the progress of job %s: %s", progress.attempt->id, describe_end(rc));
+}
+
+struct watch {
+    struct node_ask ask;
+    struct attempt *attempt;
+};
+
+static void begin_watch(struct myco *node, struct node_ask *ask)
+{
+    struct attempt *attempt = MYCO_CONTAINER(ask, struct watch, ask)->attempt;
+    struct myco_result taken = {
+        .status = MYCO_EEXISTS, .message = "cannot watch the job: it already has a callback"};
+    (void)node;
+    if (attempt->on_end) {
+        ask->cb(&taken, ask->data);
+        return;
+    }
+    attempt->on_end = ask->cb;
+    attempt->on_end_data = ask->data;
+    if (attempt->lost) end_attempt(attempt, attempt->lost);
+}
+
+int myco_job_watch(const struct myco_job *job, myco_result_cb cb, void *data)
+{
+    NODE_REQUIRE(cb, myco_err_said());
+    struct watch *watch = myco_alloc(sizeof *watch);
+    *watch = (struct watch){{.begin = begin_watch, .cb = cb, .data = data}, attempt_of(job)};
+    return node_ask(watch->attempt->handle.node, &watch->ask);
 }
 
 struct finish {
@@ -168,7 +207,7 @@ static void begin_finish(struct myco *node, struct node_ask *ask)
     struct myco_later outcome = operation_on(attempt, verbs[finish->outcome]);
     outcome.text = finish->reason;
     outcome.final = finish->outcome == MYCO_JOB_FAIL;
-    stop_renewing(attempt);
+    end_attempt(attempt, 0);
     attempt->finished = true;
     bool reporting = attempt->reporting; /* If so, on_reported() frees the attempt. */
     myco_core_later(node->core, &outcome, ask->cb, ask->data);
@@ -450,5 +489,5 @@ void node_workers_stop(struct myco *node)
     while (!myco_list_empty(&node->workers))
         stop(node, MYCO_CONTAINER(node->workers.next, struct myco_worker, link));
     while (!myco_list_empty(&node->attempts))
-        stop_renewing(MYCO_CONTAINER(node->attempts.next, struct attempt, link));
+        end_attempt(MYCO_CONTAINER(node->attempts.next, struct attempt, link), MYCO_ECLOSED);
 }

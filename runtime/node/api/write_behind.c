@@ -4,10 +4,9 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "bridge/flush_writers.h"
 #include "core/client/flush_writers.h"
 #include "core/client/write_behind.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 
 struct myco_write_behind_writer {
     struct node_handle handle;
@@ -71,11 +70,19 @@ static void begin_flush(struct myco *node, struct node_ask *ask)
     core_writers_flush(node->core, call->septum->id, ask->cb, ask->data);
 }
 
-int myco__flush_writers(struct myco_septum *septum, myco_result_cb cb, void *data)
+int myco_write_behind_flush_async(struct myco_septum *septum, myco_result_cb cb, void *data)
 {
+    int rc = node_refuse_deleted(septum, myco_err_said());
+    if (rc) return rc;
     struct flush_call *call = myco_alloc(sizeof *call);
     *call = (struct flush_call){{.begin = begin_flush, .cb = cb, .data = data}, septum};
     return node_ask(septum->node, &call->ask);
+}
+
+int myco_write_behind_flush(struct myco_septum *septum, struct myco_err *err)
+{
+    struct node_blocking call = {septum->node, err};
+    return NODE_BLOCK(&call, myco_write_behind_flush_async, septum);
 }
 
 static int do_close(struct myco *node, void *arg)

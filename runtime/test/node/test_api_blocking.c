@@ -173,6 +173,26 @@ static void test_outcomes(struct myco_worker *worker)
         myco_job_finish(job, MYCO_JOB_DONE, NULL, &err), MYCO_ENOTFOUND, "and cannot complete it");
 }
 
+static void test_watch(struct myco_worker *worker)
+{
+    struct kit_result finished = {0}, second = {0}, cancelled = {0}, late = {0};
+    const struct myco_job *job = push_and_take(worker, "watched", 0);
+    if (myco_job_watch(job, kit_done, &finished) || myco_job_watch(job, kit_done, &second))
+        bail_out("cannot watch a job");
+    is_int(kit_result_wait(&second), MYCO_EEXISTS, "a job has only one callback");
+    if (myco_job_finish(job, MYCO_JOB_DONE, NULL, &err)) bail_out("%s", err.message);
+    is_int(kit_result_wait(&finished), 0, "which runs when the job is finished");
+
+    job = push_and_take(worker, "unwanted", 0);
+    if (myco_job_watch(job, kit_done, &cancelled) || on_job_queue(MYCO_LATER_CANCEL, "unwanted", 0))
+        bail_out("cannot cancel a watched job");
+    is_int(kit_result_wait(&cancelled), MYCO_ENOTFOUND, "or when it is cancelled");
+    if (myco_job_watch(job, kit_done, &late)) bail_out("cannot watch a job");
+    is_int(kit_result_wait(&late), MYCO_ENOTFOUND, "even if that happened earlier");
+    myco_job_finish(job, MYCO_JOB_DONE, NULL, &err);
+    is_int(cancelled.calls, 1, "it runs once");
+}
+
 static void finish_at_once(
     const struct myco_job *job, int status, const char *message, void *result)
 {
@@ -193,12 +213,13 @@ static void wait_in_background(struct myco_worker *worker, struct kit_result *re
 static void test_worker(void)
 {
     struct myco_worker *worker, *other;
-    struct kit_result woken = {0}, stopped = {0}, closed = {0};
+    struct kit_result woken = {0}, stopped = {0}, closed = {0}, watched = {0};
     const struct myco_job *job;
     if (myco_worker_open(node, "mail", &worker, &err) ||
         myco_worker_open(node, "mail", &other, &err))
         bail_out("%s", err.message);
     test_outcomes(worker);
+    test_watch(worker);
 
     wait_in_background(worker, &woken);
     if (on_job_queue(MYCO_LATER_PUSH, "late", 0)) bail_out("%s", err.message);
@@ -213,10 +234,12 @@ static void test_worker(void)
     is_int(myco_job_finish(unfinished, MYCO_JOB_DONE, NULL, &err), 0, "a job outlives its worker");
 
     unfinished = push_and_take(other, "interrupted", 0);
+    if (myco_job_watch(unfinished, kit_done, &watched)) bail_out("cannot watch a job");
     wait_in_background(other, &closed);
     myco_keep(node);
     myco_close(node);
     is_int(kit_result_wait(&closed), MYCO_ECLOSED, "closing the node ends a waiting call");
+    is_int(kit_result_wait(&watched), MYCO_ECLOSED, "and the watch of a job");
     is_int(myco_job_finish(unfinished, MYCO_JOB_DONE, NULL, &err), MYCO_ECLOSED,
         "a job cannot be finished afterwards");
     myco_let_go(node);

@@ -134,6 +134,7 @@ static int write_behind(void)
     struct myco_write_behind_writer *behind;
     check(myco_write_behind(septum, "c", &options, on_batch, NULL, &behind, &err));
     await(myco_put(septum, key, text, NULL, NULL, &err));
+    check(myco_write_behind_flush(septum, &err));
     myco_write_behind_close(behind, on_closed, NULL);
     await(0);
     return myco_write_behind_remove(septum, "c", &err);
@@ -224,7 +225,8 @@ static int work(void)
     check(myco_worker_open(node, "mail", &worker, &err));
     check(myco_worker_next(worker, WAIT_MS, &job, &err));
     check(myco_job_progress(job, 50, NULL));
-    check(myco_job_finish(job, MYCO_JOB_DONE, NULL, &err));
+    check(myco_job_watch(job, on_result, NULL));
+    await(myco_job_finish(job, MYCO_JOB_DONE, NULL, &err));
     await(myco_worker_next_async(worker, WAIT_MS, on_job, NULL));
     await(myco_job_finish_async(job, MYCO_JOB_RELEASE, NULL, on_result, NULL));
     myco_worker_stop(worker);
@@ -253,7 +255,7 @@ static int lock(void)
     check(myco_lock(node, "c1", NULL, NULL, NULL, &held, &err));
     unlock(held);
     check(myco_lock_with(node, "c2", NULL, NULL, NULL, &held, &err));
-    unlock(held);
+    check(myco_lock_release(held, 0, &err));
     await(myco_lock_with_async(node, "c3", NULL, on_lock, NULL, &held, &err));
     return unlock(held);
 }

@@ -65,11 +65,12 @@ MYCO_API int myco_septum_async(struct myco *node, const char *name, const char *
  * and myco_stream_publish(). Backups need no fencing token from you, because the library itself
  * prevents former leaders from writing to the object store.
  *
- * A shard records the epochs of at most 1,024 different token names. Once a shard has recorded
- * 1,024 names, an operation with a new token name fails with MYCO_ETOOBIG. A septum of kind cache
- * rejects all tokens with MYCO_ENOTSUP, because a cache can lose the recorded epochs when its
- * primary fails. Operations with a token fail with MYCO_EVERSION while any cluster member runs an
- * older version that does not support fencing tokens. */
+ * A shard records the epochs of at most 1,024 elections and custom token names. Once a shard has
+ * recorded 1,024 names, an operation with a new one fails with MYCO_ETOOBIG. The names of locks do
+ * not count towards this limit. A septum of kind cache rejects all tokens with MYCO_ENOTSUP,
+ * because a cache can lose the recorded epochs when its primary fails. Operations with a token fail
+ * with MYCO_EVERSION while any cluster member runs an older version that does not support fencing
+ * tokens. */
 struct myco_fence {
     const char *name; /* Name of the election, lock or other resource. NULL means no token. */
     uint64_t epoch;   /* The caller's epoch. It must not be 0. */

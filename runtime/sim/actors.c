@@ -16,6 +16,7 @@ static const struct sim_actor *const actors[] = {
     &sim_fence_actor,
     &sim_chronicle_actor,
     &sim_locks_actor,
+    &sim_lock_fences_actor,
     &sim_timed_actor,
     &sim_streams_actor,
     &sim_buffer_actor,

@@ -26,6 +26,7 @@
  *   upgrade.c    nodes of the version before, upgraded while all goes on
  *   cpu_starvation.c    one host that is late, which nobody may take for dead
  *   locks.c      those who lock, and who meet at a barrier
+ *   lock_fences.c     writes under short-lived locks, whose names the shards forget
  *   timed/       schedules, delayed messages and jobs, whose primaries are killed
  *   unique_writes.c       those who put keys that must never be lost: for object_durability.c, and
  *   shard_transfers.c      large tables, whose source, target or leader dies while they are copied
@@ -112,6 +113,7 @@ struct sim_world {
     struct sim_fence *fence;
     struct sim_chronicle *chronicle;
     struct sim_locks *locks;
+    struct sim_lock_fences *lock_fences;
     struct sim_streams *streams;
     struct sim_buffer *buffer;
     struct sim_producer *producer;
@@ -298,6 +300,8 @@ void sim_fence_node_down(struct sim_node *node);
 
 /* event_log.c */
 void sim_chronicle_verify(struct sim_world *world); /* at rest */
+/* lock_fences.c */
+extern const struct sim_actor sim_lock_fences_actor;
 /* locks.c */
 void sim_locks_stop(struct sim_world *world);
 void sim_locks_check(struct sim_world *world); /* who holds what, at this instant of true time */

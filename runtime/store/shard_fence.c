@@ -8,9 +8,9 @@
  * answer waits for that commit: `newest` and `by` are what this primary logged, `epoch` is what
  * stands.
  *
- * At most MYCO_FENCES_MAX names; they are never forgotten. A name stands for a leadership or a
- * lock, of which a hypha meets few; who needs more is to use one name for many keys. Cursors
- * (shard_cursor.h) are counted separately, and can be deleted. */
+ * A shard stores at most MYCO_FENCES_MAX names of elections and custom tokens, and never deletes
+ * them. Locks (shard_lock_floor.h) and cursors (shard_cursor.h) are counted separately, and can be
+ * deleted. */
 #include "store/shard_internal.h"
 
 #include <string.h>
@@ -18,8 +18,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "store/shard_cursor.h"
-
-_Static_assert(MYCO_CURSORS_MAX <= MYCO_FENCES_MAX, "a snapshot holds 2 * MYCO_FENCES_MAX names");
+#include "store/shard_lock_floor.h"
 
 void myco__fences_free(struct myco__fences *fences)
 {
@@ -94,24 +93,83 @@ static uint64_t newest_of(const struct myco__fence *fence)
     return fence->epoch > fence->newest ? fence->epoch : fence->newest;
 }
 
+/* ── Locks ─────────────────────────────────────────────────────────────────────────────────── */
+
+static bool is_floor(struct myco_slice name)
+{
+    return name.size == strlen(MYCO_LOCK_FLOOR) &&
+           memcmp(name.data, MYCO_LOCK_FLOOR, name.size) == 0;
+}
+
+uint64_t myco_hypha_lock_floor(const struct myco_hypha *hypha)
+{
+    return myco_hypha_fence_latest(hypha, myco_str(MYCO_LOCK_FLOOR));
+}
+
+uint32_t myco_hypha_lock_count(const struct myco_hypha *hypha)
+{
+    const struct myco__fences *fences = &hypha->fences;
+    uint64_t floor = myco_hypha_lock_floor(hypha);
+    uint32_t count = 0;
+    bool found;
+    for (uint32_t i = place_of(fences, myco_str(MYCO_LOCK_PREFIX), &found);
+         i < fences->count && myco_is_lock_fence(myco_str(fences->items[i].name)); i++)
+        count += newest_of(&fences->items[i]) > floor;
+    return count;
+}
+
+/* A fence that a later record raises keeps its entry until that record is applied. */
+static void forget_locks(struct myco__fences *fences, uint64_t floor)
+{
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < fences->count; i++) {
+        struct myco__fence *fence = &fences->items[i];
+        struct myco_slice name = myco_str(fence->name);
+        bool is_covered = myco_is_lock_fence(name) && !is_floor(name) && fence->epoch <= floor;
+        if (is_covered) fence->epoch = 0;
+        if (!is_covered || fence->by != NULL) fences->items[kept++] = *fence;
+    }
+    fences->count = kept;
+}
+
 /* ── At the primary ────────────────────────────────────────────────────────────────────────── */
 
-static bool has_room(const struct myco__fences *fences, struct myco_slice name)
+/* The next floor makes room for locks, so their limit is a reason to retry. */
+static int check_room(const struct myco_hypha *hypha, struct myco_slice name)
 {
-    uint32_t cursors = 0;
-    for (uint32_t i = 0; i < fences->count; i++)
-        cursors += myco_is_cursor(myco_str(fences->items[i].name));
-    if (myco_is_cursor(name)) return cursors < MYCO_CURSORS_MAX;
-    return fences->count - cursors < MYCO_FENCES_MAX;
+    const struct myco__fences *fences = &hypha->fences;
+    bool has_floor = myco_hypha_lock_floor(hypha) != 0;
+    uint32_t cursors = 0, others = 0;
+    if (is_floor(name)) return 0;
+    if (has_floor && myco_is_lock_fence(name))
+        return myco_hypha_lock_count(hypha) < MYCO_FENCES_MAX ? 0 : MYCO_EFULL;
+    for (uint32_t i = 0; i < fences->count; i++) {
+        struct myco_slice known = myco_str(fences->items[i].name);
+        if (myco_is_cursor(known))
+            cursors++;
+        else if (!has_floor || !myco_is_lock_fence(known))
+            others++;
+    }
+    bool has_room = myco_is_cursor(name) ? cursors < MYCO_CURSORS_MAX : others < MYCO_FENCES_MAX;
+    return has_room ? 0 : MYCO_ETOOBIG;
 }
 
 int myco__fence_judge(struct myco_hypha *hypha, const struct myco_write *write, bool *raises,
     uint64_t *newest, struct myco__record **by)
 {
     struct myco__fence *fence = find(&hypha->fences, write->fence);
+    uint64_t floor = myco_is_lock_fence(write->fence) ? myco_hypha_lock_floor(hypha) : 0;
+    bool is_new = fence == NULL || (floor != 0 && newest_of(fence) <= floor);
     *by = NULL;
     *newest = 0;
-    if (fence == NULL && !has_room(&hypha->fences, write->fence)) return MYCO_ETOOBIG;
+    if (is_new && write->fence_epoch <= floor) {
+        /* The writes of earlier holders precede the floor's record, so a read waits for it. */
+        *by = find(&hypha->fences, myco_str(MYCO_LOCK_FLOOR))->by;
+        *raises = false;
+        return 0;
+    }
+    int rc = is_new ? check_room(hypha, write->fence) : 0;
+    if (rc != 0) return rc;
     if (fence == NULL) fence = make(&hypha->fences, write->fence);
     if (fence == NULL) return MYCO_ENOMEM;
     *newest = newest_of(fence);
@@ -150,6 +208,8 @@ int myco__fence_apply(struct myco_hypha *hypha, struct myco__record *record)
     if (fence->epoch == MYCO_CURSOR_DELETED && myco_is_cursor(record->write.fence)) {
         const struct myco__fence *end = hypha->fences.items + --hypha->fences.count;
         memmove(fence, fence + 1, (size_t)(end - fence) * sizeof *fence);
+    } else if (is_floor(record->write.fence)) {
+        forget_locks(&hypha->fences, fence->epoch);
     }
     return 0;
 }

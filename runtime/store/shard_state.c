@@ -34,7 +34,11 @@
 
 #include "base/mem.h"
 #include "store/hash_expiry.h"
+#include "store/shard_cursor.h"
 #include "store/table_internal.h"
+
+/* Elections and custom tokens, locks, the lock floor, and cursors. */
+#define FENCES_MAX (2 * MYCO_FENCES_MAX + 1 + MYCO_CURSORS_MAX)
 
 enum { FORMAT_PLAIN = 1, FORMAT_FENCED = 2, FORMAT_TYPED = 3 };
 enum { ITEM_PART = 1, ITEM_FOLLOWS = 2, ITEM_GOES_ON = 4 };
@@ -189,7 +193,7 @@ static int read_head(struct myco__staging *staging, struct myco_reader *at)
     if (fenced) {
         staging->fences_total = myco_read_u32(&reader);
         uint32_t total = staging->fences_total;
-        if ((total == 0 && !staging->typed) || total > 2 * MYCO_FENCES_MAX) return MYCO_EPROTO;
+        if ((total == 0 && !staging->typed) || total > FENCES_MAX) return MYCO_EPROTO;
     }
     log->base = log->commit = log->last = log->applied;
     staging->headed = true;

@@ -6,8 +6,10 @@
  * A message that shows an epoch is judged three times: where it is published (EFENCED), where it
  * comes in, and when its turn comes to be handed over here; at the last two it is dropped, and
  * counted. It is judged by what the owner knows (what the cluster agreed on), and by what was seen.
- * The names seen last are kept, MYCO__FENCES_SEEN_MAX of them: beyond that only the owner judges.
- */
+ *
+ * The node remembers the MYCO__FENCES_SEEN_MAX most recent custom names, and separately as many
+ * names of locks and elections, so that short-lived locks do not displace custom names. It forgets
+ * a lock or an election only once the owner knows its epoch, and can therefore judge alone. */
 #include "stream/state.h"
 
 #include "base/digest.h"
@@ -16,7 +18,7 @@
 #include "base/mem.h"
 
 struct seen {
-    struct myco_list link; /* bus->fences_used, the one seen last at the end */
+    struct myco_list link; /* In one of bus->fences_used, most recent last. */
     struct seen *same;     /* the next whose text has this hash */
     uint64_t epoch;
     size_t size;
@@ -28,7 +30,8 @@ struct key {
     char text[MYCO_FENCE_NAME_SIZE_MAX + 1 + MYCO_SUBJECT_SIZE_MAX];
     size_t size;
     uint64_t hash;
-    bool ahead; /* nobody was given that epoch yet, as far as the owner knows */
+    bool agreed; /* The name is that of a lock or an election. */
+    bool ahead;  /* nobody was given that epoch yet, as far as the owner knows */
 };
 
 static struct key key_of(const struct myco_bus *bus, const struct myco_msg *msg)
@@ -38,6 +41,7 @@ static struct key key_of(const struct myco_bus *bus, const struct myco_msg *msg)
     bool ahead = false,
          agreed = events->fence_agreed && events->fence_agreed(&msg->fence, &ahead, events->data);
     memcpy(key.text, msg->fence.name, key.size);
+    key.agreed = agreed;
     key.ahead = agreed && ahead;
     if (!agreed) {
         uint8_t digest[MYCO_SHA1_SIZE];
@@ -79,13 +83,26 @@ static void forget(struct myco_bus *bus, struct seen *seen)
     myco_free(seen);
 }
 
+static bool make_room(struct myco_bus *bus, bool agreed)
+{
+    if (bus->fences_count[agreed] < MYCO__FENCES_SEEN_MAX) return true;
+    MYCO_LIST_EACH (link, &bus->fences_used[agreed]) {
+        struct seen *seen = MYCO_CONTAINER(link, struct seen, link);
+        struct myco_fence fence = {seen->text, seen->epoch};
+        bool ahead = false;
+        if (agreed && bus->events.fence_agreed(&fence, &ahead, bus->events.data) && ahead) continue;
+        forget(bus, seen);
+        bus->fences_count[agreed]--;
+        return true;
+    }
+    return false;
+}
+
 static struct seen *add(struct myco_bus *bus, const struct key *key)
 {
-    struct seen *seen = myco_alloc(sizeof *seen + key->size);
-    if (bus->fences_count == MYCO__FENCES_SEEN_MAX)
-        forget(bus, MYCO_CONTAINER(bus->fences_used.next, struct seen, link));
-    else
-        bus->fences_count++;
+    if (!make_room(bus, key->agreed)) return NULL;
+    struct seen *seen = myco_alloc(sizeof *seen + key->size + 1);
+    bus->fences_count[key->agreed]++;
     seen->size = key->size;
     memcpy(seen->text, key->text, key->size);
     seen->same = myco_map_get(&bus->fences, key->hash);
@@ -93,15 +110,18 @@ static struct seen *add(struct myco_bus *bus, const struct key *key)
     return seen;
 }
 
-static void saw(struct myco_bus *bus, const struct key *key, uint64_t epoch)
+/* Returns false if neither the bus nor its owner will know the epoch. */
+static bool saw(struct myco_bus *bus, const struct key *key, uint64_t epoch)
 {
     struct seen *seen = find(bus, key);
     if (seen)
         myco_list_remove(&seen->link);
     else
         seen = add(bus, key);
+    if (!seen) return !key->ahead;
     if (epoch > seen->epoch) seen->epoch = epoch;
-    myco_list_append(&bus->fences_used, &seen->link);
+    myco_list_append(&bus->fences_used[key->agreed], &seen->link);
+    return true;
 }
 
 static uint64_t newer(
@@ -141,22 +161,20 @@ bool myco__fence_passes(struct myco_bus *bus, const struct myco_msg *msg)
 {
     if (!msg->fence.name) return true;
     struct key key = key_of(bus, msg);
-    if (newer(bus, &key, &msg->fence)) {
-        MYCO_METRIC_ADD(bus->env->metrics, MESSAGES_FENCED, 1);
-        return false;
-    }
-    saw(bus, &key, msg->fence.epoch);
-    return true;
+    if (!newer(bus, &key, &msg->fence) && saw(bus, &key, msg->fence.epoch)) return true;
+    MYCO_METRIC_ADD(bus->env->metrics, MESSAGES_FENCED, 1);
+    return false;
 }
 
 void myco__bus_fences_init(struct myco_bus *bus)
 {
-    myco_list_init(&bus->fences_used);
+    for (int agreed = 0; agreed < 2; agreed++) myco_list_init(&bus->fences_used[agreed]);
 }
 
 void myco__bus_fences_free(struct myco_bus *bus)
 {
-    for (struct myco_list *link; (link = myco_list_pop(&bus->fences_used));)
-        myco_free(MYCO_CONTAINER(link, struct seen, link));
+    for (int agreed = 0; agreed < 2; agreed++)
+        for (struct myco_list *link; (link = myco_list_pop(&bus->fences_used[agreed]));)
+            myco_free(MYCO_CONTAINER(link, struct seen, link));
     myco_map_free(&bus->fences);
 }

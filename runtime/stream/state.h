@@ -216,9 +216,9 @@ struct myco_bus {
     struct myco_timer missed_timer, grace;
     struct myco_deferred room;
 
-    struct myco_map fences; /* hash of its text → struct seen, fences.c */
-    struct myco_list fences_used;
-    size_t fences_count;
+    struct myco_map fences;          /* hash of its text → struct seen, fences.c */
+    struct myco_list fences_used[2]; /* Custom names, and those of locks and elections. */
+    size_t fences_count[2];
 
     struct myco_map ids; /* exactly_once.c: hashes that were seen */
     uint64_t *ids_ring, ids_next;

@@ -249,6 +249,12 @@ void myco__locks_vacate(struct myco_state *state, uint64_t node, uint64_t genera
     }
 }
 
+void myco__locks_revoke(struct myco_state *state)
+{
+    while (state->locks.count)
+        myco__locks_vacate(state, state->locks.list[0]->entries[0].node, UINT64_MAX);
+}
+
 int myco__apply_unlock_node(struct myco__apply *apply)
 {
     uint64_t node = myco_read_u64(&apply->in), generation = myco_read_u64(&apply->in);

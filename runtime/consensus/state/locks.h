@@ -64,6 +64,8 @@ int myco__apply_unlock(struct myco__apply *apply);
 int myco__apply_unlock_node(struct myco__apply *apply);
 /* Of that node in generations up to this one; UINT64_MAX: in all. */
 void myco__locks_vacate(struct myco_state *state, uint64_t node, uint64_t generation);
+/* Removes all holders and waiters, because the log has lost entries. */
+void myco__locks_revoke(struct myco_state *state);
 void myco__locks_clear(struct myco_locks *locks);
 void myco__locks_save(const struct myco_state *state, struct myco_buf *out);
 void myco__locks_load(struct myco_state *state, struct myco_reader *in);

@@ -55,6 +55,7 @@ void myco_state_recover(struct myco_state *state, const uint64_t *lost, size_t c
         if (!myco_state_removed(state, lost[i])) remember(state, lost[i]);
         if (member) myco__member_leaves(state, member);
     }
+    myco__locks_revoke(state); /* The lost entries may have passed any lock on. */
 }
 
 void myco__removal_save(const struct myco_state *state, struct myco_buf *out)

@@ -30,8 +30,11 @@ bool myco__restarts_join(struct myco__apply *apply, struct myco_member_record *j
     joiner->unverified = repeated ? known->unverified : known != NULL;
     /* If a majority of the consensus logs was rolled back, epochs would otherwise be used twice. */
     uint64_t first = MYCO_EPOCH(state->incarnation, 0);
-    if (newest > first + state->epoch_counter && newest < MYCO_EPOCH(state->incarnation + 1, 0))
-        state->epoch_counter = newest - first;
+    if (newest <= first + state->epoch_counter || newest >= MYCO_EPOCH(state->incarnation + 1, 0))
+        return true;
+    state->epoch_counter = newest - first;
+    /* The lost entries may have passed any lock on, and shards trust the state to know. */
+    if (myco_state_feature(state, MYCO_FEATURE_OUTBOX)) myco__locks_revoke(state);
     return true;
 }
 

@@ -1,12 +1,10 @@
 /* Writes the keys and fences of an old shard to a new shard, with their versions. */
 #include "core/reshard/reshard.h"
+#include "core/serve/lock_floor.h"
 #include "core/serve/serve.h"
 #include "store/shard_time.h"
 
-_Static_assert(MYCO_FENCES_MAX <= MYCO_GROUP_MAX,
-    "the maximum number of fencing tokens in a shard must fit into one request");
-
-/* The entries of one request. */
+/* The keys of one request. */
 struct batch {
     struct myco_write writes[MYCO_GROUP_MAX];
     size_t count;
@@ -51,15 +49,17 @@ static int write_barrier(struct core_hypha *copy, uint64_t number)
     return myco_hypha_write(copy->hypha, &(struct myco_write){.op = MYCO_OP_NOOP}, number);
 }
 
-static int write_entries(
-    struct core_hypha *copy, const struct myco_write *writes, size_t count, uint64_t number)
+static int import_fences(struct core_hypha *copy, struct myco_slice entries, uint64_t number)
 {
-    if (writes[0].op != MYCO_OP_NOOP)
-        return myco_hypha_write_group(copy->hypha, writes, count, number);
-    for (size_t i = 0; i < count; i++) {
+    struct myco_reader in = myco_reader(entries.data, entries.size);
+    while (myco_read_left(&in)) {
+        struct myco_write entry;
+        uint64_t bytes;
+        core_import_read(&in, &entry, &bytes);
         struct myco_write fence = {
-            .op = MYCO_OP_NOOP, .fence = writes[i].key, .fence_epoch = writes[i].version};
-        int rc = myco_hypha_write(copy->hypha, &fence, 0);
+            .op = MYCO_OP_NOOP, .fence = entry.key, .fence_epoch = entry.version};
+        int rc = in.bad ? MYCO_EPROTO : core_lock_floor_raise(copy, fence.fence);
+        if (rc == 0) rc = myco_hypha_write(copy->hypha, &fence, 0);
         if (rc) return rc;
     }
     return write_barrier(copy, number);
@@ -80,7 +80,7 @@ static int import_batch(struct core_hypha *copy, const struct myco_septum_record
         core_reshard_cancel(copy->core, old, err.message);
         rc = MYCO_EUNAVAILABLE;
     }
-    if (rc == 0) rc = write_entries(copy, batch->writes, batch->count, number);
+    if (rc == 0) rc = myco_hypha_write_group(copy->hypha, batch->writes, batch->count, number);
     myco_hypha_thaw_time(copy->hypha);
     if (rc == 0) core_reshard_count_keys(copy, batch->counted_keys, batch->counted_bytes);
     myco_free(batch);
@@ -107,7 +107,10 @@ int core_serve_import(struct core_hypha *copy, struct myco_slice head, struct my
     if (token->number) *token->number = number;
     myco_map_put(&core->serve->tokens, number, myco_memdup(token, sizeof *token));
     myco_hypha_advance_time(copy->hypha, time_ms);
-    int rc = is_new ? import_batch(copy, old, entries, number) : write_barrier(copy, number);
+    bool has_fences = entries.size && *(const uint8_t *)entries.data == MYCO_OP_NOOP;
+    int rc = !is_new      ? write_barrier(copy, number)
+             : has_fences ? import_fences(copy, entries, number)
+                          : import_batch(copy, old, entries, number);
     if (rc) myco_free(myco_map_del(&core->serve->tokens, number));
     if (!rc && is_new) copy->imported_rounds[source] = round;
     return rc;

@@ -3,6 +3,7 @@
  * A walk over the table queues every key, and each write behind the walk queues its key again. A
  * round takes keys from the queue and sends their current state, with one request for each new shard.
  * The next round starts when all requests have ended, so the states of a key arrive in order. */
+#include "base/hash.h"
 #include "core/client/op.h"
 #include "core/reshard/reshard.h"
 #include "core/serve/serve.h"
@@ -299,13 +300,13 @@ static void add_oversized(struct core_sender *sender, struct core_round *round)
     myco_buf_free(&sender->oversized);
 }
 
-/* Epochs only rise, so their sum changes with every change. */
+/* A checksum that changes when a fence rises or is deleted. */
 static uint64_t sum_fences(const struct core_sender *sender)
 {
     struct myco_slice name;
     uint64_t sum = 0, epoch;
     for (uint32_t i = 0; myco_hypha_fence_at(sender->copy->hypha, i, &name, &epoch); i++)
-        sum += epoch;
+        sum += (myco_hash(name.data, name.size) | 1) * epoch;
     return sum;
 }
 

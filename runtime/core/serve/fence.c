@@ -11,6 +11,7 @@
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 #include "store/shard_cursor.h"
+#include "store/shard_lock_floor.h"
 
 void core_token_free(struct core_token *token)
 {
@@ -23,7 +24,7 @@ void core_token_free(struct core_token *token)
 
 static bool is_lock(const char *name)
 {
-    return strncmp(name, "lock/", 5) == 0;
+    return myco_is_lock_fence(myco_str(name));
 }
 
 uint64_t core_fence_limit(const struct myco_core *core, struct myco_slice name)
@@ -105,7 +106,7 @@ uint64_t core_fence_newer(const struct myco_core *core, const struct myco_fence 
 {
     const struct myco_state *state = core->state;
     if (is_lock(fence->name)) {
-        uint64_t held = lock_epoch(core, fence->name + 5);
+        uint64_t held = lock_epoch(core, fence->name + strlen(MYCO_LOCK_PREFIX));
         uint64_t newest = MYCO_EPOCH(state->incarnation, state->epoch_counter);
         if (fence->epoch == held || fence->epoch > newest) return 0;
         return held > fence->epoch ? held : newest;
@@ -142,7 +143,9 @@ void core_fence_refusal(const struct myco_core *core, const struct myco_fence *f
 {
     struct core_fence shown = {.epoch = fence->epoch};
     myco_text_copy(shown.name, sizeof shown.name, fence->name);
-    if (status == MYCO_ETOOBIG)
+    bool is_limited =
+        !is_lock(fence->name) || !myco_state_feature(core->state, MYCO_FEATURE_OUTBOX);
+    if (status == MYCO_ETOOBIG && is_limited)
         snprintf(message, size,
             "too many different fencing token names: a shard can track at most %d",
             MYCO_FENCES_MAX);

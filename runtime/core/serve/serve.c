@@ -14,6 +14,7 @@
 #include "core/serve/backlog.h"
 #include "core/serve/hot_keys.h"
 #include "core/serve/key_update.h"
+#include "core/serve/lock_floor.h"
 #include "core/serve/maintenance.h"
 #include "core/serve/scan.h"
 #include "core/serve/serve.h"
@@ -108,6 +109,7 @@ static int log_writes(struct myco_core *core, struct core_hypha *copy,
     if (core_reshard_blocks(copy, true)) return MYCO_EUNAVAILABLE;
     bool asked = septum && token->answered && !write->look && write->op != MYCO_OP_NOOP;
     int refused = asked ? core_object_ready(core, septum, why, sizeof why) : 0;
+    if (!refused && write->fence.size) refused = core_lock_floor_admit(copy, write->fence);
     if (refused) return refused;
     if (asked && !group) core_hot_touch(copy, write->key);
     if (asked && group) copy->operations++;

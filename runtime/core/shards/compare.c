@@ -31,6 +31,7 @@
 #include "core/backup/store_check.h"
 #include "core/shards/active.h"
 #include "store/journal_audit.h"
+#include "store/shard_lock_floor.h"
 
 #define ROUND_MS         50
 #define ASK_AGAIN_MS     100
@@ -492,8 +493,11 @@ void core_compare_join(struct myco_core *core, struct myco_buf *join)
 {
     uint64_t newest = 0;
     if (!(core->state->features_own & MYCO_FEATURE_BIT(MYCO_FEATURE_COMPARE_REPLICAS))) return;
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+        uint64_t floor = myco_hypha_lock_floor(copy->hypha);
         if (myco_hypha_epoch(copy->hypha) > newest) newest = myco_hypha_epoch(copy->hypha);
+        if (floor > newest) newest = floor;
+    }
     myco_command_join_start(join, core->copies->compare->start_id, newest);
 }
 

@@ -204,6 +204,35 @@ static void test_snapshot(void)
     myco_state_free(copy.state);
 }
 
+/* The JOIN of a node whose shards know `epoch`. */
+static void join_knowing(struct world *world, uint64_t node, uint64_t epoch)
+{
+    struct myco_member_record member = {.name = "new", .features = ~UINT64_C(0)};
+    struct myco_buf body = {0};
+    myco_command_join(&body, &member, true);
+    myco_command_join_start(&body, 1, epoch);
+    apply(world, MYCO_COMMAND_JOIN, node, 1, ++world->sequence, &body);
+}
+
+static void test_lost_entries(void)
+{
+    struct world world;
+    open_world(&world);
+    world.state->features_active |= myco_features_own();
+    lock(&world, 1, 11);
+    lock(&world, 2, 21);
+    uint64_t epoch = world.last_epoch;
+    join_knowing(&world, 4, epoch);
+    is_int(holder(&world, "import", NULL), 11, "a lock survives when a node joins");
+    join_knowing(&world, 5, epoch + 100);
+    is_int(world.state->locks.count, 0, "unless the node shows that the log has lost entries");
+    lock(&world, 1, 12);
+    ok(world.last_epoch > epoch + 100, "the next epoch is above the lost ones");
+    myco_state_recover(world.state, (uint64_t[]){2, 3}, 2);
+    is_int(world.state->locks.count, 0, "a recovery also ends the locks of the surviving nodes");
+    myco_state_free(world.state);
+}
+
 int main(void)
 {
     test_queue();
@@ -211,5 +240,6 @@ int main(void)
     test_gone();
     test_barrier();
     test_snapshot();
+    test_lost_entries();
     return plan_done();
 }

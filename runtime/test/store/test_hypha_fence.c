@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "hypha_world.h"
+#include "store/shard_lock_floor.h"
 
 static struct myco_write fenced(enum myco_op op, const char *name, uint64_t epoch)
 {
@@ -175,6 +176,85 @@ static void test_limit(void)
     world_free(world);
 }
 
+static uint64_t fence_at(const struct world *world, unsigned node, const char *name)
+{
+    return myco_hypha_fence(world->nodes[node].hypha, myco_str(name));
+}
+
+static void test_lock_floor(void)
+{
+    struct world *world = world_of(3, MYCO_LEVEL_DISK);
+    run_at(world, 0, fenced(MYCO_OP_PUT, "job", 4), NULL);
+    run_at(world, 0, fenced(MYCO_OP_PUT, "lock/raised", 5), NULL);
+    run_at(world, 0, fenced(MYCO_OP_PUT, "lock/at", 10), NULL);
+    run_at(world, 0, fenced(MYCO_OP_PUT, "lock/above", 11), NULL);
+    world_write(world, 0, fenced(MYCO_OP_NOOP, MYCO_LOCK_FLOOR, 10), 1, 0);
+    uint64_t read = world_write(world, 0, fenced(MYCO_OP_NOOP, "lock/held", 7), 2, 0);
+    world_write(world, 0, fenced(MYCO_OP_PUT, "lock/raised", 13), 3, 0);
+    world_run(world, 0);
+    is_int(world_op(world, read)->outcome, OUTCOME_NONE, "a read below the floor waits for it");
+    world_run(world, 80);
+    ok(world_done(world, read, 0), "and then succeeds");
+    is_int(run_at(world, 0, fenced(MYCO_OP_PUT, "lock/above", 9), NULL), MYCO_EFENCED,
+        "a fence above the floor still rejects a token below it");
+    for (unsigned i = 0; i < 3; i++) world_snapshot(world, i % 2); /* Node 2 replays its journal. */
+    world_run(world, 300);
+    for (unsigned i = 0; i < 3; i++) world_crash(world, i);
+    for (unsigned i = 0; i < 3; i++) world_boot(world, i);
+    world_run(world, 2000);
+    for (unsigned i = 0; i < 3; i++) {
+        is_int(myco_hypha_lock_floor(world->nodes[i].hypha), 10, "replica %u has the floor", i);
+        ok(!fence_at(world, i, "lock/at") && !fence_at(world, i, "lock/held"), "no lock up to it");
+        ok(fence_at(world, i, "lock/above") == 11 && fence_at(world, i, "lock/raised") == 13 &&
+                fence_at(world, i, "job") == 4,
+            "and all other fences");
+    }
+    world_free(world);
+}
+
+/* The floor is applied while a later record that raises the fence is not committed. */
+static void test_raised_after_floor(void)
+{
+    struct world *world = world_of(3, MYCO_LEVEL_DISK);
+    run_at(world, 0, fenced(MYCO_OP_PUT, "lock/a", 5), NULL);
+    world_write(world, 0, fenced(MYCO_OP_NOOP, MYCO_LOCK_FLOOR, 10), 1, 0);
+    world_run(world, 1);
+    world_write(world, 0, fenced(MYCO_OP_PUT, "lock/a", 12), 2, 0);
+    for (int ms = 0; ms < 80 && !fence_at(world, 0, MYCO_LOCK_FLOOR); ms++) world_run(world, 1);
+    is_int(fence_at(world, 0, "lock/a"), 0, "the floor deletes the committed epoch of a lock");
+    is_int(run_at(world, 0, fenced(MYCO_OP_PUT, "lock/a", 5), NULL), MYCO_EFENCED,
+        "but not the epoch that is being committed");
+    world_free(world);
+}
+
+static void test_all_limits(void)
+{
+    static const char *const prefixes[] = {"custom-", MYCO_LOCK_PREFIX, "_write-behind/"};
+    struct world *world = world_of(1, MYCO_LEVEL_DISK);
+    struct myco_hypha *hypha = world->nodes[0].hypha;
+    char name[32];
+    run_at(world, 0, fenced(MYCO_OP_NOOP, MYCO_LOCK_FLOOR, 1), NULL);
+    for (unsigned i = 0; i < 3 * MYCO_FENCES_MAX; i++) {
+        snprintf(name, sizeof name, "%s%u", prefixes[i % 3], i);
+        world_write(world, 0, fenced(MYCO_OP_NOOP, name, 2), 1, 0);
+        if (i % 64 == 0) world_run(world, 20);
+    }
+    is_int(run_at(world, 0, fenced(MYCO_OP_NOOP, "lock/more", 2), NULL), MYCO_EFULL,
+        "locks above the floor have a limit");
+    struct myco_buf state = {0};
+    struct myco_hypha *copy = myco_hypha_new(&hypha->options, &hypha->effects);
+    uint64_t to;
+    myco_hypha_export(hypha, 0, true, &state, &to);
+    is_int(myco_hypha_import(copy, myco_buf_as_slice(&state), &(struct myco_err){0}), 0,
+        "a shard that has reached all limits can be backed up and restored");
+    is_int(copy->fences.count, 3 * MYCO_FENCES_MAX + 1, "with all its fences");
+    myco_hypha_free(copy);
+    myco_buf_free(&state);
+    run_at(world, 0, fenced(MYCO_OP_NOOP, MYCO_LOCK_FLOOR, 2), NULL);
+    is_int(run_at(world, 0, fenced(MYCO_OP_NOOP, "lock/more", 3), NULL), 0, "a floor makes room");
+    world_free(world);
+}
+
 static int decode(const struct myco_write *write, size_t cut)
 {
     struct myco__record *record = myco__hypha_record_new(write, 3, 9, 1, 8), *read = NULL;
@@ -215,6 +295,9 @@ int main(void)
     test_copied();
     test_parts();
     test_limit();
+    test_lock_floor();
+    test_raised_after_floor();
+    test_all_limits();
     test_made_up();
     test_codec();
     return plan_done();

@@ -23,7 +23,7 @@ static bool fence_agreed(const struct myco_fence *fence, bool *ahead, void *data
 {
     (void)data;
     *ahead = fence->epoch > given;
-    return given && strcmp(fence->name, "duty") == 0;
+    return given && strncmp(fence->name, "duty", 4) == 0;
 }
 
 static bool knows(uint64_t node, uint8_t type, void *data)
@@ -207,6 +207,57 @@ static void test_bound(void)
     bus_world_free(world);
 }
 
+/* Each name stands for one short-lived lock. */
+static void publish_under_locks(struct bus_world *world, unsigned count, uint64_t epoch)
+{
+    char name[16];
+    for (unsigned i = 0; i < count; i++) {
+        snprintf(name, sizeof name, "duty%u", i);
+        fenced(world, 0, "x", name, epoch, NULL);
+    }
+}
+
+static void test_locks_displace_no_custom_name(void)
+{
+    struct bus_world *world = open_world();
+    given = 7;
+    fenced(world, 0, "x", "custom", 9, NULL);
+    publish_under_locks(world, 5000, 7);
+    is_int(fenced(world, 0, "x", "custom", 8, NULL), MYCO_EFENCED,
+        "a custom name is remembered after 5,000 locks");
+    bus_world_free(world);
+}
+
+/* The receiver is behind: it knows epoch 7 when the messages with epoch 9 arrive. */
+static void deliver_early(struct bus_world *world, unsigned at, const char *name, uint64_t epoch)
+{
+    given = 9;
+    fenced(world, at, "x", name, epoch, NULL);
+    given = 7;
+    pump(world);
+}
+
+static void test_lagging_receiver(void)
+{
+    struct bus_world *world = open_world();
+    struct ear ear = {0};
+    char name[16];
+    listen(world, 2, &ear, "jobs.*", NULL);
+    pump(world);
+    for (unsigned i = 0; i <= 4096; i++) {
+        snprintf(name, sizeof name, "duty%u", i);
+        deliver_early(world, 0, name, 9);
+    }
+    is_int(ear.count, 4096, "a node drops a message whose epoch it can neither judge nor remember");
+    deliver_early(world, 1, "duty0", 7);
+    is_int(ear.count, 4096, "and so it still drops a stale message");
+    given = 9;
+    fenced(world, 0, "x", "duty-next", 9, NULL);
+    pump(world);
+    is_int(ear.count, 4097, "once it has caught up, it accepts new names");
+    bus_world_free(world);
+}
+
 int main(void)
 {
     test_receiver();
@@ -215,5 +266,7 @@ int main(void)
     test_subjects();
     test_old_peers();
     test_bound();
+    test_locks_displace_no_custom_name();
+    test_lagging_receiver();
     return plan_done();
 }

@@ -1,0 +1,37 @@
+/* See lock_floor.h. */
+#include "core/serve/lock_floor.h"
+
+#include "core/internal.h"
+#include "core/shards/replicas.h"
+#include "store/shard_lock_floor.h"
+
+static uint64_t issued_epoch(const struct myco_state *state)
+{
+    return MYCO_EPOCH(state->incarnation, state->epoch_counter);
+}
+
+/* Without a floor, locks share the limit of the other names. The first floor is therefore due as
+ * soon as the shard has a lock's fence, which also frees a shard that an older version has filled. */
+static bool is_due(const struct myco_hypha *hypha, struct myco_slice name)
+{
+    uint32_t count = myco_hypha_lock_count(hypha);
+    if (myco_hypha_lock_floor(hypha) == 0) return count > 0 || myco_is_lock_fence(name);
+    return count >= CORE_LOCK_FENCES_MAX;
+}
+
+int core_lock_floor_raise(struct core_hypha *copy, struct myco_slice name)
+{
+    const struct myco_state *state = copy->core->state;
+    struct myco_write floor = {
+        .op = MYCO_OP_NOOP, .fence = myco_str(MYCO_LOCK_FLOOR), .fence_epoch = issued_epoch(state)};
+    if (!myco_state_feature(state, MYCO_FEATURE_OUTBOX)) return 0;
+    if (floor.fence_epoch <= myco_hypha_lock_floor(copy->hypha)) return 0;
+    return is_due(copy->hypha, name) ? myco_hypha_write(copy->hypha, &floor, 0) : 0;
+}
+
+int core_lock_floor_admit(struct core_hypha *copy, struct myco_slice name)
+{
+    bool is_behind = issued_epoch(copy->core->state) < myco_hypha_lock_floor(copy->hypha);
+    if (is_behind && myco_is_lock_fence(name)) return MYCO_EUNAVAILABLE;
+    return core_lock_floor_raise(copy, name);
+}

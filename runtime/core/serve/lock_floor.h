@@ -1,0 +1,20 @@
+/* When a primary raises the lock floor of its shard (store/shard_lock_floor.h), and when it must wait
+ * for it. docs/internals/consensus.md explains why a stale token is still rejected. */
+#ifndef MYCO_CORE_SERVE_LOCK_FLOOR_H
+#define MYCO_CORE_SERVE_LOCK_FLOOR_H
+
+#include "base/buf.h"
+
+#define CORE_LOCK_FENCES_MAX                                                                       \
+    8 /* The floor rises once a shard stores the fences of this many locks. */
+
+struct core_hypha;
+
+/* Logs a new floor if one is due. Call it before you write the fence `name`. */
+int core_lock_floor_raise(struct core_hypha *copy, struct myco_slice name);
+
+/* Like core_lock_floor_raise(), for a client's token that core_fence_newer() has just passed. Fails
+ * with EUNAVAILABLE if that verdict is worthless, because this node's state is behind the floor. */
+int core_lock_floor_admit(struct core_hypha *copy, struct myco_slice name);
+
+#endif

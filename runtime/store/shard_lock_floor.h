@@ -1,0 +1,35 @@
+/* The lock floor: one fence that replaces those of all locks up to its epoch.
+ *
+ * The replicated state determines whether a lock's token is stale, provided that the state has
+ * issued the epoch that made it stale. A primary logs the floor to record that it has issued all
+ * epochs up to the floor's. The shard then deletes the fences of locks up to that epoch, and accepts
+ * their tokens unchecked. In return, a primary must not pass a lock's token to the shard until its
+ * own state has reached the floor (core/serve/lock_floor.h).
+ *
+ * Once a shard has a floor, the remaining fences of locks have their own limit of MYCO_FENCES_MAX.
+ * Only log a floor if all members have the feature `outbox`. */
+#ifndef MYCO_STORE_SHARD_LOCK_FLOOR_H
+#define MYCO_STORE_SHARD_LOCK_FLOOR_H
+
+#include <string.h>
+
+#include "base/buf.h"
+
+#define MYCO_LOCK_PREFIX "lock/"
+#define MYCO_LOCK_FLOOR  MYCO_LOCK_PREFIX "/floor" /* No lock has an empty name. */
+
+struct myco_hypha;
+
+static inline bool myco_is_lock_fence(struct myco_slice name)
+{
+    size_t size = sizeof MYCO_LOCK_PREFIX - 1;
+    return name.size >= size && memcmp(name.data, MYCO_LOCK_PREFIX, size) == 0;
+}
+
+/* The epoch of the latest floor, committed or not. 0 means that the shard has none. */
+uint64_t myco_hypha_lock_floor(const struct myco_hypha *hypha);
+
+/* The number of locks whose fences are above that floor. */
+uint32_t myco_hypha_lock_count(const struct myco_hypha *hypha);
+
+#endif

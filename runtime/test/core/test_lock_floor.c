@@ -1,0 +1,362 @@
+/* One lock per order, on three simulated nodes. Catches: lock names that fill a shard, a stale token
+ * that passes once its name is forgotten, a valid token that fails, a floor that is logged while a
+ * member is too old for it, and a release that is reported before it is committed. */
+#include "core/election/election.h"
+#include "core/reshard/reshard.h"
+#include "core/schedule/schedule.h"
+#include "core/serve/lock_floor.h"
+#include "core/stream/stream.h"
+#include "core_kit.h"
+#include "store/shard_lock_floor.h"
+
+#define LIMIT_MS 60000
+#define LOCKS    (MYCO_FENCES_MAX + 10)
+
+static struct core_trio trio;
+static bool is_upgraded[CORE_TRIO];
+
+struct answer {
+    bool done;
+    int status;
+    uint64_t version;
+};
+
+struct lock {
+    struct answer answer; /* The version is the epoch. */
+    struct myco_core_lock *handle;
+    char token[32];
+};
+
+static struct myco_core *core_of(unsigned host)
+{
+    return trio.nodes[host].core;
+}
+
+static void await(bool (*holds)(void *data), void *data, const char *what)
+{
+    if (!myco_sim_run_until(trio.sim, holds, data, LIMIT_MS)) bail_out("timed out: %s", what);
+}
+
+static void on_answer(const struct myco_result *result, void *data)
+{
+    *(struct answer *)data = (struct answer){true, result->status, result->version};
+}
+
+static bool is_done(void *answer)
+{
+    return ((struct answer *)answer)->done;
+}
+
+static int status_of(struct answer *answer)
+{
+    await(is_done, answer, "an answer");
+    return answer->status;
+}
+
+static uint64_t create(const char *name, const char *spec)
+{
+    struct answer answer = {0};
+    myco_core_septum(core_of(0), name, spec, LIMIT_MS, on_answer, &answer);
+    if (status_of(&answer)) bail_out("cannot create %s", name);
+    myco_sim_run(trio.sim, 500);
+    return answer.version;
+}
+
+static struct core_hypha *primary_of(uint64_t septum, uint32_t shard)
+{
+    struct core_hypha *copy;
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        if (core_serve_table(core_of(host), septum, shard, &copy) == 0) return copy;
+    bail_out("the shard has no primary");
+}
+
+/* ── Locks ── */
+
+static void on_lock(const struct myco_lock_state *state, void *answer)
+{
+    if (state->status == MYCO_ECLOSED) return; /* A lock can outlive the test that took it. */
+    on_answer(&(struct myco_result){.status = state->status, .version = state->epoch}, answer);
+}
+
+static void request(struct lock *lock, unsigned host, const char *prefix, unsigned number)
+{
+    *lock = (struct lock){0};
+    snprintf(lock->token, sizeof lock->token, MYCO_LOCK_PREFIX "%s-%u", prefix, number);
+    lock->handle = myco_core_lock(core_of(host), MYCO_LOCK_LOCK,
+        lock->token + strlen(MYCO_LOCK_PREFIX), 1, true, LIMIT_MS, on_lock, &lock->answer);
+}
+
+static struct myco_fence token_of(struct lock *lock)
+{
+    if (status_of(&lock->answer)) bail_out("cannot acquire %s", lock->token);
+    return (struct myco_fence){lock->token, lock->answer.version};
+}
+
+static int release(struct lock *lock, unsigned timeout_ms)
+{
+    struct answer answer = {0};
+    core_lock_release(lock->handle, timeout_ms, on_answer, &answer);
+    return status_of(&answer);
+}
+
+/* ── Fenced operations ── */
+
+typedef int fenced_operation(unsigned host, uint64_t septum, struct myco_fence token);
+
+static char key[16] = "k";
+
+static int put(unsigned host, uint64_t septum, struct myco_fence token)
+{
+    struct answer answer = {0};
+    struct myco_put_options options = {.timeout_ms = 500, .fence = token};
+    myco_core_put(
+        core_of(host), septum, myco_str(key), myco_str("v"), &options, on_answer, &answer);
+    return status_of(&answer);
+}
+
+static int append(unsigned host, uint64_t stream, struct myco_fence token)
+{
+    struct answer answer = {0};
+    struct core_append message = {.subject = myco_str("paid"), .fence = token};
+    core_stream_append(core_of(host), stream, &message, on_answer, &answer);
+    return status_of(&answer);
+}
+
+static int push(unsigned host, uint64_t unused, struct myco_fence token)
+{
+    struct answer answer = {0};
+    struct myco_schedule job = {
+        .size = sizeof job, .verb = MYCO_SCHEDULE_PUSH, .queue = "mail", .shown = token};
+    (void)unused;
+    myco_core_later(core_of(host), &job, on_answer, &answer);
+    return status_of(&answer);
+}
+
+static unsigned count_accepted(fenced_operation *operation, uint64_t septum, struct lock *locks)
+{
+    unsigned accepted = 0;
+    for (unsigned i = 0; i < LOCKS; i++) accepted += operation(1, septum, token_of(&locks[i])) == 0;
+    return accepted;
+}
+
+static unsigned fill_with_custom_names(uint64_t septum)
+{
+    unsigned count = 0;
+    char name[16];
+    do snprintf(name, sizeof name, "custom-%u", count);
+    while (put(0, septum, (struct myco_fence){name, 5}) == 0 && ++count < LOCKS);
+    return count;
+}
+
+/* ── Upgrade ── */
+
+static void on_start(struct myco_sim *sim, unsigned host, void *data)
+{
+    struct myco_addr seed = myco_sim_addr((host + 1) % CORE_TRIO);
+    struct myco_core_options options = {.cluster = "trio",
+        .expect = CORE_TRIO,
+        .lease_ms = 5000, /* A primary keeps its lease while it is cut off from the leader. */
+        .features_masked = is_upgraded[host] ? 0 : MYCO_FEATURE_BIT(MYCO_FEATURE_OUTBOX)};
+    (void)data;
+    core_kit_start_with(&trio.nodes[host], sim, host, options, &trio.events);
+    myco_core_join(core_of(host), &seed);
+}
+
+static void restart_upgraded(unsigned host)
+{
+    is_upgraded[host] = true;
+    myco_sim_crash(trio.sim, host, MYCO_SIM_KILL);
+    myco_sim_start(trio.sim, host);
+    await(core_trio_ready, &trio, "the restart");
+    myco_sim_run(trio.sim, 6000);
+}
+
+static struct lock locks[LOCKS];
+
+static void test_upgrade(void)
+{
+    struct lock next;
+    restart_upgraded(0);
+    restart_upgraded(1);
+    uint64_t septum = create("filled", "kind=durable hyphae=1 replicas=2");
+    uint64_t other = create("also-filled", "kind=durable hyphae=1");
+    for (unsigned i = 0; i < LOCKS; i++) request(&locks[i], 0, "old", i);
+    is_int(count_accepted(put, septum, locks), MYCO_FENCES_MAX,
+        "while one member is too old, locks fill a shard");
+    count_accepted(put, other, locks);
+    release(&locks[0], 0);
+    restart_upgraded(2);
+    request(&next, 0, "next", 0);
+    is_int(put(0, septum, token_of(&next)), 0, "after the upgrade, the shard accepts a new lock");
+    is_int(put(0, other, (struct myco_fence){"custom", 1}), 0, "and another a new custom name");
+    is_int(put(0, septum, token_of(&locks[0])), MYCO_EFENCED, "a stale token is still rejected");
+    is_int(put(0, septum, token_of(&locks[1])), 0, "a lock from before the upgrade still works");
+}
+
+/* ── Limits ── */
+
+static void test_many_locks(void)
+{
+    struct answer stream = {0};
+    myco_core_stream(core_of(0), "events", "hyphae=1", LIMIT_MS, on_answer, &stream);
+    status_of(&stream);
+    uint64_t septum = create("orders", "kind=durable hyphae=1");
+    for (unsigned i = 0; i < LOCKS; i++) request(&locks[i], 0, "order", i);
+    is_int(count_accepted(put, septum, locks), LOCKS, "over 1,024 held locks fence puts");
+    is_int(count_accepted(append, stream.version, locks), LOCKS, "and appends");
+    is_int(count_accepted(push, 0, locks), LOCKS, "and jobs");
+    release(&locks[0], 0);
+    myco_sim_run(trio.sim, 200);
+    is_int(append(1, stream.version, token_of(&locks[0])), MYCO_EFENCED, "until they are released");
+    is_int(push(1, 0, token_of(&locks[0])), MYCO_EFENCED, "in a queue too");
+}
+
+static void test_short_lived_locks(void)
+{
+    uint64_t septum = create("short", "kind=durable hyphae=1");
+    struct myco_slice name;
+    struct lock lock;
+    uint64_t epoch;
+    for (unsigned i = 0; i < 5 * CORE_LOCK_FENCES_MAX; i++) {
+        request(&lock, 1, "short", i);
+        if (put(1, septum, token_of(&lock)) || release(&lock, 0)) bail_out("order %u failed", i);
+    }
+    const struct myco_hypha *shard = primary_of(septum, 0)->hypha;
+    ok(!myco_hypha_fence_at(shard, CORE_LOCK_FENCES_MAX + 1, &name, &epoch),
+        "a shard stores only the floor and the names of a few locks");
+}
+
+static bool is_resharded(void *name)
+{
+    const struct myco_septum_record *septum = myco_state_septum_named(core_of(0)->state, name);
+    return !septum->reshard;
+}
+
+static void test_custom_names_and_resharding(void)
+{
+    struct answer started = {0};
+    struct lock lock;
+    char name[] = "custom";
+    uint64_t septum = create(name, "kind=durable hyphae=1");
+    put(0, septum, token_of(&locks[1]));
+    is_int(fill_with_custom_names(septum), MYCO_FENCES_MAX, "custom names keep their whole limit");
+    request(&lock, 0, "beside", 0);
+    is_int(put(0, septum, token_of(&lock)), 0, "and a new lock works beside them");
+    uint64_t floor = myco_hypha_lock_floor(primary_of(septum, 0)->hypha);
+    core_reshard_start(core_of(0), name, 2, false, LIMIT_MS, on_answer, &started);
+    status_of(&started);
+    await(is_resharded, name, "the resharding");
+    const struct myco_septum_record *record = myco_state_septum_named(core_of(0)->state, name);
+    is_int(record->options.hyphae, 2, "such a full shard can be resharded");
+    septum = record->id;
+    is_int(put(0, septum, (struct myco_fence){"custom-999", 4}), MYCO_EFENCED, "with its names");
+    ok(myco_hypha_lock_floor(primary_of(septum, 1)->hypha) >= floor, "and its floor");
+    is_int(put(0, septum, token_of(&lock)), 0, "the lock still works");
+}
+
+/* ── A node that is cut off from the leader ── */
+
+static unsigned leader_host(void)
+{
+    unsigned host = 0;
+    while (core_of(host)->identity.id != myco_commands_leader(core_of(0)->commands)) host++;
+    return host;
+}
+
+/* Sets `key` to a key whose primary is `host`. */
+static struct core_hypha *choose_key(uint64_t septum, unsigned host)
+{
+    const struct myco_septum_record *record = myco_state_septum(core_of(host)->state, septum);
+    for (unsigned i = 0; i < 100; i++) {
+        snprintf(key, sizeof key, "k%u", i);
+        struct core_hypha *copy = primary_of(septum, myco_hypha_of(record, myco_str(key)));
+        if (copy->core == core_of(host)) return copy;
+    }
+    bail_out("the node is not a primary");
+}
+
+static void test_lagging_primary(void)
+{
+    uint64_t septum = create("lagging", "kind=durable hyphae=12 replicas=0");
+    unsigned leader = leader_host(), primary = (leader + 1) % 3, client = (leader + 2) % 3;
+    struct core_hypha *copy = choose_key(septum, primary);
+    struct lock first, second, other;
+    request(&first, client, "contended", 0);
+    put(client, septum, token_of(&first));
+    request(&other, client, "known", 0); /* The primary's state moves past its floor. */
+    myco_sim_run(trio.sim, 200);
+    myco_sim_cut_both(trio.sim, leader, primary);
+    release(&first, 0);
+    request(&second, client, "contended", 0);
+    struct myco_fence stale = token_of(&first), valid = token_of(&second);
+    ok(!core_fence_newer(core_of(primary), &stale), "a primary has missed a change of holder");
+    is_int(put(client, septum, valid), 0, "it accepts the new token");
+    uint64_t floor = myco_hypha_lock_floor(copy->hypha);
+    for (unsigned i = 0; i < 2 * CORE_LOCK_FENCES_MAX; i++) {
+        request(&other, client, "unknown", i);
+        put(client, septum, token_of(&other));
+    }
+    ok(myco_hypha_lock_floor(copy->hypha) > floor, "further locks raise the floor");
+    is_int(put(client, septum, stale), MYCO_EFENCED, "but it forgets no name that it needs");
+
+    /* This is the floor that it inherits if it takes over from a primary that was up to date. */
+    struct myco_write inherited = {
+        .op = MYCO_OP_NOOP, .fence = myco_str(MYCO_LOCK_FLOOR), .fence_epoch = valid.epoch};
+    myco_hypha_write(copy->hypha, &inherited, 0);
+    myco_sim_run(trio.sim, 50);
+    is_int(
+        myco_hypha_fence(copy->hypha, myco_str(stale.name)), 0, "a higher floor deletes the name");
+    is_int(
+        put(client, septum, stale), MYCO_EUNAVAILABLE, "the primary then judges no lock's token");
+    is_int(put(client, septum, (struct myco_fence){"custom", 1}), 0, "but still a custom token");
+    myco_sim_mend_all(trio.sim);
+    myco_sim_run(trio.sim, 3000);
+    is_int(put(client, septum, stale), MYCO_EFENCED, "once it has caught up, it rejects the token");
+    is_int(put(client, septum, valid), 0, "and accepts the holder's");
+}
+
+static void test_release(void)
+{
+    unsigned leader = leader_host(), holder = (leader + 1) % 3;
+    struct answer closed = {0};
+    struct lock lock, next, last;
+    request(&lock, holder, "passed", 0);
+    request(&last, holder, "last", 0);
+    token_of(&lock);
+    is_int(release(&lock, 0), 0, "a release completes");
+    request(&next, leader, "passed", 0);
+    is_int(status_of(&next.answer), 0, "another node then gets the lock without waiting");
+
+    request(&lock, holder, "delayed", 0);
+    token_of(&lock);
+    myco_sim_isolate(trio.sim, holder);
+    is_int(release(&lock, 200), MYCO_EUNKNOWN, "without a quorum, a release times out");
+    myco_sim_mend_all(trio.sim);
+    myco_sim_run(trio.sim, 3000);
+    ok(!myco_state_lock(core_of(leader)->state, MYCO_LOCK_LOCK, "delayed-0"),
+        "and completes later");
+
+    core_lock_release(last.handle, 0, on_answer, &closed);
+    myco_sim_crash(trio.sim, holder, MYCO_SIM_KILL);
+    is_int(closed.status, MYCO_ECLOSED, "a closing node ends the wait");
+}
+
+int main(void)
+{
+    struct myco_sim_options options;
+    myco_sim_options_init(&options, 7, CORE_TRIO);
+    options.on_start = on_start;
+    options.on_crash = core_trio_on_crash;
+    options.data = &trio;
+    trio.sim = myco_sim_new(&options);
+    for (unsigned host = 0; host < CORE_TRIO; host++) myco_sim_start(trio.sim, host);
+    await(core_trio_ready, &trio, "three ready nodes");
+    test_upgrade();
+    test_many_locks();
+    test_short_lived_locks();
+    test_custom_names_and_resharding();
+    test_lagging_primary();
+    test_release();
+    myco_sim_free(trio.sim);
+    return plan_done();
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestLock(t *testing.T) {
@@ -24,6 +25,32 @@ func TestLock(t *testing.T) {
 	is(t, failure(s.Append(ctx, "a", nil, &AppendOptions{Token: stale})), ErrFenced)
 	is(t, failure(node.Queue("q").Push(ctx, nil, &JobOptions{Token: stale})), ErrFenced)
 	is(t, node.PublishMessage(ctx, Message{Subject: "a", Token: stale}), ErrFenced)
+}
+
+func TestReleaseWaitsForTheCommit(t *testing.T) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	var nodes []*Node
+	var peers []string
+	for i := range 3 {
+		node := must(Open(Options{Name: fmt.Sprint("n", i), DataDir: t.TempDir(), Join: peers, Expect: 3,
+			Timeout: limit, Lease: 30 * time.Second}))
+		defer node.Close()
+		nodes, peers = append(nodes, node), append(peers, node.Addr())
+	}
+	for _, node := range nodes {
+		check(node.WaitReady(ctx))
+	}
+	for i := range 30 {
+		lease, err := nodes[i%3].Lock(ctx, "l", &LockOptions{NoWait: true})
+		is(t, err, nil)
+		lease.Release()
+	}
+	released, held := must(nodes[0].Lock(ctx, "released", nil)), must(nodes[0].Lock(ctx, "held", nil))
+	check(released.ReleaseContext(ctx))
+	check(released.ReleaseContext(ctx))
+	check(nodes[0].Close())
+	is(t, held.ReleaseContext(ctx), ErrClosed)
 }
 
 func TestSemaphore(t *testing.T) {

@@ -168,6 +168,15 @@ void mygo_on_entries(const struct myco_page *page, void *data)
     end(queue);
 }
 
+static void add_change(struct mygo_queue *queue, const struct myco_change_event *change)
+{
+    add_number(queue, change->kind);
+    add_bytes(queue, change->key);
+    add_bytes(queue, change->value);
+    add_number(queue, change->version);
+    add_number(queue, change->time_ms);
+}
+
 /* Pauses the watch after every page. Go resumes it when the program asks for more. */
 bool mygo_on_changes(const struct myco_watch_page *page, void *data)
 {
@@ -177,16 +186,34 @@ bool mygo_on_changes(const struct myco_watch_page *page, void *data)
     struct mygo_queue *queue = begin(target, status, page->message);
     add_number(queue, page->ready);
     add_bytes(queue, myco_bytes(token.data, token.size));
-    for (size_t i = 0; i < page->count; i++) {
-        add_number(queue, page->events[i].kind);
-        add_bytes(queue, page->events[i].key);
-        add_bytes(queue, page->events[i].value);
-        add_number(queue, page->events[i].version);
-        add_number(queue, page->events[i].time_ms);
-    }
+    for (size_t i = 0; i < page->count; i++) add_change(queue, &page->events[i]);
     end(queue);
     myco_value_release(&token);
     return false;
+}
+
+/* ── Read-through and write-behind ── */
+
+void mygo_on_load(struct myco_load *load, void *data)
+{
+    struct mygo_queue *queue = begin(data, 0, NULL);
+    add_number(queue, (uintptr_t)load);
+    add_bytes(queue, load->key);
+    end(queue);
+}
+
+void mygo_on_batch(struct myco_batch *batch, void *data)
+{
+    struct mygo_queue *queue = begin(data, 0, NULL);
+    add_number(queue, (uintptr_t)batch);
+    add_number(queue, batch->resync);
+    for (size_t i = 0; i < batch->count; i++) add_change(queue, &batch->changes[i]);
+    end(queue);
+}
+
+void mygo_on_closed(void *data)
+{
+    end(begin(data, MYCO_ECLOSED, NULL));
 }
 
 /* ── Messages ── */

@@ -48,6 +48,10 @@ func (e *event) result() Result {
 	return Result{Entry: Entry{Value: e.bytes(), Version: e.number(), TTL: e.duration()}, Count: int64(e.number())}
 }
 
+func (e *event) change(resumeToken string) Change {
+	return Change{ChangeKind(e.number()), e.string(), e.bytes(), e.number(), e.time(), resumeToken}
+}
+
 func (e *event) header() (header Header) {
 	for name := e.string(); name != ""; name = e.string() {
 		if header == nil {

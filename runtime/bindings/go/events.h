@@ -34,6 +34,9 @@ void mygo_on_results(const struct myco_result *results, size_t count, void *data
 void mygo_on_bucket(struct myco_septum *septum, int status, const char *message, void *data);
 void mygo_on_entries(const struct myco_page *page, void *data);
 bool mygo_on_changes(const struct myco_watch_page *page, void *data);
+void mygo_on_load(struct myco_load *load, void *data);
+void mygo_on_batch(struct myco_batch *batch, void *data);
+void mygo_on_closed(void *data);
 void mygo_on_message(const struct myco_msg *msg, void *data);
 void mygo_on_gap(uint64_t missed, bool ended, void *data);
 void mygo_on_stream(struct myco_stream *stream, int status, const char *message, void *data);

@@ -5,6 +5,7 @@ import "C"
 
 import (
 	"context"
+	"errors"
 	"strings"
 )
 
@@ -22,6 +23,18 @@ type FencingToken struct {
 type Lease struct {
 	handle *handle
 	token  FencingToken
+	commit *commit // nil for a leadership.
+}
+
+// A commit is the outcome of releasing a lock.
+type commit struct {
+	done chan struct{}
+	err  error
+}
+
+func (c *commit) finish(err error) {
+	c.err = err
+	close(c.done)
 }
 
 // Token returns the fencing token of the lease.
@@ -31,10 +44,41 @@ func (l *Lease) Token() FencingToken { return l.token }
 // was lost, and [ErrClosed] if the lease was released or the node was closed.
 func (l *Lease) Context() context.Context { return l.handle.ctx }
 
-// Release unlocks the lock, or resigns the leadership. It has no effect if the lease has ended.
-func (l *Lease) Release() { l.handle.close(errorf(ErrClosed, "%s was released", l.token.Name)) }
+// Release is like [Lease.ReleaseContext] with the default timeout, and logs a warning after a timeout.
+// It has no effect if the lease has ended.
+func (l *Lease) Release() {
+	if err := l.ReleaseContext(context.Background()); errors.Is(err, ErrOutcomeUnknown) {
+		l.handle.node.log.Warn("a lock may still appear busy", "error", err)
+	}
+}
 
-func (n *Node) acquire(ctx context.Context, request cCall, release func()) (*Lease, error) {
+// ReleaseContext unlocks the lock, and waits until any node can acquire it. If the context ends first,
+// it returns [ErrOutcomeUnknown], and the node completes the release in the background. For a
+// leadership, it resigns without waiting.
+//
+// It fails with [ErrFenced] if the lease was lost earlier, and with [ErrClosed] if the node is closed.
+func (l *Lease) ReleaseContext(ctx context.Context) error {
+	node := l.handle.node
+	l.handle.close(errorf(ErrClosed, "%s was released", l.token.Name))
+	if cause := context.Cause(l.handle.ctx); cause == errNodeClosed || errors.Is(cause, ErrFenced) {
+		return cause
+	}
+	if l.commit == nil {
+		return nil
+	}
+	ctx, cancel := node.withTimeout(ctx)
+	defer cancel()
+	select {
+	case <-l.commit.done:
+		return l.commit.err
+	case <-node.ctx.Done():
+		return errNodeClosed
+	case <-ctx.Done():
+		return withContext(ctx, errorf(ErrOutcomeUnknown, "the cluster has not committed the release of %s yet", l.token.Name))
+	}
+}
+
+func (n *Node) acquire(ctx context.Context, request cCall, release func(), c *commit) (*Lease, error) {
 	h, err := n.openHandle(ctx, allEvents, request, release)
 	if err != nil {
 		return nil, err
@@ -46,7 +90,7 @@ func (n *Node) acquire(ctx context.Context, request cCall, release func()) (*Lea
 			return nil, err
 		}
 		if held := e.bool(); held {
-			lease := &Lease{h, e.token()}
+			lease := &Lease{h, e.token(), c}
 			go lease.endWhenLost()
 			return lease, nil
 		}
@@ -73,13 +117,21 @@ type LockOptions struct {
 func (n *Node) Lock(ctx context.Context, name string, o *LockOptions) (*Lease, error) {
 	o = orZero(o)
 	var lock *C.struct_myco_lock
+	released := &commit{done: make(chan struct{})}
 	return n.acquire(ctx, func(a *arguments) C.int {
 		options := C.struct_myco_lock_options{permits: a.count("Permits", o.Permits), wait_ms: maxWaitMillis}
 		if o.NoWait {
 			options.at_once, options.wait_ms = true, a.timeout(ctx)
 		}
 		return C.myco_lock_async(n.c, a.string(name), &options, C.myco_lock_cb(C.mygo_on_lock), a.data, &lock, a.err())
-	}, func() { C.myco_unlock(lock, nil, nil) })
+	}, func() {
+		r := &receiver{once: true, deliver: func(e *event) { released.finish(e.status()) }}
+		n.events.add(r)
+		if status := C.myco_lock_release_async(lock, maxWaitMillis, onResult, r.data); status != 0 {
+			n.events.remove(r)
+			released.finish(Code(status))
+		}
+	}, released)
 }
 
 // CampaignOptions describes a candidate to the cluster's election policy.
@@ -104,7 +156,7 @@ func (n *Node) Campaign(ctx context.Context, election string, o *CampaignOptions
 		}
 		return C.myco_campaign_with(n.c, a.string(election), &options, C.myco_duty_cb(C.mygo_on_campaign), a.data,
 			&candidacy, a.err())
-	}, func() { C.myco_resign(candidacy, nil, nil) })
+	}, func() { C.myco_resign(candidacy, nil, nil) }, nil)
 }
 
 // A Leader is the state of an election.

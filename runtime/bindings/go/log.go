@@ -3,12 +3,31 @@ package mycorrizal
 import (
 	"context"
 	"log/slog"
+	"os"
 	"slices"
 	"sync/atomic"
 )
 
 // logLevels maps the library's levels, from trace to error, to those of slog.
 var logLevels = []slog.Level{slog.LevelDebug - 4, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn, slog.LevelError}
+
+// A guardedHandler reports the panics of the program's log handler on standard error.
+type guardedHandler struct{ slog.Handler }
+
+var fallbackLog = slog.New(slog.NewTextHandler(os.Stderr, nil))
+
+func (h guardedHandler) Enabled(ctx context.Context, level slog.Level) (enabled bool) {
+	panicked := guard(fallbackLog, func() error {
+		enabled = h.Handler.Enabled(ctx, level)
+		return nil
+	}, "handler", "logger")
+	return enabled && panicked == nil
+}
+
+func (h guardedHandler) Handle(ctx context.Context, record slog.Record) error {
+	return guard(fallbackLog, func() error { return h.Handler.Handle(ctx, record) },
+		"handler", "logger", "message", record.Message)
+}
 
 // A logForwarder writes the node's log on its own goroutine, so that a slow logger delays no call.
 type logForwarder struct {
@@ -20,10 +39,11 @@ type logForwarder struct {
 }
 
 func newLogForwarder(logger *slog.Logger) *logForwarder {
-	l := &logForwarder{Logger: logger, lines: make(chan *event, 4096), stopped: make(chan struct{})}
+	l := &logForwarder{lines: make(chan *event, 4096), stopped: make(chan struct{})}
 	if logger == nil {
-		l.Logger, l.minLevel = slog.Default(), slices.Index(logLevels, slog.LevelWarn)
+		logger, l.minLevel = slog.Default(), slices.Index(logLevels, slog.LevelWarn)
 	}
+	l.Logger = slog.New(guardedHandler{logger.Handler()})
 	for l.minLevel < len(logLevels) && !l.Enabled(context.Background(), logLevels[l.minLevel]) {
 		l.minLevel++
 	}

@@ -8,6 +8,7 @@ type packType struct {
 
 var (
 	packInteger = packType{0x00, 0x7f, map[byte]int{0xcc: 1, 0xcd: 2, 0xce: 4, 0xcf: 8}}
+	packBool    = packType{0xc2, 0xc3, nil}
 	packMap     = packType{0x80, 0x8f, map[byte]int{0xde: 2, 0xdf: 4}}
 	packArray   = packType{0x90, 0x9f, map[byte]int{0xdc: 2, 0xdd: 4}}
 	packString  = packType{0xa0, 0xbf, map[byte]int{0xd9: 1, 0xda: 2, 0xdb: 4}}
@@ -81,6 +82,8 @@ func (r *packReader) skip() {
 		}
 	case r.nextIs(packString):
 		r.string()
+	case r.nextIs(packBool):
+		r.head(packBool)
 	default:
 		r.head(packInteger)
 	}

@@ -56,6 +56,7 @@ type Node struct {
 	closeOnce  func() error
 	processors int32        // GOMAXPROCS when the node was opened.
 	remoteGets atomic.Int32 // In flight.
+	writers    sync.Map     // The keys are the open Writers.
 
 	loopMu sync.Mutex   // See onLoop.
 	mu     sync.RWMutex // Read-locked during each C call.
@@ -134,14 +135,16 @@ func (n *Node) WaitReady(ctx context.Context) error {
 	}))
 }
 
-// Close ends all subscriptions and leases, hands the node's data and roles to other nodes, and stops
+// Close ends all writers, subscriptions and leases, hands the node's data and roles to other nodes, and stops
 // the node. Later calls on the node fail with [ErrClosed].
 //
 // Close returns [ErrUnavailable] if no other node could take over some data. The data directory then
-// holds the only copy. Closing a node again returns the same result.
+// holds the only copy. The error is the same if changes to a cache are lost before a [Writer] has written
+// them. Closing a node again returns the same result.
 func (n *Node) Close() error { return n.closeOnce() }
 
 func (n *Node) shutDown() error {
+	n.closeWriters()
 	n.mu.Lock()
 	n.closed = true
 	n.cancel(errNodeClosed) // Under the lock, so that an ending lease cannot pass to a local waiter.
@@ -154,6 +157,22 @@ func (n *Node) shutDown() error {
 	n.events.close()
 	n.log.close()
 	return err
+}
+
+// closeWriters lets the writers finish while the node still serves their calls. myco_close_status()
+// reports the changes that are lost because no other node takes them over.
+func (n *Node) closeWriters() {
+	var group sync.WaitGroup
+	for w := range n.writers.Range {
+		group.Add(1)
+		go func() {
+			defer group.Done()
+			if err := w.(*Writer).Close(); err != nil {
+				n.log.Warn("a write-behind writer did not finish", "error", err)
+			}
+		}()
+	}
+	group.Wait()
 }
 
 // withTimeout applies the default timeout to a wait that the library does not limit.

@@ -64,8 +64,8 @@ func (q *Queue) Push(ctx context.Context, data []byte, o *JobOptions) (id string
 	return string(r.Value), err
 }
 
-// Cancel deletes a job. It fails with [ErrNotFound] if the job has finished. A running job learns of
-// its cancellation through [Job.Progress].
+// Cancel deletes a job. It fails with [ErrNotFound] if the job has finished. If the job is running,
+// the context of its handler ends.
 func (q *Queue) Cancel(ctx context.Context, id string) error {
 	return errorOf(q.send(ctx, func(a *arguments) C.struct_myco_later {
 		return C.struct_myco_later{verb: C.MYCO_LATER_CANCEL, queue: a.string(q.name), id: a.string(id)}

@@ -63,3 +63,37 @@ func TestSchedule(t *testing.T) {
 	check(q.Unschedule(ctx, "nightly"))
 	is(t, q.Unschedule(ctx, "nightly"), ErrNotFound)
 }
+
+func TestCancelEndsTheHandlersContext(t *testing.T) {
+	ctx, node := start(t)
+	q := node.Queue("q")
+	must(q.Push(ctx, nil, &JobOptions{Timeout: time.Hour}))
+	working, stop := context.WithCancel(ctx)
+	defer stop()
+	var cause error
+	is(t, q.Work(working, func(attempt context.Context, job *Job) error {
+		defer stop()
+		check(q.Cancel(ctx, job.ID))
+		<-attempt.Done()
+		cause = context.Cause(attempt)
+		return cause
+	}), context.Canceled)
+	is(t, cause, ErrNotFound)
+}
+
+// No node can keep renewing an attempt within one millisecond.
+func TestTimeoutEndsTheHandlersContext(t *testing.T) {
+	ctx, node := start(t)
+	q := node.Queue("q")
+	must(q.Push(ctx, nil, &JobOptions{Timeout: time.Millisecond, Backoff: time.Millisecond, MaxAttempts: 1000}))
+	working, stop := context.WithCancel(ctx)
+	defer stop()
+	var cause error
+	is(t, q.Work(working, func(attempt context.Context, _ *Job) error {
+		defer stop()
+		<-attempt.Done()
+		cause = context.Cause(attempt)
+		return cause
+	}), context.Canceled)
+	is(t, cause, ErrFenced)
+}

@@ -3,6 +3,7 @@ package mycorrizal
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"reflect"
 	"sync"
@@ -26,10 +27,12 @@ func TestMain(m *testing.M) {
 }
 
 // start opens a cluster of one node. Its long lease outlasts the pauses of a busy machine.
-func start(t *testing.T) (context.Context, *Node) {
+func start(t *testing.T) (context.Context, *Node) { return startWith(t, nil) }
+
+func startWith(t *testing.T, logger *slog.Logger) (context.Context, *Node) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	t.Cleanup(cancel)
-	node := must(Open(Options{Name: "n1", DataDir: t.TempDir(), Timeout: limit, Lease: 30 * time.Second}))
+	node := must(Open(Options{Name: "n1", DataDir: t.TempDir(), Timeout: limit, Lease: 30 * time.Second, Logger: logger}))
 	t.Cleanup(func() { is(t, node.Close(), nil) })
 	check(node.WaitReady(ctx))
 	return ctx, node

@@ -30,6 +30,7 @@ type txWrite struct {
 // timeout. Therefore f must have no side effects. As for [Bucket.Commit], all keys must be in one
 // shard. Reads are validated only after f returns, so a run that will be repeated can see the keys at
 // different points in time. Update returns an error of f only if the reads of that run were valid.
+// A panic in f counts as the error [ErrPanic].
 func (b *Bucket) Update(ctx context.Context, f func(*Tx) error) error {
 	ctx, cancel := b.node.withTimeout(ctx)
 	defer cancel()
@@ -49,7 +50,7 @@ func (b *Bucket) Update(ctx context.Context, f func(*Tx) error) error {
 
 // run makes one attempt, and reports whether it failed because a read is out of date.
 func (tx *Tx) run(f func(*Tx) error) (stale bool, err error) {
-	failure := f(tx)
+	failure := guard(tx.bucket.node.log.Logger, func() error { return f(tx) }, "handler", "transaction")
 	if failure = cmp.Or(failure, tx.err); failure == nil {
 		return tx.commit()
 	}

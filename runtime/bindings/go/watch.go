@@ -94,7 +94,7 @@ func (w *watch) fetch(ctx context.Context) (changes []Change, err error) {
 	before := w.token
 	w.ready, w.token = e.bool(), e.string()
 	for e.more() {
-		changes = append(changes, Change{ChangeKind(e.number()), e.string(), e.bytes(), e.number(), e.time(), before})
+		changes = append(changes, e.change(before))
 	}
 	if len(changes) > 0 { // Only the last change may point behind the page.
 		changes[len(changes)-1].ResumeToken = w.token

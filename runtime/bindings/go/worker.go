@@ -27,9 +27,12 @@ type Job struct {
 // Work runs the jobs of the queue, one at a time, until the context ends or the node closes. It
 // always returns an error. To run jobs concurrently, call Work from several goroutines.
 //
-// If the handler returns nil, the job is complete. If it returns an error, the job is retried after
-// its backoff. The handler's context ends when Work must stop. If the handler fails after that, the
-// job returns to the queue without using up an attempt.
+// If the handler returns nil, the job is complete. If it returns an error or panics, the job is
+// retried after its backoff.
+//
+// The handler's context ends with the [context.Cause] [ErrNotFound] if the job is cancelled, and
+// [ErrFenced] if the attempt has timed out (see [JobOptions.Timeout]). It also ends when Work must
+// stop. If the handler then returns an error, the job returns to the queue without using up an attempt.
 func (q *Queue) Work(ctx context.Context, handler func(context.Context, *Job) error) error {
 	var worker *C.struct_myco_worker
 	h, err := q.node.openHandle(ctx, allEvents, func(a *arguments) C.int {
@@ -49,7 +52,7 @@ func (q *Queue) Work(ctx context.Context, handler func(context.Context, *Job) er
 		if err != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
-		if err := job.run(running, handler); err != nil && !errors.Is(err, ErrNotFound) {
+		if err := job.run(running, q.name, handler); err != nil && !errors.Is(err, ErrNotFound) {
 			q.node.log.Warn("cannot record the outcome of a job, so it may run again",
 				"queue", q.name, "job", job.ID, "error", err)
 		}
@@ -80,23 +83,31 @@ func takeJob(h *handle, worker *C.struct_myco_worker) (*Job, error) {
 }
 
 // run calls the handler, and returns the error of recording its outcome.
-func (j *Job) run(ctx context.Context, handler func(context.Context, *Job) error) (err error) {
-	if ctx.Err() != nil {
+func (j *Job) run(ctx context.Context, queue string, handler func(context.Context, *Job) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	ended := &receiver{once: true, deliver: func(e *event) { cancel(e.status()) }}
+	err := j.node.enter(ended, func(a *arguments) C.int { return C.myco_job_watch(j.c, onResult, a.data) })
+	if err != nil || ctx.Err() != nil { // The watch fails only if the node is closed.
 		return j.finish(C.MYCO_JOB_RELEASE, "")
 	}
-	outcome, reason := uint32(C.MYCO_JOB_RETRY), "the handler panicked"
-	defer func() { err = j.finish(outcome, reason) }()
-	switch err := handler(ctx, j); {
-	case err == nil:
-		outcome, reason = C.MYCO_JOB_DONE, ""
-	case errors.Is(err, ErrSkipRetry):
-		outcome, reason = C.MYCO_JOB_FAIL, err.Error()
-	case ctx.Err() != nil:
-		outcome, reason = C.MYCO_JOB_RELEASE, ""
-	default:
-		reason = err.Error()
+	outcome, reason := uint32(C.MYCO_JOB_DONE), ""
+	panicked := guard(j.node.log.Logger, func() error {
+		switch err := handler(ctx, j); {
+		case err == nil:
+		case errors.Is(err, ErrSkipRetry):
+			outcome, reason = C.MYCO_JOB_FAIL, err.Error()
+		case ctx.Err() != nil:
+			outcome = C.MYCO_JOB_RELEASE
+		default:
+			outcome, reason = C.MYCO_JOB_RETRY, err.Error()
+		}
+		return nil
+	}, "handler", "job", "queue", queue, "job", j.ID)
+	if panicked != nil {
+		outcome, reason = C.MYCO_JOB_RETRY, panicked.Error()
 	}
-	return nil
+	return j.finish(outcome, reason)
 }
 
 func (j *Job) finish(outcome uint32, reason string) error {

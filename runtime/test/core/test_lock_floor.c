@@ -315,6 +315,23 @@ static void test_lagging_primary(void)
     is_int(put(client, septum, valid), 0, "and accepts the holder's");
 }
 
+/* A floor above all issued epochs is what remains when the Raft logs are rolled back. */
+static void test_rolled_back_log(void)
+{
+    uint64_t septum = create("ahead", "kind=durable hyphae=1 replicas=2");
+    struct lock lock;
+    request(&lock, 1, "before", 0);
+    struct myco_write floor = {.op = MYCO_OP_NOOP,
+        .fence = myco_str(MYCO_LOCK_FLOOR),
+        .fence_epoch = token_of(&lock).epoch + 100000};
+    myco_hypha_write(primary_of(septum, 0)->hypha, &floor, 0);
+    myco_sim_run(trio.sim, 500);
+    restart_upgraded(0);
+    is_int(put(1, septum, token_of(&lock)), MYCO_EFENCED, "a rolled-back log ends the old locks");
+    request(&lock, 1, "after", 0);
+    is_int(put(1, septum, token_of(&lock)), 0, "and does not block new ones");
+}
+
 static void test_release(void)
 {
     unsigned leader = leader_host(), holder = (leader + 1) % 3;
@@ -356,6 +373,7 @@ int main(void)
     test_short_lived_locks();
     test_custom_names_and_resharding();
     test_lagging_primary();
+    test_rolled_back_log();
     test_release();
     myco_sim_free(trio.sim);
     return plan_done();

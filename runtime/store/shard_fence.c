@@ -106,6 +106,15 @@ uint64_t myco_hypha_lock_floor(const struct myco_hypha *hypha)
     return myco_hypha_fence_latest(hypha, myco_str(MYCO_LOCK_FLOOR));
 }
 
+uint64_t myco_hypha_find_lock_floor(const struct myco_hypha *hypha)
+{
+    for (size_t i = hypha->log.count; i > hypha->log.applied_count; i--) {
+        const struct myco_write *write = &myco__log_at(&hypha->log, i - 1)->write;
+        if (is_floor(write->fence)) return write->fence_epoch;
+    }
+    return myco_hypha_lock_floor(hypha);
+}
+
 uint32_t myco_hypha_lock_count(const struct myco_hypha *hypha)
 {
     const struct myco__fences *fences = &hypha->fences;

@@ -26,10 +26,13 @@ static inline bool myco_is_lock_fence(struct myco_slice name)
     return name.size >= size && memcmp(name.data, MYCO_LOCK_PREFIX, size) == 0;
 }
 
-/* The epoch of the latest floor, committed or not. 0 means that the shard has none. */
+/* The epoch of the latest floor that was applied, or that this primary has logged. 0 means none. */
 uint64_t myco_hypha_lock_floor(const struct myco_hypha *hypha);
 
-/* The number of locks whose fences are above that floor. */
+/* The same, but it also searches the records that a replica or a restarted node has not applied. */
+uint64_t myco_hypha_find_lock_floor(const struct myco_hypha *hypha);
+
+/* The number of locks whose fences are above myco_hypha_lock_floor(). */
 uint32_t myco_hypha_lock_count(const struct myco_hypha *hypha);
 
 #endif

@@ -494,7 +494,7 @@ void core_compare_join(struct myco_core *core, struct myco_buf *join)
     uint64_t newest = 0;
     if (!(core->state->features_own & MYCO_FEATURE_BIT(MYCO_FEATURE_COMPARE_REPLICAS))) return;
     MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
-        uint64_t floor = myco_hypha_lock_floor(copy->hypha);
+        uint64_t floor = myco_hypha_find_lock_floor(copy->hypha);
         if (myco_hypha_epoch(copy->hypha) > newest) newest = myco_hypha_epoch(copy->hypha);
         if (floor > newest) newest = floor;
     }

@@ -1,9 +1,9 @@
 -- Carries out what a configuration declares, once the node is ready: septa are created, policies
 -- applied, modules started. Every node does it; what is there already is left as it is.
 
+local configured <const> = require "mycorrizal.policy.configured"
 local core <const> = require "mycorrizal.core"
 local files <const> = require "mycorrizal.io.directory"
-local policies <const> = require "mycorrizal.policies"
 local settings <const> = require "mycorrizal.policy.settings"
 local task <const> = require "mycorrizal.task"
 
@@ -14,6 +14,7 @@ local ATTEMPTS_MAX <const> = 30
 -- What can't be done now may be possible soon: a leader is being elected.
 local PASSING <const> = {
   ETIMEDOUT = true, EUNAVAILABLE = true, ENOTLEADER = true, EUNKNOWN = true, EBUSY = true, EFULL = true,
+  EAGAIN = true, -- another node changed the policy at the same time
   EVERSION = true, -- a new cluster switches its features on within a second
 }
 
@@ -62,19 +63,15 @@ function M.find_policy(kind, name)
   return source, (path:match("([^/]+)%.lua$") or name)
 end
 
--- What is in force, and which sources the cluster took back, by kind.
-local function in_force(node, kind)
-  local found, source_of, failed = nil, {}, {}
-  for _, policy in ipairs(node.nodosum:policies() or {}) do
-    if policy.kind == kind then
-      found, source_of[policy.version] = policy, policy.source
-      if policy.failed > 0 and source_of[policy.failed] then failed[source_of[policy.failed]] = policy.reason end
-    end
-  end
-  return found, failed
+local function sorted(declared)
+  local names = {}
+  for name in pairs(declared or {}) do names[#names + 1] = name end
+  table.sort(names)
+  return names
 end
 
--- The name alone, or { NAME, OPTION = VALUE, … }.
+-- A declaration is the name alone, or { NAME, OPTION = VALUE, … }. The digest of a built-in policy omits its source,
+-- which an upgrade may change.
 local function wanted_policy(kind, declared)
   local given = {}
   for option, value in pairs(type(declared) == "table" and declared or {}) do given[option] = value end
@@ -85,28 +82,16 @@ local function wanted_policy(kind, declared)
   local source, found, code = M.find_policy(kind, name)
   if not source then return nil, found, code end
   local set, message, wrong = settings.set(found, source, given)
-  return set, set and found or message, wrong
+  if not set then return nil, message, wrong end
+  local identity <const> = { name:find("/", 1, true) and source or name }
+  for _, option in ipairs(sorted(given)) do identity[#identity + 1] = ("%s=%s"):format(option, given[option]) end
+  return { kind = kind, name = found, source = set, digest = core.hash(table.concat(identity, "\0")) }
 end
 
 local function apply_policy(node, kind, declared)
-  local source, found, code = wanted_policy(kind, declared)
-  if not source then return nil, found, code end
-  local present, failures = in_force(node, kind)
-  if present and present.source == source then return true end
-  if failures[source] then
-    return nil, "the policy was rolled back earlier and is not applied again. The policy failed "
-      .. "with: " .. failures[source], "EPOLICY"
-  end
-  local ok, message, failed = policies.check(kind, found, source)
-  if not ok then return nil, message, failed end
-  return node.nodosum:apply_policy(kind, found, source)
-end
-
-local function sorted(declared)
-  local names = {}
-  for name in pairs(declared or {}) do names[#names + 1] = name end
-  table.sort(names)
-  return names
+  local wanted, message, code = wanted_policy(kind, declared)
+  if not wanted then return nil, message, code end
+  return configured.apply(node, wanted)
 end
 
 --- Reads declarations: Lua source that returns {septa, policies, modules, workflows, connections, remote}, or nothing.

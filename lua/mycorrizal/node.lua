@@ -46,6 +46,7 @@ local M <const> = {}
 ---@field private audit myco.audit?
 ---@field private tell_workflow fun(name: string, what: string, why: string?)? makes an event; in the node's own state
 ---@field private ask_policy (fun(kind: string, world: table): any, string?, string?)? the one in force; there, too
+---@field private configured_policies table<string, myco.configured_policy>? by kind
 ---@field private handle userdata
 ---@field private owned boolean this program opened it
 ---@field private discovery myco.discovery?

@@ -319,8 +319,6 @@ end
 
 -- ── Opening ──
 
-local NAMES <const> = { retain = "ttl", partitions = "hyphae", messages = "entries" }
-
 local function bind(stream, subjects)
   if type(subjects) == "table" then subjects = table.concat(subjects, " ") end
   return task.await(core.stream_subjects, stream.handle, subjects, 0)
@@ -355,7 +353,7 @@ return function(methods)
       lists.check("subjects", options.subjects)
       spec = {}
       for field, setting in pairs(options) do
-        if field ~= "subjects" then spec[NAMES[field] or field] = setting end
+        if field ~= "subjects" then spec[field] = setting end
       end
       spec = mycel.spec(spec)
     end

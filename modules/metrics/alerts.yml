@@ -55,11 +55,11 @@ groups:
           summary: "{{ $value }} hyphae (shards) of {{ $labels.septum }} are under-replicated"
           description: "A node may be down, or a disk may be full. Run `pulse doctor`."
       - alert: MycorrizalStoreBehind
-        expr: mycorrizal_store_behind_seconds > 300
+        expr: mycorrizal_store_overdue_seconds > 300
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Uploads from {{ $labels.instance }} to the object store are {{ $value }} s behind"
+          summary: "Uploads from {{ $labels.instance }} to the object store are {{ $value }} s behind their schedule"
           description: "Run `pulse doctor` to see whether the object store rejects the uploads."
       - alert: MycorrizalLoopLate
         expr: mycorrizal_slow == 1

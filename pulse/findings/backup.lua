@@ -118,7 +118,9 @@ function M.node.backup_stalled(report, node, facts)
 end
 
 function M.node.backup_behind(report, node)
-  local behind_ms = node.said and node.said.metrics.mycorrizal_store_behind_ms or 0
+  local metrics <const> = node.said and node.said.metrics or {}
+  -- Older nodes report only the age of their oldest pending write.
+  local behind_ms <const> = metrics.mycorrizal_store_overdue_ms or metrics.mycorrizal_store_behind_ms or 0
   if behind_ms < BEHIND_MAX_MS then return end
   report("warning", ("the node's uploads to the object store are %s behind"):format(text.show_duration(behind_ms)),
     "check that the node can reach the store: pulse events --all --kind store")

@@ -15,6 +15,25 @@ function M.cluster.policy_rolled_back(report, facts)
   end
 end
 
+function M.node.policy_differs(report, node)
+  for _, policy in ipairs(node.said and node.said.inactive_policies or {}) do
+    report("warning", ("the node's configuration sets the %s policy to %s, but another version is active")
+      :format(policy.kind, policy.name),
+      ("see `pulse policy history %s`. Either change the configuration and restart the node, or apply the configured "
+        .. "policy with `pulse policy apply`"):format(policy.kind))
+  end
+end
+
+function M.cluster.topics_not_applied(report, facts)
+  for _, node in ipairs(facts.nodes) do
+    local pending <const> = node.said and node.said.topics_policy and node.said.topics_policy.pending
+    if pending then
+      return report("warning", "the streams do not match the topics policy: " .. pending,
+        "correct the policy if necessary, and apply it again with `pulse policy apply FILE`")
+    end
+  end
+end
+
 function M.node.placement_blocked(report, node)
   local count <const> = node.said and node.said.metrics.mycorrizal_placement_blocked_shards or 0
   if count == 0 then return end

@@ -239,6 +239,8 @@
         "bytes committed in this node's primary shards that are not backed up yet")                \
     X(STORE_BEHIND_MS, "mycorrizal_store_behind_ms", GAUGE,                                        \
         "age of the oldest committed write that is not backed up yet")                             \
+    X(STORE_OVERDUE_MS, "mycorrizal_store_overdue_ms", GAUGE,                                      \
+        "how long an upload has been overdue, by the schedule of the persistence policy")          \
     X(STORE_ORPHANS, "mycorrizal_store_orphans_total", COUNTER,                                    \
         "unused objects deleted from the object store because no backup manifest referred to "     \
         "them")                                                                                    \

@@ -18,12 +18,22 @@ static bool same_name(const char *a, const char *b, size_t b_size)
     return a[b_size] == '\0';
 }
 
+static bool is_alias(const char *aliases, const char *name, size_t size)
+{
+    for (const char *at = aliases; *at; at += strspn(at, ",")) {
+        size_t length = strcspn(at, ",");
+        if (length == size && memcmp(at, name, size) == 0) return true;
+        at += length;
+    }
+    return false;
+}
+
 const struct myco_option *myco__option_find(
     const struct myco_option *options, const char *name, size_t size)
 {
     for (; options->name != NULL; options++) {
         if (same_name(options->name, name, size)) return options;
-        if (options->alias != NULL && same_name(options->alias, name, size)) return options;
+        if (options->alias != NULL && is_alias(options->alias, name, size)) return options;
     }
     return NULL;
 }

@@ -48,7 +48,7 @@ struct myco_option {
     /* The default value, as one would write it, of an option whose field stays 0 when it is not set,
      * because the program applies the default itself. */
     const char *implied;
-    const char *alias; /* Another name that is accepted, or NULL. */
+    const char *alias; /* Other names that are accepted, separated by commas; or NULL. */
 };
 #define MYCO_OPTION_AT(type, field) offsetof(type, field), sizeof(((type *)0)->field)
 

@@ -6,6 +6,9 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/buf.h"
+#include "base/err.h"
+
 bool myco_bundled_path(const char *name, char path[MYCO_INSTALLED_PATH_MAX])
 {
     /* Looks only in the installation that has the Lua layer. In an installation without bundled
@@ -37,4 +40,24 @@ void myco_zone_path(const char *zone, char path[MYCO_INSTALLED_PATH_MAX])
     snprintf(path, MYCO_INSTALLED_PATH_MAX, "%szoneinfo/%s", system, zone);
     if (access(path, F_OK) != 0 && myco_bundled_path(path + strlen(system), bundled))
         memcpy(path, bundled, strlen(bundled) + 1);
+}
+
+struct myco_zone *myco_zone_read(const char *name, struct myco_err *err)
+{
+    char path[MYCO_INSTALLED_PATH_MAX];
+    myco_zone_path(name, path);
+    FILE *file = fopen(path, "rbe");
+    struct myco_buf bytes = {0};
+    struct myco_zone *zone = NULL;
+    if (!file) {
+        myco_err(err, MYCO_ENOTFOUND, "the time zone file %s does not exist", path);
+        return NULL;
+    }
+    if (myco_buf_reserve(&bytes, MYCO_ZONE_SIZE_MAX + 1)) {
+        bytes.size = fread(bytes.data, 1, MYCO_ZONE_SIZE_MAX + 1, file);
+        zone = myco_zone_parse(myco_buf_as_slice(&bytes), err);
+    }
+    fclose(file);
+    myco_buf_free(&bytes);
+    return zone;
 }

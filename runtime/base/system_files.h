@@ -5,6 +5,7 @@
 #define MYCO_BASE_SYSTEM_FILES_H
 
 #include "base/installed_path.h"
+#include "base/time_zone.h"
 
 /* Returns the file of CA certificates to use when OpenSSL was built for another distribution.
  * Returns NULL if OpenSSL's default file exists, if SSL_CERT_FILE is set, or if no file was found.
@@ -13,6 +14,9 @@ const char *myco_fallback_ca_file(char buffer[MYCO_INSTALLED_PATH_MAX]);
 
 /* Writes the path of a time zone's file. For an unknown zone, this is the system's path. */
 void myco_zone_path(const char *zone, char path[MYCO_INSTALLED_PATH_MAX]);
+
+/* Gives the time zone with this name, or returns NULL with the reason. */
+struct myco_zone *myco_zone_read(const char *name, struct myco_err *err);
 
 /* Writes the path of a file or directory that only the archive has. Returns false without one. */
 bool myco_bundled_path(const char *name, char path[MYCO_INSTALLED_PATH_MAX]);

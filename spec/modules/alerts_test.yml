@@ -95,7 +95,7 @@ tests:
       - { series: mycorrizal_leader_known, values: 0x70 }
       - { series: 'mycorrizal_septum_hyphae_without_primary{septum="s"}', values: 1x70 }
       - { series: 'mycorrizal_septum_hyphae_under_replicated{septum="s"}', values: 1x70 }
-      - { series: mycorrizal_store_behind_seconds, values: 301x70 }
+      - { series: mycorrizal_store_overdue_seconds, values: 301x70 }
       - { series: mycorrizal_slow, values: 1x70 }
       - { series: mycorrizal_lease_lost_total, values: 0+1x70 }
       - { series: mycorrizal_certificate_expires_seconds, values: 86400x70 }

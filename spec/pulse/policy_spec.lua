@@ -180,7 +180,7 @@ return {
     assert.is_true(plans.orders.next < plans.orders.runs[2])
     assert.matches("orders%s+1000", pulse("policy", "try", "persistence/every-second").out)
     local ran = pulse("policy", "try", "persistence/scheduled", "cron=0 4 * * * No/Where")
-    assert.matches("cannot load the time zone", ran.err)
+    assert.matches("unknown time zone 'No/Where'", ran.err)
   end)
 
   it("refuses a wrong policy with the reason", function()

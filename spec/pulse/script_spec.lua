@@ -62,7 +62,7 @@ describe("pulse", function()
     assert.equal('{"1":"b","[1]":"a"}\n', helper.pulse(node, { "--json", "-e", '{ [1] = "a", ["1"] = "b" }' }).out)
   end)
 
-  it("says that a sharding policy that fails for a resharding is rolled back", function()
+  it("keeps a sharding policy that rejects a resharding", function()
     local path = helper.write(folder .. "/pins.lua", [[return {
       kind = "sharding", doc = "Pins one tenant.",
       shard = function() return { strategy = "hash", pins = { ["acme:"] = 4 } } end,
@@ -71,9 +71,9 @@ describe("pulse", function()
     assert.equal(0, helper.pulse(node, { "septum", "create", "pinned", "--hyphae", "8" }).status)
     assert.equal(0, helper.pulse(node, { "policy", "apply", path }).status)
     local ran = helper.pulse(node, { "septum", "reshard", "pinned", "--hyphae", "4" })
-    helper.wait_until("the rollback", 10, function()
-      return helper.pulse(node, { "septum", "create", "unpinned", "--hyphae", "2" }).status == 0
-    end)
-    assert.matches("the sharding policy failed, so the cluster rolls it back", ran.err)
+    assert.matches("the sharding policy rejects the septum", ran.err)
+    assert.equal(0, helper.pulse(node, { "septum", "create", "second", "--hyphae", "8" }).status)
+    assert.matches("rejects the septum", helper.pulse(node, { "septum", "create", "third", "--hyphae", "2" }).err)
+    assert.no.matches("failed", helper.pulse(node, { "policy", "history", "sharding" }).out)
   end)
 end)

@@ -3,6 +3,7 @@
 -- stays: who asks does so again and again, tell = function(part) sends a part before the reply,
 -- on_feed = function(callback) gets the bytes that the client sends for this request}
 
+local configured <const> = require "mycorrizal.policy.configured"
 local files <const> = require "mycorrizal.io.directory"
 local intake <const> = require "mycorrizal.byte_reader"
 local listing <const> = require "mycorrizal.shard_listing"
@@ -91,6 +92,8 @@ function M.checkup(context)
   reply.store = context.node:inspect("store")
   reply.security = context.node:inspect("security")
   reply.discovery = context.node:inspect("discovery")
+  reply.inactive_policies = configured.differences(context.node)
+  reply.topics_policy = context.node:inspect("topics_policy")
   reply.access_unsaid = context.node.access:is_unsaid()
   return reply
 end

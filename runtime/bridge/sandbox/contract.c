@@ -14,6 +14,7 @@
 #include <lauxlib.h>
 
 #include "consensus/state/state.h"
+#include "sandbox/lint_result.h"
 #include "sandbox/msgpack.h"
 #include "sandbox/sandbox.h"
 #include "sandbox/text.h"
@@ -330,6 +331,8 @@ static void run_example(lua_State *L, int kind, int policy, int number, struct m
         luaL_error(L,
             "example %d: the policy is not deterministic: two evaluations gave different results",
             number);
+    push_copy(L, myco_bytes(scratch->data + starts[0], starts[1] - starts[0]));
+    myco__result_lint(L, kind);
     lua_getfield(L, example, "expect");
     if (!expectation_holds(L, scratch, starts[0], starts[1]))
         luaL_error(

@@ -10,6 +10,7 @@
 #include "env/cpu_clock.h"
 #include "sandbox/background.h"
 #include "sandbox/contract.h"
+#include "sandbox/lint_result.h"
 #include "sandbox/msgpack.h"
 #include "sandbox/sandbox.h"
 #include "sandbox/source.h"
@@ -62,12 +63,14 @@ struct use {
     uint64_t (*cpu_ns)(void);
     struct myco__policy_cost *cost; /* NULL: nobody wants to know */
     struct myco_policy_traits *traits;
+    bool is_active; /* The cluster has accepted the policy, so its results are not linted. */
 };
 
 static int run(lua_CFunction work, struct use *use, struct myco_err *err)
 {
     struct myco__sandbox sandbox;
     int status = myco__sandbox_open(&sandbox, use->cpu_ns, err);
+    sandbox.lints = !use->is_active;
     if (status == 0) status = myco__sandbox_run(&sandbox, work, use, MYCO_EPOLICY, err);
     if (use->cost)
         *use->cost = (struct myco__policy_cost){sandbox.granted - sandbox.budget, sandbox.most};
@@ -104,6 +107,7 @@ static int work_ask(lua_State *L)
     myco__contract_ask(L, use->kind, policy);
     if (!myco__msgpack_pack_few(L, -1, use->out, MYCO_SANDBOX_VALUES_MAX, &why))
         return luaL_error(L, "cannot encode the result: %s", why);
+    myco__result_lint(L, use->kind);
     return 0;
 }
 
@@ -234,7 +238,12 @@ static int policies_set(
         put_in_force(policies, kind, initial->name, myco_buf_as_slice(&initial->source));
         return 0;
     }
-    int status = policies_check(kind, name, source, err, data);
+    struct use use = {.kind = kind,
+        .name = name,
+        .source = source,
+        .cpu_ns = policies->cpu_ns,
+        .is_active = true};
+    int status = check(&use, err);
     if (status == 0) put_in_force(policies, kind, name, source);
     return status;
 }
@@ -254,7 +263,8 @@ static int policies_ask(
                    .source = myco_buf_as_slice(&policy->source),
                    .world = world,
                    .out = answer,
-                   .cpu_ns = policies->cpu_ns},
+                   .cpu_ns = policies->cpu_ns,
+                   .is_active = true},
         err);
 }
 

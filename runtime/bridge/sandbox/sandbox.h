@@ -27,6 +27,7 @@ struct myco__sandbox {
     long budget, granted;         /* instructions: left, and at the start */
     size_t used, most, allocated; /* bytes: now, at most, in all */
     bool strings_limited;         /* what the sandbox itself brings in may be longer */
+    bool lints;                   /* Results must also pass sandbox/lint_result.h. */
     unsigned refusals;            /* each made Lua collect all garbage, which takes a while */
     const char *exceeded;         /* which limit an allocation hit, or NULL */
     uint64_t (*cpu_ns)(void);     /* NULL: only instructions count, as the simulator wants it */

@@ -371,10 +371,11 @@ static void check_topic(lua_State *L, int number)
         luaL_error(L, "invalid policy result: stream %d is a %s, not a table", number,
             luaL_typename(L, -1));
     const char *name = text_field(L, "name", false), *subjects = text_field(L, "subjects", true);
-    lua_pushfstring(L, "kind=durable stream=yes %s", text_field(L, "options", true));
+    const char *spec = text_field(L, "options", true);
     if (!myco__state_name_ok(name))
         luaL_error(L, "stream %d: the name must be 1 to 63 printable characters", number);
-    if (myco_septum_options_parse(&options, lua_tostring(L, -1), &err))
+    if (myco_septum_options_read(&options, MYCO_STREAM_DEFAULTS, spec, &err) ||
+        myco_septum_options_check(&options, &err))
         luaL_error(L, "stream '%s': %s", name, err.message);
     if (strlen(subjects) > MYCO_SUBJECTS_MAX)
         luaL_error(L, "stream '%s': the list of subjects is longer than %d bytes", name,
@@ -382,10 +383,7 @@ static void check_topic(lua_State *L, int number)
     for (const char *at = subjects; myco_subjects_next(&at, &pattern);)
         if (myco_subject_check(pattern, true, &err))
             luaL_error(L, "stream '%s': %s", name, err.message);
-    lua_pop(L, 1);
 }
-
-#define TOPICS_MAX 256
 
 static void check_topics(lua_State *L, int world, int answer)
 {
@@ -395,8 +393,8 @@ static void check_topics(lua_State *L, int world, int answer)
             luaL_typename(L, answer));
     lua_getfield(L, answer, "streams");
     size_t count = list_size(L, "streams");
-    if (count > TOPICS_MAX)
-        luaL_error(L, "the policy's result has more than %d streams", TOPICS_MAX);
+    if (count > MYCO_TOPICS_MAX)
+        luaL_error(L, "the policy's result has more than %d streams", MYCO_TOPICS_MAX);
     for (size_t i = 1; i <= count; i++) {
         lua_geti(L, -1, (lua_Integer)i);
         check_topic(L, (int)i);

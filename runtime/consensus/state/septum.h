@@ -85,22 +85,25 @@ struct myco_septum_options {
         "the existing data was stored for the septum's current durability level",                  \
         "Durability level that a write must reach before it is acknowledged. 'auto' means 'disk' " \
         "for a durable septum and 'memory' for a cache")                                           \
-    X(0, hyphae, U64, "64", 1, MYCO_HYPHAE_MAX, NULL, "shards",                                    \
-        "existing keys would map to different shards", "Number of shards (also named 'shards')")   \
+    X(0, hyphae, U64, "64", 1, MYCO_HYPHAE_MAX, NULL, "shards,partitions",                         \
+        "existing keys would map to different shards",                                             \
+        "Number of shards (also named 'shards' or 'partitions')")                                  \
     X(0, replicas, U64, "1", 0, MYCO_COPIES_MAX - 1, NULL, NULL, NULL,                             \
         "Number of replicas in addition to the primary")                                           \
     X(0, min_in_sync, U64, "1", 1, MYCO_COPIES_MAX, NULL, NULL, NULL,                              \
         "Minimum number of in-sync copies, including the primary; with fewer, writes are "         \
         "rejected")                                                                                \
-    X(0, ttl, DURATION, "0", 0, 0, NULL, NULL, NULL,                                               \
-        "Default TTL of entries; 0 means no expiry. A change applies only to later writes")        \
+    X(0, ttl, DURATION, "0", 0, 0, NULL, "retain", NULL,                                           \
+        "Default TTL of entries (also named 'retain'); 0 means no expiry. A change applies only "  \
+        "to later writes")                                                                         \
     X(1, idle, DURATION, "0", 0, MYCO_IDLE_MS_MAX, NULL, NULL, NULL,                               \
         "Time after which an entry expires if it is neither read nor written, with a resolution "  \
         "of one second; 0 means never")                                                            \
     X(2, size, SIZE, "0", 0, 0, NULL, NULL, NULL,                                                  \
         "Maximum total size of all entries in bytes, divided among the shards; 0 means no limit")  \
-    X(3, entries, U64, "0", 0, 0, NULL, NULL, NULL,                                                \
-        "Maximum total number of entries, divided among the shards; 0 means no limit")             \
+    X(3, entries, U64, "0", 0, 0, NULL, "messages", NULL,                                          \
+        "Maximum total number of entries (also named 'messages'), divided among the shards; 0 "    \
+        "means no limit")                                                                          \
     X(4, value_size, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,                          \
         "Maximum size of a value; 0 uses the node option value_size_max")                          \
     X(5, eviction, CHOICE, "auto", 0, 0, "auto,lfu,lru,none", NULL, NULL,                          \
@@ -172,6 +175,8 @@ struct myco_septum_options {
     X(45, types, CHOICE, "no", 0, 0, "no,yes", NULL,                                               \
         "existing values are stored in the format of the current 'types' setting",                 \
         "Allows values to be hashes, lists, sets and sorted sets")
+
+#define MYCO_STREAM_DEFAULTS "kind=durable stream=yes shards=1 size=1GiB"
 
 /* "kind=durable ttl=30d replicas=1 hyphae=64 level=disk min_in_sync=1", spaces or commas between.
  */

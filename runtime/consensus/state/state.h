@@ -429,6 +429,8 @@ void myco_command_septum_swap(struct myco_buf *out, const char *first, const cha
 void myco_command_subjects(struct myco_buf *out, const char *stream, const char *subjects);
 /* One pattern after the other of such a text, which *at goes through; false: no more. */
 bool myco_subjects_next(const char **at, struct myco_slice *pattern);
+/* Whether a subject can match a pattern of each list. */
+bool myco_subjects_overlap(const char *first, const char *second);
 /* Checks that `stream` may store these subjects. `stream` is NULL for a new stream. */
 int myco_state_check_subjects(const struct myco_state *state,
     const struct myco_septum_record *stream, const char *subjects, struct myco_err *err);

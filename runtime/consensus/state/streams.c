@@ -17,6 +17,22 @@ bool myco_subjects_next(const char **at, struct myco_slice *pattern)
     return pattern->size > 0;
 }
 
+static bool overlaps(const char *list, struct myco_slice wanted)
+{
+    struct myco_slice pattern;
+    while (myco_subjects_next(&list, &pattern))
+        if (myco_subject_overlap(pattern, wanted)) return true;
+    return false;
+}
+
+bool myco_subjects_overlap(const char *first, const char *second)
+{
+    struct myco_slice pattern;
+    while (myco_subjects_next(&first, &pattern))
+        if (overlaps(second, pattern)) return true;
+    return false;
+}
+
 void myco_command_subjects(struct myco_buf *out, const char *stream, const char *subjects)
 {
     myco_buf_str(out, stream);
@@ -29,10 +45,7 @@ static const struct myco_septum_record *find_taken(const struct myco_state *stat
 {
     for (uint32_t i = 0; i < state->septum_count; i++) {
         const struct myco_septum_record *other = state->septa[i];
-        const char *at = other->subjects;
-        struct myco_slice pattern;
-        while (other != stream && at && myco_subjects_next(&at, &pattern))
-            if (myco_subject_overlap(pattern, wanted)) return other;
+        if (other != stream && other->subjects && overlaps(other->subjects, wanted)) return other;
     }
     return NULL;
 }

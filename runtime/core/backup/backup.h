@@ -100,7 +100,10 @@ struct persist_plan {
     uint64_t retain_ms;        /* How far back the septum can be restored. */
     struct myco_thinning steps[PERSIST_STEPS_MAX];
     uint32_t step_count;
-    bool is_fallback;           /* The policy failed, so these are the built-in values. */
+    bool is_fallback;   /* These are the built-in values, which must not shorten the retention. */
+    bool keeps_history; /* The policy failed, and the values that replace it must delete nothing. */
+    uint64_t oldest_ms, backlog_bytes, backlog_writes; /* Not uploaded yet: see upload_lag.c. */
+    uint64_t full_since_ms;     /* When that backlog reached `bytes` or `writes`. 0: it has not. */
     bool is_hurried;            /* Due at once, whatever the schedule says. */
     uint32_t snapshot_segments; /* so many sections of a hypha, then a whole one */
 };

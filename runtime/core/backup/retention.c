@@ -15,7 +15,7 @@ static uint64_t clamp(uint64_t value, uint64_t low, uint64_t high)
 static uint64_t retention_of(const struct core_persist *persist, const struct persist_plan *plan)
 {
     uint64_t before_ms = myco_chain_retention(persist->chain, plan->septum);
-    if (plan->is_fallback && before_ms > plan->retain_ms) return before_ms;
+    if ((plan->is_fallback || plan->keeps_history) && before_ms > plan->retain_ms) return before_ms;
     if (plan->step_count && !myco_chain_is_incremental(persist->chain))
         return clamp(plan->retain_ms, 0, FORMAT_1_RETAIN_MS);
     return plan->retain_ms;
@@ -28,6 +28,7 @@ static uint64_t interval_at(const struct core_persist *persist, uint64_t age_ms)
     for (uint32_t i = 0; i < persist->plan_count; i++) {
         const struct persist_plan *plan = &persist->plans[i];
         uint64_t every_ms = 0;
+        if (plan->keeps_history) return age_ms ? UINT64_MAX : 0; /* one step, without thinning */
         for (uint32_t s = 0; s < plan->step_count && plan->steps[s].after_ms <= age_ms; s++)
             every_ms = plan->steps[s].every_ms;
         if (age_ms < plan->retain_ms && every_ms < shortest_ms) shortest_ms = every_ms;

@@ -78,12 +78,50 @@ bool core_persist_owes(struct myco_core *core)
     return false;
 }
 
+/* How long ago the plan's schedule first required an upload of its oldest pending write. */
+static uint64_t overdue_ms(struct core_persist *persist, struct persist_plan *plan, uint64_t now)
+{
+    struct myco_env *env = persist->core->env;
+    bool is_full = (plan->bytes && plan->backlog_bytes >= plan->bytes) ||
+                   (plan->writes && plan->backlog_writes >= plan->writes);
+    if (!is_full) plan->full_since_ms = 0;
+    if (is_full && !plan->full_since_ms) plan->full_since_ms = now;
+    if (plan->oldest_ms > now) return 0;
+    uint64_t age_ms = now - plan->oldest_ms,
+             delay_ms = plan->every_ms ? plan->every_ms : UINT64_MAX;
+    if (plan->object) return age_ms;
+    if (plan->has_cron) {
+        uint64_t written_ms = env->ops->wall_ms(env) - age_ms;
+        uint64_t due_ms = myco_cron_next(&plan->cron, plan->zone, written_ms);
+        if (due_ms && due_ms - written_ms < delay_ms) delay_ms = due_ms - written_ms;
+    }
+    if (is_full) {
+        uint64_t full_ms = now - plan->full_since_ms;
+        uint64_t filling_ms = age_ms > full_ms ? age_ms - full_ms : 0;
+        if (filling_ms < delay_ms) delay_ms = filling_ms;
+    }
+    return age_ms > delay_ms ? age_ms - delay_ms : 0;
+}
+
+static void add_backlog(struct core_persist *persist, const struct core_hypha *copy, uint64_t held)
+{
+    struct persist_plan *plan = persist_plan_of(persist, copy->septum);
+    if (!plan) return;
+    plan->backlog_bytes += copy->behind_bytes;
+    plan->backlog_writes += myco_hypha_committed(copy->hypha) - held;
+    if (copy->behind_since_ms < plan->oldest_ms) plan->oldest_ms = copy->behind_since_ms;
+}
+
 void persist_measure(struct core_persist *persist)
 {
     struct myco_core *core = persist->core;
     uint64_t now = myco_now_ms(core->env), bytes = 0, oldest = now + 1;
     if (now < persist->measure_at_ms) return;
     persist->measure_at_ms = now + MEASURE_MS;
+    for (uint32_t i = 0; i < persist->plan_count; i++) {
+        persist->plans[i].oldest_ms = UINT64_MAX;
+        persist->plans[i].backlog_bytes = persist->plans[i].backlog_writes = 0;
+    }
     CORE_EACH_ACTIVE (copy, core) {
         uint64_t held = core_persist_offset(core, copy->septum, copy->index);
         const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
@@ -92,8 +130,16 @@ void persist_measure(struct core_persist *persist)
             copy->behind_bytes = copy->behind_since_ms = 0;
         if (!durable || !myco_hypha_serving(copy->hypha)) continue;
         bytes += copy->behind_bytes;
-        if (copy->behind_since_ms && copy->behind_since_ms < oldest) oldest = copy->behind_since_ms;
+        if (!copy->behind_since_ms) continue;
+        if (copy->behind_since_ms < oldest) oldest = copy->behind_since_ms;
+        add_backlog(persist, copy, held);
     }
+    uint64_t most_overdue_ms = 0;
+    for (uint32_t i = 0; i < persist->plan_count; i++) {
+        uint64_t late_ms = overdue_ms(persist, &persist->plans[i], now);
+        if (late_ms > most_overdue_ms) most_overdue_ms = late_ms;
+    }
+    MYCO_METRIC_SET(core->env->metrics, STORE_OVERDUE_MS, most_overdue_ms);
     MYCO_METRIC_SET(core->env->metrics, STORE_BEHIND_BYTES, bytes);
     MYCO_METRIC_SET(core->env->metrics, STORE_BEHIND_MS, now + 1 - oldest);
     persist_report_metrics(persist);

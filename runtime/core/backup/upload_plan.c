@@ -1,5 +1,4 @@
 /* The policy's plans: when a septum is due for the object store. */
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -8,7 +7,6 @@
 #include "consensus/state/policy_docs.h"
 #include "core/backup/maintenance.h"
 #include "core/member/idle_sleep.h"
-#include "core/schedule/timed.h"
 #include "core/shards/active.h"
 
 #define EVERY_MS          5000
@@ -17,26 +15,6 @@
 #define RETAIN_MS         (7 * 24 * HOUR_MS)
 
 /* ── time zones ── read once for each plan; a node without the file goes by UTC, and says so */
-
-struct myco_zone *core_zone_read(const char *name, struct myco_err *err)
-{
-    char path[MYCO_INSTALLED_PATH_MAX];
-    myco_zone_path(name, path);
-    FILE *file = fopen(path, "rbe");
-    struct myco_buf bytes = {0};
-    struct myco_zone *zone = NULL;
-    if (!file) {
-        myco_err(err, MYCO_ENOTFOUND, "the time zone file %s does not exist", path);
-        return NULL;
-    }
-    if (myco_buf_reserve(&bytes, MYCO_ZONE_SIZE_MAX + 1)) {
-        bytes.size = fread(bytes.data, 1, MYCO_ZONE_SIZE_MAX + 1, file);
-        zone = myco_zone_parse(myco_buf_as_slice(&bytes), err);
-    }
-    fclose(file);
-    myco_buf_free(&bytes);
-    return zone;
-}
 
 static void plan_cron(struct core_persist *persist, struct persist_plan *plan,
     const msgpack_object *line, const char *septum)
@@ -47,7 +25,7 @@ static void plan_cron(struct core_persist *persist, struct persist_plan *plan,
     memcpy(text, line->via.str.ptr, line->via.str.size);
     int rc = myco_cron_parse(&plan->cron, text, &err);
     if (rc == 0) plan->has_cron = true;
-    if (rc == 0 && plan->cron.zone[0]) plan->zone = core_zone_read(plan->cron.zone, &err);
+    if (rc == 0 && plan->cron.zone[0]) plan->zone = myco_zone_read(plan->cron.zone, &err);
     if (err.message[0])
         MYCO_WARN(persist->core->env->log, "policy",
             plan->has_cron ? "cannot read the time zone of the backup schedule; using UTC"
@@ -73,7 +51,10 @@ static void read_answer(struct core_persist *persist, struct persist_plan *plan,
     const msgpack_object *answer, const char *septum)
 {
     uint64_t number;
+    const struct myco_policy_version *newest =
+        myco_state_policy_newest(persist->core->state, MYCO_POLICY_PERSISTENCE);
     plan->is_fallback = false;
+    plan->keeps_history = newest && newest->failed;
     read_thinning(plan, myco_doc_get(answer, "thin"));
     plan_cron(persist, plan, myco_doc_get(answer, "cron"), septum);
     if (myco_doc_u64(myco_doc_get(answer, "bytes"), &number)) plan->bytes = number;
@@ -102,6 +83,7 @@ static void ask_policy(struct core_persist *persist, const struct myco_septum_re
         .steps = {{HOUR_MS, HOUR_MS / 6}, {6 * HOUR_MS, HOUR_MS}, {48 * HOUR_MS, 6 * HOUR_MS}},
         .step_count = 3,
         .is_fallback = true,
+        .keeps_history = policy->ask != NULL,
         .snapshot_segments = SNAPSHOT_SEGMENTS};
     if (!policy->ask) return;
     myco_pack_init(&pack, &world);

@@ -6,9 +6,11 @@
  * it is. */
 #include <string.h>
 
+#include "base/err.h"
 #include "base/parse_units.h"
 #include "consensus/state/policy_docs.h"
 #include "core/bus/messages.h"
+#include "core/bus/topics.h"
 #include "core/election/election.h"
 #include "core/stream/stream.h"
 
@@ -27,7 +29,7 @@ struct core_topics {
 
 static void go_on(struct core_topics *topics);
 
-static void topics_free(struct core_topics *topics)
+static void items_free(struct core_topics *topics)
 {
     for (size_t i = 0; i < topics->count; i++) {
         myco_free(topics->items[i].name);
@@ -35,13 +37,18 @@ static void topics_free(struct core_topics *topics)
         myco_free(topics->items[i].subjects);
     }
     myco_free(topics->items);
+}
+
+static void topics_free(struct core_topics *topics)
+{
+    items_free(topics);
     topics->core->messages->topics = NULL;
     myco_free(topics);
 }
 
 /* ── the question ── */
 
-static void write_world(const struct myco_state *state, struct myco_buf *world)
+void core_topics_world(const struct myco_state *state, struct myco_buf *world)
 {
     msgpack_packer pack;
     size_t count = 0;
@@ -86,21 +93,14 @@ static void read_answer(const struct myco_buf *answer, struct core_topics *topic
     msgpack_unpacked_destroy(&doc);
 }
 
-static int ask(struct core_topics *topics)
+static int ask(struct core_topics *topics, struct myco_err *err)
 {
     struct myco_core *core = topics->core;
     const struct myco_policy_port *policy = &core->options.policy;
     struct myco_buf world = {0}, answer = {0};
-    struct myco_err err = {0};
-    write_world(core->state, &world);
-    int rc =
-        policy->ask(MYCO_POLICY_TOPICS, myco_buf_as_slice(&world), &answer, &err, policy->data);
+    core_topics_world(core->state, &world);
+    int rc = policy->ask(MYCO_POLICY_TOPICS, myco_buf_as_slice(&world), &answer, err, policy->data);
     if (rc == 0) read_answer(&answer, topics);
-    if (rc) {
-        MYCO_METRIC_ADD(core->env->metrics, POLICY_REFUSED, 1);
-        MYCO_WARN(core->env->log, "policy", "the topics policy failed; streams are unchanged",
-            "kind=topics reason=\"%s\"", err.message);
-    }
     myco_buf_free(&world);
     myco_buf_free(&answer);
     return rc;
@@ -171,6 +171,93 @@ static void go_on(struct core_topics *topics)
         made(&there, topics);
 }
 
+/* ── Comparing a result with the streams ── */
+
+static bool is_declared(const struct core_topics *topics, const char *name)
+{
+    for (size_t i = 0; i < topics->count; i++)
+        if (strcmp(topics->items[i].name, name) == 0) return true;
+    return false;
+}
+
+static int check_options(const struct myco_core *core, const struct topic *topic,
+    const struct myco_septum_record *septum, struct myco_err *err)
+{
+    struct myco_septum_options options;
+    int rc;
+    if (septum && !septum->options.stream)
+        return myco_err(err, MYCO_EEXISTS, "a key-value septum has this name: choose another");
+    if (septum) {
+        options = septum->options;
+        rc = myco_septum_options_alter(&options, topic->options, err);
+    } else {
+        rc = myco_septum_options_read(&options, MYCO_STREAM_DEFAULTS, topic->options, err);
+    }
+    if (rc || core->options.store || !(options.object || options.memory_max)) return rc;
+    return myco_err(
+        err, MYCO_EINVAL, "its options require an object store: start the nodes with --store");
+}
+
+/* Fails with the reason if the cluster cannot give the stream its declared options and subjects. */
+static int check_topic(
+    const struct core_topics *topics, const struct topic *topic, struct myco_err *err)
+{
+    const struct myco_state *state = topics->core->state;
+    int rc = check_options(topics->core, topic, myco_state_septum_named(state, topic->name), err);
+    for (uint32_t i = 0; rc == 0 && i < state->septum_count; i++) {
+        const struct myco_septum_record *other = state->septa[i];
+        if (other->subjects && myco_subjects_overlap(topic->subjects, other->subjects) &&
+            !is_declared(topics, other->name))
+            rc = myco_err(err, MYCO_EEXISTS, "the stream %s already stores some of its subjects",
+                other->name);
+    }
+    return rc ? myco_err_wrap(err, "stream %s", topic->name) : 0;
+}
+
+int core_topics_check(struct myco_core *core, const struct myco_buf *answer, struct myco_err *err)
+{
+    struct core_topics topics = {.core = core};
+    int rc = 0;
+    read_answer(answer, &topics);
+    for (size_t i = 0; rc == 0 && i < topics.count; i++)
+        rc = check_topic(&topics, &topics.items[i], err);
+    items_free(&topics);
+    return rc;
+}
+
+static int compare_topic(
+    const struct core_topics *topics, const struct topic *topic, struct myco_err *err)
+{
+    const struct myco_septum_record *septum =
+        myco_state_septum_named(topics->core->state, topic->name);
+    if (!septum || !septum->options.stream)
+        myco_err(err, MYCO_ENOTFOUND, "stream %s does not exist", topic->name);
+    else if (differs(septum, topic->options))
+        myco_err(err, MYCO_ECONFLICT, "stream %s has other options than '%s'", topic->name,
+            topic->options);
+    else if (strcmp(septum->subjects ? septum->subjects : "", topic->subjects) != 0)
+        myco_err(err, MYCO_ECONFLICT, "stream %s has other subjects than '%s'", topic->name,
+            topic->subjects);
+    else
+        return 0;
+    check_topic(topics, topic, err); /* A permanent cause replaces the message. */
+    return err->code;
+}
+
+void core_topics_pack(struct myco_core *core, struct msgpack_packer *pack)
+{
+    struct core_topics topics = {.core = core};
+    struct myco_err err = {0};
+    int rc = 0;
+    if (core->options.policy.ask && myco_state_policy(core->state, MYCO_POLICY_TOPICS))
+        rc = ask(&topics, &err);
+    for (size_t i = 0; rc == 0 && i < topics.count; i++)
+        rc = compare_topic(&topics, &topics.items[i], &err);
+    items_free(&topics);
+    msgpack_pack_map(pack, rc ? 1 : 0);
+    if (rc) myco_pack_key_str(pack, "pending", err.message);
+}
+
 /* ── when ── */
 
 void core_topics_changed(struct myco_core *core)
@@ -194,8 +281,12 @@ void core_topics_tick(struct myco_core *core)
     core->messages->topics_at_ms = 0;
     core->messages->topics = myco_alloc(sizeof *core->messages->topics);
     core->messages->topics->core = core;
-    if (ask(core->messages->topics))
-        topics_free(core->messages->topics);
-    else
+    struct myco_err err = {0};
+    if (ask(core->messages->topics, &err) == 0) {
         go_on(core->messages->topics);
+        return;
+    }
+    topics_free(core->messages->topics);
+    core->messages->topics_at_ms = now + AGAIN_MS;
+    MYCO_METRIC_ADD(core->env->metrics, POLICY_REFUSED, 1);
 }

@@ -17,7 +17,6 @@
 
 #define FEATURE_MS      50 /* between attempts */
 #define DIFFERENCES_MAX 256
-#define STREAM_DEFAULTS "kind=durable stream=yes shards=1 size=1GiB"
 
 struct search {
     struct myco_core *core;
@@ -174,13 +173,10 @@ int core_sharding_ask(struct myco_core *core, const char *name,
     myco_pack_key_str(&pack, "kind", options->kind == MYCO_SEPTUM_DURABLE ? "durable" : "cache");
     myco_pack_key_u64(&pack, "hyphae", options->hyphae);
     int rc = myco_core_ask_policy(core, "sharding", myco_buf_as_slice(&world), &result, err);
-    const char *outcome = rc == MYCO_EPOLICY
-                              ? "the sharding policy failed, so the cluster rolls it back"
-                              : "the sharding policy failed";
     if (!rc) rc = myco_sharding_compile(myco_buf_as_slice(&result), options->hyphae, table, err);
     myco_buf_free(&world);
     myco_buf_free(&result);
-    return rc ? myco_err_wrap(err, "%s", outcome) : 0;
+    return rc ? myco_err_wrap(err, "the sharding policy rejects the septum") : 0;
 }
 
 /* Returns false if the policy failed, which ends the search. */
@@ -264,7 +260,7 @@ void core_septum_open(struct myco_core *core, const char *name, const char *spec
         search->spec = myco_strdup(spec);
         search->subjects = subjects ? myco_strdup(subjects) : NULL;
         result.status = myco_septum_options_read(
-            &search->options, subjects ? STREAM_DEFAULTS : NULL, spec, &err);
+            &search->options, subjects ? MYCO_STREAM_DEFAULTS : NULL, spec, &err);
         if (!result.status && subjects && !search->options.stream)
             result.status =
                 myco_err(&err, MYCO_EINVAL, "a stream cannot have the option stream=no");

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "core/backup/maintenance.h"
+#include "core/bus/topics.h"
 #include "core/client/operation_latency.h"
 #include "core/election/access.h"
 #include "core/election/election.h"
@@ -511,7 +512,7 @@ int myco_core_inspect(struct myco_core *core, const char *topic, struct myco_buf
         {"health", inspect_health}, {"backup", core_persist_inspect}, {"store", core_store_pack},
         {"comparison", core_compare_pack}, {"timing", core_timing_pack},
         {"operation_latency", core_operation_latency_pack},
-        {"consumer_lag", core_consumer_lag_pack}};
+        {"consumer_lag", core_consumer_lag_pack}, {"topics_policy", core_topics_pack}};
     static const struct {
         const char *prefix;
         int (*pack)(struct myco_core *core, const char *name, msgpack_packer *pack);

@@ -1,11 +1,13 @@
-/* Policies that fail when they are asked for real. Their examples held, or they would not have been
- * agreed on; but one that raises, overruns a limit or answers nonsense in this cluster is of no use
- * to it. So whoever asked it has the cluster go back to the one before: a compare-and-set, since
- * others ask it, too. Until that is applied, what was decided before stays, or the built-in rule
- * holds. Entry processors are left out: they may well raise because of what they are given.
- * A placement policy that fails closed is not rolled back either. Its failure is only reported.
+/* Automatic rollback of a policy that fails when it is evaluated: it raises an error, exceeds a limit
+ * or returns an invalid result. The node that evaluated it asks the cluster for the previous version,
+ * with a compare-and-set because other nodes may do the same. Until then, earlier decisions stay, or
+ * the built-in rule applies.
  *
- *     asked, EPOLICY ──→ failures[kind] ──tick──→ POLICY_BACK ──→ on_policy() of all nodes */
+ *     EPOLICY ──→ failures[kind] ──tick──→ POLICY_BACK ──→ on_policy() of all nodes
+ *
+ * Some kinds stay active instead. An entry processor or a sharding policy fails only the request that
+ * it was evaluated for. An older topics policy could shorten the retention of streams. A placement
+ * policy can ask for it with fail_closed. */
 #include <string.h>
 
 #include "base/err.h"
@@ -19,11 +21,16 @@
 #define ANSWER_MS  300
 #define MANY       32    /* members: from there on not all tell at once */
 #define SPREAD_MAX 400   /* ms */
-#define REPORT_MS  60000 /* Between two events about a policy that fails closed. */
+#define REPORT_MS  60000 /* Between two events about a policy that stays active. */
 
 struct failure {
     uint64_t version; /* 0: none */
     char *reason;     /* owned */
+};
+
+struct active {
+    bool is_stale; /* The active version could not be loaded on this node. */
+    uint64_t report_at_ms;
 };
 
 struct core_policy {
@@ -31,8 +38,7 @@ struct core_policy {
     struct myco_policy_port given; /* by the host */
     struct myco_timer timer;
     struct failure failures[MYCO_POLICY_KIND_COUNT];
-    bool placement_stale; /* The active placement policy could not be loaded on this node. */
-    uint64_t report_at_ms;
+    struct active active[MYCO_POLICY_KIND_COUNT];
 };
 
 static void forget(struct failure *failure)
@@ -41,22 +47,33 @@ static void forget(struct failure *failure)
     *failure = (struct failure){0};
 }
 
-static void report_closed(
-    struct core_policy *policy, const struct myco_policy_version *version, const char *reason)
+static bool stays_active(const struct core_policy *policy, int kind)
+{
+    if (kind == MYCO_POLICY_PLACEMENT) return policy->core->member->placement.fail_closed;
+    return kind == MYCO_POLICY_PROCESSOR || kind == MYCO_POLICY_SHARDING ||
+           kind == MYCO_POLICY_TOPICS;
+}
+
+static void report(struct core_policy *policy, int kind, const struct myco_policy_version *version,
+    const char *reason)
 {
     struct myco_core *core = policy->core;
-    if (myco_now_ms(core->env) < policy->report_at_ms) return;
-    policy->report_at_ms = myco_now_ms(core->env) + REPORT_MS;
-    struct chronicle_note note = chronicle_note(MYCO_EVENT_POLICY_FAILED, "placement");
+    const char *kind_name = myco_policy_kind_name(kind);
+    if (myco_now_ms(core->env) < policy->active[kind].report_at_ms) return;
+    policy->active[kind].report_at_ms = myco_now_ms(core->env) + REPORT_MS;
+    struct chronicle_note note = chronicle_note(MYCO_EVENT_POLICY_FAILED, kind_name);
     chronicle_number(&note, "version", version->version);
     chronicle_number(&note, "failed", version->version);
     chronicle_field(&note, "name", version->name);
     chronicle_field(&note, "node", core->name);
     chronicle_tell(core->look->chronicle, &note,
-        "placement policy: version %llu failed on %s, and is not rolled back because it sets "
-        "fail_closed. The affected shards are not placed or moved until it succeeds or is "
+        "%s policy: version %llu failed on %s, and is not rolled back%s until it succeeds or is "
         "replaced: %s",
-        (unsigned long long)version->version, core->name, reason);
+        kind_name, (unsigned long long)version->version, core->name,
+        kind == MYCO_POLICY_TOPICS
+            ? ". The streams stay unchanged"
+            : " because it sets fail_closed. The affected shards are not placed or moved",
+        reason);
 }
 
 static void failed(struct core_policy *policy, int kind, const char *reason)
@@ -64,9 +81,10 @@ static void failed(struct core_policy *policy, int kind, const char *reason)
     struct myco_core *core = policy->core;
     struct failure *failure = &policy->failures[kind];
     const struct myco_policy_version *version = myco_state_policy(core->state, kind);
-    if (!version || kind == MYCO_POLICY_PROCESSOR || failure->version == version->version) return;
-    if (kind == MYCO_POLICY_PLACEMENT && core->member->placement.fail_closed) {
-        report_closed(policy, version, reason);
+    if (!version || failure->version == version->version) return;
+    if (stays_active(policy, kind)) {
+        bool has_caller = kind == MYCO_POLICY_PROCESSOR || kind == MYCO_POLICY_SHARDING;
+        if (!has_caller) report(policy, kind, version, reason);
         return;
     }
     forget(failure);
@@ -112,12 +130,11 @@ static int set(
     if (kind == MYCO_POLICY_PLACEMENT) {
         struct myco_policy_traits *traits = &policy->core->member->placement;
         *traits = (struct myco_policy_traits){0};
-        policy->report_at_ms = 0;
         if (source.size && policy->given.traits)
             status = policy->given.traits(name, source, traits, err);
     }
     if (status == 0) status = policy->given.set(kind, name, source, err, policy->given.data);
-    if (kind == MYCO_POLICY_PLACEMENT) policy->placement_stale = status != 0;
+    policy->active[kind] = (struct active){.is_stale = status != 0 && source.size > 0};
     if (status == MYCO_EPOLICY) failed(policy, kind, err->message);
     return status;
 }
@@ -129,16 +146,19 @@ static int check(
     return policy->given.check(kind, name, source, err, policy->given.data);
 }
 
-/* The previous policy must not answer in the place of one that fails closed. */
-static int reload_placement(struct core_policy *policy, struct myco_err *err)
+/* The previous version must not answer in the place of one that stays active. */
+static bool must_reload(const struct core_policy *policy, int kind)
 {
-    const struct myco_policy_version *version =
-        myco_state_policy(policy->core->state, MYCO_POLICY_PLACEMENT);
-    if (!policy->placement_stale || !version || !policy->core->member->placement.fail_closed)
-        return 0;
-    int status = policy->given.set(MYCO_POLICY_PLACEMENT, version->name,
+    return policy->active[kind].is_stale && stays_active(policy, kind);
+}
+
+static int reload(struct core_policy *policy, int kind, struct myco_err *err)
+{
+    const struct myco_policy_version *version = myco_state_policy(policy->core->state, kind);
+    if (!version) return 0;
+    int status = policy->given.set(kind, version->name,
         myco_bytes(version->source, version->source_size), err, policy->given.data);
-    policy->placement_stale = status != 0;
+    policy->active[kind].is_stale = status != 0;
     return status;
 }
 
@@ -146,7 +166,7 @@ static int ask(
     int kind, struct myco_slice world, struct myco_buf *answer, struct myco_err *err, void *data)
 {
     struct core_policy *policy = data;
-    int status = kind == MYCO_POLICY_PLACEMENT ? reload_placement(policy, err) : 0;
+    int status = must_reload(policy, kind) ? reload(policy, kind, err) : 0;
     if (status == 0) status = policy->given.ask(kind, world, answer, err, policy->given.data);
     if (status == MYCO_EPOLICY) failed(policy, kind, err->message);
     return status;
@@ -156,8 +176,7 @@ static int ask(
 static int start(int kind, struct myco_slice world, void *data)
 {
     struct core_policy *policy = data;
-    bool must_reload = policy->placement_stale && policy->core->member->placement.fail_closed;
-    if (!policy->given.start || must_reload) return MYCO_ENOTSUP;
+    if (!policy->given.start || must_reload(policy, kind)) return MYCO_ENOTSUP;
     return policy->given.start(kind, world, policy->given.data);
 }
 
@@ -176,8 +195,9 @@ int myco_core_ask_policy(struct myco_core *core, const char *kind, struct myco_s
     if (!policy->ask)
         return myco_err(
             err, MYCO_ENOTSUP, "cannot evaluate the policy: this node runs without Lua");
-    return policy->ask(
-        myco_policy_kind_from_name(myco_str(kind)), world, answer, err, policy->data);
+    int number = myco_policy_kind_from_name(myco_str(kind));
+    if (number < 0) return myco_err(err, MYCO_EINVAL, "unknown policy kind %.40s", kind);
+    return policy->ask(number, world, answer, err, policy->data);
 }
 
 void core_policy_open(struct myco_core *core)

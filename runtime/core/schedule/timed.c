@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "base/hash.h"
+#include "base/system_files.h"
 #include "core/backup/moves.h"
 #include "core/member/member.h"
 #include "core/schedule/schedule.h"
@@ -157,7 +158,7 @@ const struct myco_zone *core_timed_zone(const char *name, struct myco_err *err, 
     uint64_t hash = myco_hash(name, strlen(name));
     struct myco_zone *zone = myco_map_get(&core->later->zones, hash);
     if (zone) return zone;
-    zone = core_zone_read(name, err);
+    zone = myco_zone_read(name, err);
     if (zone) myco_map_put(&core->later->zones, hash, zone);
     return zone;
 }

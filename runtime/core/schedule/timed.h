@@ -46,8 +46,6 @@ void core_timed_gone(struct core_hypha *copy);
 void core_timed_tick(struct myco_core *core);
 void core_timed_close(struct myco_core *core);
 const struct myco_zone *core_timed_zone(const char *name, struct myco_err *err, void *core);
-/* backup/upload_plan.c: reads the file of a zone. NULL: with the reason. */
-struct myco_zone *core_zone_read(const char *name, struct myco_err *err);
 
 /* schedule/timed_list.c: listings are MessagePack maps, one after the other. */
 uint32_t core_timed_queues(

@@ -6,8 +6,10 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "core/bus/topics.h"
 #include "core/internal.h"
 #include "node/api/blocking.h"
+#include "sandbox/source.h"
 
 #define OPTIONS_SIZE_MIN offsetof(struct myco_policy_options, if_version)
 
@@ -85,6 +87,22 @@ static void submit(struct myco *node, const struct policy_ask *policy)
     myco_core_submit(core, command, &body, policy->timeout_ms, policy->ask.cb, policy->ask.data);
 }
 
+/* A topics policy changes streams, so its result must fit those that exist. */
+static int check_topics(struct myco *node, const struct policy_ask *policy, struct myco_err *err)
+{
+    struct myco_buf world = {0}, answer = {0};
+    core_topics_world(node->core->state, &world);
+    int rc = myco__policy_ask(policy->kind, policy->name, myco_buf_as_slice(&policy->source),
+        myco_buf_as_slice(&world), &answer, NULL, err);
+    if (rc == 0 && core_topics_check(node->core, &answer, err)) {
+        myco_err_wrap(err, "cannot apply topics/%s", policy->name);
+        rc = err->code = MYCO_EPOLICY;
+    }
+    myco_buf_free(&world);
+    myco_buf_free(&answer);
+    return rc;
+}
+
 static int check(struct myco *node, const struct policy_ask *policy, struct myco_err *err)
 {
     if (!node->policies)
@@ -92,6 +110,7 @@ static int check(struct myco *node, const struct policy_ask *policy, struct myco
     struct myco_policy_port port = myco_policies_port(node->policies);
     struct myco_slice source = myco_buf_as_slice(&policy->source);
     int status = port.check(policy->kind, policy->name, source, err, port.data);
+    if (status == 0 && policy->kind == MYCO_POLICY_TOPICS) return check_topics(node, policy, err);
     if (status || policy->kind != MYCO_POLICY_PLACEMENT ||
         myco_state_feature(node->core->state, MYCO_FEATURE_POLICY_TRAITS))
         return status;

@@ -1,0 +1,117 @@
+/* See lint_result.h. */
+#include "sandbox/lint_result.h"
+
+#include <lauxlib.h>
+#include <string.h>
+
+#include "base/cron.h"
+#include "base/system_files.h"
+#include "consensus/state/state.h"
+#include "sandbox/sandbox.h"
+#include "sandbox/text.h"
+#include "sandbox/validate_result.h"
+
+/* Comparing subjects takes quadratic time. Beyond this size, `pulse doctor` reports an overlap. */
+#define COMPARED_SIZE_MAX 4096
+
+/* Sharding is absent because its compiler has always rejected unknown fields. */
+static const char *const result_fields[MYCO_POLICY_KIND_COUNT] = {
+    [MYCO_POLICY_VOTERS] = "voters, standbys, dead_voter_ms",
+    [MYCO_POLICY_PERSISTENCE] = "every_ms, bytes, writes, cron, snapshot_segments, retain_ms, thin",
+    [MYCO_POLICY_TOPOLOGY] = "mesh, hubs, standbys",
+    [MYCO_POLICY_BALANCE] = "at_once, bytes_per_s, share, order",
+    [MYCO_POLICY_EVICTION] = "algorithm, samples, decay_s",
+    [MYCO_POLICY_TOPICS] = "streams",
+    [MYCO_POLICY_ROLLOUT] = "next, reason",
+};
+
+static bool is_listed(const char *name, const char *list)
+{
+    while (*list) {
+        size_t size = strcspn(list, ",");
+        if (strlen(name) == size && memcmp(name, list, size) == 0) return true;
+        list += size + strspn(list + size, ", ");
+    }
+    return false;
+}
+
+/* Checks the keys of the table at the top of the stack. */
+static void lint_fields(lua_State *L, const char *what, const char *valid)
+{
+    for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) {
+        if (lua_type(L, -2) == LUA_TSTRING && is_listed(myco__text(L, -2), valid)) continue;
+        luaL_error(L, "%s has an unknown field '%s' (valid fields: %s)", what,
+            luaL_tolstring(L, -2, NULL), valid);
+    }
+}
+
+static void lint_items(lua_State *L, const char *list, const char *valid)
+{
+    size_t count = lua_getfield(L, -1, list) == LUA_TTABLE ? lua_rawlen(L, -1) : 0;
+    for (size_t i = 1; i <= count; i++) {
+        const char *what = lua_pushfstring(L, "item %d of '%s'", (int)i, list);
+        lua_geti(L, -2, (lua_Integer)i);
+        lint_fields(L, what, valid);
+        lua_pop(L, 2);
+    }
+    lua_pop(L, 1);
+}
+
+static void lint_time_zone(lua_State *L)
+{
+    struct myco_cron cron;
+    struct myco_err err = {0};
+    if (lua_getfield(L, -1, "cron") != LUA_TSTRING) return;
+    if (myco_cron_parse(&cron, myco__text(L, -1), &err) || !cron.zone[0]) return;
+    struct myco_zone *zone = myco_zone_read(cron.zone, &err);
+    if (!zone)
+        luaL_error(L, "unknown time zone '%s': correct its name, or install tzdata (%s)", cron.zone,
+            err.message);
+    myco_zone_free(zone);
+}
+
+/* The list of streams is at the top of the stack, and keeps the returned string alive. */
+static const char *stream_field(lua_State *L, size_t number, const char *field)
+{
+    lua_geti(L, -1, (lua_Integer)number);
+    const char *text = lua_getfield(L, -1, field) == LUA_TSTRING ? myco__text(L, -1) : "";
+    lua_pop(L, 2);
+    return text;
+}
+
+static void lint_streams(lua_State *L)
+{
+    const char *names[MYCO_TOPICS_MAX], *subjects[MYCO_TOPICS_MAX];
+    size_t total_size = 0;
+    lua_getfield(L, -1, "streams");
+    for (size_t i = 0, count = lua_rawlen(L, -1); i < count; i++) {
+        names[i] = stream_field(L, i + 1, "name");
+        subjects[i] = stream_field(L, i + 1, "subjects");
+        total_size += strlen(subjects[i]);
+        for (size_t other = 0; other < i; other++) {
+            if (strcmp(names[i], names[other]) == 0)
+                luaL_error(L, "the stream '%s' is listed twice", names[i]);
+            if (total_size <= COMPARED_SIZE_MAX &&
+                myco_subjects_overlap(subjects[i], subjects[other]))
+                luaL_error(L,
+                    "the subjects of the streams '%s' and '%s' overlap, but only one stream can "
+                    "store a subject",
+                    names[other], names[i]);
+        }
+    }
+}
+
+void myco__result_lint(lua_State *L, int kind)
+{
+    if (!result_fields[kind] || !myco__sandbox_of(L)->lints) return;
+    int top = lua_gettop(L);
+    lint_fields(L, "the policy's result", result_fields[kind]);
+    if (kind == MYCO_POLICY_PERSISTENCE) {
+        lint_items(L, "thin", "after_ms, every_ms");
+        lint_time_zone(L);
+    } else if (kind == MYCO_POLICY_TOPICS) {
+        lint_items(L, "streams", "name, subjects, options");
+        lint_streams(L);
+    }
+    lua_settop(L, top);
+}

@@ -1,0 +1,115 @@
+-- A policy stays as it was applied, or the operator is told.
+
+local helper = require "spec.support.helper"
+
+describe("an applied policy", function()
+  local folder, node
+
+  before_each(function() folder = helper.new_folder() end)
+
+  after_each(function()
+    assert.equal(0, helper.stop_node(node))
+    node = nil
+    helper.remove(folder)
+  end)
+
+  local function pulse(...) return helper.pulse(node, { ... }) end
+
+  local function done(...)
+    local ran = pulse(...)
+    assert.equal(0, ran.status, ran.err)
+    return ran.out
+  end
+
+  local function active(kind) return done("policy", "history", kind):match "\n%d+ +%S+ +(%S+)" end
+
+  -- Kinds are applied in alphabetical order, so the marker shows that the node has handled the persistence policy.
+  local starts = 0
+  local function restart(persistence)
+    if node then assert.equal(0, helper.stop_node(node)) end
+    starts = starts + 1
+    local marker = starts % 2 == 0 and "near" or "by-weight"
+    local config = ("return { policies = { persistence = %s, queue = %q } }"):format(persistence, marker)
+    node = helper.start_node(folder, "--config", helper.write(folder .. "/node.lua", config))
+    helper.wait_until("the configuration", 20, function() return active "queue" == marker end)
+  end
+
+  it("survives a restart, until the configuration changes", function()
+    restart '"sparing"'
+    assert.equal("sparing", active "persistence")
+    assert.no.matches("policy", pulse("doctor").out)
+    done("policy", "apply", "persistence/steady")
+    restart '"sparing"'
+    assert.equal("steady", active "persistence")
+    assert.matches("sets the persistence policy to sparing, but another version is active", pulse("doctor").out)
+    restart '{ "scheduled", cron = "0 4 * * *" }'
+    assert.equal("scheduled", active "persistence")
+    assert.no.matches("policy", pulse("doctor").out)
+    done("policy", "rollback", "persistence")
+    restart '{ "scheduled", cron = "0 4 * * *" }'
+    assert.equal("steady", active "persistence")
+    restart '{ "scheduled", cron = "0 5 * * *" }'
+    assert.matches("0 5 * * *", done("policy", "show", "persistence"), 1, true)
+  end)
+
+  it("survives a restart if an older release applied the configuration", function()
+    node = helper.start_node(folder)
+    local name = done("-e", "node.name"):match "[%w._-]+"
+    done("policy", "apply", "persistence/sparing", "--author", name)
+    done("policy", "apply", "persistence/steady")
+    restart '"sparing"'
+    assert.equal("steady", active "persistence")
+  end)
+
+  local function topics(body)
+    return pulse("policy", "apply", helper.write(folder .. "/shop.lua", ([[return {
+      kind = "topics", doc = "A test.", topic = function(world) %s end,
+      examples = { { given = { streams = {} }, expect = function() end } },
+    }]]):format(body)))
+  end
+
+  local function orders(options, subjects)
+    return topics(("return { streams = { { name = 'orders', subjects = %q, options = %q } } }")
+      :format(subjects or "orders.>", options))
+  end
+
+  local function await_match(is_match)
+    helper.wait_until("doctor", 20, function() return not pulse("doctor").out:find "topics policy" == is_match end)
+  end
+
+  it("is refused if the streams cannot be changed to match it", function()
+    node = helper.start_node(folder)
+    assert.equal(0, orders("retain=3s partitions=2 messages=10").status)
+    await_match(true)
+    assert.matches("cannot be changed", orders("retain=30d partitions=4").err)
+    assert.matches("require an object store", orders("memory=1MiB").err)
+    done("-e", "assert(cytoplasm:stream('audit', { subjects = 'audit.>' }))")
+    assert.matches("the stream audit already stores some of its subjects", orders("", "audit.x").err)
+    done("septum", "create", "carts")
+    assert.matches("a key%-value septum has this name", topics("return { streams = { { name = 'carts' } } }").err)
+    assert.matches("no way", topics("assert(not world.streams[1], 'no way') return { streams = {} }").err)
+    assert.equal(1, select(2, done("policy", "history", "topics"):gsub("\n%d", "")))
+  end)
+
+  it("is compared with the streams by doctor", function()
+    node = helper.start_node(folder)
+    assert.equal(0, orders("ttl=1h").status)
+    await_match(true)
+    done("septum", "alter", "orders", "ttl=2h")
+    assert.matches("stream orders has other options than 'ttl=1h'", pulse("doctor").out)
+    assert.equal(0, orders("ttl=1h").status)
+    await_match(true)
+  end)
+
+  it("is not replaced by an older topics policy when it fails", function()
+    node = helper.start_node(folder)
+    assert.equal(0, orders("ttl=1s").status)
+    assert.equal(0, topics([[assert(#world.streams < 2, "too many")
+      return { streams = { { name = "orders", subjects = "orders.>", options = "ttl=30d" } } }]]).status)
+    await_match(true)
+    done("-e", "assert(cytoplasm:stream('audit', {}))")
+    assert.matches("too many", pulse("doctor").out)
+    assert.matches("is not rolled back", done("events", "--all", "--kind", "policy"))
+    assert.equal(2, select(2, done("policy", "history", "topics"):gsub("\n%d", "")))
+  end)
+end)

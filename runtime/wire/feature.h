@@ -130,7 +130,9 @@
         "own connections, and scans by range")                                                     \
     X(OUTBOX, 17, 1, "outbox",                                                                     \
         "Lets transactions publish messages and push jobs, and lets shards forget the fencing "    \
-        "tokens of released locks")
+        "tokens of released locks")                                                                \
+    X(LIVENESS, 18, 1, "liveness",                                                                 \
+        "Keeps the cluster serving while links between nodes are broken or nodes are slow")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

@@ -14,14 +14,14 @@ local CLOSE_WAIT_MS <const>, CLOSE_POLL_MS <const> = 5000, 10
 local check <const> = known("write_behind", { "prefix" }, { "size", "every" })
 
 --- A write-behind writer, as `septum:write_behind()` returns it.
----@class myco.behind
+---@class myco.writer
 ---@field name string Name of the writer.
 ---@field private held userdata
 ---@field private septum myco.septum
 ---@field private running table State that is shared with the handler's task.
-local Behind <const> = {}
-Behind.__index = Behind
-Behind.__tostring = function(self) return ("write-behind %s"):format(self.name) end
+local Writer <const> = {}
+Writer.__index = Writer
+Writer.__tostring = function(self) return ("write-behind %s"):format(self.name) end
 
 -- A handler that failed gets the same batch again.
 local function write(node, owed, handler, batch, running)
@@ -59,7 +59,7 @@ end
 --- the septum is a cache and you call this method in a task, the method first waits up to five seconds for the
 --- write-behind handler to process the pending changes. For both caches and durable septa, calling this method in a
 --- task also waits up to five seconds for a running handler to finish.
-function Behind:close()
+function Writer:close()
   local node, running = self.septum.node, self.running
   belongings.remove(self)
   if node.writers[self] then
@@ -77,7 +77,7 @@ function Behind:close()
   end
 end
 
-Behind.__close = Behind.close
+Writer.__close = Writer.close
 
 --- Gives septa the method below.
 ---@param methods table of septa
@@ -104,7 +104,7 @@ return function(methods)
   --- database.
   ---@param options { prefix: string?, size: integer?, every: number|string? }? `size` is the approximate maximum
   --- number of changes per batch (default: 1000). `every` is how long to wait for more changes (default: "1s").
-  ---@return myco.behind?
+  ---@return myco.writer?
   ---@return string? message
   ---@return string? code
   function Septum:write_behind(name, handler, options)
@@ -115,7 +115,7 @@ return function(methods)
       function(owed, batch) begin(node, owed, handler, batch, running) end)
     if not held then return nil, message, code end
     local writer = setmetatable({ name = self.name .. "." .. name, held = held, septum = self, running = running },
-      Behind)
+      Writer)
     self.node.writers[writer] = true
     return belongings.add(writer)
   end

@@ -1,6 +1,7 @@
 -- Members of consumer groups of streams. Messages wait in a queue, no more than in_flight; `parallel` tasks work on it.
 
 local belongings <const> = require "mycorrizal.session_resources"
+local compat <const> = require "mycorrizal.compat"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
 local known <const> = require "mycorrizal.unknown_options"
@@ -18,7 +19,7 @@ local check_consume <const> = known("consume", {
 local check_fetch <const> = known("fetch", { "bytes" }, { "wait" })
 
 --- A message that was read from a stream.
----@class myco.kept
+---@class myco.delivery
 ---@field subject string The subject of the message.
 ---@field data any The payload.
 ---@field key string? The key that selected the message's partition.
@@ -32,16 +33,16 @@ local check_fetch <const> = known("fetch", { "bytes" }, { "wait" })
 ---@field private consumer myco.consumer?
 ---@field private came_ms number?
 ---@field private failure string? that nack() was told
-local Kept <const> = {}
-Kept.__index = Kept
+local Delivery <const> = {}
+Delivery.__index = Delivery
 
 --- A member of a consumer group, as `stream:consume()` returns it.
 ---@class myco.consumer
 ---@field name string? Name of the consumer group.
 ---@field private stream myco.stream
----@field private handler fun(msg: myco.kept)?
+---@field private handler fun(msg: myco.delivery)?
 ---@field private held userdata?
----@field private queue myco.kept[]
+---@field private queue myco.delivery[]
 ---@field private first integer
 ---@field private last integer
 ---@field private working integer
@@ -56,10 +57,10 @@ Consumer.__tostring = function(self) return ("consumer %s of %s"):format(self.na
 --- A message as it is handed over.
 ---@param msg table
 ---@param as_bytes boolean?
----@return myco.kept
+---@return myco.delivery
 function M.receive(msg, as_bytes)
   if not as_bytes then msg.data = value.decode(msg.data) end
-  return setmetatable(msg, Kept)
+  return setmetatable(msg, Delivery)
 end
 
 --- Where to begin: options.from: "start", "end", an offset; or `since`: so long ago, or `at`: a time in ms.
@@ -91,7 +92,7 @@ end
 
 --- Acknowledges the message. A handler does not need to call ack(), because the message is acknowledged when the
 --- handler returns.
-function Kept:ack()
+function Delivery:ack()
   settle(self, "ack")
   self.settled = true
 end
@@ -100,23 +101,25 @@ end
 --- later, to any member of the group.
 ---@param after number|string? Delay before redelivery. (default: the group's backoff)
 ---@param reason string? Why the processing failed.
-function Kept:nack(after, reason)
+function Delivery:nack(after, reason)
   settle(self, "nack", after and math.tointeger(text.duration_ms(after)), reason)
   self.settled, self.failure = true, reason or ""
 end
 
 --- Restarts the time limit for acknowledging the message (the consumer option `ack`). Call it if you need more time to
 --- process the message.
-function Kept:working()
-  settle(self, "working")
+function Delivery:extend_ack()
+  settle(self, "extend")
 end
 
 --- Gives the message back to the group without processing it. The message is delivered again, and this delivery does
 --- not count as an attempt.
-function Kept:put_back()
-  settle(self, "put back")
+function Delivery:requeue()
+  settle(self, "requeue")
   self.settled = true
 end
+
+compat.add_functions("delivery:", Delivery)
 
 local function take(consumer)
   local msg = consumer.queue[consumer.first]
@@ -130,9 +133,9 @@ end
 local function look_after(consumer)
   consumer.stop_looking = nil
   if loop.now_ms() - consumer.began_ms > consumer.ack_ms and consumer.working >= consumer.parallel then
-    while consumer.first <= consumer.last do take(consumer):put_back() end
+    while consumer.first <= consumer.last do take(consumer):requeue() end
   end
-  for i = consumer.first, consumer.last do consumer.queue[i]:working() end
+  for i = consumer.first, consumer.last do consumer.queue[i]:extend_ack() end
   consumer:look_later()
 end
 
@@ -158,7 +161,7 @@ local function work(consumer)
   while has_work(consumer) do
     local msg = take(consumer)
     consumer.began_ms = loop.now_ms()
-    if consumer.began_ms - msg.came_ms > consumer.ack_ms / 4 then msg:working() end
+    if consumer.began_ms - msg.came_ms > consumer.ack_ms / 4 then msg:extend_ack() end
     handle(consumer, msg)
   end
 end
@@ -184,7 +187,7 @@ end
 ---@param stream myco.stream
 ---@param name string?
 ---@param options table
----@param handler fun(msg: myco.kept)?
+---@param handler fun(msg: myco.delivery)?
 ---@return myco.consumer?
 ---@return string? message
 ---@return string? code
@@ -223,7 +226,7 @@ end
 ---@param count integer? The maximum number of messages to return.
 ---@param options { wait: any, bytes: boolean? }? `wait` is the maximum time to wait for a message. With `bytes = true`,
 --- payloads are returned as raw bytes, without decoding.
----@return myco.kept[]?
+---@return myco.delivery[]?
 ---@return string? message
 ---@return string? code
 function Consumer:fetch(count, options)

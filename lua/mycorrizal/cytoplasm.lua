@@ -1,5 +1,6 @@
 -- Cytoplasm, events: publish, subscribe, request.
 
+local compat <const> = require "mycorrizal.compat"
 local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.fence"
 local known <const> = require "mycorrizal.unknown_options"
@@ -140,7 +141,7 @@ function Cytoplasm:publish(subject, item, options)
       error("a delayed message does not support the option `reply` or `headers`; put that information into the message "
         .. "body instead", 2)
     end
-    return self:publish_later(subject, bytes, options)
+    return self:publish_delayed(subject, bytes, options)
   end
   local name, epoch = fence.of(options)
   local reply, id, headers = options and options.reply, options and options.id, options and options.headers
@@ -216,6 +217,7 @@ end
 
 later.install(Cytoplasm)
 require "mycorrizal.stream"(Cytoplasm)
+compat.add_functions("cytoplasm:", Cytoplasm)
 
 --- The cytoplasm of a node.
 ---@param node myco.node

@@ -4,6 +4,7 @@ local channel <const> = require "mycorrizal.channel"
 local belongings <const> = require "mycorrizal.session_resources"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
+local iterators <const> = require "mycorrizal.iterators"
 local known <const> = require "mycorrizal.unknown_options"
 local lists <const> = require "mycorrizal.list_argument"
 local services <const> = require "mycorrizal.services"
@@ -122,7 +123,7 @@ end
 ---@param name string The name of the service.
 ---@param options { tag: string?, timeout: number|string? }? `tag` selects only the instances that have this tag.
 --- `timeout` is the time limit of the call.
----@return myco.offer?
+---@return myco.service_instance?
 ---@return string? message
 ---@return string? code
 function Hypha:lookup(name, options)
@@ -135,7 +136,7 @@ end
 ---@param name string? The name of the service.
 ---@param options { tag: string?, timeout: number|string? }? `tag` selects only the instances that have this tag.
 --- `timeout` is the time limit of the call.
----@return myco.offer[]?
+---@return myco.service_instance[]?
 ---@return string? message
 ---@return string? code
 function Hypha:services(name, options)
@@ -145,7 +146,7 @@ end
 --- Calls the handler with the list of a service's instances. The handler runs once at the start, and then after every
 --- change until the watch is closed. Example: hypha:watch_services("http", function(offers) … end, { tag = "eu" }).
 ---@param name string? Name of the service, or nil for all services.
----@param handler fun(offers: myco.offer[]) The function to call with the list of instances.
+---@param handler fun(offers: myco.service_instance[]) The function to call with the list of instances.
 ---@param options { tag: string? }? `tag` selects the instances that have this tag.
 ---@return myco.service_watch?
 ---@return string? message
@@ -181,10 +182,10 @@ local WAITING_MAX <const> = 65536 -- events for one iterator; the oldest give wa
 
 local function kept(list, from)
   local at = 0
-  return function()
+  return iterators.finite(function()
     repeat at = at + 1 until not list[at] or list[at].sequence >= from
     return list[at]
-  end
+  end)
 end
 
 local function follow(node, from)

@@ -137,7 +137,7 @@ end
 local STATES <const> = { waiting = 1, running = 2, dead = 4 }
 
 --- Returns up to 1,000 jobs of a queue, or of all queues if `queue` is nil. If you pass `state`, only jobs in that
---- state are returned. For the fields of a job, see MYCO_LATER_LIST in the C API reference.
+--- state are returned. For the fields of a job, see MYCO_SCHEDULE_LIST in the C API reference.
 ---@param queue string? The name of the job queue. (default: all queues)
 ---@param state "waiting"|"running"|"dead"|nil The state of the jobs to list. (default: all states)
 ---@return table[]?

@@ -15,7 +15,7 @@ local check_cron <const> = known("cron", { "data", "missed", "fence" }, { "timeo
 
 local LIST_MAX <const> = 1000 -- items of one answer
 
---- Asks for something to be kept, or about it: the fields of `struct myco_later`, by their names.
+--- Asks for something to be kept, or about it: the fields of `struct myco_schedule`, by their names.
 ---@param node myco.node
 ---@param fields table
 ---@return any answer
@@ -118,7 +118,7 @@ function M.install(methods)
   ---@return string? id the ID of the delayed message
   ---@return string? message
   ---@return string? code
-  function Cytoplasm:publish_later(subject, bytes, options)
+  function Cytoplasm:publish_delayed(subject, bytes, options)
     local id, message, code = M.ask(self.node, M.when({
       verb = "publish", subject = subject, data = bytes, id = options.id,
       timeout_ms = text.optional_ms(options, "timeout"),
@@ -157,7 +157,7 @@ function M.install(methods)
   ---@return string? subject
   ---@return string? message
   ---@return string? code
-  function Cytoplasm:later_subject(id, schedule)
+  function Cytoplasm:scheduled_subject(id, schedule)
     local list, message, code = M.list(self.node, { verb = "list", id = id, schedule = schedule })
     if not list then return nil, message, code end
     for _, item in ipairs(list) do

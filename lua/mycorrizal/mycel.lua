@@ -1,8 +1,10 @@
 -- Mycel, the cache and store: septa and their keys.
 
 local changes <const> = require "mycorrizal.changes"
+local compat <const> = require "mycorrizal.compat"
 local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.fence"
+local iterators <const> = require "mycorrizal.iterators"
 local known <const> = require "mycorrizal.unknown_options"
 local lists <const> = require "mycorrizal.list_argument"
 local task <const> = require "mycorrizal.task"
@@ -13,8 +15,8 @@ local M <const> = {}
 
 local check_backup_now <const> = known("backup_now", { "full" }, { "timeout" })
 local check_backup_check <const> = known("backup_check", { "everything" }, { "timeout" })
-local check_loss <const> = known("accept_loss", { "septum", "hyphae", "look", "away", "without_store" },
-  { "reason", "timeout" }, {})
+local check_loss <const> = known("accept_loss",
+  { "septum", "shards", "hyphae", "dry_run", "unreachable", "without_store" }, { "reason", "timeout" }, {})
 local check_delete <const> = known("delete_septum", {}, { "timeout" }, {})
 local check_get <const> = known("get", { "fence", "version_min" }, { "timeout" })
 local check_del <const> = known("del", { "if_version", "fence" }, { "if_present", "timeout" }, {})
@@ -57,10 +59,18 @@ end
 
 M.spec = spec
 
+--- Returns an option string that asks for one shard, unless it has a number of shards already.
+---@param given string
+---@return string
+function M.single_shard(given)
+  return (given:find "%f[%w]shards=" or given:find "%f[%w]hyphae=") and given or given .. " shards=1"
+end
+
 local function is_stale(septum) return core.septum_deleted(septum.handle) or core.redis_swapped(septum.handle) end
 
 --- Opens a septum. If the septum does not exist and you pass options (kind, ttl, replicas, idle, size …), the call
---- creates it. `pulse septum NAME` shows all options. `mycel.NAME` is a shorthand for opening an existing septum.
+--- creates it. If the septum exists, only the options that you pass are compared with it. `pulse septum NAME` shows all
+--- options. `mycel.NAME` is a shorthand for opening an existing septum.
 ---@param name string The name of the septum (key-value bucket).
 ---@param options table|string? The options with which to create the septum if it does not exist.
 ---@return myco.septum?
@@ -92,13 +102,13 @@ end
 --- Starts to redistribute a septum's keys across shards, according to the active sharding policy. The septum stays
 --- available while the cluster moves the keys. `node:inspect("septa/NAME").reshard` shows the progress.
 ---@param name string The name of the septum (key-value bucket).
----@param hyphae integer? The new number of shards. By default, the number stays the same.
+---@param shards integer? The new number of shards. By default, the number stays the same.
 ---@return integer? layout the number that the field `reshard.layout` of the septum's status will have once the new
 --- shards are in use
 ---@return string? message
 ---@return string? code
-function Mycel.reshard(self, name, hyphae)
-  return task.await(core.septum_reshard, rawget(self, "node").handle, name, hyphae or 0, false)
+function Mycel.reshard(self, name, shards)
+  return task.await(core.septum_reshard, rawget(self, "node").handle, name, shards or 0, false)
 end
 
 --- Cancels the resharding of a septum. You can cancel only until the new shards start to serve requests.
@@ -126,8 +136,8 @@ function Mycel.delete_septum(self, name, options)
   return true
 end
 
---- Returns all septa, as a list. Each entry has the septum's `name`, `id`, `kind`, number of shards (`hyphae`), number
---- of `replicas`, default TTL (`ttl_ms`) and durability `level`.
+--- Returns all septa, as a list. Each entry has the septum's `name`, `id`, `kind`, number of `shards`, number of
+--- `replicas`, default TTL (`ttl_ms`) and durability `level`.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -135,29 +145,30 @@ function Mycel.septa(self)
   return rawget(self, "node"):inspect("septa")
 end
 
-local LOSS_AWAY <const>, LOSS_LOOK <const> = 1, 2 -- MYCO_LOSS_AWAY, MYCO_LOSS_LOOK
-local LOSS_WITHOUT_STORE <const> = 4 -- MYCO_LOSS_WITHOUT_STORE
+local LOSS_UNREACHABLE <const>, LOSS_DRY_RUN <const>, LOSS_WITHOUT_STORE <const> = 1, 2, 4 -- MYCO_LOSS_…
 
 --- Accepts data loss, to make lost hyphae (shards) available again. A shard is lost when all its in-sync replicas are
 --- permanently gone. A lost shard continues from its newest surviving replica or its backup, whichever is newer. A
---- shard that has neither a surviving replica nor a backup starts empty. The argument `hyphae` is a list of shard
---- numbers in `septum` (default: all of its lost shards). With the option `without_store`, the call ignores the backup
---- in the object store. With the option `look`, the call only reports what it would do (a dry run). If you set the
---- option `away`, a shard also counts as lost when its replicas are only unreachable and might return. `reason` is
+--- shard that has neither a surviving replica nor a backup starts empty. The option `shards` (or `hyphae`) is a list of
+--- shard numbers in `septum` (default: all of its lost shards). With the option `without_store`, the call ignores the
+--- backup in the object store. With the option `dry_run`, the call only reports what it would do. If you set the option
+--- `unreachable`, a shard also counts as lost when its replicas are only unreachable and might return. `reason` is
 --- recorded in the log and the events. Returns one report per shard, with the same fields as the report of
 --- myco_accept_loss_async() in C. Fails with EBUSY if an in-sync replica is running or might return.
----@param options { septum: string, hyphae: integer[]?, look: boolean?, away: boolean?, without_store: boolean?,
---- reason: string?, timeout: any } `septum` names the septum that has the lost shards. The other options are described
---- above.
+---@param options { septum: string, shards: integer[]?, hyphae: integer[]?, dry_run: boolean?, unreachable: boolean?,
+--- without_store: boolean?, reason: string?, timeout: any } `septum` names the septum that has the lost shards. The
+--- other options are described above.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
 function Mycel.accept_loss(self, options)
+  options = compat.options("options of mycel:accept_loss()", options)
   check_loss(options)
-  lists.check("hyphae", options.hyphae)
-  local flags = (options.away and LOSS_AWAY or 0) | (options.look and LOSS_LOOK or 0)
+  local shards <const> = options.shards or options.hyphae
+  lists.check("shards", shards)
+  local flags = (options.unreachable and LOSS_UNREACHABLE or 0) | (options.dry_run and LOSS_DRY_RUN or 0)
     | (options.without_store and LOSS_WITHOUT_STORE or 0)
-  return task.await(core.accept_loss, rawget(self, "node").handle, options.septum, options.hyphae, flags,
+  return task.await(core.accept_loss, rawget(self, "node").handle, options.septum, shards, flags,
     options.reason, text.optional_ms(options, "timeout"))
 end
 
@@ -203,7 +214,6 @@ end
 -- For completion.
 local function names(self)
   local out = {}
-  for name in pairs(Mycel) do out[#out + 1] = name end
   for _, septum in ipairs(rawget(self, "node"):inspect("septum_names") or {}) do out[#out + 1] = septum.name end
   return out
 end
@@ -369,7 +379,7 @@ function Septum:scan(prefix, options)
   check_scan(options)
   local page, cursor, at = {}, nil, 1
   local decode = not (options and options.keys_only)
-  return function()
+  return iterators.finite(function()
     while at > #page do
       if cursor == "" then return nil end
       local message
@@ -380,8 +390,10 @@ function Septum:scan(prefix, options)
     local key, bytes, version = page[at], page[at + 1], page[at + 2]
     at = at + 3
     return key, decode and value.decode(bytes) or nil, version
-  end
+  end)
 end
+
+compat.add_functions("septum:", Septum)
 
 --- The mycel of a node.
 ---@param node myco.node

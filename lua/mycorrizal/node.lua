@@ -17,7 +17,7 @@ local M <const> = {}
 --- A running node, as `myco.open()` returns it. Its fields give access to the subsystems.
 ---@class myco.node
 ---@field name string Name of the node.
----@field writers table<myco.behind, true> The set of this node's open writers from `septum:write_behind()`. Do not
+---@field writers table<myco.writer, true> The set of this node's open writers from `septum:write_behind()`. Do not
 --- modify the table.
 ---@field id string ID of the node, as 16 hexadecimal digits.
 ---@field listen string Address on which the node listens for other nodes.
@@ -100,7 +100,7 @@ function Node:close()
   if not core.is_open(self.handle) then return true end
   if not self.owned then return nil, "only the program that opened this node can close it", "EDENIED" end
   task.shield(task.await, workers.drain, self.jobs)
-  while next(self.writers) do (next(self.writers) --[[@as myco.behind]]):close() end
+  while next(self.writers) do (next(self.writers) --[[@as myco.writer]]):close() end
   if not core.is_open(self.handle) then return true end
   if self.traces.on then task.shield(self.traces.stop, self.traces) end
   return task.shield(task.await, core.close, self.handle)

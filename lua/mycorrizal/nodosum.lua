@@ -1,6 +1,7 @@
 -- Nodosum, coordination: members, elections, policies of the cluster.
 
 local belongings <const> = require "mycorrizal.session_resources"
+local compat <const> = require "mycorrizal.compat"
 local core <const> = require "mycorrizal.core"
 local known <const> = require "mycorrizal.unknown_options"
 local notify <const> = require("mycorrizal.handler").notify
@@ -12,7 +13,7 @@ local M <const> = {}
 
 local check_handlers <const> = known("campaign", { "on_gained", "on_lost" }, { "on_change" })
 local check_campaign <const> = known("campaign", {}, { "priority", "labels", "cooldown" })
-local check_hand_over <const> = known("hand_over", {}, { "timeout" }, {})
+local check_transfer <const> = known("transfer_leader", {}, { "timeout" }, {})
 local check_sync <const> = known("sync", {}, { "timeout" })
 local check_remove <const> = known("remove", {}, { "force", "timeout" }, {})
 local check_drain <const> = known("drain", {}, { "undo", "timeout" }, {})
@@ -30,7 +31,7 @@ Nodosum.__index = Nodosum
 Nodosum.__tostring = function() return "nodosum" end
 
 --- The state of an election, as one candidate sees it.
----@class myco.duty
+---@class myco.election_state
 ---@field name string Name of the election.
 ---@field held boolean True if this node is the leader.
 ---@field epoch integer A number that increases with every change of leader. Use it as a fencing token.
@@ -39,30 +40,30 @@ Nodosum.__tostring = function() return "nodosum" end
 --- A candidacy in an election, as `nodosum:campaign()` returns it.
 ---@class myco.election
 ---@field name string Name of the election.
----@field duty myco.duty Last known state of the election.
+---@field state myco.election_state Last known state of the election.
 ---@field private held userdata?
 ---@field private work myco.task? of on_gained
 local Election <const> = {}
-Election.__index = Election
+compat.add_fields("election.", Election)
 Election.__tostring = function(self) return ("election of %s"):format(self.name) end
 
 -- ── Elections ──
 
-local function start(handler, duty)
-  return handler and task.start(notify, "election of " .. duty.name, handler, duty)
+local function start(handler, state)
+  return handler and task.start(notify, "election of " .. state.name, handler, state)
 end
 
-local function on_duty(election, handlers, duty)
-  local before = election.duty
-  election.duty = duty
-  if duty.held and not before.held then
-    election.work = start(handlers.on_gained, duty)
-  elseif before.held and not duty.held then
+local function on_state(election, handlers, state)
+  local before = election.state
+  election.state = state
+  if state.held and not before.held then
+    election.work = start(handlers.on_gained, state)
+  elseif before.held and not state.held then
     if election.work then election.work:cancel() end
     election.work = nil
-    start(handlers.on_lost, duty)
+    start(handlers.on_lost, state)
   end
-  start(handlers.on_change, duty)
+  start(handlers.on_change, state)
 end
 
 -- { zone = "a" } as "zone=a", in the order of the names.
@@ -80,16 +81,16 @@ local function label_text(labels)
   return table.concat(words, ",")
 end
 
---- Makes this node a candidate in the election `name`. When the node becomes the leader, on_gained(duty) runs as a
---- task. When the node loses the leadership, the on_gained task is cancelled, and on_lost(duty) runs. on_change(duty)
---- runs on every change of leader. The callbacks' `duty` argument describes the leadership, and you can pass it to
+--- Makes this node a candidate in the election `name`. When the node becomes the leader, on_gained(state) runs as a
+--- task. When the node loses the leadership, the on_gained task is cancelled, and on_lost(state) runs. on_change(state)
+--- runs on every change of leader. The callbacks' `state` argument describes the leadership, and you can pass it to
 --- other operations as a fencing token. The options `priority` and `labels` are passed to the election policy.
 --- Candidates with a higher `priority` are preferred (default: 0). The option `labels` overrides the node's labels for
 --- this election. The option `cooldown` sets how long a node that has lost the leadership waits before it becomes a
 --- candidate again (default: no wait).
 ---@param name string The name of the election.
----@param handlers table<"on_gained"|"on_lost"|"on_change", fun(duty: myco.duty)>? The callbacks to run when the
---- leadership changes.
+---@param handlers table<"on_gained"|"on_lost"|"on_change", fun(state: myco.election_state)>? The callbacks to run
+--- when the leadership changes.
 ---@param options { priority: integer?, labels: table<string, any>?, cooldown: number|string? }? Options of the
 --- candidacy, which are described above.
 ---@return myco.election?
@@ -101,10 +102,10 @@ function Nodosum:campaign(name, handlers, options)
   check_handlers(handlers)
   check_campaign(options)
   local election = setmetatable(
-    { name = name, duty = { name = name, held = false, epoch = 0, leader = "" } }, Election)
+    { name = name, state = { name = name, held = false, epoch = 0, leader = "" } }, Election)
   local held, message, code = core.campaign(
     self.node.handle, name, options.priority, label_text(options.labels), text.optional_ms(options, "cooldown"),
-    function(duty) on_duty(election, handlers, duty) end)
+    function(state) on_state(election, handlers, state) end)
   if not held then return nil, message, code end
   election.held = held
   return belongings.add(election)
@@ -116,7 +117,7 @@ function Election:resign()
   if self.work then self.work:cancel() end
   if self.held then core.release(self.held) end
   self.work, self.held = nil, nil
-  self.duty = { name = self.name, held = false, epoch = self.duty.epoch, leader = "" }
+  self.state = { name = self.name, held = false, epoch = self.state.epoch, leader = "" }
 end
 
 --- An alias of `election:resign()`.
@@ -163,8 +164,8 @@ Observer.__close = Observer.close
 ---@return true?
 ---@return string? message
 ---@return string? code
-function Nodosum:hand_over(name, to, options)
-  check_hand_over(options)
+function Nodosum:transfer_leader(name, to, options)
+  check_transfer(options)
   return task.await(core.hand_over, self.node.handle, name, to, text.optional_ms(options, "timeout"))
 end
 
@@ -312,7 +313,7 @@ end
 ---@return true?
 ---@return string? message
 ---@return string? code
-function Nodosum:lead_transfer(to)
+function Nodosum:transfer_raft_leader(to)
   return core.lead_transfer(self.node.handle, to)
 end
 
@@ -324,7 +325,7 @@ end
 ---@return table[]?
 ---@return string? message
 ---@return string? code
-function Nodosum:keys()
+function Nodosum:gossip_keys()
   return self.node:inspect("keys")
 end
 
@@ -335,7 +336,7 @@ end
 ---@return true?
 ---@return string? message
 ---@return string? code
-function Nodosum:keys_change(verb, key)
+function Nodosum:gossip_keys_change(verb, key)
   return core.keys_change(self.node.handle, verb, key)
 end
 
@@ -388,6 +389,8 @@ function Nodosum:rollback_policy(kind, options)
     options.reason or "", options.to or -1, options.failed or 0, options.if_version,
     text.optional_ms(options, "timeout"))
 end
+
+compat.add_functions("nodosum:", Nodosum)
 
 --- The nodosum of a node.
 ---@param node myco.node

@@ -131,4 +131,19 @@ function M.results(results, brief)
   return table.concat(out, "\t"), state.shortened
 end
 
+--- Formats the next rows of an iterator, one per line, within the limits of one brief result.
+---@param iterator fun(): ...
+---@return string text
+---@return boolean is_complete The iterator has ended.
+function M.rows(iterator)
+  local lines <const>, state <const> = {}, new_state(BRIEF)
+  while #lines < BRIEF.items and state.left > BRIEF.items do
+    local row <const> = table.pack(iterator())
+    if row[1] == nil then return lines[1] and table.concat(lines, "\n") or "(no rows)", true end
+    for i = 1, row.n do row[i] = show(row[i], state, 0) end
+    lines[#lines + 1] = table.concat(row, "\t")
+  end
+  return table.concat(lines, "\n"), false
+end
+
 return M

@@ -1,6 +1,7 @@
 -- Services: what the instances offer, and who offers it.
 
 local belongings <const> = require "mycorrizal.session_resources"
+local compat <const> = require "mycorrizal.compat"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
 local http <const> = require "mycorrizal.io.http"
@@ -20,15 +21,15 @@ local check_watch <const> = known("watch_services", { "tag" })
 ---@class myco.service
 ---@field package reason string? Why the last health check failed.
 ---@field name string Name of the service.
----@field well boolean True while this instance of the service is healthy.
+---@field healthy boolean True while this instance of the service is healthy.
 ---@field private held userdata?
 ---@field private checking myco.task?
 local Service <const> = {}
-Service.__index = Service
+compat.add_fields("service.", Service)
 Service.__tostring = function(self) return ("service %s"):format(self.name) end
 
 --- One instance of a service, as a lookup returns it.
----@class myco.offer
+---@class myco.service_instance
 ---@field name string Name of the service.
 ---@field node string Name of the node that provides the instance.
 ---@field id string ID of the node that provides the instance.
@@ -49,12 +50,12 @@ end
 -- A function says it by its result; a URL by an answer from 200 to 399.
 local function look(self, check)
   if type(check) == "function" then
-    local ok, well, code = handlers.call(self, check)
+    local ok, healthy, code = handlers.call(self, check)
     -- A raised error is already logged. A returned message is logged when it changes.
-    local reason <const> = not ok and code ~= "ELUA" and code ~= "ECANCELED" and well or nil
+    local reason <const> = not ok and code ~= "ELUA" and code ~= "ECANCELED" and healthy or nil
     if reason and reason ~= self.reason then core.report(("%s: the health check failed: %s"):format(self, reason)) end
     self.reason = reason
-    return ok and well and true or false
+    return ok and healthy and true or false
   end
   local response = http.request("GET", check)
   return response ~= nil and response.status >= 200 and response.status < 400
@@ -84,7 +85,7 @@ function M.advertise(node, name, options)
   local held, message, code = core.advertise(
     node.handle, name, address_of(node, options), options.version, table.concat(options.tags or {}, ","))
   if not held then return nil, message, code end
-  local self = setmetatable({ name = name, held = held, well = true }, Service)
+  local self = setmetatable({ name = name, held = held, healthy = true }, Service)
   if options.check then
     self:health(false)
     self.checking = task.start(watch, self, options.check, options.every or CHECK_EVERY)
@@ -93,11 +94,11 @@ function M.advertise(node, name, options)
 end
 
 --- Sets the health of this instance. Lookups do not return unhealthy instances.
----@param well boolean True if the instance is healthy.
-function Service:health(well)
+---@param healthy boolean True if the instance is healthy.
+function Service:health(healthy)
   if not self.held then return end
-  self.well = well
-  core.service_health(self.held, well)
+  self.healthy = healthy
+  core.service_health(self.held, healthy)
 end
 
 --- Stops advertising the service.
@@ -123,7 +124,7 @@ end
 ---@param node myco.node
 ---@param name string? Name of the service, or nil for all services.
 ---@param options { tag: string?, timeout: number|string? }?
----@return myco.offer[]?
+---@return myco.service_instance[]?
 ---@return string? message
 ---@return string? code
 function M.lookup(node, name, options)
@@ -139,9 +140,9 @@ end
 --- A watch on the instances of a service, as `hypha:watch_services()` returns it.
 ---@class myco.service_watch
 ---@field name string? Name of the watched service.
----@field private handler fun(offers: myco.offer[])
+---@field private handler fun(offers: myco.service_instance[])
 ---@field private held userdata?
----@field private latest myco.offer[]?
+---@field private latest myco.service_instance[]?
 ---@field private working integer
 local Watch <const> = {}
 Watch.__index = Watch
@@ -170,7 +171,7 @@ Watch.__close = Watch.close
 --- Calls the handler with the list of a service's instances: once initially, and then after every change.
 ---@param node myco.node
 ---@param name string? Name of the service, or nil for all services.
----@param handler fun(offers: myco.offer[])
+---@param handler fun(offers: myco.service_instance[])
 ---@param options { tag: string? }? `tag` selects the instances that have this tag.
 ---@return myco.service_watch?
 ---@return string? message

@@ -1,6 +1,7 @@
 -- Streams that last: messages kept in order, read again, and shared by groups of consumers.
 
 local add_queries <const> = require "mycorrizal.stream_queries"
+local compat <const> = require "mycorrizal.compat"
 local consumers <const> = require "mycorrizal.consumer"
 local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.fence"
@@ -21,8 +22,8 @@ local check_publish_many <const> = known("stream:publish_many", {
   "key", "id", "if_next", "bytes", "fence", "if_subject", "if_subject_last", "rollup",
 }, { "timeout" }, { "headers", "if_last_id", "ttl" })
 local check_message <const> = known("a message of publish_many", {}, {}, { "key", "id", "headers" })
-local check_carry <const> = known("carry", { "upto", "bytes" }, { "timeout" }, {})
-local check_settle <const> = known("settle", { "partition", "after" }, {}, {})
+local check_sequenced <const> = known("publish_sequenced", { "upto", "bytes" }, { "timeout" }, {})
+local check_ack <const> = known("stream:ack", { "partition", "after" }, {}, {})
 local check_delete <const> = known("delete_stream", {}, { "timeout" }, {})
 local check_read <const> = known("read", { "partition", "from", "since", "at", "bytes" }, { "count", "wait" })
 
@@ -118,11 +119,11 @@ end
 ---@return integer? mark the sequence number after which the producer should continue sending
 ---@return string? message
 ---@return string? code
-function Stream:carry(producer, after, messages, options)
+function Stream:publish_sequenced(producer, after, messages, options)
   options = options or {}
-  check_carry(options)
+  check_sequenced(options)
   local list = {}
-  for i, given in ipairs(lists.check("carry", messages)) do
+  for i, given in ipairs(lists.check("publish_sequenced", messages)) do
     local bytes, message, code = given.data, nil, nil
     if not options.bytes then bytes, message, code = value.encode(bytes) end
     if not bytes then return nil, message, code end
@@ -134,29 +135,29 @@ function Stream:carry(producer, after, messages, options)
   return mark
 end
 
---- Returns the highest sequence number that each partition has recorded for a producer (see `stream:carry()`). The
---- result is a list with one table per `partition`. In each table, `number` is the sequence number, or 0 if the
---- partition has recorded nothing for this producer. `version` is the position in the partition's log at which `number`
---- was stored. To resume, the producer should resend every message whose sequence number is above the lowest `number`
---- in the list. The producer's messages in a partition are backed up once the partition's field `persisted` in
---- node:inspect("hyphae") is at least `version`.
+--- Returns the highest sequence number that each partition has recorded for a producer (see
+--- `stream:publish_sequenced()`). The result is a list with one table per `partition`. In each table, `number` is the
+--- sequence number, or 0 if the partition has recorded nothing for this producer. `version` is the position in the
+--- partition's log at which `number` was stored. To resume, the producer should resend every message whose sequence
+--- number is above the lowest `number` in the list. The producer's messages in a partition are backed up once the
+--- partition's field `persisted` in node:inspect("shards") is at least `version`.
 ---@param producer string The name that identifies the producer.
 ---@return { partition: integer, number: integer, version: integer }[]?
 ---@return string? message
 ---@return string? code
-function Stream:marks(producer)
+function Stream:producer_info(producer)
   local bytes, message, code = task.await(core.stream_marks, self.handle, producer, 0)
   if not bytes then return nil, message, code end
   return (msgpack.unpack(bytes))
 end
 
---- Deletes the sequence numbers that `stream:carry()` recorded for a producer. Call it when the producer is no longer
---- used.
+--- Deletes the sequence numbers that `stream:publish_sequenced()` recorded for a producer. Call it when the producer is
+--- no longer used.
 ---@param producer string The name that identifies the producer.
 ---@return true?
 ---@return string? message
 ---@return string? code
-function Stream:unmark(producer)
+function Stream:delete_producer(producer)
   local done, message, code = task.await(core.stream_unmark, self.handle, producer, 0)
   if done or code == "ENOTFOUND" then return true end
   return nil, message, code
@@ -169,7 +170,7 @@ end
 --- first message. With `bytes = true`, the data is returned as raw bytes.
 ---@param options { partition: integer?, from: string|integer?, since: any, at: integer?, count: integer?, wait: any,
 --- bytes: boolean? }? `count` is the maximum number of messages to return. The other options are described above.
----@return myco.kept[]?
+---@return myco.delivery[]?
 ---@return string? message
 ---@return string? code
 function Stream:read(options)
@@ -189,7 +190,7 @@ end
 ---@return true?
 ---@return string? message
 ---@return string? code
-function Stream:drop(offset, partition)
+function Stream:delete_message(offset, partition)
   return task.await(core.stream_drop, self.handle, partition or 0, offset, 0)
 end
 
@@ -205,7 +206,7 @@ end
 
 --- Records that a reader, which you identify by name, has processed a partition up to the given offset. Offset 0 means
 --- that the reader has processed nothing yet. The reader's position is stored as durably as the messages. In the result
---- of stream:look(), the reader appears as a consumer group, whose field `floor` is the reader's position. If you use
+--- of stream:info(), the reader appears as a consumer group, whose field `floor` is the reader's position. If you use
 --- stream:read() on a stream with keep = "unread", call this method to report how far you have read. The stream retains
 --- every message that this reader has not processed yet.
 ---@param reader string The name of the reader.
@@ -214,7 +215,7 @@ end
 ---@return true?
 ---@return string? message
 ---@return string? code
-function Stream:reached(reader, offset, partition)
+function Stream:commit_offset(reader, offset, partition)
   return task.await(core.stream_reached, self.handle, reader, partition or 0, offset, 0)
 end
 
@@ -222,16 +223,17 @@ end
 --- this method for a message that any consumer in the group received.
 ---@param group string The name of the consumer group.
 ---@param offset integer The message's offset in its partition.
----@param verdict "ack"|"nack"|"working"|"put back" "ack" if processing succeeded, "nack" if it failed, "working" if it
---- needs more time, or "put back" if it has not started.
+---@param verdict "ack"|"nack"|"extend"|"requeue" "ack" if processing succeeded, "nack" if it failed, "extend" if it
+--- needs more time, or "requeue" if it has not started.
 ---@param options { partition: integer?, after: any }? `after` is the retry delay for the verdict "nack". (default: the
 --- group's backoff)
 ---@return true?
 ---@return string? message
 ---@return string? code The error code is ENOTFOUND if the group does not exist.
-function Stream:settle(group, offset, verdict, options)
+function Stream:ack(group, offset, verdict, options)
   options = options or {}
-  check_settle(options)
+  check_ack(options)
+  verdict = compat.RENAMED["verdicts of stream:ack()"][verdict] or verdict
   local after_ms = options.after and math.tointeger(text.duration_ms(options.after))
   return task.await(core.stream_settle, self.handle, group, options.partition or 0, offset, verdict, after_ms, 0)
 end
@@ -241,7 +243,7 @@ end
 ---@return true?
 ---@return string? message
 ---@return string? code The error code is ENOTFOUND if the reader or group does not exist.
-function Stream:forget(reader)
+function Stream:delete_group(reader)
   local found
   for partition = 0, partitions.count(self) - 1 do
     local done, message, code = task.await(core.stream_forget, self.handle, reader, partition, 0)
@@ -279,7 +281,7 @@ end
 ---@return table[]?
 ---@return string? message
 ---@return string? code
-function Stream:look()
+function Stream:info()
   local bytes, message, code = task.await(core.stream_look, self.handle, 0)
   if not bytes then return nil, message, code end
   return (msgpack.unpack(bytes))
@@ -296,10 +298,11 @@ end
 --- milliseconds since 1970). `filter` is a subject pattern that selects the messages to deliver. `retries` is the
 --- maximum number of times that a message is retried. After the last retry, the message moves to the stream given in
 --- the option `dead_letters`. The option `ack` is the time within which a message must be acknowledged (default:
---- "30s"). To get more time, call msg:working(). `backoff` is the first retry delay (default: "1s"). The delay doubles
---- with each retry, up to `backoff_max` (default: "1m"). With order = "key", only one message per key is processed at a
---- time. With order = "all", only one message per partition is processed at a time. `parallel` is the number of
---- concurrent handlers (default: 1). `in_flight` limits the unacknowledged messages of this consumer (default: 256).
+--- "30s"). To get more time, call msg:extend_ack(). `backoff` is the first retry delay (default: "1s"). The delay
+--- doubles with each retry, up to `backoff_max` (default: "1m"). With order = "key", only one message per key is
+--- processed at a time. With order = "all", only one message per partition is processed at a time. `parallel` is the
+--- number of concurrent handlers (default: 1). `in_flight` limits the unacknowledged messages of this consumer
+--- (default: 256).
 --- `pending` limits the group's unacknowledged messages per partition (default: 1,024). If you set the option `idle`,
 --- the group is deleted after it has been unused for that long. The options `parallel` and `in_flight` apply only to
 --- this consumer, not to its whole group. All other options apply to the whole group. If consumers pass different
@@ -308,7 +311,7 @@ end
 ---@param name string? The name of the consumer group.
 ---@param options table? Options of the consumer and its group, such as `filter` and `retries`. They are described
 --- above.
----@param handler fun(msg: myco.kept)? The function to call with each message.
+---@param handler fun(msg: myco.delivery)? The function to call with each message.
 ---@return myco.consumer?
 ---@return string? message
 ---@return string? code
@@ -317,11 +320,15 @@ function Stream:consume(name, options, handler)
   return consumers.open(self, name, options or {}, handler)
 end
 
+compat.add_functions("stream:", Stream)
+
 -- ── Opening ──
 
-local function bind(stream, subjects)
-  if type(subjects) == "table" then subjects = table.concat(subjects, " ") end
-  return task.await(core.stream_subjects, stream.handle, subjects, 0)
+local function spec_of(options)
+  local fields <const>, subjects <const> = {}, lists.check("subjects", options.subjects)
+  for field, setting in pairs(options) do fields[field] = setting end
+  fields.subjects = subjects and ('"%s"'):format(consumers.filter_text(subjects)) or nil
+  return mycel.spec(fields)
 end
 
 --- Gives the cytoplasm the methods below.
@@ -337,36 +344,25 @@ return function(methods)
   --- partitions (default: 1). The option `dedupe` is how long the stream remembers message IDs to detect duplicates
   --- (default: "2m"). A stream also accepts the options of a durable septum, such as `replicas` and the durability
   --- `level`. With the option keep = "unread", a message is deleted once all consumer groups and all readers (see
-  --- stream:reached()) have processed it. With the option eviction = "none", messages are deleted only when you call
-  --- stream:trim(). With keep = "unread" or eviction = "none", a full stream rejects new messages with ENOSPC. The
+  --- stream:commit_offset()) have processed it. With the option eviction = "none", messages are deleted only when you
+  --- call stream:trim(). With keep = "unread" or eviction = "none", a full stream rejects new messages with ENOSPC. The
   --- option `subjects` lists the subjects that the stream stores, such as { "orders.>" }. A message that is published
   --- on one of these subjects is first stored, and then delivered to subscribers.
   --- With keep = "queue" or "interest", acknowledgements delete single messages. `per_subject` limits each subject.
+  --- If the stream exists, only the options that you pass are compared with it.
   ---@param name string The name of the stream.
   ---@param options table? The options with which to create the stream if it does not exist.
   ---@return myco.stream?
   ---@return string? message
   ---@return string? code
   function Cytoplasm:stream(name, options)
-    local spec
-    if options then
-      lists.check("subjects", options.subjects)
-      spec = {}
-      for field, setting in pairs(options) do
-        if field ~= "subjects" then spec[field] = setting end
-      end
-      spec = mycel.spec(spec)
-    end
-    local handle, message, code = task.await(core.stream, self.node.handle, name, spec, 0)
+    local handle, message, code = task.await(core.stream, self.node.handle, name, options and spec_of(options), 0)
     if not handle then return nil, message, code end
-    local stream, bound = setmetatable({ name = name, handle = handle, node = self.node }, Stream), true
-    if options and options.subjects then bound, message, code = bind(stream, options.subjects) end
-    if not bound then return nil, message, code end
-    return stream
+    return (setmetatable({ name = name, handle = handle, node = self.node }, Stream))
   end
 
   --- Deletes a stream on all nodes, with its messages and consumer groups. To delete only a consumer group, use
-  --- stream:forget().
+  --- stream:delete_group().
   ---@param name string The name of the stream.
   ---@param options { timeout: number|string? }? `timeout` is the time limit, in seconds or as a string such as "5s".
   ---@return true?

@@ -1,4 +1,4 @@
--- Describes the partitions of a stream without their consumer groups. Unlike stream:look(), the cost does not depend on
+-- Describes the partitions of a stream without their consumer groups. Unlike stream:info(), the cost does not depend on
 -- the number of groups.
 
 local core <const> = require "mycorrizal.core"
@@ -12,7 +12,7 @@ local M <const> = {}
 ---@return integer
 function M.count(stream) return math.max(core.stream_partitions(stream.handle), 1) end
 
---- Returns one entry of stream:look().
+--- Returns one entry of stream:info().
 ---@param stream table A myco.stream, whose private handle is used.
 ---@param partition integer
 ---@return table?
@@ -25,7 +25,7 @@ function M.one(stream, partition)
   return (msgpack.unpack(bytes))
 end
 
---- Returns all entries of stream:look().
+--- Returns all entries of stream:info().
 ---@param stream table A myco.stream, whose private handle is used.
 ---@return table[]?
 ---@return string? message

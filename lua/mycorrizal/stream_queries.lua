@@ -53,7 +53,7 @@ return function(methods)
   --- read in reverse. The first query with a filter builds the partition's subject index, which reads every message
   --- once.
   ---@param query myco.stream.query? The messages to read. (default: all)
-  ---@return myco.kept[]?
+  ---@return myco.delivery[]?
   ---@return string? message
   ---@return string? code
   function Stream:select(query)

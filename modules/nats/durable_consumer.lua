@@ -77,7 +77,7 @@ function Group.open(catalog, stream, consumer)
   return joined
 end
 
---- Returns a group as stream:look() describes it, and its partition.
+--- Returns a group as stream:info() describes it, and its partition.
 ---@param stream nats.stream
 ---@param name string
 ---@return table? group

@@ -15,6 +15,7 @@ local DELETED_MAX <const> = 16384 -- The number of deleted sequences that a resp
 local OFFSET_MAX <const> = (1 << 48) - 1
 local INDEXED_MAX <const> = 100000 -- The number of messages that are indexed only to report num_subjects.
 local MESSAGE_MAX <const> = 8 * 1024 * 1024
+local SUBJECTS_SIZE_MAX <const> = 2047
 local KEEP <const> = { limits = "newest", interest = "interest", workqueue = "queue" }
 
 ---@class nats.stream: nats.source
@@ -27,6 +28,9 @@ Stream.__index = Stream
 --- Raises an error unless an ordinary stream may store these subjects.
 ---@param subjects string[]
 function Stream.check_subjects(subjects)
+  if #table.concat(subjects, " ") > SUBJECTS_SIZE_MAX then
+    raise("stream_config", "the subjects of the stream exceed %d bytes in total", SUBJECTS_SIZE_MAX)
+  end
   for _, subject in ipairs(subjects) do
     if subject:find "[^.][*>]" or subject:find "[*>][^.]" then
       raise("stream_config", "in the stream's subject %s, a wildcard must be a whole token", subject)
@@ -98,7 +102,7 @@ end
 
 -- ── Reading ──
 
----@param msg myco.kept
+---@param msg myco.delivery
 ---@return nats.entry
 function Stream.entry_of(msg)
   return {
@@ -107,7 +111,7 @@ function Stream.entry_of(msg)
   }
 end
 
---- Its partition, as stream:look() has it.
+--- Its partition, as stream:info() has it.
 ---@param group string? the only consumer group that must be listed
 ---@return table
 function Stream:look(group)
@@ -254,7 +258,7 @@ end
 
 ---@param offset integer
 function Stream:drop(offset)
-  local done <const>, message <const>, code <const> = self.stream:drop(offset)
+  local done <const>, message <const>, code <const> = self.stream:delete_message(offset)
   if code == "ENOTFOUND" then raise "no_sequence" end
   must(done, message, code)
 end

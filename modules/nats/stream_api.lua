@@ -187,8 +187,12 @@ local function make(request, config, options)
     made, message, code = node.mycel:septum(config.name:sub(4), options)
   else
     options.bucket = request.system == "mycel" and "yes" or nil
+    -- Subjects that are bound on creation cannot be rejected afterwards. With settings, both must take effect together.
+    local has_settings <const> = settings.compile(config) ~= ""
+    options.subjects = not request.source and not has_settings and config.subjects or nil
     made, message, code = node.cytoplasm:stream(config.name, options)
   end
+  if code == "EEXISTS" and options.subjects then check_subjects(request, config) end
   if code == "EEXISTS" then raise("name_in_use", "%s", message) end
   if code == "ETOOBIG" then raise("streams", "%s; delete a stream or bucket first", message) end
   must(made, message, code)

@@ -47,7 +47,7 @@ function M.select(stream, query)
   if not query.reverse then
     return scan(stream, filters, query.first, query.last or math.maxinteger, query.count or PAGE, query.wait)
   end
-  local part <const> = must(stream:look())[1]
+  local part <const> = must(stream:info())[1]
   local last, step = part.last, 1
   while last >= part.first do
     local found <const> = scan(stream, filters, math.max(last - step + 1, 1), last, step)
@@ -62,7 +62,7 @@ end
 ---@param query table
 ---@return integer
 function M.count(stream, query)
-  local part <const> = must(stream:look())[1]
+  local part <const> = must(stream:info())[1]
   local first <const> = math.max(query.first or 1, part.first)
   local last <const> = math.min(query.last or part.last, part.last)
   local scanned <const> = math.min(last, first - 1 + (query.filter and query.filter[1] and COUNTED_MAX or 0))

@@ -2,15 +2,11 @@
 
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
+local mycel <const> = require "mycorrizal.mycel"
 local reply <const> = require "redis.reply"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
-
---- Returns the options with which a database's septum is created.
----@param given string the module's option `septum`
----@return string
-function M.septum_options(given) return given:find "%f[%w]hyphae=" and given or given .. " hyphae=1" end
 
 --- Returns the septum of a database. It must have a single shard, so that commands on several keys are atomic.
 ---@param self redis.server
@@ -24,7 +20,7 @@ function M.find(self, database, makes)
   local is_there <const>, reason <const>, code <const> = self.node:inspect("septa/" .. name)
   if code == "EUNAVAILABLE" and not makes then return nil, reason, code end
   if not is_there and not makes then return nil, "", "ENOTFOUND" end
-  local options <const> = not is_there and M.septum_options(self.options.septum) or nil
+  local options <const> = not is_there and mycel.single_shard(self.options.septum) or nil
   local septum, message, failure = self.node.mycel:septum(name, options)
   for _, option in ipairs(is_there and is_there.options or {}) do
     if option.option == "hyphae" and tostring(option.value) ~= "1" then

@@ -24,9 +24,9 @@ static void on_signal(int number)
 }
 
 /* Runs on the node's thread. The main thread reads the epoch that it stores. */
-static void on_duty(const struct myco_duty *duty, void *epoch)
+static void on_election(const struct myco_election_state *state, void *epoch)
 {
-    atomic_store((_Atomic uint64_t *)epoch, duty->held ? duty->epoch : 0);
+    atomic_store((_Atomic uint64_t *)epoch, state->held ? state->epoch : 0);
 }
 
 /* Advances to the next day, unless a leader with a later epoch has taken over. */
@@ -64,12 +64,12 @@ int main(int argc, char **argv)
     options.listen = listen;
     options.join = "127.0.0.1:17101,127.0.0.1:17102,127.0.0.1:17103";
     options.expect = 3;
-    if (myco_open(&node, &options, &err)) return myco_complain(&err);
-    if (myco_wait_ready(node, 60000, &err)) return myco_complain(&err);
+    if (myco_open(&node, &options, &err)) return myco_perror(&err);
+    if (myco_wait_ready(node, 60000, &err)) return myco_perror(&err);
     if (myco_septum(node, "books", "kind=durable replicas=2", &books, &err))
-        return myco_complain(&err);
-    if (myco_campaign(node, "bookkeeper", on_duty, &leading, &election, &err))
-        return myco_complain(&err);
+        return myco_perror(&err);
+    if (myco_campaign(node, "bookkeeper", on_election, &leading, &election, &err))
+        return myco_perror(&err);
 
     while (!ending) {
         uint64_t epoch = atomic_load(&leading);

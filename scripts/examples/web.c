@@ -242,9 +242,9 @@ int main(int argc, char **argv)
     options.listen = listen;
     options.join = "127.0.0.1:17001,127.0.0.1:17002,127.0.0.1:17003";
     options.expect = 3;
-    if (myco_open_uv(&node, loop, &options, &err)) return myco_complain(&err);
+    if (myco_open_uv(&node, loop, &options, &err)) return myco_perror(&err);
     if (myco_subscribe(node, "chat.lines", NULL, on_line, web, &heard, &err))
-        return myco_complain(&err);
+        return myco_perror(&err);
     myco_septum_async(node, "sessions", "kind=durable replicas=1", 60000, on_septum, &sessions);
     myco_septum_async(node, "limits", "kind=cache", 60000, on_septum, &limits);
 

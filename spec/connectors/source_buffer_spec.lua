@@ -88,7 +88,7 @@ describe("the intake of a source", function()
     context.positions.buffer = { offset = 4 }
     side.settled(handle, "buffer", { offset = 4 })
     local stream = assert(node.cytoplasm:stream(("workflow:%s:ear"):format(context.name)))
-    helper.wait_until("three messages to go", 10, function() return assert(stream:look())[1].first == 4 end)
+    helper.wait_until("three messages to go", 10, function() return assert(stream:info())[1].first == 4 end)
     side.close(handle)
     handle = open(context)
     local batch, part, to = side.read(handle)
@@ -118,7 +118,7 @@ describe("the intake of a source", function()
     local handle, senders = open(context), {}
     for i = 1, 1000 do senders[i] = task.spawn(function() return assert(ears.keep(lines(i, i))) end) end
     for _, sender in ipairs(senders) do assert.is_true(sender:join()) end
-    local found = assert(node.cytoplasm:stream(("workflow:%s:ear"):format(context.name))):look()
+    local found = assert(node.cytoplasm:stream(("workflow:%s:ear"):format(context.name))):info()
     assert.is_true(found[1].last < 20, found[1].last .. " messages")
     side.close(handle)
   end)
@@ -135,7 +135,7 @@ describe("the intake of a source", function()
     local context = new_context()
     local handle = open(context)
     assert(ears.keep(lines(1, 100000)))
-    local found = assert(node.cytoplasm:stream(("workflow:%s:ear"):format(context.name))):look()
+    local found = assert(node.cytoplasm:stream(("workflow:%s:ear"):format(context.name))):info()
     assert.is_true(found[1].last > 50, found[1].last .. " messages")
     local seen = 0
     while seen < 100000 do
@@ -157,7 +157,7 @@ describe("the intake of a source", function()
     local handle <const>, last = open(context), 1000
     local stream <const> = assert(node.cytoplasm:stream(("workflow:%s:ear"):format(context.name)))
     local function newest()
-      return assert(stream:read { from = assert(stream:look())[1].last, count = 1, bytes = true })[1]
+      return assert(stream:read { from = assert(stream:info())[1].last, count = 1, bytes = true })[1]
     end
     assert(ears.keep(lines(1, last)))
     assert.same({ "records", (lines(1, last)) }, { newest().subject, newest().data })

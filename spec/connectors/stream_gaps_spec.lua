@@ -31,8 +31,8 @@ describe("a gap", function()
           assert(stream:publish_many(messages))
         end
       end,
-      keep = function(count) assert(stream:trim(assert(stream:look())[1].last + 1 - count)) end,
-      drop = function(id) assert(stream:drop(id)) end,
+      keep = function(count) assert(stream:trim(assert(stream:info())[1].last + 1 - count)) end,
+      drop = function(id) assert(stream:delete_message(id)) end,
       recreate = function()
         local began_ms <const> = assert(stream:read { from = 1, count = 1 })[1].time_ms
         assert(node.cytoplasm:delete_stream(name))

@@ -69,6 +69,16 @@ describe("what lies in a cluster", function()
   end)
   teardown(function() stop() end)
 
+  it("stays as it is when a septum is created again with fewer options", function()
+    for _, body in ipairs { { kind = "cache", shards = 2 }, {}, { hyphae = 2 } } do
+      body.name = "twice"
+      assert.equal(200, (api:ask("POST", "/septa", body)))
+    end
+    assert.equal(409, (api:ask("POST", "/septa", { name = "twice", shards = 3 })))
+    assert.equal(2, select(2, api:ask("GET", "/septa/twice")).shards)
+    assert.equal(200, (api:ask("DELETE", "/septa/twice", { yes = true })))
+  end)
+
   it("is in order over all pages, also by what all nodes say of it", function()
     local _, page = api:ask("GET", "/septa?sizes=true&sort=-keys&limit=1&skip=0")
     assert.same({ "prices", 2, 3 }, { page.items[1].name, page.items[1].keys, page.found })

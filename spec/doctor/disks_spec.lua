@@ -85,7 +85,7 @@ local FAULTS <const> = {
       pulse(cluster, "a", "-e", [[
         local stream = assert(cytoplasm:stream("events", { replicas = 0 }))
         for _ = 1, 200 do assert(stream:publish("events", ("x"):rep(100000))) end
-        while stream:look()[1].files < 4 do task.sleep("50ms") end]])
+        while stream:info()[1].files < 4 do task.sleep("50ms") end]])
     end,
     inject = function(cluster) run("rm", "-r", cluster.nodes.a.data .. "/streams") end,
     code = "stream_files_lost", metric = { name = "mycorrizal_stream_files_lost" },

@@ -98,7 +98,7 @@ local FAULTS = {
       pulse(cluster, "a", "-e", [[
         local stream = assert(cytoplasm:stream("events", { memory = "64KiB", replicas = 0 }))
         for _ = 1, 200 do assert(stream:publish("events", ("x"):rep(1000))) end
-        while stream:look()[1].segments < 2 do task.sleep("50ms") end]])
+        while stream:info()[1].segments < 2 do task.sleep("50ms") end]])
     end,
     inject = function(cluster) assert(os.remove(objects(cluster, "t")[1])) end,
     code = "stream_segments_lost", finding = "^stream events has lost messages",

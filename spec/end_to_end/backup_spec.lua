@@ -150,7 +150,7 @@ describe("a backup", function()
     local stream = assert(node.cytoplasm:stream("orders", { memory = "64KiB" }))
     for i = 1, COUNT do assert(stream:publish("orders", { i, WORDS })) end
     helper.wait_until("old messages in the store", 10, function()
-      local part = stream:look()[1]
+      local part = stream:info()[1]
       return part.segments > 4 and part.bytes <= 128 * 1024
     end)
     node:close() -- tells the store all that is new

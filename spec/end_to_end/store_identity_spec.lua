@@ -164,7 +164,7 @@ describe("a cluster's object store", function()
     pulse(cluster, "a", "-e", [[
       local stream = assert(cytoplasm:stream("events", { memory = "64KiB", replicas = 0 }))
       for _ = 1, 200 do assert(stream:publish("events", ("x"):rep(1000))) end
-      while stream:look()[1].segments < 2 do task.sleep("50ms") end]])
+      while stream:info()[1].segments < 2 do task.sleep("50ms") end]])
     pulse(cluster, "a", "backup", "release")
     cluster:stop("a")
     cluster:start({ "a" }, { args = { "--store", store("new") } })

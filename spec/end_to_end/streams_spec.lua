@@ -83,7 +83,7 @@ describe("a stream on three nodes", function()
       at = page.next
     end
     assert.equal(0, #assert(stream:read { from = at }))
-    helper.wait_until("everything is settled", 30, function() return stream:look()[1].groups[1].lag == 0 end)
+    helper.wait_until("everything is settled", 30, function() return stream:info()[1].groups[1].lag == 0 end)
     consumer:close()
     kill_primary()
     local again = 0

@@ -31,7 +31,7 @@ describe("a call", function()
     put_many = { { "k", 1 }, function(list) return s:put_many(list) end },
     get_many = { "k", function(list) return s:get_many(list) end },
     del_many = { "k", function(list) return s:del_many(list) end },
-    put_whole = { "a", function(list) return assert(s:put_whole("k", "list", list)) end },
+    put_collection = { "a", function(list) return assert(s:put_collection("k", "list", list)) end },
     ["hash:get_many"] = { "a", function(list) return s:hash("k"):get_many(list) end },
     ["hash:del"] = { "a", function(list) return s:hash("k"):del(list) end },
     ["list:push_all"] = { "a", function(list) return s:list("k"):push_all(list) end },
@@ -39,12 +39,14 @@ describe("a call", function()
     ["set:del"] = { "a", function(list) return s:set("k"):del(list) end },
     ["sorted:del"] = { "a", function(list) return s:sorted("k"):del(list) end },
     publish_many = { { "s", 1 }, function(list) return stream:publish_many(list) end },
-    carry = { { number = 1, subject = "s", data = 1 }, function(list) return stream:carry("p", 0, list) end },
+    publish_sequenced = {
+      { number = 1, subject = "s", data = 1 }, function(list) return stream:publish_sequenced("p", 0, list) end,
+    },
     subjects = { "a.b", function(list) return node.cytoplasm:stream("bound", { replicas = 1, subjects = list }) end },
     tags = { "a", function(list) return node.hypha:advertise("v", { port = 1, tags = list }):close() end },
     send = { "nobody", function(list) return channel:send(1, list) end },
     hyphae = { 0, function(list)
-      return node.mycel:accept_loss { septum = "arguments", hyphae = list, look = true }
+      return node.mycel:accept_loss { septum = "arguments", hyphae = list, dry_run = true }
     end },
     join = { "127.0.0.1:1", function(list) return require("mycorrizal.options").for_open { join = list } end },
   } do
@@ -114,10 +116,10 @@ describe("a call", function()
     end)
   end
 
-  it("applies the condition of a large put_whole to the previous value", function()
+  it("applies the condition of a large put_collection to the previous value", function()
     local items = {}
     for i = 1, 1500 do items[i] = i end
-    assert(s:put_whole("k", "list", items, { if_absent = true }))
+    assert(s:put_collection("k", "list", items, { if_absent = true }))
     assert.equal(1500, s:list("k"):count())
   end)
 

@@ -8,9 +8,9 @@ local OWNERS <const> = {
   Mycel = true, Septum = true, Transaction = true, Cytoplasm = true, Message = true, Stream = true, Consumer = true,
   Nodosum = true, Barrier = true, Hypha = true, Jobs = true, Server = true,
 }
--- What a septum or stream is made of is a spec, which C refuses as a whole; publish() calls publish_later().
+-- What a septum or stream is made of is a spec, which C refuses as a whole; publish() calls publish_delayed().
 local APART <const> = {
-  ["Mycel.septum"] = true, ["Mycel.alter"] = true, ["Cytoplasm.stream"] = true, ["Cytoplasm.publish_later"] = true,
+  ["Mycel.septum"] = true, ["Mycel.alter"] = true, ["Cytoplasm.stream"] = true, ["Cytoplasm.publish_delayed"] = true,
 }
 
 local function calls_in(path, found)
@@ -57,7 +57,7 @@ describe("every call", function()
   local CALLS <const> = {
     ["Mycel.backup_check"] = { function(o) node.mycel:backup_check(o) end, "everythin" },
     ["Mycel.backup_now"] = { function(o) node.mycel:backup_now(o) end, "ful" },
-    ["Mycel.accept_loss"] = { function(o) o.septum, o.look = "calls", true node.mycel:accept_loss(o) end, "hyphe" },
+    ["Mycel.accept_loss"] = { function(o) o.septum, o.dry_run = "calls", true node.mycel:accept_loss(o) end, "hyphe" },
     ["Mycel.delete_septum"] = { function(o) node.mycel:delete_septum("none", o) end },
     ["Cytoplasm.delete_stream"] = { function(o) node.cytoplasm:delete_stream("none", o) end },
     ["Septum.put"] = { function(o) septum:put("a", 1, o) end, "ifabsent" },
@@ -98,15 +98,15 @@ describe("every call", function()
     ["Message.respond"] = { function(o) message:respond(1, o) end, "headrs" },
     ["Stream.publish"] = { function(o) stream:publish("s", 1, o) end, "ifnext" },
     ["Stream.publish_many"] = { function(o) stream:publish_many({ { "s", 1 } }, o) end, "if_nxt" },
-    ["Stream.carry"] = { function(o)
-      stream:carry("p", 0, { { number = 1, subject = "s", data = 1 } }, o)
+    ["Stream.publish_sequenced"] = { function(o)
+      stream:publish_sequenced("p", 0, { { number = 1, subject = "s", data = 1 } }, o)
     end, "up_to" },
     ["Stream.read"] = { function(o) stream:read(o) end, "partiton" },
     ["Stream.consume"] = { function(o) close(stream:consume("others", o)) end, "deadletters" },
-    ["Stream.settle"] = { function(o) stream:settle("readers", 1, "working", o) end, "partiton" },
+    ["Stream.ack"] = { function(o) stream:ack("readers", 1, "extend", o) end, "partiton" },
     ["Consumer.fetch"] = { function(o) o.wait = 0.001 consumer:fetch(1, o) end },
     ["Nodosum.campaign"] = { function(o) close(node.nodosum:campaign("d", {}, o)) end },
-    ["Nodosum.hand_over"] = { function(o) node.nodosum:hand_over("nothing", "nobody", o) end },
+    ["Nodosum.transfer_leader"] = { function(o) node.nodosum:transfer_leader("nothing", "nobody", o) end },
     ["Nodosum.lock"] = { function(o) close(node.nodosum:lock("l", o)) end, "onlost" },
     ["Nodosum.semaphore"] = { function(o) close(node.nodosum:semaphore("m", 2, o)) end, "on_lots" },
     ["Nodosum.sync"] = { function(o) node.nodosum:sync(o) end },

@@ -159,12 +159,12 @@ describe("Lua handlers", function()
     { "health check", no_reason = true, function(name, handler)
       local service, after_failure
       service = assert(node.hypha:advertise(name, { port = 1, every = "1ms", check = function()
-        if after_failure == "next" then after_failure = service.well end
+        if after_failure == "next" then after_failure = service.healthy end
         if after_failure == nil then after_failure = "next" end
         return handler()
       end }))
       local _ <close> = service
-      wait_for("the second check", function() return type(after_failure) == "boolean" and service.well end)
+      wait_for("the second check", function() return type(after_failure) == "boolean" and service.healthy end)
       assert.is_false(after_failure)
     end },
   }

@@ -37,9 +37,9 @@ describe("a stream", function()
     node = helper.open_node(folder, { timeout = "60s" })
     stream = assert(node.cytoplasm:stream "ttl")
     wait_for(stream, "stays late")
-    local bytes <const> = stream:look()[1].bytes
-    for _ = 1, 20 do assert(stream:drop((assert(stream:publish("gone", 1, { ttl = "never" }))))) end
-    helper.wait_until("the deadlines are deleted", 60, function() return stream:look()[1].bytes <= bytes end)
+    local bytes <const> = stream:info()[1].bytes
+    for _ = 1, 20 do assert(stream:delete_message((assert(stream:publish("gone", 1, { ttl = "never" }))))) end
+    helper.wait_until("the deadlines are deleted", 60, function() return stream:info()[1].bytes <= bytes end)
   end)
 
   it("marks a subject when its last message expires", function()
@@ -59,7 +59,7 @@ describe("a stream", function()
       assert(stream:publish_many(messages))
     end
     wait_for(stream, "permanent")
-    assert.equal(1 + 3000 + 2700, stream:look()[1].last)
+    assert.equal(1 + 3000 + 2700, stream:info()[1].last)
   end)
 
   it("never exceeds its limit of messages", function()
@@ -79,7 +79,7 @@ describe("a stream", function()
   it("checks the ID of the last message, even if that was deleted", function()
     local stream <const> = assert(node.cytoplasm:stream("chain", {}))
     assert.equal("ECONFLICT", select(3, stream:publish("a", 1, { if_last_id = "one" })))
-    assert(stream:drop((assert(stream:publish("a", 1, { id = "one" })))))
+    assert(stream:delete_message((assert(stream:publish("a", 1, { id = "one" })))))
     assert.equal(2, (stream:publish("a", 2, { if_last_id = "one" })))
     assert.equal("ECONFLICT", select(3, stream:publish("a", 3, { if_last_id = "one" })))
   end)

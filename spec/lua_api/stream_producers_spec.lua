@@ -35,32 +35,34 @@ describe("a stream that a producer carries messages to", function()
 
   local function lowest(orders)
     local least
-    for _, mark in ipairs(assert(orders:marks "berlin")) do least = math.min(least or mark.number, mark.number) end
+    for _, mark in ipairs(assert(orders:producer_info "berlin")) do
+      least = math.min(least or mark.number, mark.number)
+    end
     return least
   end
 
   it("keeps each once, over a restart", function()
     local orders = assert(node.cytoplasm:stream("orders", { partitions = 4 }))
     assert.equal(0, lowest(orders))
-    assert.equal(3, (assert(orders:carry("berlin", 0, numbered(1, 3)))))
-    assert.equal(3, (assert(orders:carry("porto", 0, numbered(1, 3)))), "each producer has its own mark")
+    assert.equal(3, (assert(orders:publish_sequenced("berlin", 0, numbered(1, 3)))))
+    assert.equal(3, (assert(orders:publish_sequenced("porto", 0, numbered(1, 3)))), "each producer has its own mark")
     node:close()
     node = helper.open_node(folder, {})
     orders = assert(node.cytoplasm:stream("orders"))
-    assert.equal(5, (assert(orders:carry("berlin", 0, numbered(1, 5)))))
+    assert.equal(5, (assert(orders:publish_sequenced("berlin", 0, numbered(1, 5)))))
     assert.equal(5, lowest(orders))
     assert.same({ 1, 1, 2, 2, 3, 3, 4, 5 }, kept(orders))
-    assert(orders:unmark "berlin")
-    assert(orders:unmark "nobody")
+    assert(orders:delete_producer "berlin")
+    assert(orders:delete_producer "nobody")
     assert.equal(0, lowest(orders))
   end)
 
   it("has no gaps that nobody knows of", function()
     local orders = assert(node.cytoplasm:stream("orders", { partitions = 4 }))
-    local _, _, code = orders:carry("berlin", 2, numbered(3, 4))
+    local _, _, code = orders:publish_sequenced("berlin", 2, numbered(3, 4))
     assert.equal("ECONFLICT", code)
-    assert.equal(9, (assert(orders:carry("berlin", 0, numbered(3, 4), { upto = 9 }))))
-    _, _, code = orders:carry("berlin", 9, { numbered(11, 11)[1], numbered(10, 10)[1] })
+    assert.equal(9, (assert(orders:publish_sequenced("berlin", 0, numbered(3, 4), { upto = 9 }))))
+    _, _, code = orders:publish_sequenced("berlin", 9, { numbered(11, 11)[1], numbered(10, 10)[1] })
     assert.equal("EINVAL", code, "numbers rise")
     assert.same({ 3, 4 }, kept(orders))
   end)

@@ -20,7 +20,7 @@ describe("a stream that is kept for its readers", function()
     node = helper.open_node(folder, {})
   end
 
-  local function part_of(name) return assert(assert(node.cytoplasm:stream(name)):look())[1] end
+  local function part_of(name) return assert(assert(node.cytoplasm:stream(name)):info())[1] end
 
   local function begins_at(name, offset)
     helper.wait_until(("%s to begin at %d"):format(name, offset), 10, function()
@@ -31,19 +31,19 @@ describe("a stream that is kept for its readers", function()
   it("drops a message once all have it", function()
     local orders = assert(node.cytoplasm:stream("orders", { keep = "unread" }))
     for i = 1, 10 do assert(orders:publish("orders", i)) end
-    assert(orders:reached("archive", 6))
+    assert(orders:commit_offset("archive", 6))
     begins_at("orders", 7)
-    assert(orders:reached("billing", 0))
-    assert(orders:reached("archive", 10))
+    assert(orders:commit_offset("billing", 0))
+    assert(orders:commit_offset("archive", 10))
     reopen()
     orders = assert(node.cytoplasm:stream("orders"))
     local page = assert(orders:read())
     assert.equal(7, page[1].offset)
-    assert(orders:reached("billing", 8))
+    assert(orders:commit_offset("billing", 8))
     begins_at("orders", 9)
-    assert(orders:forget "billing")
+    assert(orders:delete_group "billing")
     begins_at("orders", 11)
-    assert.equal("ENOTFOUND", select(3, orders:forget "nobody"))
+    assert.equal("ENOTFOUND", select(3, orders:delete_group "nobody"))
     assert.equal(11, (assert(orders:publish("orders", 11))))
   end)
 
@@ -86,7 +86,7 @@ describe("a stream that is kept for its readers", function()
       return not offset and code == "ENOSPC"
     end)
     assert.truthy(message:find("is below disk_reserve", 1, true))
-    assert(orders:reached("archive", 1))
+    assert(orders:commit_offset("archive", 1))
     begins_at("orders", 2)
     assert(assert(node.mycel:septum("positions", { kind = "durable" })):put("a", 1))
   end)

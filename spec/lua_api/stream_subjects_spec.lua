@@ -45,13 +45,13 @@ describe("a stream", function()
     assert.same({ { 5002, 5001, 2 }, 1 }, { offsets(page), page.next })
     assert.equal(4998, stream:purge { filter = "even.*", keep = 2 })
     assert.same({ 9998, 10000 }, offsets(stream:select { filter = "even.*" }))
-    assert.equal(5002, stream:look()[1].messages)
+    assert.equal(5002, stream:info()[1].messages)
   end)
 
   it("gives the same results as the scan that NATS clients get during a rolling upgrade", function()
     local unindexed <const>, stream <const> = require "nats.unindexed", assert(node.cytoplasm:stream("scanned", {}))
     fill(stream, 3, function(n) return "n." .. n % 1400 end)
-    stream:drop(2807)
+    stream:delete_message(2807)
     for _, filter in ipairs { { "n.7" }, { "n.8", "n.0" }, { "absent" } } do
       local rest <const> = { filter = filter, first = 8 }
       local newest <const> = { filter = filter, reverse = true, count = 1 }

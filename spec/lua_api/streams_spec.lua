@@ -34,9 +34,9 @@ describe("a stream", function()
     for i = 1, 2 do assert(long:publish("a", i)) end
     for i = 1, 3 do -- each time that one went, the others were looked at, too
       assert(brief:publish("a", i))
-      helper.wait_until("what is old to go", 10, function() return brief:look()[1].first > i end)
+      helper.wait_until("what is old to go", 10, function() return brief:info()[1].first > i end)
     end
-    assert.equal(1, long:look()[1].first)
+    assert.equal(1, long:info()[1].first)
     assert.equal(2, #assert(long:read()))
   end)
 
@@ -68,7 +68,7 @@ describe("a stream", function()
   it("waits for the first message when it is asked to", function()
     local stream = assert(cytoplasm:stream("late", {}))
     local reader = task.start(function() return stream:read { wait = "20s" } end)
-    helper.wait_until("the question", 20, function() return stream:look()[1].asked == 1 end)
+    helper.wait_until("the question", 20, function() return stream:info()[1].asked == 1 end)
     stream:publish("a", "now")
     assert.equal("now", reader:join()[1].data)
   end)
@@ -90,7 +90,7 @@ describe("a stream", function()
     helper.wait_until("all in both groups", 10, function() return #seen == 20 and all == 20 end)
     assert.equal(2, failed)
     assert.equal(3, seen[20])
-    helper.wait_until("no lag", 20, function() return stream:look()[1].groups[1].lag == 0 end)
+    helper.wait_until("no lag", 20, function() return stream:info()[1].groups[1].lag == 0 end)
     billing:close()
     local again = 0
     local _ <close> = assert(stream:consume("billing", options, function() again = again + 1 end))
@@ -161,7 +161,7 @@ describe("a stream", function()
     assert.equal(1, waiting:join())
     helper.wait_until("no lag", 20, function()
       local lag = 0
-      for _, part in ipairs(stream:look()) do lag = lag + part.groups[1].lag end
+      for _, part in ipairs(stream:info()) do lag = lag + part.groups[1].lag end
       return lag == 0
     end)
   end)
@@ -169,7 +169,7 @@ describe("a stream", function()
   it("begins a new group at the start, the end, an offset or a time", function()
     local stream = assert(cytoplasm:stream("begun", {}))
     for i = 1, 6 do stream:publish("b", i) end
-    stream:drop(2)
+    stream:delete_message(2)
     local page = assert(stream:read())
     local at, wanted = page[4].time_ms, page[4].data
     for i = 3, 1, -1 do
@@ -258,7 +258,7 @@ describe("a stream", function()
         error("died before its acknowledgement", 0)
       end
     end))
-    helper.wait_until("everything settled", 10, function() return stream:look()[1].groups[1].lag == 0 end)
+    helper.wait_until("everything settled", 10, function() return stream:info()[1].groups[1].lag == 0 end)
     assert.same({ 3, 55 }, { died, (sums:get("{sum}.total")) })
   end)
 
@@ -339,19 +339,19 @@ describe("a stream", function()
     for i = 1, 2 do stream:publish("h", i) end
     local member <close> = assert(stream:consume("all", {}))
     assert.equal(2, #assert(member:fetch(2, { wait = "20s" })))
-    assert(stream:settle("all", 1, "ack"))
-    assert.equal(1, stream:look()[1].groups[1].floor)
-    assert(stream:settle("all", 2, "nack", { after = 0 }))
+    assert(stream:ack("all", 1, "ack"))
+    assert.equal(1, stream:info()[1].groups[1].floor)
+    assert(stream:ack("all", 2, "nack", { after = 0 }))
     local again = assert(member:fetch(2, { wait = "20s" }))[1]
     assert.same({ 2, 2 }, { again.offset, again.attempt })
-    assert.equal("ENOTFOUND", (select(3, stream:settle("none", 1, "ack"))))
+    assert.equal("ENOTFOUND", (select(3, stream:ack("none", 1, "ack"))))
   end)
 
   it("takes one message out for good", function()
     local stream = assert(cytoplasm:stream("holes", {}))
     for i = 1, 3 do stream:publish("h", i) end
-    assert(stream:drop(2))
-    assert.equal("ENOTFOUND", (select(3, stream:drop(2))))
+    assert(stream:delete_message(2))
+    assert.equal("ENOTFOUND", (select(3, stream:delete_message(2))))
     local page = assert(stream:read())
     assert.same({ 1, 3 }, { page[1].data, page[2].data })
     assert.equal(2, #page)
@@ -360,7 +360,7 @@ describe("a stream", function()
   it("drops the oldest beyond its limits", function()
     local stream = assert(cytoplasm:stream("short", { messages = 5 }))
     for i = 1, 12 do stream:publish("s", i) end
-    helper.wait_until("five", 20, function() return stream:look()[1].first == 8 end)
+    helper.wait_until("five", 20, function() return stream:info()[1].first == 8 end)
     assert.equal(8, assert(stream:read())[1].data)
     assert.equal(13, (stream:publish("s", 13)))
   end)

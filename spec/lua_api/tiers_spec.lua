@@ -27,7 +27,7 @@ describe("a stream that keeps little in memory", function()
     local stream = assert(node.cytoplasm:stream(name, { memory = "64KiB" }))
     for i = 1, COUNT do assert(stream:publish(("%s.%d"):format(name, i % 4), { i, WORDS })) end
     helper.wait_until("old messages in the store", 10, function()
-      local part = stream:look()[1]
+      local part = stream:info()[1]
       return part.segments > 4 and part.bytes <= 128 * 1024
     end)
     return stream
@@ -66,7 +66,7 @@ describe("a stream that keeps little in memory", function()
     fill "timed"
     assert.equal(1, stream:purge { last = 1 })
     helper.wait_until("the time of message 2", 10, function()
-      return stream:look()[1].first_ms == stream:read { from = 2, count = 1 }[1].time_ms
+      return stream:info()[1].first_ms == stream:read { from = 2, count = 1 }[1].time_ms
     end)
   end)
 
@@ -77,15 +77,15 @@ describe("a stream that keeps little in memory", function()
     helper.wait_until("all of them", 10, function() return #seen == COUNT and some == COUNT // 4 end)
     table.sort(seen)
     check_all(seen)
-    helper.wait_until("no lag", 20, function() return stream:look()[1].groups[1].lag == 0 end)
+    helper.wait_until("no lag", 20, function() return stream:info()[1].groups[1].lag == 0 end)
   end)
 
   -- Would catch: segments that only a running node knows; a table in the store that names none; a message that was
   -- taken out, and comes back.
   it("has them after a restart, and after all disks are lost", function()
     local stream = fill "kept"
-    assert(stream:drop(7))
-    assert.equal("ENOTFOUND", (select(3, stream:drop(7))))
+    assert(stream:delete_message(7))
+    assert.equal("ENOTFOUND", (select(3, stream:delete_message(7))))
     check_all(read(stream, {}), 7)
     for _, data in ipairs { "/first", "/second" } do
       node:close() -- tells the store all that is new
@@ -100,7 +100,7 @@ describe("a stream that keeps little in memory", function()
     local stream = fill "short"
     assert(node.mycel:alter("short", { entries = 100 }))
     helper.wait_until("about a hundred", 10, function()
-      local part = stream:look()[1]
+      local part = stream:info()[1]
       return part.last - part.first < 120
     end)
     assert.is_true(#read(stream, {}) >= 100)

@@ -83,7 +83,7 @@ describe("a JetStream consumer", function()
       return client:api("STREAM.UPDATE." .. stream, { subjects = { stream .. ".*" }, retention = "interest" })
     end
     local function count_groups()
-      return tonumber(helper.pulse(node, { "-e", ("#cytoplasm:stream(%q):look()[1].groups"):format(stream) }).out)
+      return tonumber(helper.pulse(node, { "-e", ("#cytoplasm:stream(%q):info()[1].groups"):format(stream) }).out)
     end
     assert.equal(0, helper.pulse(node, { "fetch", stream, "native" }).status)
     for _, name in ipairs { "first", "native" } do

@@ -44,9 +44,9 @@ describe("a deleted JetStream consumer", function()
 
   it("does not get its group back from a late cumulative acknowledgement", function()
     local msg <const> = take(2)
-    eval "assert(cytoplasm:stream(STREAM):forget 'c')"
+    eval "assert(cytoplasm:stream(STREAM):delete_group 'c')"
     client:request(msg.reply, "+ACK")
-    assert.equal("0", eval "return #cytoplasm:stream(STREAM):look()[1].groups")
+    assert.equal("0", eval "return #cytoplasm:stream(STREAM):info()[1].groups")
     assert.equal(1, take(1).seq) -- The note still exists, so the consumer starts again.
   end)
 
@@ -63,7 +63,7 @@ describe("a deleted JetStream consumer", function()
     end
     delete()
     eval "stale = assert(cytoplasm:stream(STREAM):consume('c', { owner = 7, from = 3, filter = 'other' }))"
-    eval "assert(cytoplasm:stream(STREAM):forget 'c')"
+    eval "assert(cytoplasm:stream(STREAM):delete_group 'c')"
     await_rejection()
     assert.equal(3, add "none")
     await_rejection()

@@ -82,6 +82,13 @@ for server, start in pairs { ["a node"] = start_node, ["nats-server"] = start_re
       end
     end)
 
+    it("has a stream only if its creation succeeded", function()
+      local subjects <const> = {}
+      for i = 1, 300 do subjects[i] = "many.subjects." .. i end
+      local created <const> = client:api("STREAM.CREATE.s", { name = "s", subjects = subjects })
+      assert.equal(created.error == nil, client:api("STREAM.INFO.s").error == nil)
+    end)
+
     it("spreads messages over random subjects", function()
       set("CREATE", { subject_transform = { src = "s.*", dest = "t.{{random(2)}}" } })
       for _ = 1, 50 do client:publish "s.a" end

@@ -30,7 +30,7 @@ describe("JetStream, with messages in segments,", function()
     pulse("septum", "alter", "s", "memory=64KiB")
     for key = 1, 600 do assert(writer:publish("s." .. key, value).seq) end
     helper.wait_until("offloaded segments", 20, function()
-      return pulse("-e", 'print(cytoplasm:stream("s"):look()[1].segments > 8)'):find "true"
+      return pulse("-e", 'print(cytoplasm:stream("s"):info()[1].segments > 8)'):find "true"
     end)
     for round = 1, 15 do
       local subjects <const>, found = {}, 0
@@ -64,7 +64,7 @@ describe("JetStream, with messages in segments,", function()
     pulse("-e", [[
       local stream = assert(cytoplasm:stream("events", { replicas = 0, subjects = { "events" } }))
       for _ = 1, 300 do assert(stream:publish("events", ("x"):rep(100000))) end
-      while stream:look()[1].files < 6 do task.sleep("50ms") end]])
+      while stream:info()[1].files < 6 do task.sleep("50ms") end]])
     helper.stop_node(node)
     local directory <const> = folder .. "/api-1.myco/streams"
     assert(uv.fs_rename(directory, folder .. "/lost"))

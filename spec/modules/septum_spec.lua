@@ -107,7 +107,7 @@ describe("in this cluster", function()
       local _ <close> = setmetatable({}, { __close = function() reading:cancel() end })
       local stream <const> = assert(node.cytoplasm:stream(place.options.stream))
       helper.wait_until("the stream has the position", 20, function()
-        local reader <const> = assert(stream:look())[1].groups[1]
+        local reader <const> = assert(stream:info())[1].groups[1]
         return reader and reader.floor == 1
       end)
     end)
@@ -187,7 +187,7 @@ describe("in this cluster", function()
     local stream = assert(connector.destination("stream", { stream = "wide", key = "id" }, { node = node }))
     assert(stream:write({ { id = 1 }, { id = 2 } }, 0, 2))
     local count = 0
-    for _, part in ipairs(node.cytoplasm:stream("wide"):look()) do count = count + part.last end
+    for _, part in ipairs(node.cytoplasm:stream("wide"):info()) do count = count + part.last end
     assert.equal(2, count)
   end)
 

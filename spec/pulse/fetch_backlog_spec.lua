@@ -8,7 +8,7 @@ local MESSAGES <const> = 200
 local CREATE <const> = [[
   local stream = assert(cytoplasm:stream(%q, { memory = "64KiB", replicas = 0 }))
   for _ = 1, %d do assert(stream:publish("events", ("x"):rep(1000))) end
-  while stream:look()[1].segments < 2 do task.sleep("50ms") end
+  while stream:info()[1].segments < 2 do task.sleep("50ms") end
 ]]
 
 describe("pulse fetch, with a backlog in the object store,", function()

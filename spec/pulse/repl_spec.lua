@@ -211,7 +211,7 @@ describe("what was made in pulse", function()
         local left = #hypha:services("http") + (hypha:call("shop.count") and 1 or 0)
         for _, row in ipairs(node:inspect("subscriptions")) do left = left + (row.subject == "a.b" and 1 or 0) end
         for _, row in ipairs(nodosum:leaders()) do left = left + (row.name == "report" and row.held_here and 1 or 0) end
-        for _, part in ipairs(cytoplasm:stream("kept"):look()) do
+        for _, part in ipairs(cytoplasm:stream("kept"):info()) do
           for _, group in ipairs(part.groups) do left = left + #group.members end
         end
         return left, node.running.status]] }).out == '0\t"cancelled"\n'

@@ -77,7 +77,7 @@ describe("pulse on streams", function()
       local _ <close> = stream:consume("work", { retries = 0, dead_letters = dead.name }, function(m) m:nack() end)
       assert(stream:publish("job", "old"))
       assert(task.deadline("20s", function()
-        while dead:count() < %d or stream:look()[1].groups[1].lag > 0 do task.sleep "10ms" end
+        while dead:count() < %d or stream:info()[1].groups[1].lag > 0 do task.sleep "10ms" end
         return true
       end))]]):format(name, options, name, count))
   end

@@ -19,11 +19,11 @@ describe("built-in placement policies", function()
       local policy = builtin("placement", name)
       for _, size in ipairs { { 10, 4096, 2 }, { 4096, 4096, 8, 3 }, { 4096, 64, 2 }, { 32, 256, 8, 3 } } do
         local world = placement_world(table.unpack(size))
-        local map = assert(policy:ask(world))
+        local map = assert(policy:evaluate(world))
         assert.equal(world.copies, #map[world.hyphae])
         if #world.members < 4096 then -- Half of the nodes join at once.
-          world.current = assert(policy:ask(placement_world(size[1] // 2, table.unpack(size, 2))))
-          assert(policy:ask(world))
+          world.current = assert(policy:evaluate(placement_world(size[1] // 2, table.unpack(size, 2))))
+          assert(policy:evaluate(world))
         end
       end
     end)
@@ -35,7 +35,7 @@ describe("built-in placement policies", function()
       for _, size in ipairs { { 1, 8, 2 }, { 9, 64, 3 }, { 20, 64, 2, 5 }, { 20, 64, 8, 3 } } do
         local world = placement_world(table.unpack(size))
         for i, member in ipairs(world.members) do member.labels.weight = tostring(i % 4) end
-        assert.same(assert(old:ask(world)), assert(new:ask(world)))
+        assert.same(assert(old:evaluate(world)), assert(new:evaluate(world)))
       end
     end
   end)
@@ -54,7 +54,7 @@ describe("built-in placement policies", function()
       for copies = 1, 5 do
         local world = placement_world(nodes, 16, copies, 1)
         for i, member in ipairs(world.members) do member.labels.zone = tostring(i * i * copies % 7 % 3) end
-        assert.same(assert(ring:ask(world)), assert(builtin("placement", "range"):ask(world)))
+        assert.same(assert(ring:evaluate(world)), assert(builtin("placement", "range"):evaluate(world)))
       end
     end
   end)
@@ -63,14 +63,14 @@ describe("built-in placement policies", function()
     local policy = builtin("placement", "rendezvous")
     for _, zones in ipairs { false, 4 } do
       local world = placement_world(40, 4096, 2, zones or nil)
-      world.current = assert(policy:ask(kit.without(world, "n7")))
-      local map = assert(policy:ask(world))
+      world.current = assert(policy:evaluate(kit.without(world, "n7")))
+      local map = assert(policy:evaluate(world))
       local moved, share = kit.moves(world.current, map).copies, 4096 * 2 / 40
       assert.is_true(moved > share * 0.9 and moved < share * 1.1, moved)
       assert.is_true(kit.spread(world, map) < 1.1, kit.spread(world, map))
-      if zones then assert.equal(0, kit.alike(world, map, "zone")) end
+      if zones then assert.equal(0, kit.colocated(world, map, "zone")) end
       world.current = map
-      assert.same({ hyphae = 0, copies = 0, primaries = 0 }, kit.moves(map, assert(policy:ask(world))))
+      assert.same({ hyphae = 0, copies = 0, primaries = 0 }, kit.moves(map, assert(policy:evaluate(world))))
     end
   end)
 end)
@@ -87,7 +87,7 @@ describe("the other built-in policies", function()
       assignment = { "steady", "preferred", "by-hand" }, balance = { "gentle", "careful", "hurried" },
     } do
       local world = kit.world(kind, large[kind] or { nodes = 4096, zones = 3 })
-      for _, name in ipairs(names) do assert.is_nil((select(2, builtin(kind, name):ask(world)))) end
+      for _, name in ipairs(names) do assert.is_nil((select(2, builtin(kind, name):evaluate(world)))) end
     end
   end)
 end)

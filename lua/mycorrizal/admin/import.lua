@@ -6,6 +6,7 @@ local core <const> = require "mycorrizal.core"
 local frame <const> = require "mycorrizal.io.admin_frame"
 local intake <const> = require "mycorrizal.byte_reader"
 local module <const> = require "mycorrizal.module"
+local mycel <const> = require "mycorrizal.mycel"
 local redis <const> = require "mycorrizal.io.redis"
 local task <const> = require "mycorrizal.task"
 
@@ -67,15 +68,15 @@ local function open(node, name)
   local septum, message, code = node.mycel:septum(name)
   if septum and not is_database(node, name) then
     return nil,
-      ("cannot import into %s: a Redis database must be a septum with hyphae=1 (a single shard)"):format(name), "EINVAL"
+      ("cannot import into %s: a Redis database must be a septum with shards=1 (a single shard)"):format(name), "EINVAL"
   end
   local options <const> = code == "ENOTFOUND" and options_of(node)
   if not options then return septum, message, code end
   for _, usual in ipairs(names_of(options)) do
-    if usual == name then return node.mycel:septum(name, options.septum .. " hyphae=1") end
+    if usual == name then return node.mycel:septum(name, mycel.single_shard(options.septum)) end
   end
   return nil,
-    ("septum %s does not exist; create it with: pulse septum create %s --hyphae 1 --types yes"):format(name, name), code
+    ("septum %s does not exist; create it with: pulse septum create %s --shards 1 --types yes"):format(name, name), code
 end
 
 -- ── Commands ──

@@ -32,6 +32,7 @@ local audit <const> = require "mycorrizal.admin.audit"
 local core <const> = require "mycorrizal.core"
 local frame <const> = require "mycorrizal.io.admin_frame"
 local gate <const> = require "mycorrizal.admin.authorize"
+local hints <const> = require "mycorrizal.admin.hints"
 local loop <const> = require "mycorrizal.io.loop"
 local places <const> = require "mycorrizal.admin.connection_limit"
 local requests <const> = require "mycorrizal.admin.requests"
@@ -141,9 +142,12 @@ end
 
 -- What is known to be meant comes first: where in our own code the slip was noticed helps nobody.
 local function tell_failure(connection, id, running)
-  local hint = running.request.op == "eval" and session.hint(connection.session, running.request.code)
+  local node <const>, code <const> = connection.admin.node, running.request.op == "eval" and running.request.code
+  local hint <const> = code
+    and (hints.for_call(connection.session.env, code) or hints.for_septum(node, connection.who, code))
+  local message <const> = hints.add_suggestion(node, connection.who, session.error_text(running.error))
   answer(connection, id, {
-    error = (hint and hint .. "\n" or "") .. session.error_text(running.error), code = "ELUA",
+    error = (hint and hint .. "\n" or "") .. message, code = "ELUA",
     traceback = not hint and session.traceback(running.traceback) or nil,
   })
 end

@@ -34,7 +34,7 @@ Globals: node, mycel, cytoplasm, nodosum, hypha, myco, task, runtime
 Key-value store (a septum is a bucket):
   mycel:septum("carts", { kind = "durable" })   create or open a septum
   mycel.carts:put("u:7", { items = 3 })         also :get :del :count :update
-  for key, value in mycel.carts:scan("u:") do … end
+  mycel.carts:scan("u:")                        prints rows; also for loops
 Messaging, coordination and this node:
   cytoplasm:publish("orders.7.created", "…")    also :request :subscribe :flush
   nodosum:leaders()  nodosum:members()  nodosum:campaign("name", { … })
@@ -259,26 +259,6 @@ function M.error_text(raised)
   return type(raised) == "table" and not getmetatable(raised) and show.value(raised) or tostring(raised)
 end
 
--- mycel.carts.get("u:7") lacks what it is called on. In a task: mycel.carts may have to be opened.
-local function wrong_point(env, code)
-  for path, name in code:gmatch("([%a_][%w_.]*)%.([%a_][%w_]*)%s*[%(\"'{]") do
-    local object = env
-    for part in path:gmatch("[^.]+") do object = type(object) == "table" and object[part] or nil end
-    local method = type(object) == "table" and object[name]
-    if type(method) == "function" and debug.getlocal(method, 1) == "self" then return path, name end
-  end
-end
-
---- What was perhaps meant by code that failed; nil: nothing is known to be. It looks at objects of whoever typed, and
---- these may raise.
----@param session myco.session
----@param code string
----@return string?
-function M.hint(session, code)
-  local done, path, name = pcall(wrong_point, session.env, code)
-  return done and path and ("call the method with a colon: %s:%s"):format(path, name) or nil
-end
-
 --- The part of a traceback that is of the code that was typed, and of what it called; nil when that is only itself.
 ---@param traceback string?
 ---@return string?
@@ -306,7 +286,7 @@ local function names_of(object)
   add_names(names, object)
   local meta = type(object) == "string" and { __index = string } or type(object) == "table" and getmetatable(object)
   if type(meta) == "table" then
-    if type(meta.__index) == "table" then add_names(names, meta.__index) end
+    add_names(names, meta.__methods or meta.__index)
     for _, name in ipairs(meta.__names and meta.__names(object) or {}) do add_names(names, { [name] = true }) end
   end
   return names

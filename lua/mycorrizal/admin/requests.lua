@@ -5,7 +5,9 @@
 
 local configured <const> = require "mycorrizal.policy.configured"
 local files <const> = require "mycorrizal.io.directory"
+local hints <const> = require "mycorrizal.admin.hints"
 local intake <const> = require "mycorrizal.byte_reader"
+local iterators <const> = require "mycorrizal.iterators"
 local listing <const> = require "mycorrizal.shard_listing"
 local loop <const> = require "mycorrizal.io.loop"
 local msgpack <const> = require "mycorrizal.msgpack"
@@ -19,6 +21,8 @@ local M <const> = {}
 local RECORDS_MAX <const> = 4096
 local EVENTS_AT_ONCE <const> = 256
 local LOG_EVERY <const> = "200ms"
+local NEXT_ROWS <const> = "there may be more rows; type _ to see the next ones"
+local ALL_ROWS <const> = "there may be more rows; use a for loop to read all of them"
 
 local function leader_of(node, subsystem)
   for _, leader in ipairs(node.nodosum:leaders() or {}) do
@@ -139,7 +143,7 @@ end
 
 --- Begins to hand the lead of the consensus group from this node to the voter `to`.
 function M.transfer(context, request)
-  local ok, message, code = context.node.nodosum:lead_transfer(tostring(request.to))
+  local ok, message, code = context.node.nodosum:transfer_raft_leader(tostring(request.to))
   if not ok then return nil, message, code end
   return {}
 end
@@ -149,7 +153,7 @@ function M.hand_over(context, request)
   if type(request.name) ~= "string" then
     return nil, "invalid request: the name of the election or lock is missing", "EINVAL"
   end
-  local ok, message, code = context.node.nodosum:hand_over(
+  local ok, message, code = context.node.nodosum:transfer_leader(
     request.name, tostring(request.to), { timeout = request.timeout })
   if not ok then return nil, message, code end
   return {}
@@ -253,13 +257,23 @@ function M.eval(context, request)
   local results, message, code = context.session:eval(request)
   if not results then return nil, message, code end
   if request.script or not request.conversation then join_children(context.session) end
+  if sessions.failure(results) then results[2] = hints.add_suggestion(context.node, context.who, results[2]) end
   local reply = { count = results.n, failure = sessions.failure(results) }
   if request.structured and results.n > 0 and msgpack.pack(results[1]) then reply.value = results[1] end
   -- The text is brief where the whole value is available elsewhere: in `_`, or in the reply.
   local is_brief = reply.value ~= nil or request.conversation and not request.structured
-  reply.text, reply.shortened = show.results(results, is_brief)
+  if iterators.is_finite(results[1]) then
+    local is_complete
+    reply.text, is_complete = show.rows(results[1])
+    reply.hint = not is_complete and (request.conversation and NEXT_ROWS or ALL_ROWS) or nil
+  else
+    reply.text, reply.shortened = show.results(results, is_brief)
+  end
   reply.page = results.n == 1 and context.session.is_page(results[1]) or nil
-  if results[1] == nil and results[3] == "EINVAL" then reply.hint = sessions.hint(context.session, request.code) end
+  if results.n > 0 and results[1] == nil then
+    reply.hint = results[3] == "EINVAL" and hints.for_call(context.session.env, request.code)
+      or hints.for_septum(context.node, context.who, request.code)
+  end
   if request.conversation then
     reply.variables = context.session:variables()
     print_late_failure(context.session)
@@ -289,7 +303,8 @@ function M.command(context, request)
     may = function(...) return context.node.access:may(context.who, ...) end,
     emit = function(item) context.tell({ item = item }) end,
   }, args, request.flags or {})
-  if not result then return nil, why, code end
+  if not result then return nil, hints.add_suggestion(context.node, context.who, why), code end
+  result.missing = hints.add_suggestion(context.node, context.who, result.missing)
   if is_paged(request, definition.name) then result.value = send_pages(context, result.value) end
   return { result = result }
 end
@@ -326,7 +341,7 @@ local function load_typed(septum, records)
   for i, record in ipairs(records) do
     if record[4] then
       local ttl <const> = record[3] and ("%dms"):format(record[3]) or nil
-      local done, message, code = septum:put_whole(record[1], tostring(record[4]), record[2], { ttl = ttl })
+      local done, message, code = septum:put_collection(record[1], tostring(record[4]), record[2], { ttl = ttl })
       if not done then return nil, { index = i, message = message, code = code } end
       stored = stored + 1
     else
@@ -349,7 +364,7 @@ function M.load(context, request)
     end
   end
   local septum, message, code = context.node.mycel:septum(tostring(request.septum))
-  if not septum then return nil, message, code end
+  if not septum then return nil, hints.add_suggestion(context.node, context.who, message), code end
   local typed, plain, places = load_typed(septum, records)
   if not typed then return request.each and { stored = 0, failed = plain } or nil, plain.message, plain.code end
   local items, why = raw(plain)

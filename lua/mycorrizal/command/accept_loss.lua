@@ -46,15 +46,16 @@ end
 
 local function accept_loss(context, args, flags)
   local options = {
-    septum = args.septum, away = flags.yes, without_store = flags["without-store"], reason = flags.reason, look = true,
+    septum = args.septum, unreachable = flags.yes, without_store = flags["without-store"], reason = flags.reason,
+    dry_run = true,
   }
   if (args.hypha == nil) == not flags["all-lost"] then
     return nil, "hypha accept-loss: specify hypha (shard) numbers or --all-lost, but not both", "EINVAL"
   end
   local message, code
   if args.hypha then
-    options.hyphae, message, code = numbers(args.hypha)
-    if not options.hyphae then return nil, message, code end
+    options.shards, message, code = numbers(args.hypha)
+    if not options.shards then return nil, message, code end
   end
   local seen
   seen, message, code = context.node.mycel:accept_loss(options)
@@ -65,7 +66,7 @@ local function accept_loss(context, args, flags)
     return report(seen, "nothing was changed. If you accept the loss, the node in the NEW_PRIMARY column takes over "
       .. "each shard, and writes that it does not have are discarded" .. unread)
   end
-  options.look = false
+  options.dry_run = false
   local done
   done, message, code = context.node.mycel:accept_loss(options)
   if not done then return nil, message, code end

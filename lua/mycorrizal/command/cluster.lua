@@ -135,7 +135,8 @@ return {
     args = {}, flags = { json = JSON }, run = locks,
   },
   {
-    name = "hyphae", summary = "Lists the hyphae (shards) of all septa (buckets) and the nodes that hold them.",
+    name = "hyphae", alias = "shards",
+    summary = "Lists the hyphae (shards) of all septa (buckets) and the nodes that hold them.",
     doc = "The command queries all nodes. The columns KEYS and BYTES come from the shard's primary. IN_SYNC lists the "
       .. "up-to-date replicas, and JOINING lists the replicas that are catching up. MOVING shows the nodes that are "
       .. "receiving a full copy of the shard, and their progress.",

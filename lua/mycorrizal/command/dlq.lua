@@ -43,7 +43,7 @@ local function check_retry(context, origin, msg)
   local headers <const>, options <const> = msg.headers, options_of(context, origin)
   local partition <const> = math.tointeger(headers["Dead-Partition"]) or 0
   if options.keep == "interest" or options.keep == "unread" then
-    local parts <const>, message <const>, code <const> = origin:look()
+    local parts <const>, message <const>, code <const> = origin:info()
     if not parts then return nil, message, code end
     if not has_group(parts[partition + 1] or parts[1], headers["Dead-Group"]) then
       return refuse(msg, "stream %s no longer has the group %s, and would discard the message", origin.name,
@@ -84,7 +84,7 @@ local function send_back(context, stream, msg)
   options.id = ("retry/%s/%d/%d/%d"):format(stream.name, msg.partition, msg.offset, msg.time_ms)
   offset, message, code = origin:publish(msg.subject, msg.data, options)
   if not offset then return nil, message, code end
-  return stream:drop(msg.offset, msg.partition)
+  return stream:delete_message(msg.offset, msg.partition)
 end
 
 local function retry(context, args, flags)

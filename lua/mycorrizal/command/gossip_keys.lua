@@ -6,7 +6,7 @@ local JSON <const> = require("mycorrizal.command.flags").json
 local WAIT <const> = "5s"
 
 local function list(context)
-  local keys, message, code = context.node.nodosum:keys()
+  local keys, message, code = context.node.nodosum:gossip_keys()
   if not keys then return nil, message, code end
   return {
     value = keys, columns = { "id", "seals", "version" },
@@ -15,7 +15,7 @@ local function list(context)
 end
 
 local function version(nodosum)
-  local keys, message, code = nodosum:keys()
+  local keys, message, code = nodosum:gossip_keys()
   if not keys then return nil, message, code end
   return keys[1] and keys[1].version or 0
 end
@@ -45,7 +45,7 @@ local function change(verb)
     local before, message, code = version(nodosum)
     if not before then return nil, message, code end
     local ok
-    ok, message, code = nodosum:keys_change(verb, args.key)
+    ok, message, code = nodosum:gossip_keys_change(verb, args.key)
     if not ok then return nil, message, code end
     ok, message, code = task.deadline(WAIT, function()
       while version(nodosum) == before do task.sleep("10ms") end

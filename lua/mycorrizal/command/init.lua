@@ -54,7 +54,7 @@ local M <const> = {}
 -- The files, in the order of the help. The second field has the first words of a file's commands and aliases, unless
 -- that is just the file's name. Loading all files would double the run time of pulse, and take memory in the node.
 local FILES <const> = {
-  { "cluster", "nodes locks hyphae features remove status metrics" },
+  { "cluster", "nodes locks hyphae shards features remove status metrics" },
   { "drain" },
   { "accept_loss", "hypha" },
   { "members_and_leaders", "members leaders voters" },

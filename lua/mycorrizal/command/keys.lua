@@ -19,7 +19,7 @@ end
 local function get_one(septum, key, flags, fence)
   local bytes, version, expires = septum:get_bytes(key, { fence = fence })
   if not bytes and expires == "EINVAL" then
-    local item <const> = septum:whole(key)
+    local item <const> = septum:get_collection(key)
     if item ~= nil then return shown(item, flags) end
   end
   if not bytes and version then return nil, version, expires end
@@ -150,7 +150,7 @@ local function emit_page(context, septum, page, expires_ms, types)
   for i = 1, #page, 3 do
     local key <const>, version <const>, kind <const> = page[i], page[i + 2], types[page[i]]
     local item = value.decode(page[i + 1])
-    if kind then item = septum:whole(key) end
+    if kind then item = septum:get_collection(key) end
     if item ~= nil then -- else it went meanwhile
       context.emit({ key = key, value = item, version = version, expires_ms = expires_ms[key], type = kind })
     end

@@ -11,7 +11,7 @@ local M <const> = {}
 ---@return string? message
 ---@return string? code
 function M.may(context, method, id, schedule)
-  local subject, message, code = context.node.cytoplasm:later_subject(id, schedule)
+  local subject, message, code = context.node.cytoplasm:scheduled_subject(id, schedule)
   if subject then return context.may("cytoplasm", method, subject) end
   if message then return nil, message, code end
   return true

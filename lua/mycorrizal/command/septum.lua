@@ -108,6 +108,8 @@ end
 
 -- ── Made, and changed ──
 
+local HYPHAE <const> = { "N", "The same as --shards.", integer = true }
+
 -- Flags whose values go as they are into the options of that name.
 local FLAGS <const> = {
   kind = {
@@ -116,7 +118,8 @@ local FLAGS <const> = {
   },
   replicas = { "N", "Number of replicas in addition to the primary.", integer = true },
   ttl = { "TIME", "Default TTL of entries, such as 30s, 10m or 30d. (default: no expiry)", duration = true },
-  hyphae = { "N", "Number of hyphae (shards).", integer = true },
+  shards = { "N", "Number of shards. (default: 64)", integer = true },
+  hyphae = HYPHAE,
   level = {
     "memory|replicated|disk|object", "Durability level: where a write must be stored before it is acknowledged.",
   },
@@ -150,11 +153,15 @@ local FLAGS <const> = {
 }
 
 local function create(context, args, flags)
-  local options = { kind = "durable" }
+  local mycel <const>, options <const> = context.node.mycel, { kind = "durable" }
   for name in pairs(FLAGS) do
     if flags[name] ~= nil then options[(name:gsub("-", "_"))] = flags[name] end
   end
-  local septum, message, code = context.node.mycel:septum(args.name, options)
+  local septum, message, code = mycel:septum(args.name, options)
+  if code == "EEXISTS" and not flags.kind and mycel:septum(args.name) then
+    options.kind = nil -- The default applies only to a new septum.
+    septum, message, code = mycel:septum(args.name, options)
+  end
   if not septum then return nil, message, code end
   return { value = { name = args.name }, text = "" }
 end
@@ -167,13 +174,14 @@ local function alter(context, args, flags)
 end
 
 local function reshard(context, args, flags)
-  if flags.hyphae == 0 then return nil, "--hyphae must be from 1 to 4096", "EINVAL" end
+  local shards <const> = flags.shards or flags.hyphae
+  if shards == 0 then return nil, "the number of shards must be from 1 to 4096", "EINVAL" end
   local mycel <const> = context.node.mycel
   local layout, message, code
   if flags.cancel then
     layout, message, code = mycel:cancel_reshard(args.name)
   else
-    layout, message, code = mycel:reshard(args.name, flags.hyphae)
+    layout, message, code = mycel:reshard(args.name, shards)
   end
   if not layout then return nil, message, code end
   return { value = { name = args.name, layout = not flags.cancel and layout or nil }, text = "" }
@@ -182,7 +190,8 @@ end
 -- Runs in the client, and polls the node. The resharding continues if the client exits.
 local function reshard_and_wait(context, args, flags)
   local started, message, code = there.ask(context.client, {
-    name = "septum reshard", args = args, flags = { hyphae = flags.hyphae, cancel = flags.cancel },
+    name = "septum reshard", args = args,
+    flags = { hyphae = flags.shards or flags.hyphae, cancel = flags.cancel }, -- Older nodes know only this name.
   })
   if not started or flags.cancel or flags["no-wait"] then return started, message, code end
   local last
@@ -242,7 +251,8 @@ return {
   {
     name = "septum create",
     summary = "Creates a septum (key-value bucket).",
-    doc = "If a septum (key-value bucket) with the same name and kind already exists, the command leaves it unchanged.",
+    doc = "If the septum already exists, the command leaves it unchanged. It fails only if you request another kind, "
+      .. "another number of shards, or a stronger durability level.",
     args = { { "name", "Name of the new septum (key-value bucket)." } }, flags = with_json(FLAGS), run = create,
   },
   {
@@ -264,7 +274,7 @@ return {
       .. "septum.",
     args = { { "name", names = "septa" } },
     flags = {
-      json = JSON, hyphae = { "N", "New number of hyphae (shards). (default: unchanged)", integer = true },
+      json = JSON, shards = { "N", "New number of shards. (default: unchanged)", integer = true }, hyphae = HYPHAE,
       ["no-wait"] = { false, "Exit as soon as resharding has started, without waiting for it to finish." },
       cancel = { false, "Cancel the resharding that is in progress." },
     },

@@ -19,7 +19,7 @@ local function each_part(context, name, each)
   for _, known in ipairs(names) do
     local stream, parts
     stream, message, code = context.node.cytoplasm:stream(known)
-    if stream then parts, message, code = stream:look() end
+    if stream then parts, message, code = stream:info() end
     if not parts then return nil, message, code end
     for _, part in ipairs(parts) do each(known, part) end
   end
@@ -229,7 +229,7 @@ local function forget(context, args)
   local stream, message, code = context.node.cytoplasm:stream(args.stream)
   if not stream then return nil, message, code end
   local done
-  done, message, code = stream:forget(args.reader)
+  done, message, code = stream:delete_group(args.reader)
   if code == "ENOTFOUND" then return { missing = message } end
   if not done then return nil, message, code end
   return { value = { forgotten = args.reader }, text = "" }

@@ -106,7 +106,7 @@ end
 -- Those that were kept before are left out.
 local function keep(self, producer, messages)
   if not messages[1] then return true end
-  local mark, message, code = self.stream:carry(producer, 0, messages, { bytes = true })
+  local mark, message, code = self.stream:publish_sequenced(producer, 0, messages, { bytes = true })
   if not mark then return nil, message, code end
   return true
 end
@@ -151,7 +151,7 @@ function Outbox:place() return { counts = self.counts, born = self.born } end
 ---@return string? code
 function Outbox:forget(parts)
   for _, part in ipairs(parts) do
-    local done, message, code = self.stream:unmark(self:producer(part))
+    local done, message, code = self.stream:delete_producer(self:producer(part))
     if not done then return nil, message, code end
     self.counts[part] = nil
   end

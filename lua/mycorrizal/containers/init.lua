@@ -38,7 +38,7 @@ local function edits_of(kind, items)
     return edits
   end
   local problem <const> = lists.problem(items)
-  if problem then return nil, "put_whole: " .. problem, "EINVAL" end
+  if problem then return nil, "put_collection: " .. problem, "EINVAL" end
   for i, item in ipairs(items) do
     if kind == "list" then
       local bytes, message, code = value.encode(item)
@@ -93,13 +93,13 @@ return function(methods)
   --- member, score } pairs. A large collection is written in several requests.
   ---@param key string The key that holds the collection.
   ---@param kind string The type of the collection: "hash", "list", "set", "sorted" (a sorted set) or "stream" (a Redis
-  --- stream). For "stream", `items` must be a value that septum:whole() returned.
+  --- stream). For "stream", `items` must be a value that septum:get_collection() returned.
   ---@param items table The contents of the collection, in the form that `kind` requires.
   ---@param options myco.change.options? Options of the write, such as a TTL or a condition: see `change.options`.
   ---@return true?
   ---@return string? message
   ---@return string? code
-  function Septum:put_whole(key, kind, items, options)
+  function Septum:put_collection(key, kind, items, options)
     if not KINDS[kind] or type(items) ~= "table" then
       return nil, ("cannot store '%s': the value is not a valid %s"):format(key, kind), "EINVAL"
     end
@@ -126,7 +126,7 @@ return function(methods)
   ---@return any contents the contents
   ---@return string? type the name of the key's type, or the error message
   ---@return string? code
-  function Septum:whole(key, options)
+  function Septum:get_collection(key, options)
     local elements, message, code = shared.ask(new(self, "hash", key), "elements", core.query { max = 1 }, options)
     if elements == false then return nil end
     if not elements then return nil, message, code end

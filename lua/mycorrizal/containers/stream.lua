@@ -16,7 +16,7 @@ local Entries <const> = setmetatable({}, { __index = shared.Container })
 ---@field fields string[] Flat list of alternating field names and values.
 
 --- The complete contents of a Redis stream.
----@class myco.entries.whole
+---@class myco.entries.collection
 ---@field entries myco.entries.entry[] All entries, in ID order.
 ---@field state string The stream's last ID and consumer groups, encoded in hexadecimal.
 
@@ -111,10 +111,10 @@ function Entries:range(first, last, options)
   return entries
 end
 
---- Returns the whole stream, in the form that `put_whole` accepts.
+--- Returns the whole stream, in the form that `put_collection` accepts.
 ---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
 --- the section `fence`.
----@return myco.entries.whole?
+---@return myco.entries.collection?
 ---@return string? message
 ---@return string? code
 function Entries:all(options)
@@ -128,7 +128,7 @@ function Entries:all(options)
 end
 
 --- Appends to `edits` those that make what `all` gave.
----@param whole myco.entries.whole
+---@param whole myco.entries.collection
 ---@param edits table[]
 ---@return table[]?
 ---@return string? message

@@ -3,6 +3,7 @@
 --
 --     workflow ── request ── the daemon's link ── POST /daemons/NAME/reads/streams/orders ── a control node
 
+local compat <const> = require "mycorrizal.compat"
 local value <const> = require "mycorrizal.value"
 
 local M <const> = {}
@@ -33,14 +34,14 @@ end
 -- ── A stream ──
 
 ---@class myco.far.stream: myco.far
-local Stream <const> = setmetatable({}, { __index = Far })
+local Stream <const> = {}
 Stream.__index = Stream
 
 --- As of myco.stream; likewise below.
-function Stream:look() return ask(self, { verb = "look" }) end
+function Stream:info() return ask(self, { verb = "look" }) end
 
 ---@param options { partition: integer, from: integer, count: integer, wait: any }
----@return myco.kept[]?
+---@return myco.delivery[]?
 ---@return string? message
 ---@return string? code
 function Stream:read(options)
@@ -60,9 +61,11 @@ end
 ---@return true?
 ---@return string? message
 ---@return string? code
-function Stream:reached(reader, offset, partition)
+function Stream:commit_offset(reader, offset, partition)
   return ask(self, { verb = "reached", reader = reader, offset = offset, partition = partition })
 end
+
+compat.add_functions("stream:", Stream)
 
 -- ── A septum ──
 

@@ -99,7 +99,7 @@ end
 -- ── Where it goes on ──
 
 local function floor_of(self, reader)
-  local parts, message, code = self.stream:look()
+  local parts, message, code = self.stream:info()
   if not parts then return nil, message, code end
   for _, group in ipairs(parts[1].groups) do
     if group.name == reader then return group.floor end
@@ -144,8 +144,8 @@ end
 local function settle(self, now)
   if not now and loop.now_ms() - self.settled_ms < SETTLE_MS then return true end
   self.settled_ms = loop.now_ms()
-  local done, message, code = self.stream:reached(SAFE, math.max(self.safe, self.before))
-  if done then done, message, code = self.stream:reached(SENT, math.max(self.mark, self.before)) end
+  local done, message, code = self.stream:commit_offset(SAFE, math.max(self.safe, self.before))
+  if done then done, message, code = self.stream:commit_offset(SENT, math.max(self.mark, self.before)) end
   return done, message, code
 end
 
@@ -265,7 +265,7 @@ end
 ---@return { into: string, records: integer, bytes: integer, oldest_ms: integer?, rate: number, room: integer,
 ---  message: string?, workflow: string? }?
 function Way:status()
-  local parts = self.stream:look()
+  local parts = self.stream:info()
   if not parts then return nil end
   local part, sent = parts[1], self.is_known and math.max(self.mark, self.before) or floor_of(self, SENT) or 0
   sent = math.max(sent, part.first - 1)
@@ -282,7 +282,7 @@ end
 local function has_reached(self, workflow)
   local goal = self.goals[workflow]
   if not goal then
-    local parts = self.stream and self.stream:look()
+    local parts = self.stream and self.stream:info()
     if not parts then return false end
     goal = parts[1].last
   end

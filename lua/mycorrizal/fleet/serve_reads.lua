@@ -34,7 +34,7 @@ local function reached(stream, asked)
     or not is_count(asked.partition) then
     return nil, "invalid progress report from a daemon: the reader, partition or offset is missing or invalid", "EPROTO"
   end
-  return stream:reached(asked.reader, asked.offset, asked.partition)
+  return stream:commit_offset(asked.reader, asked.offset, asked.partition)
 end
 
 local function values(septum, asked)
@@ -48,7 +48,7 @@ local function values(septum, asked)
 end
 
 local VERBS <const> = {
-  streams = { look = function(stream) return stream:look() end, read = read, reached = reached },
+  streams = { look = function(stream) return stream:info() end, read = read, reached = reached },
   septa = { values = values },
 }
 

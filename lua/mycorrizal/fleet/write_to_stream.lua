@@ -13,7 +13,7 @@ Streams.__index = Streams
 
 -- The log records in which all is, by hypha; and up to which number that is all.
 local function look(stream, producer)
-  local marks, message, code = stream:marks(producer)
+  local marks, message, code = stream:producer_info(producer)
   if not marks then return nil, message, code end
   local versions, lowest = {}, nil
   for i, mark in ipairs(marks) do
@@ -37,7 +37,7 @@ function Streams:take(name, producer, after, messages)
   self.streams[name] = stream
   local mark
   if messages[1] then
-    mark, message, code = stream:carry(producer, after, messages, { bytes = true })
+    mark, message, code = stream:publish_sequenced(producer, after, messages, { bytes = true })
     if not mark and code ~= "ECONFLICT" then return nil, message, code end -- else it goes on at another place
   end
   if not mark then

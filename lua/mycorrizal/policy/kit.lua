@@ -10,16 +10,17 @@
 --
 --       it("never puts two copies into one zone, and moves little when a node goes", function()
 --         local world = kit.world("placement", { nodes = 6, zones = 3, hyphae = 64, copies = 2 })
---         local map = assert(zones:ask(world))
---         assert.equal(0, kit.alike(world, map, "zone"))
+--         local map = assert(zones:evaluate(world))
+--         assert.equal(0, kit.colocated(world, map, "zone"))
 --         assert.is_true(kit.spread(world, map) < 1.5)
---         assert.is_true(kit.moves(map, assert(zones:ask(kit.without(world, "n3")))).hyphae <= 64 * 2 / 6 * 1.5)
+--         assert.is_true(kit.moves(map, assert(zones:evaluate(kit.without(world, "n3")))).hyphae <= 64 * 2 / 6 * 1.5)
 --         assert.is_true(zones:cost(world).instructions < 500000) -- of 2,000,000
 --       end)
 --     end)
 --
 -- It is asked as a node would ask it: in the sandbox, with all limits, and its answer is checked.
 
+local compat <const> = require "mycorrizal.compat"
 local discovery <const> = require "mycorrizal.discovery.source"
 local placement <const> = require "mycorrizal.placement"
 local policies <const> = require "mycorrizal.policies"
@@ -82,7 +83,7 @@ end
 ---@return any
 ---@return string? message
 ---@return string? code
-function Policy:ask(world)
+function Policy:evaluate(world)
   return policies.ask(self.kind, self.name, self.source, world)
 end
 
@@ -177,7 +178,8 @@ local WORLDS <const> = {
 --- is the number of zones across which the nodes are spread. `given.labels` adds labels by node name, as in { n4 = {
 --- voter = "true" } }. Any other field of `given` is copied into the test input, and overrides the default. Node names
 --- are used as node IDs. For a placement policy, you can pass per-shard statistics as `given.shards`. If you pass
---- `given.shards`, each node's statistics are the sum of the statistics of the shards that it holds.
+--- `given.shards`, each node's statistics are the sum of the statistics of the shards that it holds. A number in
+--- `given.shards` is the number of shards, like `given.hyphae`.
 ---@param kind string The kind of policy, such as "placement".
 ---@param given table? The properties of the imaginary cluster.
 ---@return table
@@ -187,6 +189,7 @@ function M.world(kind, given)
   for key, value in pairs(given or {}) do
     if key ~= "nodes" and key ~= "zones" and key ~= "labels" then world[key] = value end
   end
+  if math.type(world.shards) == "integer" then world.hyphae, world.shards = world.shards, nil end
   if kind == "placement" and world.shards and not (given or {}).members then
     world.members = placement.with_totals(world.members, { world })
   end
@@ -246,7 +249,7 @@ end
 ---@param map string[][] The placement: the nodes of each shard.
 ---@param label string The name of a node label, such as "zone".
 ---@return integer
-function M.alike(world, map, label)
+function M.colocated(world, map, label)
   local value_of, count = {}, 0
   for _, member in ipairs(world.members) do value_of[member.id] = member.labels[label] or "" end
   for _, holders in ipairs(map) do
@@ -259,5 +262,8 @@ function M.alike(world, map, label)
   end
   return count
 end
+
+compat.add_functions("policy:", Policy)
+compat.add_functions("kit.", M)
 
 return M

@@ -97,7 +97,7 @@ end
 ---@param export myco.traces.export
 ---@param stream string
 ---@param group string?
----@param msg myco.kept
+---@param msg myco.delivery
 ---@return myco.span?
 function M.consume(export, stream, group, msg)
   if is_own(stream) then return nil end

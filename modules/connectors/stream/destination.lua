@@ -36,7 +36,7 @@ local OPTIONS <const> = {
 
 -- What came after positions were stored.
 local function look_behind(handle)
-  local parts <const>, look_message <const>, look_code <const> = handle.stream:look()
+  local parts <const>, look_message <const>, look_code <const> = handle.stream:info()
   if not parts then return nil, look_message, look_code end
   for partition, from in pairs(handle.ends) do
     local part <const> = parts[tonumber(partition) + 1]
@@ -62,7 +62,7 @@ local function look_behind(handle)
 end
 
 local function where_it_ends(stream)
-  local found, message, code = stream:look()
+  local found, message, code = stream:info()
   if not found then return nil, message, code end
   local ends = {}
   for _, partition in ipairs(found) do ends[tostring(partition.partition)] = partition.last + 1 end

@@ -19,7 +19,7 @@ local LOOK_MS <const> = 1000 -- between two looks at how much there is
 ---@field time_ms integer? when the message before `at` was appended; it tells this stream from a recreated one
 ---@field is_new boolean? no position is stored yet
 ---@field ends integer?
----@field page myco.kept[]
+---@field page myco.delivery[]
 ---@field taken integer
 
 ---@class connectors.stream.source
@@ -101,7 +101,7 @@ function M.open(options, context)
   local stream, message, code = context.node.cytoplasm:stream(options.stream)
   if not stream then return nil, message, code end
   local found
-  found, message, code = stream:look()
+  found, message, code = stream:info()
   if not found then return nil, message, code end
   local self <const> = {
     stream = stream, options = options, context = context, parts = {}, last = 0, watching = {}, floors = {},
@@ -122,7 +122,7 @@ local function tell(self)
   while next(self.floors) do
     local number, offset = next(self.floors)
     self.floors[number] = nil
-    local done, message = self.stream:reached(self.reader, offset - 1, number)
+    local done, message = self.stream:commit_offset(self.reader, offset - 1, number)
     unreported[number] = not done and offset or nil
     if not done then
       self.context.log("warn", "cannot report the workflow's read position to the stream: " .. message)
@@ -158,7 +158,7 @@ end
 -- is no gap, so the offset up to which the partition was trimmed decides.
 local function check_page(self, part, page)
   if not page[1] or page[1].offset ~= part.at then
-    local found, message, code = self.stream:look()
+    local found, message, code = self.stream:info()
     if not found then return nil, message, code end
     found, message, code = check_range(self, part, found[part.number + 1])
     if not found then return nil, message, code end
@@ -238,7 +238,7 @@ end
 
 local function look(self)
   if loop.now_ms() - self.looked_ms < LOOK_MS then return true end
-  local found, message, code = self.stream:look()
+  local found, message, code = self.stream:info()
   if not found then return nil, message, code end
   for i, part in ipairs(self.parts) do
     if not found[i] or part.at > found[i].last + 1 then return replaced(self, part) end

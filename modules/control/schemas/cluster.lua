@@ -63,7 +63,8 @@ return {
     },
     Shard = {
       "A hypha (shard) of a septum.",
-      septum = "string", hypha = "integer: The shard's number within its septum.", epoch = "integer",
+      septum = "string", shard = "integer?: The shard's number within its septum.",
+      hypha = "integer: The same as `shard`.", epoch = "integer",
       primary = "string?",
       in_sync = "string[]: The nodes that have an up-to-date replica of the shard.",
       joining = "string[]: The nodes whose replicas of the shard are still catching up.",
@@ -127,7 +128,8 @@ return {
       "A restore point in the object store.",
       time = "string: The time of the restore point, in RFC 3339 format.", incarnation = "integer", epoch = "string",
       sequence = "integer",
-      hyphae = "integer: The number of shards in the backup.", objects = "integer", bytes = "integer",
+      hyphae = "integer: The number of shards in the backup.", shards = "integer?: The same as `hyphae`.",
+      objects = "integer", bytes = "integer",
     },
   },
   responses = {

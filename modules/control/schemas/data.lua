@@ -9,7 +9,8 @@ return {
       name = "string", id = "integer", version = "integer: The version number of the septum's options.",
       kind = "string: The kind of septum, such as `cache` or `durable`.",
       level = "string: The durability level: where a write must be stored before it is acknowledged.",
-      hyphae = "integer: The number of shards in the septum.", replicas = "integer", min_in_sync = "integer",
+      shards = "integer?: The number of shards in the septum.", hyphae = "integer: The same as `shards`.",
+      replicas = "integer", min_in_sync = "integer",
       sharding = "string",
       ttl_ms = "integer: The default TTL of the septum's keys in milliseconds, or 0 for no expiry.",
       options = "SeptumOption[]?", reshard = "Reshard?",
@@ -33,7 +34,8 @@ return {
     },
     Reshard = {
       "The progress of resharding, which changes a septum's number of shards.",
-      phase = "string", percent = "integer", hyphae = "integer", layout = "integer", attempts = "integer",
+      phase = "string", percent = "integer", shards = "integer?", hyphae = "integer", layout = "integer",
+      attempts = "integer",
       error = "string",
     },
     Entry = {

@@ -364,7 +364,7 @@ static int stream_forget_owned(lua_State *L)
 }
 
 /* In the order of enum myco_verdict. */
-static const char *const verdicts[] = {"ack", "nack", "working", "put back", NULL};
+static const char *const verdicts[] = {"ack", "nack", "extend", "requeue", NULL};
 
 static unsigned optional_after(lua_State *L, int index)
 {
@@ -418,17 +418,6 @@ static int stream_partitions(lua_State *L)
 {
     lua_pushinteger(L, myco_stream_partitions(check_stream(L, 1)));
     return 1;
-}
-
-/* stream_subjects(stream, patterns with spaces between, timeout_ms, callback) */
-static int stream_subjects(lua_State *L)
-{
-    struct myco_stream *stream = check_stream(L, 1);
-    const char *subjects = myco__check_text(L, 2);
-    unsigned timeout_ms = myco__optional_ms(L, 3);
-    struct myco__call *call = myco__call_new(L, 4);
-    return myco__started(
-        L, myco_stream_subjects_async(stream, subjects, timeout_ms, on_ready, call), call);
 }
 
 /* stream_relay_bind(node, name, subjects, settings, callback) */
@@ -624,9 +613,8 @@ const luaL_Reg myco__bind_streams[] = {{"stream", stream_open}, {"stream_publish
     {"stream_marks", stream_marks}, {"stream_unmark", stream_unmark}, {"stream_trim", stream_trim},
     {"stream_reached", stream_reached}, {"stream_forget", stream_forget},
     {"stream_read", stream_read}, {"stream_look", stream_look}, {"stream_drop", stream_drop},
-    {"stream_subjects", stream_subjects}, {"stream_relay_bind", stream_relay_bind},
-    {"consume", stream_consume}, {"fetch", stream_fetch}, {"stream_query", stream_query},
-    {"stream_pointer", stream_pointer}, {"stream_settle", stream_settle},
-    {"settle", consumer_settle}, {"stream_seek", stream_seek},
+    {"stream_relay_bind", stream_relay_bind}, {"consume", stream_consume}, {"fetch", stream_fetch},
+    {"stream_query", stream_query}, {"stream_pointer", stream_pointer},
+    {"stream_settle", stream_settle}, {"settle", consumer_settle}, {"stream_seek", stream_seek},
     {"stream_forget_owned", stream_forget_owned}, {"stream_look_group", stream_look_group},
     {"consumer_pointer", consumer_pointer}, {"stream_partitions", stream_partitions}, {NULL, NULL}};

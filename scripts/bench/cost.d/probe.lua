@@ -84,7 +84,7 @@ local function fill_keys(size)
   local fields <const>, members <const>, scored <const> = {}, {}, {}
   for i = 1, size do fields["k" .. i], members[i], scored[i] = "1", "k" .. i, { "k" .. i, i } end
   for kind, items in pairs { hash = fields, list = members, set = members, sorted = scored } do
-    assert(septum:put_whole(kind, kind, items))
+    assert(septum:put_collection(kind, kind, items))
     scope[kind] = septum[kind](septum, kind)
   end
   scope.container = scope.hash
@@ -112,7 +112,7 @@ end
 local function fill_jobs(size)
   local jobs <const>, cytoplasm <const> = scope.jobs, scope.cytoplasm
   concurrently(size, function() return jobs:push("mail", "1") end)
-  concurrently(size // 10, function() return cytoplasm:publish_later("later", "1", { delay = "1d" }) end)
+  concurrently(size // 10, function() return cytoplasm:publish_delayed("later", "1", { delay = "1d" }) end)
   concurrently(size // 100, function(i) return cytoplasm:cron("s" .. i, "0 * * * *", "later") end)
 end
 

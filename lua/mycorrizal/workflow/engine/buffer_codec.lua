@@ -47,12 +47,12 @@ function Codec:encode(lines, from, to)
 end
 
 --- Returns an upper bound for the size of a stored message's lines.
----@param stored myco.kept
+---@param stored myco.delivery
 ---@return integer
 function M.size_max(stored) return stored.subject == COMPRESSED and SIZE_MAX or #stored.data end
 
 --- Appends the lines of a stored message to the input of a batch, and returns their size.
----@param stored myco.kept
+---@param stored myco.delivery
 ---@param batch myco.record.batch
 ---@return integer?
 ---@return string? message

@@ -46,7 +46,7 @@ local BUFFER <const> = {
 ---@field private part string of a daemon its own: what waits there stays when the workflow moves
 ---@field private now integer the first message that came since it listens
 ---@field private at integer the next message to be read
----@field private page myco.kept[] messages that were read ahead
+---@field private page myco.delivery[] messages that were read ahead
 ---@field private page_at integer
 ---@field private usual integer bytes of a message there
 ---@field private trimming { working: integer, from: integer, to: integer }
@@ -145,7 +145,7 @@ end
 -- ── How much there is ──
 
 local function look(self)
-  local parts, message, code = self.stream:look()
+  local parts, message, code = self.stream:info()
   if not parts then return nil, message, code end
   local part = parts[1]
   self.used = part.last >= part.first and part.bytes + part.stored or 0
@@ -256,7 +256,7 @@ function Shown:read()
   return { { data = self.lines, offset = 1 }, next = 2 }
 end
 
-function Shown.look() return { { first = 1, last = 0, bytes = 0, stored = 0 } } end
+function Shown.info() return { { first = 1, last = 0, bytes = 0, stored = 0 } } end
 
 -- ── Opening ──
 

@@ -55,7 +55,7 @@ local LEAVING <const> = "the workflow has moved to another daemon; this daemon s
 ---@field private ended table? how the last run ended by itself: { status, message, epoch, drains }
 ---@field private is_taken boolean? another daemon has it: a destination said so
 ---@field private election myco.election?
----@field private duty myco.duty?
+---@field private duty myco.election_state?
 ---@field private halted boolean?
 ---@field private leaving boolean?
 ---@field private anew { from: "start"|"now"|integer|nil, places: table? }? it is to end, and begin there

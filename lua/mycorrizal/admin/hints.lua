@@ -1,0 +1,70 @@
+-- Suggests what a user of pulse probably meant, after a command or an input of the REPL has failed.
+
+local core <const> = require "mycorrizal.core"
+
+local M <const> = {}
+
+-- Returns the existing septum or stream with the most similar name. It reveals only names that the user may read.
+local function nearest(node, who, kind, name)
+  local best, best_distance
+  for _, septum in ipairs(node:inspect("septum_names") or {}) do
+    if septum.name == name then return nil end
+    local is_candidate <const> = (septum.stream and "stream" or "septum") == kind and septum.name:sub(1, 1) ~= "_"
+    local distance <const> = is_candidate and select(2, core.nearest({ septum.name }, name))
+    if distance and distance < (best_distance or math.huge)
+      and node.access:may(who, septum.stream and "cytoplasm" or "mycel", "read", septum.name) then
+      best, best_distance = septum.name, distance
+    end
+  end
+  return best
+end
+
+--- Adds a suggestion to a message that says that a septum or stream does not exist. Returns other messages unchanged.
+---@param node myco.node
+---@param who myco.who
+---@param message string?
+---@return string?
+function M.add_suggestion(node, who, message)
+  if type(message) ~= "string" then return message end
+  local kind, name = message:match "there is no (s%a+) '?([^%s']+)'?$"
+  if not kind then kind, name = message:match "^(s%a+) (%S+) does not exist$" end
+  local meant <const> = kind and nearest(node, who, kind, name)
+  return meant and ("%s: did you mean %s?"):format(message, meant) or message
+end
+
+--- Returns a hint if Lua code has a misspelled `mycel.NAME`. Its value is nil, so no error message names the septum.
+---@param node myco.node
+---@param who myco.who
+---@param code string
+---@return string?
+function M.for_septum(node, who, code)
+  for _, pattern in ipairs { "%f[%w_]mycel%.([%a_][%w_]*)", "%f[%w_]mycel%[%s*[\"']([^\"']+)" } do
+    for name in code:gmatch(pattern) do
+      local meant <const> = not getmetatable(node.mycel).__methods[name] and nearest(node, who, "septum", name)
+      if meant then return ("there is no septum %s: did you mean %s?"):format(name, meant) end
+    end
+  end
+end
+
+-- Finds a method call with a dot, such as mycel.carts.get("u:7"). It may have to open the septum, so it needs a task.
+local function missing_colon(env, code)
+  for path, name in code:gmatch("([%a_][%w_.]*)%.([%a_][%w_]*)%s*[%(\"'{]") do
+    local object = env
+    for part in path:gmatch("[^.]+") do object = type(object) == "table" and object[part] or nil end
+    local method = type(object) == "table" and object[name]
+    if type(method) == "function" and debug.getlocal(method, 1) == "self" then
+      return ("call the method with a colon: %s:%s"):format(path, name)
+    end
+  end
+end
+
+--- Returns a hint for Lua code that raised an error or was given an invalid argument, or nil.
+---@param env table The globals of the code. Looking at the user's objects may raise an error, which gives no hint.
+---@param code string
+---@return string?
+function M.for_call(env, code)
+  local ok <const>, hint <const> = pcall(missing_colon, env, code)
+  return ok and hint or nil
+end
+
+return M

@@ -1,0 +1,61 @@
+-- The names of earlier releases, which keep working without warnings. docs/reference/renamed.md lists them.
+
+local M <const> = {}
+
+--- Maps each old name to its new name, by the object, library or argument that has the name.
+---@type table<string, table<string, string>>
+M.RENAMED = {
+  ["septum:"] = { whole = "get_collection", put_whole = "put_collection" },
+  ["cytoplasm:"] = { publish_later = "publish_delayed", later_subject = "scheduled_subject" },
+  ["stream:"] = {
+    carry = "publish_sequenced", marks = "producer_info", unmark = "delete_producer", drop = "delete_message",
+    reached = "commit_offset", settle = "ack", forget = "delete_group", look = "info",
+  },
+  ["delivery:"] = { working = "extend_ack", put_back = "requeue" },
+  ["nodosum:"] = {
+    hand_over = "transfer_leader", lead_transfer = "transfer_raft_leader", keys = "gossip_keys",
+    keys_change = "gossip_keys_change",
+  },
+  ["policy:"] = { ask = "evaluate" },
+  ["kit."] = { alike = "colocated" },
+  ["election."] = { duty = "state" },
+  ["service."] = { well = "healthy" },
+  ["options of mycel:accept_loss()"] = { look = "dry_run", away = "unreachable" },
+  ["verdicts of stream:ack()"] = { working = "extend", ["put back"] = "requeue" },
+}
+
+--- Makes the functions of a complete class or library available under their old names. `pairs()` and the REPL's
+--- completion do not show these names.
+---@param owner string A key of RENAMED.
+---@param functions table
+function M.add_functions(owner, functions)
+  local old_names <const> = {}
+  for old, new in pairs(M.RENAMED[owner]) do old_names[old] = functions[new] end
+  setmetatable(functions, { __index = old_names })
+end
+
+--- Makes the fields of a class's objects readable under their old names.
+---@param owner string A key of RENAMED.
+---@param class table The metatable of the objects, which also holds their methods.
+function M.add_fields(owner, class)
+  local renamed <const> = M.RENAMED[owner]
+  function class.__index(object, name)
+    if renamed[name] then return object[renamed[name]] end
+    return class[name]
+  end
+  class.__methods = class
+end
+
+--- Returns a copy of an option table that has only new names.
+---@param owner string A key of RENAMED.
+---@param options table
+---@return table
+function M.options(owner, options)
+  local renamed <const>, copy <const> = M.RENAMED[owner], {}
+  for name, value in pairs(options) do
+    if options[renamed[name]] == nil then copy[renamed[name] or name] = value end
+  end
+  return copy
+end
+
+return M

@@ -1,0 +1,20 @@
+-- Records which functions are finite iterators of the API. The REPL calls these to print their rows, and no others.
+
+local M <const> = {}
+
+local finite <const> = setmetatable({}, { __mode = "k" })
+
+--- Records an iterator that ends, and that only reads. Returns the iterator.
+---@generic F: function
+---@param iterator F
+---@return F
+function M.finite(iterator)
+  finite[iterator] = true
+  return iterator
+end
+
+---@param value any
+---@return boolean
+function M.is_finite(value) return finite[value] == true end
+
+return M

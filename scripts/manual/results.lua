@@ -42,7 +42,7 @@ end
 
 ---@param page manual.page
 ---@param entry myco.reference.entry
----@param classes table<string, boolean> the names of the classes that have a section on the page
+---@param classes table<string, string> the names of the classes that have a section on the page
 ---@return string markdown
 return function(page, entry, classes)
   if not entry.returns[1] then return "" end
@@ -51,7 +51,7 @@ return function(page, entry, classes)
   for i, value in ipairs(values) do
     local kind <const> = can_fail and value.type:gsub("%?$", "") or value.type
     local class, suffix = kind:match("^myco%.([%w_.]+)(.*)$")
-    local link <const> = classes[class] and ("[`%s`](#%s)"):format(class, pages.anchor(class))
+    local link <const> = classes[class] and ("[`%s`](%s#%s)"):format(class, classes[class], pages.anchor(class))
     if value.doc ~= "" then
       phrases[i] = ("%s (%s)"):format(pages.inline(value.doc), pages.code(kind))
     elseif kind == "true" then

@@ -42,7 +42,9 @@ function c.operations() return find_all(read "runtime/test/symbols.txt", "\n([%w
 function c.name(step) return step end
 function c.run(node, step) node:command(step) end
 
-function lua.operations() return find_all(read "docs/reference/lua-api.md", "\n### (%S+)") end
+function lua.operations()
+  return find_all(read "docs/reference/lua-api.md" .. read "docs/reference/lua-module-api.md", "\n### (%S+)")
+end
 function lua.name(step) return table.unpack(find_all(step, "[%w_]+:[%w_]+")) end
 function lua.run(node, step) node:lua(step) end
 function lua.fill(node) node:lua(("fill(%d)"):format(node.size)) end

@@ -1,93 +1,11 @@
--- The C API, from the comments of the public headers.
-
-local header <const> = require "scripts.manual.header"
-local pages <const> = require "scripts.manual.page"
-local source <const> = require "scripts.manual.source"
+-- The C API for applications.
 
 local INTRODUCTION <const> = [[
-This page describes every function, type and constant of the C API. For an introduction, see [Embedding in C](../c.md).
-For the meaning of each `MYCO_E…` code, see [Error codes](errors.md).
+This page describes the functions, types and constants of the C API that applications need. For an introduction, see
+[Embedding in C](../c.md). The [C API for modules](c-module-api.md) describes the rest.
+For the meaning of each `MYCO_E…` code, see [Error codes](errors.md). For older programs, see
+[Renamed API names](renamed.md).
 The [glossary](../glossary.md) defines terms such as *septum*, *primary*, *lease*, *epoch* and *fencing token*.
 ]]
 
--- Headers that are not named here follow in alphabetical order.
-local FIRST <const> = { "", "_septa", "_changes", "_types", "_backing", "_events", "_streams", "_later", "_elections",
-  "_locks", "_services", "_channels", "_cluster", "_backup", "_access", "_uv" }
-
-local function read_headers()
-  local paths, headers = {}, {}
-  for i, suffix in ipairs(FIRST) do paths[i] = ("runtime/include/mycorrizal%s.h"):format(suffix) end
-  for _, path in ipairs(source.find("runtime/include", "*.h")) do paths[#paths + 1] = path end
-  for _, path in ipairs(paths) do
-    if not headers[path] then
-      local declarations, introduction = header.read(path)
-      headers[path] = { name = path:match("[^/]+$"), declarations = declarations, introduction = introduction }
-      headers[#headers + 1] = headers[path]
-    end
-  end
-  return headers
-end
-
--- Returns a function that formats C names in a comment, and links the functions and pages that it mentions.
-local function new_converter(page, declared)
-  return function(text)
-    return (pages.escape(text):gsub("MYCO_[%u%d_]+", "`%0`"):gsub("(myco_[%w_]+)%(%)", function(name)
-      if not declared[name] then page:problem("a comment mentions %s(), which no header declares", name) end
-      return ("[`%s()`](#%s)"):format(name, name)
-    end):gsub("docs/([%w/-]+%.md)", "[%1](../%1)"))
-  end
-end
-
-local function add_declaration(page, declaration, convert)
-  local name <const> = declaration.name
-  page:heading(3, name)
-  page:entry(name, table.concat(declaration.comment))
-  if name == "MYCO_ERRORS" then
-    return page:add("An X macro that expands to `X(name, number, text)` for each error code. "
-      .. "For the meaning of each code, see [Error codes](errors.md).")
-  end
-  if declaration.code:find("\\\n") then
-    page:listing(declaration.code:match("#define [%w_()]+") .. " …")
-  elseif not declaration.members[1] then
-    page:listing((declaration.code:gsub("^MYCO_API ", ""):gsub("\n{.*", ";")))
-  end
-  page:comment(declaration.comment, convert)
-  local rows <const> = {}
-  for i, member in ipairs(declaration.members) do
-    page:entry(("%s of %s"):format(member.name, name), member.doc)
-    rows[i] = { pages.code(member.code), pages.inline(member.doc, convert) }
-  end
-  page:table({ name:find("^enum") and "Constant" or "Member", "Description" }, rows)
-end
-
----@return manual.page
-return function()
-  local page <const> = pages.new("C API reference", "the headers in runtime/include", INTRODUCTION)
-  local headers, declared, contents = read_headers(), {}, {}
-  for i, file in ipairs(headers) do
-    local sections <const> = {}
-    for _, declaration in ipairs(file.declarations) do
-      declared[declaration.name] = true
-      local title <const> = declaration.section
-      if title then sections[#sections + 1] = ("[%s](#%s)"):format(title, pages.anchor(title)) end
-    end
-    if not file.declarations[1].section then page:problem("%s does not start with a section title", file.name) end
-    contents[i] = { pages.code(file.name), table.concat(sections, ", ") }
-  end
-  for symbol in source.read("runtime/test/symbols.txt"):gmatch("\n(myco_[%w_]+)") do
-    if not declared[symbol] then page:problem("the exported function %s has no entry", symbol) end
-  end
-
-  local convert <const> = new_converter(page, declared)
-  page:table({ "Header", "Sections" }, contents)
-  page:heading(2, "Conventions")
-  page:comment(headers[1].introduction, convert)
-  for i, file in ipairs(headers) do
-    for at, declaration in ipairs(file.declarations) do
-      if declaration.section then page:heading(2, declaration.section) end
-      if at == 1 and i > 1 then page:comment(file.introduction, convert) end
-      add_declaration(page, declaration, convert)
-    end
-  end
-  return page
-end
+return function() return require("scripts.manual.c_api").page("c-api.md", "C API reference", INTRODUCTION) end

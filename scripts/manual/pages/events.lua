@@ -7,7 +7,7 @@ local HEADER <const> = "runtime/core/inspect/event_log.h"
 local INTRODUCTION <const> = [[
 Each node records the cluster events that it observes. It retains the most recent ones in memory (see `--events-max` in
 [Node options](options.md)), and writes each one to its log. To read them, use [`pulse events`](pulse.md#pulse-events),
-[`myco_follow()`](c-api.md#myco_follow) in C, or [`hypha:events()`](lua-api.md#hyphaevents) in Lua.
+[`myco_watch_events()`](c-api.md#myco_watch_events) in C, or [`hypha:events()`](lua-api.md#hyphaevents) in Lua.
 A *septum* is a key-value bucket, and *hyphae* are its shards.
 ]]
 

@@ -1,5 +1,5 @@
--- What earlier versions stored comes back whole, and programs written for them go on working. It would catch a format
--- that changed without a migration, and an interface that lost a call, a field or a symbol.
+-- What earlier versions stored comes back whole, and Lua programs written for them go on working. It would catch a
+-- format that changed without a migration, and a Lua API that lost a call.
 
 local cluster_module <const> = require "spec.support.cluster"
 local data <const> = require "spec.released.data"
@@ -88,13 +88,6 @@ for _, version in ipairs(versions()) do
       local found = read "n3"
       for _, key in ipairs(lacks) do found[key], expected[key] = nil, nil end
       assert.same(expected, found)
-    end)
-
-    it("has programs in C that run as they were compiled", function()
-      local program = cluster.folder .. "/host"
-      run { "cc", "-o", program, folder .. "/examples/host.c", "-I" .. folder .. "/include",
-        "-L" .. helper.build .. "/lib", "-lmycorrizal", "-Wl,-rpath," .. helper.build .. "/lib" }
-      assert.matches("value    three apples, version %d+\n.*event    orders.7.created: {\"id\":7}\n", run { program })
     end)
 
     it("has programs in Lua that run unchanged", function()

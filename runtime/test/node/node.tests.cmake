@@ -1,7 +1,7 @@
 # The public API, through every layer: nodes on loopback in the test's own process (api_…), and nodes
 # that are processes, so that they can be killed (node_…).
 foreach(test api_channels api_direct api_duties api_embed api_events api_follow api_later api_lua api_mycel api_ops api_watch api_open api_names api_near api_policies api_reads api_streams api_threads api_types api_uv node_disk api_loader api_behind
-    api_blocking api_contract api_descriptors api_long_subjects api_release node_cli node_full node_full_one node_garbage)
+    api_blocking api_contract api_forms api_descriptors api_long_subjects api_release node_cli node_full node_full_one node_garbage)
   myco_test(${test} LAYERS node LIBS PkgConfig::MYCO_LUA)
   if(TARGET test_${test})
     target_compile_definitions(test_${test} PRIVATE MYCO_LUA_DIR="${PROJECT_SOURCE_DIR}/lua"

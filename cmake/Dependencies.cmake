@@ -4,6 +4,7 @@ find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
 find_package(OpenSSL 3 REQUIRED)
 
+pkg_check_modules(MYCO_SSL REQUIRED openssl) # for the flags of a static link
 pkg_check_modules(MYCO_UV REQUIRED IMPORTED_TARGET libuv>=1.44)
 pkg_check_modules(MYCO_LUA REQUIRED IMPORTED_TARGET lua5.4)
 pkg_check_modules(MYCO_LUV REQUIRED IMPORTED_TARGET lua5.4-luv)

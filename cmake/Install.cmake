@@ -11,6 +11,9 @@ set(program COMPONENT mycorrizal)
 
 # ── The library ────────────────────────────────────────────────────────────────────────────────
 
+install(CODE "execute_process(COMMAND \"${CMAKE_COMMAND}\" \"-DSOURCE=${PROJECT_SOURCE_DIR}\" -DCHECK=ON
+  \"-DOUTPUT=${PROJECT_BINARY_DIR}/embedded_lua.c\" -P \"${PROJECT_SOURCE_DIR}/cmake/embed_lua.cmake\" COMMAND_ERROR_IS_FATAL ANY)"
+  ${library})
 if(PROJECT_IS_TOP_LEVEL)
   install(TARGETS myco_shared EXPORT mycorrizal
     LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} ${library} NAMELINK_COMPONENT mycorrizal_dev)
@@ -45,9 +48,12 @@ function(myco_lua_folder name folder)
   install(${files} ${library} ${which})
   install(${files} COMPONENT rock EXCLUDE_FROM_ALL ${which})
 endfunction()
+myco_lua_folder(modules modules)
+# These two are compiled into the library. The installed copies serve editors, and as a starting point for lua_path.
 myco_lua_folder(mycorrizal lua/mycorrizal)
 myco_lua_folder(pulse pulse)
-myco_lua_folder(modules modules)
+# This file makes the programs of the build tree load those from the source tree (bridge/sandbox/lua_path.c).
+file(TOUCH ${PROJECT_BINARY_DIR}/share/mycorrizal/lua/.build-tree)
 # `mycorrizal daemon install` makes its service of the node's.
 file(CREATE_LINK ${PROJECT_SOURCE_DIR}/cmake/package ${PROJECT_BINARY_DIR}/share/mycorrizal/service SYMBOLIC)
 
@@ -65,13 +71,15 @@ endif()
 
 # ── What hosts are built with ──────────────────────────────────────────────────────────────────
 
-install(TARGETS myco_static ARCHIVE ${dev})
+install(TARGETS myco_static EXPORT mycorrizal-static ARCHIVE ${dev})
+install(DIRECTORY ${PROJECT_BINARY_DIR}/${MYCO_ALIAS_DIR}/ DESTINATION ${MYCO_ALIAS_DIR} ${dev})
 add_dependencies(myco_installed myco_static)
 install(DIRECTORY runtime/include/ TYPE INCLUDE ${dev} FILES_MATCHING PATTERN "*.h")
 install(DIRECTORY runtime/bindings/go/ DESTINATION ${MYCO_GO_DIR} ${dev}
   FILES_MATCHING REGEX "\\.(go|mod|c|h)$" PATTERN "*_test.go" EXCLUDE)
-install(EXPORT mycorrizal NAMESPACE mycorrizal:: DESTINATION ${MYCO_CMAKE_DIR}
-  FILE mycorrizal-targets.cmake ${dev})
+foreach(export mycorrizal mycorrizal-static)
+  install(EXPORT ${export} NAMESPACE mycorrizal:: DESTINATION ${MYCO_CMAKE_DIR} FILE ${export}-targets.cmake ${dev})
+endforeach()
 configure_package_config_file(cmake/mycorrizal-config.cmake.in
   ${PROJECT_BINARY_DIR}/mycorrizal-config.cmake INSTALL_DESTINATION ${MYCO_CMAKE_DIR})
 write_basic_package_version_file(${PROJECT_BINARY_DIR}/mycorrizal-config-version.cmake
@@ -79,21 +87,6 @@ write_basic_package_version_file(${PROJECT_BINARY_DIR}/mycorrizal-config-version
 install(FILES ${PROJECT_BINARY_DIR}/mycorrizal-config.cmake
   ${PROJECT_BINARY_DIR}/mycorrizal-config-version.cmake DESTINATION ${MYCO_CMAKE_DIR} ${dev})
 
-# What only a static link has to name.
-set(MYCO_REQUIRES_PRIVATE "")
-set(MYCO_LIBS_PRIVATE "-pthread")
-foreach(need ${static_libraries})
-  if(need MATCHES "^PkgConfig::(.+)$")
-    list(APPEND MYCO_REQUIRES_PRIVATE ${${CMAKE_MATCH_1}_MODULE_NAME})
-  elseif(need STREQUAL "OpenSSL::SSL")
-    list(APPEND MYCO_REQUIRES_PRIVATE libssl)
-  elseif(need STREQUAL "OpenSSL::Crypto")
-    list(APPEND MYCO_REQUIRES_PRIVATE libcrypto)
-  elseif(need MATCHES "^(m|dl|rt)$")
-    string(APPEND MYCO_LIBS_PRIVATE " -l${need}")
-  endif()
-endforeach()
-list(JOIN MYCO_REQUIRES_PRIVATE " " MYCO_REQUIRES_PRIVATE)
 file(RELATIVE_PATH MYCO_PC_UP /x/${CMAKE_INSTALL_LIBDIR}/pkgconfig /x)
 foreach(package mycorrizal mycorrizal-static)
   configure_file(cmake/${package}.pc.in ${package}.pc @ONLY)

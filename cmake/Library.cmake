@@ -2,7 +2,7 @@
 # included after runtime/, when all layers are known.
 #
 # The build tree has the shape of an installed one (bin, lib, share/mycorrizal/lua), so that programs
-# find the Lua layer by the same rule in both: bridge/sandbox/lua_path.c.
+# find the modules by the same rule in both: bridge/sandbox/lua_path.c.
 
 # The objects of all layers, and the libraries that they need.
 get_property(layers GLOBAL PROPERTY MYCO_LAYERS)
@@ -26,7 +26,9 @@ if(PROJECT_IS_TOP_LEVEL)
 endif()
 
 # Every layer as it is: modules take what they use.
-add_library(myco_parts STATIC EXCLUDE_FROM_ALL ${objects})
+# The Lua files are left out, so that editing one does not relink every module.
+set(embedded_lua_object "$<FILTER:${objects},INCLUDE,/embedded_lua\\.c>")
+add_library(myco_parts STATIC EXCLUDE_FROM_ALL "$<FILTER:${objects},EXCLUDE,/embedded_lua\\.c>")
 target_link_libraries(myco_parts PUBLIC ${libraries})
 
 function(myco_library target type)
@@ -69,24 +71,42 @@ if(NOT MYCO_SANITIZE)
   endif()
   separate_arguments(flags NATIVE_COMMAND "${CMAKE_C_FLAGS}")
   add_custom_command(OUTPUT ${static_objects}
-    COMMAND ${join} ${flags} -o ${static_objects}.all
+    COMMAND ${join} ${flags} -o ${static_objects}.all "${embedded_lua_object}"
       -Wl,--whole-archive $<TARGET_FILE:myco_parts> -Wl,--no-whole-archive ${raft}
     COMMAND ${CMAKE_OBJCOPY} --localize-hidden --wildcard --keep-global-symbol=myco_*
       --keep-global-symbol=luaopen_mycorrizal ${static_objects}.all ${static_objects}
     COMMAND ${CMAKE_COMMAND} -E rm ${static_objects}.all
-    DEPENDS myco_parts COMMENT "Linking all layers into one object file" VERBATIM)
+    DEPENDS myco_parts "${embedded_lua_object}" COMMENT "Linking all layers into one object file" VERBATIM)
   set_source_files_properties(${static_objects} PROPERTIES EXTERNAL_OBJECT TRUE GENERATED TRUE)
 endif()
 myco_library(myco_static STATIC ${static_objects})
-set_target_properties(myco_static PROPERTIES EXCLUDE_FROM_ALL TRUE)
-# By their files: a project around this one does not see the targets.
-set(OpenSSL::SSL_LINK_LIBRARIES ${OPENSSL_SSL_LIBRARY})
-set(OpenSSL::Crypto_LINK_LIBRARIES ${OPENSSL_CRYPTO_LIBRARY})
-set(Threads::Threads_LINK_LIBRARIES -pthread)
+set_target_properties(myco_static PROPERTIES EXCLUDE_FROM_ALL TRUE EXPORT_NAME static)
+
+# The dependencies are linker flags, so that they work with and without -static, and in a project that does not see our
+# imported targets. An archive must precede those that it uses.
+list(REVERSE static_libraries)
+list(REMOVE_ITEM static_libraries OpenSSL::Crypto Threads::Threads m)
+list(TRANSFORM static_libraries REPLACE "OpenSSL::SSL" MYCO_SSL)
+list(TRANSFORM static_libraries REPLACE "PkgConfig::" "")
+set(static_flags "")
+set(MYCO_REQUIRES_PRIVATE "")
 foreach(library ${static_libraries})
-  string(REPLACE "PkgConfig::" "" name ${library})
-  target_link_libraries(myco_static INTERFACE ${${name}_LINK_LIBRARIES})
+  list(APPEND static_flags ${${library}_STATIC_LDFLAGS})
+  string(APPEND MYCO_REQUIRES_PRIVATE " ${${library}_MODULE_NAME}")
 endforeach()
+list(JOIN static_flags " " static_flags)
+target_link_libraries(myco_static INTERFACE "${static_flags} -lm -pthread")
+
+# Debian 12 has libuv_a.a instead of libuv.a, so -luv fails with -static. A linker script supplies the usual name. The
+# linker searches a directory of -Wl,-L last, so a link without -static still gets the shared libuv.
+set(MYCO_ALIAS_DIR ${CMAKE_INSTALL_LIBDIR}/mycorrizal/static)
+file(MAKE_DIRECTORY ${PROJECT_BINARY_DIR}/${MYCO_ALIAS_DIR})
+find_library(MYCO_UV_RENAMED_ARCHIVE libuv_a.a HINTS ${MYCO_UV_LIBRARY_DIRS})
+if(MYCO_UV_RENAMED_ARCHIVE)
+  file(CONFIGURE OUTPUT ${PROJECT_BINARY_DIR}/${MYCO_ALIAS_DIR}/libuv.a CONTENT "INPUT(-luv_a)\n")
+endif()
+target_link_options(myco_static INTERFACE
+  "-Wl,-L$<BUILD_INTERFACE:${PROJECT_BINARY_DIR}>$<INSTALL_INTERFACE:$<INSTALL_PREFIX>>/${MYCO_ALIAS_DIR}")
 add_library(mycorrizal::static ALIAS myco_static)
 
 # ── Programs ───────────────────────────────────────────────────────────────────────────────────

@@ -9,4 +9,3 @@ foreach(program pulse mycorrizal)
   install(FILES complete.zsh DESTINATION ${CMAKE_INSTALL_DATADIR}/zsh/site-functions RENAME _${program} ${component})
   install(FILES complete.fish DESTINATION ${CMAKE_INSTALL_DATADIR}/fish/vendor_completions.d RENAME ${program}.fish ${component})
 endforeach()
-install(FILES complete.bash complete.zsh complete.fish DESTINATION ${MYCO_LUA_DIR}/pulse ${component}) # for --completion

@@ -56,9 +56,10 @@ M.read_content = read_content
 --- Puts what files hold in the place of their paths. Those that are arguments are policies.
 local function read_files(definition, args, flags)
   for _, argument in ipairs(definition.args) do
-    local path = argument.file and args[argument[1]] and declare.policy_file(args[argument[1]])
+    local path = argument.file and args[argument[1]]
     if path then
-      local content, message = read_content(path)
+      local content, message = declare.built_in_policy(path)
+      if not content then content, message = read_content(path) end
       if not content then return nil, message end
       args[argument[1]] = (path:match("([^/]+)%.lua$") or path:match("([^/]+)$")) .. "\n" .. content
     end

@@ -199,9 +199,7 @@ local SHELLS <const> = { bash = true, zsh = true, fish = true }
 ---@return string? message
 function M.script(shell)
   if not SHELLS[shell] then return nil, "--completion requires bash, zsh or fish" end
-  local path = assert(package.searchpath("pulse.completion", package.path))
-  local file <close> = assert(io.open((path:gsub("completion%.lua$", "complete." .. shell))))
-  return file:read("a")
+  return (require("mycorrizal.library_files").read("pulse/complete." .. shell))
 end
 
 -- A first word that begins no command may begin the name of a script.

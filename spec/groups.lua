@@ -219,7 +219,7 @@ return {
   {
     name = "install", minutes = 7, about = "Every installation method, in a disposable copy of the system",
     covers = "CMakeLists.txt cmake/ docs/install.md scripts/install-test",
-    tests = "install",
+    tests = "install spec/deploy/static_spec.lua",
   },
   {
     name = "deploy", minutes = 4, about = "The archive on Debian 12 and 13, and the container image",

@@ -271,9 +271,8 @@ end
 --- A secret that nobody can guess.
 ---@return string
 function M.new_secret()
-  local file <close> = assert(io.open("/dev/urandom", "rb"))
   local parts = {}
-  for i = 1, SECRET_WORDS do parts[i] = ("%016x"):format((("<i8"):unpack(file:read(8)))) end
+  for i = 1, SECRET_WORDS do parts[i] = ("%016x"):format((("<i8"):unpack(loop.random_bytes(8)))) end
   return table.concat(parts)
 end
 

@@ -4,6 +4,7 @@
 local configured <const> = require "mycorrizal.policy.configured"
 local core <const> = require "mycorrizal.core"
 local files <const> = require "mycorrizal.io.directory"
+local library <const> = require "mycorrizal.library_files"
 local settings <const> = require "mycorrizal.policy.settings"
 local task <const> = require "mycorrizal.task"
 
@@ -39,13 +40,18 @@ local function read_file(path)
   return source
 end
 
---- The file of a policy as people name it: its path, or KIND/NAME of one that comes with mycorrizal.
+local function read_built_in(kind, name)
+  return (library.read(("mycorrizal/policy/%s/%s.lua"):format(kind, name)))
+end
+
+--- Returns the source and the name of a built-in policy, if `word` is its KIND/NAME and no file has that path.
 ---@param word string
----@return string path
-function M.policy_file(word)
+---@return string? source
+---@return string? name
+function M.built_in_policy(word)
   local kind, name = word:match("^([%a_]+)/([%w-]+)$")
-  if not kind or files.exists(word) then return word end
-  return package.searchpath("mycorrizal.policy." .. kind .. "." .. name, package.path) or word
+  local source <const> = kind and not files.exists(word) and read_built_in(kind, name)
+  if source then return source, name end
 end
 
 --- The source of a policy that is named: a file, or one of those that come with mycorrizal.
@@ -55,12 +61,14 @@ end
 ---@return string? message or the policy's name
 ---@return string? code
 function M.find_policy(kind, name)
-  local path = name:find("/", 1, true) and name or package.searchpath(
-    "mycorrizal.policy." .. kind .. "." .. name, package.path)
-  if not path then return nil, ("there is no policy %s/%s"):format(kind, name), "ENOTFOUND" end
-  local source, message, code = read_file(path)
+  if not name:find("/", 1, true) then
+    local source <const> = read_built_in(kind, name)
+    if not source then return nil, ("there is no policy %s/%s"):format(kind, name), "ENOTFOUND" end
+    return source, name
+  end
+  local source, message, code = read_file(name)
   if not source then return nil, message, code end
-  return source, (path:match("([^/]+)%.lua$") or name)
+  return source, (name:match("([^/]+)%.lua$") or name)
 end
 
 local function sorted(declared)

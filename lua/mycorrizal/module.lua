@@ -8,8 +8,7 @@
 
 local core <const> = require "mycorrizal.core"
 local files <const> = require "mycorrizal.io.directory"
-
-local _, FILE <const> = ... -- this file, as require found it
+local library <const> = require "mycorrizal.library_files"
 
 local M <const> = {}
 
@@ -27,10 +26,17 @@ local M <const> = {}
 
 -- ── Finding ──
 
--- Beside the Lua layer where it is installed; in the source tree, beside lua/. Then those of one's own.
+-- In lua_path, or beside it as in the source tree. Otherwise the installed modules. Then those of one's own.
+local function bundled_root()
+  local override <const>, installed <const> = library.override(), library.installed()
+  for _, root in ipairs(override and { override .. "/modules", override .. "/../modules" } or {}) do
+    if files.exists(root) then return root end
+  end
+  return installed and installed .. "/modules"
+end
+
 local function roots()
-  local layer = FILE:match("^(.*)/mycorrizal/module%.lua$") or "."
-  local list = { layer .. "/modules", layer .. "/../modules" }
+  local list = { bundled_root() }
   for folder in (os.getenv "MYCORRIZAL_MODULE_PATH" or ""):gmatch "[^:]+" do list[#list + 1] = folder end
   return list
 end
@@ -233,7 +239,10 @@ end
 function M.load(word)
   local folder, name, script = find(word)
   if not folder and script then return nil, ("the script %s does not exist"):format(script), "ENOTFOUND" end
-  if not folder then
+  if not folder and not bundled_root() then
+    return nil, ("cannot find the module '%s': install Mycorrizal's directory share/mycorrizal/lua/modules, or set "
+      .. "MYCORRIZAL_MODULE_PATH. A static program cannot load modules that have native code"):format(word), "ENOTFOUND"
+  elseif not folder then
     return nil, ("unknown module '%s'; available modules: %s"):format(word, table.concat(M.available(), ", ")),
       "ENOTFOUND"
   end

@@ -1,5 +1,5 @@
 -- Runs a script as a task: what `mycorrizal lua FILE`, pulse and the specs are. done(status) ends
--- the program.
+-- the program. The script is a path, or a function that is already loaded.
 
 local core <const> = require "mycorrizal.core"
 local task <const> = require "mycorrizal.task"
@@ -12,7 +12,8 @@ local function status_of(running)
 end
 
 return function(script, done)
-  local chunk, message = loadfile(script ~= "-" and script or nil)
+  local chunk, message = script, nil
+  if type(script) == "string" then chunk, message = loadfile(script ~= "-" and script or nil) end
   if not chunk then
     core.report(message)
     return done(1)

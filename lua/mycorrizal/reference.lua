@@ -3,6 +3,7 @@
 
 local command <const> = require "mycorrizal.command"
 local help <const> = require "mycorrizal.command.help"
+local library <const> = require "mycorrizal.library_files"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
@@ -124,10 +125,9 @@ local function add_class(entries, block)
   entries[#entries + 1] = block
 end
 
-local function read_file(path, module, entries)
-  local file <close> = io.open(path)
+local function read_source(source, path, module, entries)
   local block, number, class_by_variable = nil, 0, {}
-  for line in file and file:lines() or function() end do
+  for line in source:gmatch "([^\n]*)\n?" do
     number = number + 1
     if line:match("^%s*%-%-%-") then
       block = block or new_block()
@@ -150,8 +150,8 @@ end
 function M.read(modules)
   local entries = {}
   for _, name in ipairs(modules) do
-    local path = package.searchpath(name, package.path)
-    if path then read_file(path, name, entries) end
+    local source, path = library.read_module(name)
+    if source then read_source(source, path, name, entries) end
   end
   return entries
 end

@@ -5,13 +5,27 @@
 
 #include <link.h>
 #include <malloc.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
 #define REST  3 /* calls after something was loaded: its first work belongs to its start, too */
 #define SMALL (64 * 1024 * 1024) /* a process whose free memory is looked through in no time */
+
+static int find_interpreter(struct dl_phdr_info *program, size_t size, void *found)
+{
+    (void)size;
+    for (int i = 0; i < program->dlpi_phnum; i++)
+        if (program->dlpi_phdr[i].p_type == PT_INTERP) *(bool *)found = true;
+    return 1; /* The program is the first entry. */
+}
+
+bool myco_program_is_static(void)
+{
+    bool has_interpreter = false;
+    dl_iterate_phdr(find_interpreter, &has_interpreter);
+    return !has_interpreter;
+}
 
 /* A debugger's breakpoints are changed code, and would be gone. */
 static bool is_watched(void)

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -144,6 +145,23 @@ void myco_os_advise_pages(void *base, size_t size, enum myco_os_pages pages)
     (void)madvise(base, size, pages == MYCO_OS_PAGES_HUGE ? MADV_HUGEPAGE : MADV_NOHUGEPAGE);
 #else
     (void)base, (void)size, (void)pages;
+#endif
+}
+
+/* In a program that a packer has unpacked, the pages are anonymous, and their contents would be lost.
+ * Only anonymous pages accept MADV_WIPEONFORK, and MADV_KEEPONFORK undoes it. */
+void myco_os_release_file_pages(const void *start, size_t size)
+{
+#if defined(MADV_WIPEONFORK)
+    size_t page = (size_t)sysconf(_SC_PAGESIZE), skipped = -(uintptr_t)start % page;
+    if (size < skipped) return;
+    void *pages = (char *)(uintptr_t)start + skipped;
+    size = (size - skipped) / page * page;
+    bool is_anonymous = madvise(pages, size, MADV_WIPEONFORK) == 0;
+    if (madvise(pages, size, MADV_KEEPONFORK) == 0 && !is_anonymous)
+        (void)madvise(pages, size, MADV_DONTNEED);
+#else
+    (void)start, (void)size;
 #endif
 }
 

@@ -37,6 +37,10 @@ enum myco_os_pages { MYCO_OS_PAGES_SMALL, MYCO_OS_PAGES_HUGE };
 /* How memory from mmap() is best made. */
 void myco_os_advise_pages(void *base, size_t size, enum myco_os_pages pages);
 
+/* Takes constant data of the program out of its resident memory. The pages return from their file when
+ * they are next read. */
+void myco_os_release_file_pages(const void *start, size_t size);
+
 /* The folder is where another file system begins, or a link: what is beside it may lie on another disk. */
 bool myco_os_is_mount(const char *folder);
 

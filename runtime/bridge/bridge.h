@@ -17,7 +17,7 @@ struct myco_bridge;
 struct myco_bridge_options {
     struct uv_loop_s *loop;
     struct myco *node;         /* whose public API the Lua layer uses */
-    const char *lua_path;      /* folder that holds mycorrizal/ and pulse/ */
+    const char *lua_path;      /* overrides the library's Lua files, or "" */
     const char *admin;         /* TCP address or NULL */
     const char *socket;        /* path of the Unix socket, or NULL */
     const char *config;        /* Lua source of declarations or NULL */
@@ -55,16 +55,13 @@ struct myco_bridge_module {
 };
 
 /* Runs a Lua program in a state and on a loop of its own, with luv and the layer: `mycorrizal lua
- * FILE …`, pulse, busted. The program is a task, and may wait; it sees argv[0] … argv[argc-1] as
- * arg[1] …. `modules` may be NULL. Returns its exit status: what it returned or gave to os.exit, 0
+ * FILE …`, busted. The program is a task, and may wait; it sees argv[0] … argv[argc-1] as
+ * arg[1] …. Returns its exit status: what it returned or gave to os.exit, 0
  * without, 1 when it raised (said on stderr). */
-int myco_bridge_main(const char *lua_path, const char *script, int argc, char **argv);
-int myco_bridge_run(const char *lua_path, const char *script, int argc, char **argv,
-    const struct myco_bridge_module *modules);
-
-/* What `require "mycorrizal"` does in a Lua interpreter of others: returns the layer of `lua_path`,
- * on the interpreter's own luv loop. Without a path it raises `why`. */
-int myco_bridge_load(struct lua_State *L, const char *lua_path, const struct myco_err *why);
+int myco_bridge_main(const char *script, int argc, char **argv);
+/* The same for one of the library's files, such as "pulse/main.lua". `modules` may be NULL. */
+int myco_bridge_run(
+    const char *name, int argc, char **argv, const struct myco_bridge_module *modules);
 
 /* Nodes that could not be opened on this thread's loop, and are not closed yet: one more, or (-1) one
  * less. An interpreter that ends runs its loop until there is none. */

@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "bridge/bind/bind.h"
-#include "bridge/bridge.h"
 #include "mycorrizal_lua.h"
 #include "sandbox/lua_path.h"
 
@@ -54,7 +53,11 @@ int luaopen_mycorrizal(struct lua_State *L)
     Dl_info lua;
     if (!is_ours(__builtin_return_address(0), &lua)) return refuse(L, &lua);
     struct myco_err err = {0};
-    return myco_bridge_load(L, myco_lua_path(NULL, path, &err) ? NULL : path, &err);
+    if (myco_lua_override(NULL, path, &err)) return luaL_error(L, "%s", err.message);
+    myco__state_adopt(L, path);
+    myco__library_load(L, "mycorrizal/init.lua");
+    lua_call(L, 0, 1);
+    return 1;
 }
 
 int myco_push(struct lua_State *L, struct myco *node)

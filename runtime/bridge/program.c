@@ -6,10 +6,12 @@
 #include "base/sigpipe.h"
 #include "bridge/bind/bind.h"
 #include "bridge/bridge.h"
+#include "sandbox/lua_path.h"
 
 struct program {
     struct myco__state state;
     const char *script;
+    bool is_built_in; /* The script is one of the library's files. */
     int argc;
     char **argv;
     const struct myco_bridge_module *modules;
@@ -53,10 +55,14 @@ static int work_start(lua_State *L)
     struct program *program = lua_touserdata(L, 1);
     set_arg(L, program);
     preload(L, program->modules);
+    if (program->is_built_in)
+        myco__library_load(L, program->script);
+    else
+        lua_pushstring(L, program->script);
     lua_getglobal(L, "require");
     lua_pushliteral(L, "mycorrizal.program");
     lua_call(L, 1, 1);
-    lua_pushstring(L, program->script);
+    lua_insert(L, -2);
     lua_pushlightuserdata(L, program);
     lua_pushcclosure(L, on_done, 1);
     lua_call(L, 2, 0);
@@ -74,36 +80,31 @@ static void run_loop(struct program *program)
     program->status = 1;
 }
 
-int myco_bridge_run(const char *lua_path, const char *script, int argc, char **argv,
-    const struct myco_bridge_module *modules)
+static int run(struct program *program)
 {
-    struct program program = {
-        .script = script, .argc = argc, .argv = argv, .modules = modules, .status = 1};
+    char lua_path[MYCO_LUA_PATH_MAX];
     struct myco_err err = {0};
     uv_loop_t loop;
+    program->status = 1;
     myco_sigpipe_ignore();
+    if (myco_lua_override(NULL, lua_path, &err)) return myco_complain(&err);
     if (uv_loop_init(&loop))
         return myco_complain(&(struct myco_err){MYCO_ENOMEM, "cannot create an event loop"});
-    if (myco__state_open(&program.state, &loop, lua_path, NULL, &err)) return myco_complain(&err);
-    if (myco__state_enter(&program.state, work_start, &program, NULL) == 0) run_loop(&program);
-    myco__state_end(&program.state);
+    if (myco__state_open(&program->state, &loop, lua_path, NULL, &err)) return myco_complain(&err);
+    if (myco__state_enter(&program->state, work_start, program, NULL) == 0) run_loop(program);
+    myco__state_end(&program->state);
     fflush(stdout);
-    return program.status;
+    return program->status;
 }
 
-int myco_bridge_main(const char *lua_path, const char *script, int argc, char **argv)
+int myco_bridge_main(const char *script, int argc, char **argv)
 {
-    return myco_bridge_run(lua_path, script, argc, argv, NULL);
+    return run(&(struct program){.script = script, .argc = argc, .argv = argv});
 }
 
-/* ── In an interpreter of others ── */
-
-int myco_bridge_load(lua_State *L, const char *lua_path, const struct myco_err *why)
+int myco_bridge_run(
+    const char *name, int argc, char **argv, const struct myco_bridge_module *modules)
 {
-    if (!lua_path) return luaL_error(L, "%s", why->message);
-    myco__state_adopt(L, lua_path);
-    const char *file = lua_pushfstring(L, "%s/mycorrizal/init.lua", lua_path);
-    if (luaL_loadfile(L, file)) return lua_error(L);
-    lua_call(L, 0, 1);
-    return 1;
+    return run(&(struct program){
+        .script = name, .is_built_in = true, .argc = argc, .argv = argv, .modules = modules});
 }

@@ -32,6 +32,7 @@ static void let_go(struct myco__runner *runner)
 {
     if (__atomic_sub_fetch(&runner->holds, 1, __ATOMIC_ACQ_REL) > 0) return;
     myco_let_go(runner->options.node);
+    myco_free((char *)(uintptr_t)runner->options.lua_path);
     myco_free((char *)(uintptr_t)runner->options.path);
     myco_free((char *)(uintptr_t)runner->options.cpath);
     myco_free((char *)(uintptr_t)runner->options.script);
@@ -142,7 +143,8 @@ static int open_state(struct myco__runner *runner, struct myco_err *err)
     if (rc)
         return myco_err(
             err, MYCO_EIO, "cannot create the event loop for workflows: %s", uv_strerror(rc));
-    rc = myco__state_open(&runner->state, &runner->loop, "", runner->options.log, err);
+    rc = myco__state_open(
+        &runner->state, &runner->loop, runner->options.lua_path, runner->options.log, err);
     if (rc) {
         uv_loop_close(&runner->loop);
         return rc;
@@ -195,6 +197,7 @@ int myco__runner_open(
 {
     struct myco__runner *runner = myco_alloc(sizeof *runner);
     *runner = (struct myco__runner){.options = *options, .holds = 2};
+    runner->options.lua_path = myco_strdup(options->lua_path);
     runner->options.path = myco_strdup(options->path);
     runner->options.cpath = myco_strdup(options->cpath);
     runner->options.script = myco_strdup(options->script);

@@ -11,6 +11,7 @@ struct myco__runner;
 struct myco__runner_options {
     struct myco *node;        /* kept until the thread ends */
     struct myco_log *log;     /* of the node; or NULL */
+    const char *lua_path;     /* As for myco__state_open(). */
     const char *path, *cpath; /* where Lua looks for modules */
     /* Its function is called as script(node, tell, finish) and returns what is called with each
      * message. */

@@ -179,7 +179,8 @@ static void preload(lua_State *L, const char *name, lua_CFunction open)
 
 static void offer(lua_State *L, const char *lua_path)
 {
-    prepend_path(L, lua_path);
+    if (*lua_path) prepend_path(L, lua_path);
+    myco__offer_library(L, lua_path);
     preload(L, "mycorrizal.msgpack", myco__open_msgpack);
     preload(L, "mycorrizal.core", myco__open_core);
     preload(L, "mycorrizal.policies", myco__open_policies);

@@ -41,13 +41,18 @@ struct myco__state {
     } guard;
 };
 
-/* Opens luv on `loop`, sets package.path to `lua_path` before Lua's own, offers mycorrizal.core and
- * mycorrizal.msgpack. */
+/* Opens luv on `loop`, and offers the library's modules. The files in `lua_path`, which may be "",
+ * override the compiled-in ones. */
 int myco__state_open(struct myco__state *state, uv_loop_t *loop, const char *lua_path,
     struct myco_log *log, struct myco_err *err);
 /* The same for the state of another program, an interpreter that requires us: its luv and its loop,
  * its allocator, its path. It is closed with that Lua state. May raise. */
 void myco__state_adopt(lua_State *L, const char *lua_path);
+/* library_files.c. Makes `require` find the library's Lua files; see sandbox/lua_files.h. */
+void myco__offer_library(lua_State *L, const char *override);
+const char *myco__library_override(lua_State *L);
+/* Pushes one of those files as a function, above some temporary values. May raise. */
+void myco__library_load(lua_State *L, const char *name);
 /* Adds the names that modules of the layer had before they got a room: see module_aliases.c. */
 void myco__offer_names(lua_State *L);
 /* Makes os.execute() and io.popen() start their commands with no blocked signals. */

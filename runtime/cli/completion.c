@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "cli/command.h"
-#include "sandbox/lua_path.h"
+#include "sandbox/lua_files.h"
 
 /* Names that lie in the Lua layer, by the hint of what wants one. */
 static const struct {
@@ -34,7 +34,7 @@ static void offer_installed(const struct completion *completion, const char *pat
 {
     char all[MYCO_LUA_PATH_MAX + 64], lua_path[MYCO_LUA_PATH_MAX];
     glob_t found = {0};
-    if (myco_lua_path(NULL, lua_path, NULL) < 0) return;
+    if (!myco_lua_installed(lua_path)) return;
     snprintf(all, sizeof all, "%s/%s", lua_path, pattern);
     size_t before = strlen(lua_path) + 1 + strcspn(pattern, "*");
     if (glob(all, 0, NULL, &found) == 0) {
@@ -156,22 +156,18 @@ int myco_complete(int count, char **words)
 int myco_completion(const char *shell)
 {
     static const char *const shells[] = {"bash", "zsh", "fish"};
-    char path[MYCO_LUA_PATH_MAX + 32], lua_path[MYCO_LUA_PATH_MAX], bytes[4096];
+    char name[32], path[MYCO_LUA_PATH_MAX];
+    struct myco_buf script = {0};
     struct myco_err err = {0};
-    size_t known = 0, size;
+    size_t known = 0;
     while (known < 3 && strcmp(shells[known], shell) != 0) known++;
     if (known == 3) {
         myco_err(&err, MYCO_EINVAL, "--completion requires bash, zsh or fish");
         return myco_command_wrong("", &err);
     }
-    if (myco_lua_path(NULL, lua_path, &err) < 0) return myco_complain(&err);
-    snprintf(path, sizeof path, "%s/pulse/complete.%s", lua_path, shell);
-    FILE *file = fopen(path, "r");
-    if (!file) {
-        myco_err(&err, MYCO_ENOTFOUND, "cannot find the completion script %s", path);
-        return myco_complain(&err);
-    }
-    while ((size = fread(bytes, 1, sizeof bytes, file)) > 0) fwrite(bytes, 1, size, stdout);
-    fclose(file);
-    return MYCO_EXIT_OK;
+    snprintf(name, sizeof name, "pulse/complete.%s", shell);
+    int rc = myco_lua_file_read("", name, &script, path, &err);
+    if (rc == 0) fwrite(script.data, 1, script.size, stdout);
+    myco_buf_free(&script);
+    return rc ? myco_complain(&err) : MYCO_EXIT_OK;
 }

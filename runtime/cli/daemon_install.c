@@ -13,10 +13,11 @@ static int run(const struct myco_command *command, int argc, char **argv, struct
 {
     struct install_options options = {0};
     struct myco_option_set given = {{0}};
-    struct myco_program_call call = {
-        .script = "daemon/cli/install_service.lua", .options = &options, .given = &given};
+    struct myco_program_call call = {.script = "mycorrizal/daemon/cli/install_service.lua",
+        .options = &options,
+        .given = &given};
     int rc = myco_command_read(command, &options, argc, argv, &given, err);
-    if (rc == 0) rc = myco_program_call(command, &call, err);
+    if (rc == 0) rc = myco_program_call(command, &call);
     myco_options_release(command->options, &options);
     return rc;
 }

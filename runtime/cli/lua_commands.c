@@ -1,11 +1,9 @@
 #include "cli/lua_commands.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "base/mem.h"
 #include "bridge/bridge.h"
-#include "sandbox/lua_path.h"
 
 #define WORDS_MAX 32
 
@@ -18,13 +16,9 @@ static char *option_word(const struct myco_option *option, const void *options)
     return (char *)text.data;
 }
 
-int myco_program_call(
-    const struct myco_command *command, const struct myco_program_call *call, struct myco_err *err)
+int myco_program_call(const struct myco_command *command, const struct myco_program_call *call)
 {
-    char lua_path[MYCO_LUA_PATH_MAX], script[MYCO_LUA_PATH_MAX + 64];
     int count = 0;
-    if (myco_lua_path(NULL, lua_path, err) < 0) return myco_complain(err);
-    snprintf(script, sizeof script, "%s/mycorrizal/%s", lua_path, call->script);
     char **words = myco_alloc((WORDS_MAX + call->table_count) * sizeof *words);
     words[count++] = myco_strdup(strrchr(command->name, ' ') + 1);
     if (call->argument) words[count++] = myco_strdup(call->argument);
@@ -38,7 +32,7 @@ int myco_program_call(
         myco_buf_u8(&word, '\0');
         words[count++] = (char *)word.data;
     }
-    int status = myco_bridge_main(lua_path, script, count, words);
+    int status = myco_bridge_run(call->script, count, words, NULL);
     while (count > 0) myco_free(words[--count]);
     myco_free(words);
     return status;

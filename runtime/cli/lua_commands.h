@@ -7,7 +7,7 @@
 #include "cli/command.h"
 
 struct myco_program_call {
-    const char *script;  /* below lua/mycorrizal/ */
+    const char *script;  /* one of the library's Lua files */
     const void *options; /* the object that the command's table describes */
     const struct myco_option_set *given;
     const char *argument;      /* NULL: the command takes none */
@@ -17,7 +17,6 @@ struct myco_program_call {
 };
 
 /* The exit status. */
-int myco_program_call(
-    const struct myco_command *command, const struct myco_program_call *call, struct myco_err *err);
+int myco_program_call(const struct myco_command *command, const struct myco_program_call *call);
 
 #endif

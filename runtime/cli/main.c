@@ -16,7 +16,6 @@
 #include "cli/run.h"
 #include "cli/workflow.h"
 #include "mycorrizal.h"
-#include "sandbox/lua_path.h"
 
 #if __has_include("sim/sim.h")
 #include "cli/recover.h"
@@ -30,10 +29,8 @@ static const struct myco_option no_options[] = {{0}};
 
 static int lua_command(int argc, char **argv, struct myco_err *err)
 {
-    char lua_path[MYCO_LUA_PATH_MAX];
     if (argc < 1) return myco_err(err, MYCO_EINVAL, "the argument FILE is missing");
-    if (myco_lua_path(NULL, lua_path, err) < 0) return myco_complain(err);
-    return myco_bridge_main(lua_path, argv[0], argc - 1, argv + 1);
+    return myco_bridge_main(argv[0], argc - 1, argv + 1);
 }
 
 static const struct myco_command myco_lua_command = {.name = "lua",

@@ -12,11 +12,11 @@ static int run(int argc, char **argv, struct myco_err *err)
     if (argc > 1)
         return myco_err(
             err, MYCO_EINVAL, "unexpected argument \"%.80s\": specify only one name", argv[1]);
-    struct myco_program_call call = {.script = "workflow/cli/new_connector.lua",
+    struct myco_program_call call = {.script = "mycorrizal/workflow/cli/new_connector.lua",
         .options = no_options,
         .given = &nothing,
         .argument = argv[0]};
-    return myco_program_call(&myco_new_connector_command, &call, err);
+    return myco_program_call(&myco_new_connector_command, &call);
 }
 
 const struct myco_command myco_new_connector_command = {.name = "new connector",

@@ -162,8 +162,8 @@ const struct myco_option myco_run_options[] = {
     {"script_memory", MYCO_OPTION_SIZE, NODE(script_size_max), .initial = "128MiB", .min = 1 << 20,
         .max = 1u << 31, .doc = "memory limit for all Redis scripts together"},
     {"lua_path", MYCO_OPTION_TEXT, NODE(lua_path), .hint = "DIR",
-        .doc = "directory of the library's Lua modules",
-        .shown = "$MYCORRIZAL_LUA, or the installed location"},
+        .doc = "directory whose files override the library's built-in Lua files",
+        .shown = "$MYCORRIZAL_LUA, or none"},
     {"no_lua", MYCO_OPTION_BOOL, NODE(no_lua),
         .doc = "run without Lua. Pulse cannot connect, only built-in policies apply, and the "
                "configuration cannot declare septa or modules"},

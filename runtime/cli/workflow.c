@@ -70,7 +70,7 @@ static int call_program(const struct myco_command *command, const struct workflo
     struct myco_buf config = {0};
     int rc = options->config ? read_config(options->config, &config, err) : 0;
     if (rc) return rc;
-    struct myco_program_call call = {.script = "workflow/cli/main.lua",
+    struct myco_program_call call = {.script = "mycorrizal/workflow/cli/main.lua",
         .options = options,
         .given = given,
         .argument = file ? file : "",
@@ -80,7 +80,7 @@ static int call_program(const struct myco_command *command, const struct workflo
         myco_buf_u8(&config, '\0');
         call.more = (const char *)config.data;
     }
-    int status = myco_program_call(command, &call, err);
+    int status = myco_program_call(command, &call);
     myco_buf_free(&config);
     return status;
 }

@@ -145,13 +145,12 @@ static int open_sockets(struct myco *node, struct port *port, struct myco_err *e
 static int open_policies(struct myco *node, struct myco_err *err)
 {
     if (node->options.no_lua) return 0;
-    char path[MYCO_LUA_PATH_MAX], folder[MYCO_LUA_PATH_MAX + 32];
-    int rc = myco_lua_path(node->lua_path, path, err);
+    char path[MYCO_LUA_PATH_MAX];
+    int rc = myco_lua_override(node->lua_path, path, err);
     if (rc) return rc;
     myco_free(node->lua_path);
     node->lua_path = myco_strdup(path);
-    snprintf(folder, sizeof folder, "%s/mycorrizal/policy", path);
-    rc = myco_policies_new(folder, &node->log, &node->policies, err);
+    rc = myco_policies_new(path, &node->log, &node->policies, err);
     if (rc == 0) myco_policies_time(node->policies);
     return rc;
 }
@@ -339,11 +338,22 @@ static void pin_paths(struct myco *node)
         make_absolute(&node->store_key);
 }
 
+/* A node must not silently run without the limit that it was given. */
+static int check_memory_limit(const struct myco *node, struct myco_err *err)
+{
+    struct myco_memory_usage usage;
+    if (!node->options.memory_max || myco_memory_measure(0, &usage)) return 0;
+    return myco_err(err, MYCO_ENOTSUP,
+        "cannot enforce the memory limit, because the memory usage of the process is unknown: "
+        "mount /proc, or remove the limit");
+}
+
 int node_parts_open(struct myco *node, struct myco_err *err)
 {
     struct port port = {.held = -1};
     if (!node->alone) make_absolute(&node->tls); /* The network layer keeps this path. */
     int rc = node_join_read(node, err);
+    if (rc == 0) rc = check_memory_limit(node, err);
     if (rc == 0) rc = open_policies(node, err);
     if (rc == 0) rc = open_sockets(node, &port, err);
     if (rc == 0) rc = open_store(node, err);

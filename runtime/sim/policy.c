@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "base/parse_units.h"
 #include "consensus/state/policy_docs.h"
-#include "sandbox/lua_path.h"
+#include "sandbox/lua_files.h"
 #include "sandbox/source.h"
 #include "sim/world.h"
 
@@ -15,22 +15,21 @@
 
 /* ── files ── */
 
-/* Its path, or KIND/NAME of one that comes along. */
-static FILE *open_policy(const char *path)
+/* `word` is KIND/NAME. */
+static bool read_built_in(const char *word, struct myco_buf *source)
 {
-    char folder[MYCO_LUA_PATH_MAX], own[MYCO_LUA_PATH_MAX + 128];
-    FILE *file = fopen(path, "rbe");
-    const char *slash = strchr(path, '/');
-    if (file || !slash || strpbrk(slash + 1, "./") || myco_lua_path(NULL, folder, NULL))
-        return file;
-    snprintf(own, sizeof own, "%s/mycorrizal/policy/%.100s.lua", folder, path);
-    return fopen(own, "rbe");
+    char lua_path[MYCO_LUA_PATH_MAX], kind[64];
+    const char *slash = strchr(word, '/');
+    if (!slash || strpbrk(slash + 1, "./") || myco_lua_override(NULL, lua_path, NULL)) return false;
+    snprintf(kind, sizeof kind, "%.*s", (int)(slash - word), word);
+    return myco_lua_policy_read(lua_path, kind, slash + 1, source, NULL) == 0;
 }
 
 static int read_file(const char *path, struct myco_buf *source, struct myco_err *err)
 {
     char bytes[4096];
-    FILE *file = open_policy(path);
+    FILE *file = fopen(path, "rbe");
+    if (!file && read_built_in(path, source)) return 0;
     if (!file) return myco_err(err, MYCO_ENOTFOUND, "there is no file %s", path);
     for (size_t size;
          source->size <= MYCO_POLICY_SIZE_MAX && (size = fread(bytes, 1, sizeof bytes, file)) > 0;)

@@ -18,7 +18,7 @@ struct command {
     uint64_t seeds;
     bool no_faults, no_store, no_restore, no_lua, twice, failover, scale;
     char *file, *topology, *policy_files;
-    char folder[MYCO_LUA_PATH_MAX + 32]; /* of the policies */
+    char lua_path[MYCO_LUA_PATH_MAX];
     struct sim_policy policies[MYCO_POLICY_KIND_COUNT];
 };
 
@@ -225,13 +225,11 @@ static void run_all(struct command *command, struct tally *tally)
 
 static int find_policies(struct command *command)
 {
-    char lua_path[MYCO_LUA_PATH_MAX];
     struct myco_err err = {0};
     command->options.lua_path = NULL;
     if (command->no_lua) return 0;
-    if (myco_lua_path(NULL, lua_path, &err)) return myco_complain(&err);
-    snprintf(command->folder, sizeof command->folder, "%s/mycorrizal/policy", lua_path);
-    command->options.lua_path = command->folder;
+    if (myco_lua_override(NULL, command->lua_path, &err)) return myco_complain(&err);
+    command->options.lua_path = command->lua_path;
     return 0;
 }
 

@@ -3,21 +3,17 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "sandbox/lua_files.h"
 #include "sim/world.h"
 
 #define APPLY_MS_MAX 10000
 
 int sim_topology_submit(
-    struct myco_core *leader, const char *folder, const char *name, struct myco_err *err)
+    struct myco_core *leader, const char *lua_path, const char *name, struct myco_err *err)
 {
-    char path[512], bytes[4096];
     struct myco_buf source = {0}, body = {0};
-    snprintf(path, sizeof path, "%s/topology/%s.lua", folder, name);
-    FILE *file = fopen(path, "rbe");
-    if (!file) return myco_err(err, MYCO_ENOTFOUND, "there is no policy %s", path);
-    for (size_t size; (size = fread(bytes, 1, sizeof bytes, file)) > 0;)
-        myco_buf_bytes(&source, bytes, size);
-    fclose(file);
+    int rc = myco_lua_policy_read(lua_path, "topology", name, &source, err);
+    if (rc) return rc;
     myco_command_policy(&body, MYCO_POLICY_TOPOLOGY, name, myco_buf_as_slice(&source), "sim", 0);
     myco_core_submit(leader, MYCO_COMMAND_POLICY, &body, APPLY_MS_MAX, NULL, NULL);
     myco_buf_free(&source);

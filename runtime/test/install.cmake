@@ -1,5 +1,5 @@
 # Catches: an installed tree that nobody can build against, or whose program does not run; a static library whose inner names
-# meet the host's, or that does not say where its Lua layer should be. Installs the build below itself, and builds a program
+# meet the host's; a wrong lua_path that is ignored. Installs the build below itself, and builds a program
 # against it in both ways, and statically.
 cmake_minimum_required(VERSION 3.25)
 set(root ${BUILD}/install-test)
@@ -20,7 +20,7 @@ foreach(file ${prefix}/bin/mycorrizal ${prefix}/include/mycorrizal.h ${prefix}/$
     ${prefix}/${DATADIR}/mycorrizal/lua/modules/metrics/init.lua
     ${prefix}/${DATADIR}/bash-completion/completions/pulse ${prefix}/${DATADIR}/zsh/site-functions/_pulse
     ${prefix}/${DATADIR}/bash-completion/completions/mycorrizal
-    ${prefix}/${DATADIR}/fish/vendor_completions.d/pulse.fish ${prefix}/${DATADIR}/mycorrizal/lua/pulse/complete.bash)
+    ${prefix}/${DATADIR}/fish/vendor_completions.d/pulse.fish)
   if(NOT EXISTS ${file})
     message(FATAL_ERROR "not installed: ${file}")
   endif()
@@ -45,11 +45,12 @@ run(sh -c "cc ${CONSUMER}/consumer.c -o ${root}/shared $(pkg-config --cflags --l
   -Wl,-rpath,${prefix}/${LIBDIR}")
 serve(${root}/shared)
 run(sh -c "cc ${CONSUMER}/consumer.c -o ${root}/static $(pkg-config --cflags --libs mycorrizal-static)")
-run(${root}/static)
+serve(${root}/static)
+serve(${root}/cmake/consumer-static)
 execute_process(COMMAND ${CMAKE_COMMAND} -E env MYCORRIZAL_LUA=${root}/nowhere ${root}/static ${root}/lost.myco
   RESULT_VARIABLE result ERROR_VARIABLE output OUTPUT_QUIET)
-if(result EQUAL 0 OR NOT output MATCHES "Lua modules: ${root}/nowhere/mycorrizal/init.lua does not exist")
-  message(FATAL_ERROR "a static host without a Lua layer: ${result}, ${output}")
+if(result EQUAL 0 OR NOT output MATCHES "cannot find the directory ${root}/nowhere")
+  message(FATAL_ERROR "a static host with a wrong MYCORRIZAL_LUA: ${result}, ${output}")
 endif()
 run(pkg-config --variable=lua_path mycorrizal-static)
 string(STRIP "${output}" lua_path)

@@ -12,6 +12,7 @@
 -- Besides discover(world, options) it may have serve(world, options), which runs as long as the
 -- source does, and leave(world, options), which runs when the node closes.
 
+local library <const> = require "mycorrizal.library_files"
 local same <const> = require "mycorrizal.deep_equal"
 local stream <const> = require "mycorrizal.io.socket"
 local text <const> = require "mycorrizal.text"
@@ -211,12 +212,14 @@ local function read_file(path)
 end
 
 local function find_policy(scheme, address)
-  local path = scheme == "policy" and address or package.searchpath("mycorrizal.policy.discovery." .. scheme,
-    package.path)
-  if not path then return nil, ("unknown discovery source '%s'"):format(scheme), "ENOTFOUND" end
-  local source, message, code = read_file(path)
+  if scheme ~= "policy" then
+    local source <const> = library.read_module("mycorrizal.policy.discovery." .. scheme)
+    if not source then return nil, ("unknown discovery source '%s'"):format(scheme), "ENOTFOUND" end
+    return M.load(scheme, source)
+  end
+  local source, message, code = read_file(address)
   if not source then return nil, message, code end
-  return M.load(path:match("([^/]+)%.lua$") or path, source)
+  return M.load(address:match("([^/]+)%.lua$") or address, source)
 end
 
 local READERS <const> = {

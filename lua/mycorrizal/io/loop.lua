@@ -60,10 +60,17 @@ function M.wall_ms()
   return seconds * 1000 + microseconds / 1000
 end
 
---- Bytes of memory that the process holds.
+--- Bytes of memory that the process holds. Without /proc, the most that it has held.
 ---@return integer
 function M.memory()
-  return uv.resident_set_memory()
+  return uv.resident_set_memory() or assert(uv.getrusage()).maxrss * 1024
+end
+
+--- Returns `size` random bytes that are fit for secrets.
+---@param size integer
+---@return string
+function M.random_bytes(size)
+  return (assert(uv.random(size)))
 end
 
 --- Milliseconds that the process was on a processor, its other threads included.

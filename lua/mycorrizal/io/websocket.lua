@@ -4,6 +4,7 @@
 local base64 <const> = require "mycorrizal.base64"
 local core <const> = require "mycorrizal.core"
 local http <const> = require "mycorrizal.io.http"
+local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -17,7 +18,6 @@ local WORDS <const> = 64 -- of 8 bytes, masked at once
 
 ---@class myco.io.websocket
 ---@field private session myco.http.session
----@field private random file*
 local Socket <const> = {}
 Socket.__index = Socket
 
@@ -40,7 +40,7 @@ local function mask(bytes, key)
 end
 
 local function write(self, opcode, bytes)
-  local size <const>, key <const> = #bytes, self.random:read(4)
+  local size <const>, key <const> = #bytes, loop.random_bytes(4)
   local length = (">I1I8"):pack(0x80 | 127, size)
   if size <= CONTROL_MAX then
     length = (">I1"):pack(0x80 | size)
@@ -111,14 +111,13 @@ end
 
 function Socket:close()
   self.session:close()
-  if io.type(self.random) == "file" then self.random:close() end
 end
 Socket.__close = Socket.close
 
 -- ── Opening ──
 
 local function greet(self, target, credential)
-  local key <const> = base64.encode(self.random:read(16))
+  local key <const> = base64.encode(loop.random_bytes(16))
   local fields <const> = {
     Connection = "Upgrade", Upgrade = "websocket", ["Sec-WebSocket-Version"] = "13", ["Sec-WebSocket-Key"] = key,
     Authorization = "Bearer " .. credential,
@@ -147,8 +146,7 @@ end
 function M.open(url, target, credential, ca)
   local session <const>, message, code = http.dial(url, ca, true)
   if not session then return nil, message, code, code == "EDENIED" end
-  local self <const> = setmetatable({ session = session, random = assert(io.open("/dev/urandom", "rb")) }, Socket)
-  self.random:setvbuf "no"
+  local self <const> = setmetatable({ session = session }, Socket)
   local is_open = false
   local _ <close> = setmetatable({}, { __close = function() -- also when the task is cancelled
     if not is_open then self:close() end

@@ -1,18 +1,30 @@
--- The list of the policies that are installed with the library.
+-- The list of the policies that are built into the library.
 
 local directory <const> = require "mycorrizal.io.directory"
+local library <const> = require "mycorrizal.library_files"
 local policies <const> = require "mycorrizal.policies"
-
-local _, FILE <const> = ... -- The policies are in this file's directory, as KIND/NAME.lua.
 
 local M <const> = {}
 
-local ROOT <const> = FILE:match "^(.*)/[^/]+$"
+local ROOT <const> = "mycorrizal/policy/"
+
+-- The names of the compiled-in policies of a kind, and of those that lua_path adds.
+local function names_of(kind)
+  local override <const>, found = library.override(), {}
+  for _, file in ipairs(library.names()) do found[#found + 1] = file:match(("^%s%s/(.+)%%.lua$"):format(ROOT, kind)) end
+  for _, file in ipairs(override and directory.list(override .. "/" .. ROOT .. kind) or {}) do
+    found[#found + 1] = file:match "^(.+)%.lua$"
+  end
+  table.sort(found)
+  local names = {}
+  for _, name in ipairs(found) do
+    if name ~= names[#names] then names[#names + 1] = name end
+  end
+  return names
+end
 
 local function describe(kind, name)
-  local file <close>, message = io.open(("%s/%s/%s.lua"):format(ROOT, kind.kind, name), "rb")
-  if not file then return nil, "cannot read a built-in policy: " .. message, "EIO" end
-  local about, why, code = policies.describe(name, file:read "a")
+  local about, why, code = policies.describe(name, (library.read(("%s%s/%s.lua"):format(ROOT, kind.kind, name))))
   if not about then return nil, why, code end
   return { kind = kind.kind, name = name, doc = about.doc, default = name == kind.default }
 end
@@ -27,13 +39,10 @@ function M.list()
   if cached then return cached end
   local rows = {}
   for _, kind in ipairs(policies.kinds()) do
-    for _, file in ipairs(directory.list(ROOT .. "/" .. kind.kind) or {}) do
-      local name = file:match "^(.+)%.lua$"
-      if name then
-        local row, message, code = describe(kind, name)
-        if not row then return nil, message, code end
-        rows[#rows + 1] = row
-      end
+    for _, name in ipairs(names_of(kind.kind)) do
+      local row, message, code = describe(kind, name)
+      if not row then return nil, message, code end
+      rows[#rows + 1] = row
     end
   end
   cached = rows

@@ -44,13 +44,7 @@ Span.__tostring = function(self) return ("span %s of trace %s"):format(self.name
 -- ── Ids ──
 
 -- Not math.random: a program that seeds that would give all of its instances the same ids.
-local function seed()
-  local file <close> = assert(io.open("/dev/urandom", "rb"))
-  file:setvbuf "no"
-  return (string.unpack("i8", file:read(8)))
-end
-
-local counter = seed()
+local counter = string.unpack("i8", loop.random_bytes(8))
 
 -- A counter whose bits are mixed (SplitMix64): no number comes twice.
 local function random()

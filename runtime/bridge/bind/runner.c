@@ -60,6 +60,7 @@ static int runner_open(lua_State *L)
     luaL_checktype(L, 3, LUA_TFUNCTION);
     lua_settop(L, 3);
     if (myco__mailbox_open(state, &err)) return myco__push_err(L, &err);
+    options.lua_path = myco__library_override(L);
     options.path = package_field(L, "path");
     options.cpath = package_field(L, "cpath");
     struct myco__runner **runner = new_holder(L);

@@ -4,38 +4,33 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/parse_units.h"
+#include "base/loaded_libraries.h"
 
 #define LAYER      "share/mycorrizal/lua"
 #define SUFFIX_MAX 128
 
-static bool is_there(const char *path, const char *probe)
+int myco_lua_override(const char *wanted, char path[MYCO_LUA_PATH_MAX], struct myco_err *err)
 {
-    char file[MYCO_LUA_PATH_MAX + 64];
-    snprintf(file, sizeof file, "%s%s", path, probe);
-    return access(file, R_OK) == 0;
+    if (wanted == NULL) wanted = getenv("MYCORRIZAL_LUA");
+    if (wanted == NULL || wanted[0] == '\0') {
+        if (!myco_installed_path(LAYER, "/.build-tree", path)) path[0] = '\0';
+        return 0;
+    }
+    if (realpath(wanted, path)) return 0; /* The host may change its working directory. */
+    return myco_err(err, MYCO_ENOTFOUND,
+        "cannot find the directory %s: correct or unset lua_path and MYCORRIZAL_LUA", wanted);
 }
 
-int myco_lua_path(const char *wanted, char path[MYCO_LUA_PATH_MAX], struct myco_err *err)
+bool myco_lua_installed(char path[MYCO_LUA_PATH_MAX])
 {
-    static const char probe[] = "/mycorrizal/init.lua";
-    if (wanted == NULL) wanted = getenv("MYCORRIZAL_LUA");
-    if (wanted != NULL && wanted[0] != '\0') {
-        if (myco_text_copy(path, MYCO_LUA_PATH_MAX, wanted) && is_there(path, probe)) return 0;
-        return myco_err(err, MYCO_ENOTFOUND,
-            "cannot find the library's Lua modules: %s/mycorrizal/init.lua does not exist", wanted);
-    }
-    if (myco_installed_path(LAYER, probe, path)) return 0;
-    return myco_err(err, MYCO_ENOTFOUND,
-        "cannot find the library's Lua modules: " LAYER
-        " is not next to the program or library, or in " MYCO_PREFIX
-        " or /usr; set the option lua_path or the environment variable MYCORRIZAL_LUA");
+    return myco_installed_path(LAYER, "/modules", path);
 }
 
 bool myco_module_path(const char *name, char path[MYCO_LUA_PATH_MAX])
 {
     static const char *const folders[] = {"lib", MYCO_LIBDIR};
     const char *folder = getenv("MYCORRIZAL_MODULES");
+    if (myco_program_is_static()) return false;
     if (folder != NULL && folder[0] != '\0') {
         int size = snprintf(path, MYCO_LUA_PATH_MAX, "%s/%s.so", folder, name);
         return size < MYCO_LUA_PATH_MAX && access(path, R_OK) == 0;

@@ -1,4 +1,4 @@
-/* Where the Lua layer lies, the folder with mycorrizal/init.lua; and where modules in C do. */
+/* The directories of Lua files and of native modules. These functions block. */
 #ifndef MYCO_SANDBOX_LUA_PATH_H
 #define MYCO_SANDBOX_LUA_PATH_H
 
@@ -9,14 +9,16 @@
 
 #define MYCO_LUA_PATH_MAX MYCO_INSTALLED_PATH_MAX
 
-/* The first of these that there is: `wanted` or, when that is NULL, the environment's
- * MYCORRIZAL_LUA (nothing else is tried then); share/mycorrizal/lua beside the folder of the
- * program, or beside or above that of this library, wherever they were put; the same in the folder
- * that CMake was told to install to (/usr/local), and in /usr. Blocking. ENOTFOUND names what was
- * tried. */
-int myco_lua_path(const char *wanted, char path[MYCO_LUA_PATH_MAX], struct myco_err *err);
-/* NAME.so in the folder of the environment's MYCORRIZAL_MODULES (nothing else is tried then), or in
- * lib/mycorrizal, found as above. false: not there; `path` is the last that was tried. */
+/* Writes the directory whose files override the compiled-in ones, or "" if there is none. It is
+ * `wanted`, or MYCORRIZAL_LUA if that is NULL. Without either, a build tree uses the source tree's
+ * files, so that an edit needs no rebuild. Fails if the given directory does not exist. */
+int myco_lua_override(const char *wanted, char path[MYCO_LUA_PATH_MAX], struct myco_err *err);
+
+/* Finds share/mycorrizal/lua, which has the Lua files of the optional modules. */
+bool myco_lua_installed(char path[MYCO_LUA_PATH_MAX]);
+
+/* Finds NAME.so in the directory MYCORRIZAL_MODULES if that is set, and otherwise in lib/mycorrizal.
+ * Returns false if it is not there, or if the program is static and so cannot load it. */
 bool myco_module_path(const char *name, char path[MYCO_LUA_PATH_MAX]);
 
 #endif

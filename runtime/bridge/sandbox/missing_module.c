@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/loaded_libraries.h"
+
 /* The options and development packages are those of cmake/Modules.cmake. */
 static const struct {
     const char *name, *option, *libraries;
@@ -28,6 +30,11 @@ static const struct {
 
 int myco_missing_module(const char *name, struct myco_err *err)
 {
+    if (myco_program_is_static())
+        return myco_err(err, MYCO_ENOTSUP,
+            "cannot load the module %.60s.so into a static program: link the program without "
+            "-static, or run the module on another node",
+            name);
     for (size_t i = 0; i < sizeof modules / sizeof modules[0]; i++) {
         if (strcmp(name, modules[i].name) != 0) continue;
         char package[80] = "", libraries[80] = "";

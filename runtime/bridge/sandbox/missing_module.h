@@ -4,7 +4,8 @@
 
 #include "base/err.h"
 
-/* Writes into `err` how to obtain lib/mycorrizal/NAME.so. Returns MYCO_ENOTFOUND. */
+/* Writes into `err` how to obtain lib/mycorrizal/NAME.so. Returns MYCO_ENOTFOUND, or
+ * MYCO_ENOTSUP in a static program. */
 int myco_missing_module(const char *name, struct myco_err *err);
 
 #endif

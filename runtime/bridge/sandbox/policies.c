@@ -2,7 +2,6 @@
 #include "sandbox/policies.h"
 
 #include <lauxlib.h>
-#include <stdio.h>
 
 #include "base/err.h"
 #include "base/mem.h"
@@ -11,13 +10,14 @@
 #include "sandbox/background.h"
 #include "sandbox/contract.h"
 #include "sandbox/lint_result.h"
+#include "sandbox/lua_files.h"
 #include "sandbox/msgpack.h"
 #include "sandbox/sandbox.h"
 #include "sandbox/source.h"
 
 #define NAME_SIZE 64
 
-/* The defaults lie in FOLDER/KIND/NAME.lua. */
+/* The defaults are the files mycorrizal/policy/KIND/NAME.lua. */
 static const struct {
     int kind;
     const char *name;
@@ -327,47 +327,31 @@ struct myco_policy_port myco_policies_port(struct myco_policies *policies)
 
 /* ── Start and end ── */
 
-static int read_source(const char *path, struct myco_buf *source, struct myco_err *err)
-{
-    FILE *file = fopen(path, "rbe");
-    if (!file)
-        return myco_err(err, MYCO_ENOTFOUND,
-            "the default policy %s is missing: check the installation of the library's Lua modules",
-            path);
-    char chunk[4096];
-    size_t size;
-    while (
-        (size = fread(chunk, 1, sizeof chunk, file)) > 0 && source->size <= MYCO_SANDBOX_SOURCE_MAX)
-        myco_buf_bytes(source, chunk, size);
-    int failed = ferror(file);
-    fclose(file);
-    return failed ? myco_err(err, MYCO_EIO, "cannot read the default policy %s", path) : 0;
-}
-
-static int load_default(struct myco_policies *policies, const char *folder, int kind,
+static int load_default(struct myco_policies *policies, const char *override, int kind,
     const char *name, struct myco_err *err)
 {
-    struct myco_buf path = {0}, source = {0};
-    myco_buf_printf(&path, "%s/%s/%s.lua", folder, myco_policy_kind_name(kind), name);
-    myco_buf_u8(&path, 0);
-    int status = path.failed ? MYCO_ENOMEM : read_source((const char *)path.data, &source, err);
-    if (status == 0) status = policies_set(kind, name, myco_buf_as_slice(&source), err, policies);
+    struct myco_buf source = {0};
+    int status = myco_lua_policy_read(override, myco_policy_kind_name(kind), name, &source, err);
+    /* The tests check the compiled-in policies, so startup need not run their examples. */
+    if (status == 0 && *override)
+        status = policies_set(kind, name, myco_buf_as_slice(&source), err, policies);
+    else if (status == 0)
+        put_in_force(policies, kind, name, myco_buf_as_slice(&source));
     if (status == 0) {
         myco_text_copy(policies->initial[kind].name, NAME_SIZE, name);
         myco_buf_move(&policies->initial[kind].source, &source);
     }
-    myco_buf_free(&path);
     myco_buf_free(&source);
     return status;
 }
 
-int myco_policies_new(
-    const char *folder, struct myco_log *log, struct myco_policies **policies, struct myco_err *err)
+int myco_policies_new(const char *override, struct myco_log *log, struct myco_policies **policies,
+    struct myco_err *err)
 {
     struct myco_policies *fresh = myco_alloc(sizeof *fresh);
     fresh->log = log;
     for (size_t i = 0; i < sizeof defaults / sizeof *defaults; i++) {
-        int status = load_default(fresh, folder, defaults[i].kind, defaults[i].name, err);
+        int status = load_default(fresh, override, defaults[i].kind, defaults[i].name, err);
         if (status) {
             myco_policies_free(fresh);
             return status;

@@ -8,9 +8,8 @@
 #include "consensus/state/policy.h"
 
 struct myco_policies;
-/* Loads the defaults of every kind from `folder` (policy/ of the Lua layer): ENOTFOUND names what
- * is missing. */
-int myco_policies_new(const char *folder, struct myco_log *log, struct myco_policies **policies,
+/* Loads the defaults of every kind from the library's Lua files. For `override`, see lua_files.h. */
+int myco_policies_new(const char *override, struct myco_log *log, struct myco_policies **policies,
     struct myco_err *err);
 /* From here on one that takes too much processor time is cut, too, and the port can evaluate
  * in the background. Not in the simulator, whose runs are the same each time. */

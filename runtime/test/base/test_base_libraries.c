@@ -4,6 +4,7 @@
 
 #include "base/digest.h"
 #include "base/loaded_libraries.h"
+#include "base/os.h"
 #include "tap.h"
 
 /* Pages of files that lie in the memory of this process. */
@@ -25,6 +26,28 @@ static void check_digest(const char *when)
     myco_digest_free(digest);
 }
 
+static bool is_filled(const volatile char *bytes, size_t size, char value)
+{
+    for (size_t i = 0; i < size; i += 512)
+        if (bytes[i] != value) return false;
+    return true;
+}
+
+static void test_release(void)
+{
+    enum { SIZE = 4 << 20 };
+    static const char constant[SIZE] = {[1] = 1};
+    static char anonymous[SIZE];
+    is_filled(constant, SIZE, 0);
+    long before = shared();
+    myco_os_release_file_pages(constant, SIZE);
+    ok(shared() < before && is_filled(constant, SIZE, 0),
+        "constant data leaves memory, and returns");
+    memset(anonymous, 'x', SIZE);
+    myco_os_release_file_pages(anonymous + SIZE / 2, SIZE / 2);
+    ok(is_filled(anonymous, SIZE, 'x'), "pages without a file keep their contents");
+}
+
 int main(void)
 {
     check_digest("before");
@@ -39,5 +62,6 @@ int main(void)
     long again = shared();
     for (int i = 0; i < 5; i++) myco_libraries_settle();
     ok(shared() >= again, "nothing more goes, since nothing was loaded");
+    test_release();
     return plan_done();
 }

@@ -606,9 +606,7 @@ int main(void)
     luaL_openlibs(scratch);
     myco__open_msgpack(scratch);
     lua_settop(scratch, 0);
-    is_int(myco_policies_new("/nowhere", NULL, &policies, &err), MYCO_ENOTFOUND, "%s", err.message);
-    if (myco_policies_new(MYCO_LUA_DIR "/mycorrizal/policy", NULL, &policies, &err))
-        bail_out("%s", err.message);
+    if (myco_policies_new(MYCO_LUA_DIR, NULL, &policies, &err)) bail_out("%s", err.message);
     port = myco_policies_port(policies);
     test_contract();
     test_answers();

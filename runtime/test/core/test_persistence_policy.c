@@ -26,7 +26,7 @@ static void apply(const char *fields, bool fails)
 static void start(const char *fields)
 {
     struct myco_err err = {0};
-    if (myco_policies_new(POLICY_DIR, NULL, &policies, &err)) bail_out("%s", err.message);
+    if (myco_policies_new(MYCO_LUA_DIR, NULL, &policies, &err)) bail_out("%s", err.message);
     kit.policy = myco_policies_port(policies);
     backup_kit_start(1);
     carts = backup_kit_septum("carts", "kind=durable hyphae=1 replicas=0");

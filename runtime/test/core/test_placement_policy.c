@@ -62,7 +62,7 @@ static void await(bool (*met)(void *data), void *data, const char *what)
 static void start_cluster(void)
 {
     struct myco_err err = {0};
-    if (myco_policies_new(POLICY_DIR, NULL, &policies, &err)) bail_out("%s", err.message);
+    if (myco_policies_new(MYCO_LUA_DIR, NULL, &policies, &err)) bail_out("%s", err.message);
     if (background.enabled) myco_policies_time(policies);
     background.port = lua_port = myco_policies_port(policies);
     if (background.enabled) {
@@ -188,7 +188,7 @@ static void test_residency(const char *what, const char *source, unsigned evalua
 static void apply_balanced(void)
 {
     static char source[16384];
-    FILE *file = fopen(POLICY_DIR "/placement/balanced.lua", "r");
+    FILE *file = fopen(MYCO_LUA_DIR "/mycorrizal/policy/placement/balanced.lua", "r");
     if (!file || !fread(source, 1, sizeof source - 1, file)) bail_out("cannot read the policy");
     fclose(file);
     apply(source);

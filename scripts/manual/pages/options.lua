@@ -25,7 +25,7 @@ local VARIABLES <const> = {
   { "LESS", "`pulse`", "Options for the pager `less`." },
   { "MYCO_DIE_AT", "Nodes, workflows", "For crash tests only: a named point at which the process kills itself." },
   { "MYCORRIZAL_DUCKDB", "Workflows", "Path of `libduckdb.so`. See [Parquet](../parquet.md#installing-libduckdb)." },
-  { "MYCORRIZAL_LUA", "Nodes, `pulse`", "Directory of the Lua layer. (default: its installed location)" },
+  { "MYCORRIZAL_LUA", "Nodes, `pulse`", "Directory whose files override the built-in Lua files. (default: none)" },
   { "MYCORRIZAL_MODULE_PATH", "Nodes", "Colon-separated directories of your own modules and connectors." },
   { "MYCORRIZAL_MODULES", "Nodes", "Directory of the built-in C modules. (default: their installed location)" },
   { "NO_COLOR", "`pulse`", "Any non-empty value disables colours." },

@@ -2,6 +2,7 @@
 -- everybody else for themselves. The words come checked from runtime/cli/daemon_install.c.
 
 local client <const> = require "pulse.client"
+local library <const> = require "mycorrizal.library_files"
 local files <const> = require "mycorrizal.io.directory"
 local http <const> = require "mycorrizal.io.http"
 local process <const> = require "mycorrizal.io.process"
@@ -137,7 +138,7 @@ local function unit_of(place)
   local command = ("%s daemon --config %s"):format(assert(uv.exepath()), place.config)
   local check = ("%s check --config %s"):format(assert(uv.exepath()), place.config)
   if not place.user then return OWN_UNIT:format(command, check) end
-  local here = debug.getinfo(1, "S").source:match "^@(.*)/lua/mycorrizal/daemon/cli/[^/]*$"
+  local here = (library.installed() or "/usr/share/mycorrizal/lua"):match "^(.*)/lua$"
   local unit = read(here .. "/service/mycorrizal.service")
   if not unit then fail("%s/service/mycorrizal.service is missing: reinstall Mycorrizal", here) end
   local changed = {

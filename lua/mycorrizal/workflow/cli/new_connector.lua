@@ -1,6 +1,7 @@
 -- `mycorrizal new connector NAME`: writes connectors/NAME, a connector that runs.
 
 local files <const> = require "mycorrizal.io.directory"
+local library <const> = require "mycorrizal.library_files"
 
 local DONE <const>, FAILED <const>, WRONG <const> = 0, 1, 2
 local ENDS <const> = { "init.lua", "check.lua" }
@@ -17,14 +18,13 @@ local function main(_, name)
   end
   local folder <const> = "connectors/" .. name
   if files.exists(folder) then return complain(FAILED, "%s already exists", folder) end
-  local template <const> = assert(package.searchpath("mycorrizal.workflow.template", package.path)):match "^(.*)/"
   files.make_folder("connectors", true)
   files.make_folder(folder, true)
   for _, file in ipairs(ENDS) do
-    local from <close> = assert(io.open(("%s/%s"):format(template, file), "rb"))
+    local template <const> = assert(library.read("mycorrizal/workflow/template/" .. file))
     local to <close>, message = io.open(("%s/%s"):format(folder, file), "wb")
     if not to then return complain(FAILED, "%s", message) end
-    to:write((from:read "a":gsub("NAME", name)))
+    to:write((template:gsub("NAME", name)))
     print(("%s/%s"):format(folder, file))
   end
   io.stderr:write(([[

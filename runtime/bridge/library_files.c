@@ -1,0 +1,138 @@
+/* Lets Lua load the library's own files (sandbox/lua_files.h): a searcher for `require`, and the
+ * module mycorrizal.library_files for code that reads them as text. */
+#include <lauxlib.h>
+#include <string.h>
+
+#include "bridge/state.h"
+#include "sandbox/lua_files.h"
+#include "sandbox/msgpack.h"
+
+#define OVERRIDE_KEY "mycorrizal.lua_path"
+
+const char *myco__library_override(lua_State *L)
+{
+    lua_getfield(L, LUA_REGISTRYINDEX, OVERRIDE_KEY);
+    const char *override = lua_tostring(L, -1);
+    lua_pop(L, 1); /* The registry keeps the string alive. */
+    return override;
+}
+
+static int push_chunk(lua_State *L, struct myco_slice source, const char *path)
+{
+    const char *title = lua_pushfstring(L, "@%s", path);
+    if (luaL_loadbufferx(L, source.data, source.size, title, "t") != LUA_OK) return lua_error(L);
+    lua_remove(L, -2);
+    return 1;
+}
+
+static int push_text(lua_State *L, struct myco_slice source, const char *path)
+{
+    (void)path;
+    lua_pushlstring(L, source.data, source.size);
+    return 1;
+}
+
+/* Pushes the file as `push` presents it, and its path. Returns 2, or 0 if there is no such file. */
+static int push_file(lua_State *L, const char *name,
+    int (*push)(lua_State *L, struct myco_slice source, const char *path))
+{
+    char path[MYCO_LUA_PATH_MAX];
+    struct myco_err err;
+    struct myco_buf *source = myco__new_buf(L);
+    int rc = myco_lua_file_read(myco__library_override(L), name, source, path, &err);
+    if (rc == MYCO_ENOTFOUND) return 0;
+    if (rc) return luaL_error(L, "%s", err.message);
+    push(L, myco_buf_as_slice(source), path);
+    myco_buf_free(source); /* The collector does not know its size, and would be late. */
+    lua_pushstring(L, path);
+    return 2;
+}
+
+static int push_module(lua_State *L, const char *module,
+    int (*push)(lua_State *L, struct myco_slice source, const char *path))
+{
+    const char *stem = luaL_gsub(L, module, ".", "/");
+    int count = push_file(L, lua_pushfstring(L, "%s.lua", stem), push);
+    return count ? count : push_file(L, lua_pushfstring(L, "%s/init.lua", stem), push);
+}
+
+void myco__library_load(lua_State *L, const char *name)
+{
+    if (!push_file(L, name, push_chunk)) luaL_error(L, "the library has no file %s", name);
+    lua_pop(L, 1);
+}
+
+static int search(lua_State *L)
+{
+    return push_module(L, luaL_checkstring(L, 1), push_chunk);
+}
+
+/* ── mycorrizal.library_files ── */
+
+/* read(name): the text and the path of a file, or nothing. */
+static int read_file(lua_State *L)
+{
+    return push_file(L, luaL_checkstring(L, 1), push_text);
+}
+
+/* read_module(module): the same for a name as `require` takes it. */
+static int read_module(lua_State *L)
+{
+    return push_module(L, luaL_checkstring(L, 1), push_text);
+}
+
+/* names(): the names of all compiled-in files. */
+static int names(lua_State *L)
+{
+    lua_newtable(L);
+    for (int i = 0; myco__lua_files[i].name; i++) {
+        lua_pushstring(L, myco__lua_files[i].name);
+        lua_rawseti(L, -2, i + 1);
+    }
+    return 1;
+}
+
+/* override(): the directory whose files take precedence, or nil. */
+static int override_directory(lua_State *L)
+{
+    const char *override = myco__library_override(L);
+    lua_pushstring(L, *override ? override : NULL);
+    return 1;
+}
+
+/* installed(): the directory share/mycorrizal/lua, which has the optional modules, or nil. */
+static int installed_directory(lua_State *L)
+{
+    char path[MYCO_LUA_PATH_MAX];
+    lua_pushstring(L, myco_lua_installed(path) ? path : NULL);
+    return 1;
+}
+
+static int open_module(lua_State *L)
+{
+    static const luaL_Reg functions[] = {{"read", read_file}, {"read_module", read_module},
+        {"names", names}, {"override", override_directory}, {"installed", installed_directory},
+        {NULL, NULL}};
+    luaL_newlib(L, functions);
+    return 1;
+}
+
+void myco__offer_library(lua_State *L, const char *override)
+{
+    lua_pushstring(L, override);
+    lua_setfield(L, LUA_REGISTRYINDEX, OVERRIDE_KEY);
+    luaL_getsubtable(L, LUA_REGISTRYINDEX, LUA_PRELOAD_TABLE);
+    lua_pushcfunction(L, open_module);
+    lua_setfield(L, -2, "mycorrizal.library_files");
+
+    /* The searcher follows package.preload, so that no stray file on package.path replaces a module. */
+    lua_getglobal(L, "package");
+    lua_getfield(L, -1, "searchers");
+    for (lua_Integer i = luaL_len(L, -1); i >= 2; i--) {
+        lua_rawgeti(L, -1, i);
+        lua_rawseti(L, -2, i + 1);
+    }
+    lua_pushcfunction(L, search);
+    lua_rawseti(L, -2, 2);
+    lua_pop(L, 3);
+}

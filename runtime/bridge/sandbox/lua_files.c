@@ -1,0 +1,71 @@
+/* See lua_files.h. */
+#include "sandbox/lua_files.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#define ZLIB_CONST
+#include <zlib.h>
+
+#include "base/os.h"
+#include "base/parse_units.h"
+
+#define GZIP_WINDOW_BITS (16 + MAX_WBITS)
+
+static int read_stream(FILE *file, const char *path, struct myco_buf *source, struct myco_err *err)
+{
+    char chunk[4096];
+    for (size_t size; !source->failed && (size = fread(chunk, 1, sizeof chunk, file)) > 0;)
+        myco_buf_bytes(source, chunk, size);
+    if (ferror(file)) return myco_err_sys(err, errno, "cannot read %s", path);
+    return source->failed ? myco_err(err, MYCO_ENOMEM, "out of memory while reading %s", path) : 0;
+}
+
+static bool decompress(const struct myco_lua_file *file, uint8_t *to)
+{
+    z_stream stream = {.next_in = myco__lua_frames + file->frame_offset,
+        .avail_in = file->frame_size,
+        .next_out = to,
+        .avail_out = file->size};
+    if (inflateInit2(&stream, GZIP_WINDOW_BITS) != Z_OK) return false;
+    int rc = inflate(&stream, Z_FINISH);
+    inflateEnd(&stream);
+    /* The kernel has also mapped the neighbouring pages, which would stay resident. */
+    myco_os_release_file_pages(myco__lua_frames, myco__lua_frames_size);
+    return rc == Z_STREAM_END;
+}
+
+static int read_embedded(const char *name, struct myco_buf *source, struct myco_err *err)
+{
+    const struct myco_lua_file *file = myco__lua_files;
+    while (file->name && strcmp(file->name, name) != 0) file++;
+    if (!file->name) return myco_err(err, MYCO_ENOTFOUND, "the library has no file %s", name);
+    if (!myco_buf_reserve(source, file->size + 1) || !decompress(file, source->data + source->size))
+        return myco_err(err, MYCO_ENOMEM, "out of memory while decompressing %s", name);
+    source->size += file->size;
+    return 0;
+}
+
+int myco_lua_file_read(const char *override, const char *name, struct myco_buf *source,
+    char path[MYCO_LUA_PATH_MAX], struct myco_err *err)
+{
+    if (*override && snprintf(path, MYCO_LUA_PATH_MAX, "%s/%s", override, name) > 0) {
+        FILE *file = fopen(path, "rbe");
+        if (file) {
+            int rc = read_stream(file, path, source, err);
+            fclose(file);
+            return rc;
+        }
+        if (errno != ENOENT) return myco_err_sys(err, errno, "cannot open %s", path);
+    }
+    myco_text_copy(path, MYCO_LUA_PATH_MAX, name);
+    return read_embedded(name, source, err);
+}
+
+int myco_lua_policy_read(const char *override, const char *kind, const char *name,
+    struct myco_buf *source, struct myco_err *err)
+{
+    char file[256], path[MYCO_LUA_PATH_MAX];
+    snprintf(file, sizeof file, "mycorrizal/policy/%.100s/%.100s.lua", kind, name);
+    return myco_lua_file_read(override, file, source, path, err);
+}

@@ -1,0 +1,28 @@
+/* The Lua files that are compiled into the library (cmake/embed_lua.cmake). A file's name is its path
+ * below the Lua directory, such as "mycorrizal/task.lua" or "pulse/main.lua". */
+#ifndef MYCO_SANDBOX_LUA_FILES_H
+#define MYCO_SANDBOX_LUA_FILES_H
+
+#include "base/buf.h"
+#include "sandbox/lua_path.h"
+
+struct myco_lua_file {
+    const char *name; /* NULL ends the table. */
+    uint32_t frame_offset, frame_size, size;
+};
+
+extern const struct myco_lua_file myco__lua_files[];
+extern const uint8_t myco__lua_frames[];
+extern const size_t myco__lua_frames_size;
+
+/* Appends the file `name` to `source`. A file in the directory `override`, which may be "", takes
+ * precedence over the compiled-in one. `path` becomes the name to show in tracebacks. Returns
+ * MYCO_ENOTFOUND if neither exists. Blocking. */
+int myco_lua_file_read(const char *override, const char *name, struct myco_buf *source,
+    char path[MYCO_LUA_PATH_MAX], struct myco_err *err);
+
+/* The same for the built-in policy `kind`/`name`. */
+int myco_lua_policy_read(const char *override, const char *kind, const char *name,
+    struct myco_buf *source, struct myco_err *err);
+
+#endif

@@ -54,6 +54,19 @@ function M.built_in_policy(word)
   if source then return source, name end
 end
 
+--- Returns the source and the name of a policy. `word` is a path, or the KIND/NAME of a built-in policy.
+---@param word string
+---@return string? source
+---@return string? message or the policy's name
+---@return string? code
+function M.read_policy(word)
+  local source, name = M.built_in_policy(word)
+  if source then return source, name end
+  local content, message, code = read_file(word)
+  if not content then return nil, message, code end
+  return content, word:match("([^/]+)%.lua$") or word
+end
+
 --- The source of a policy that is named: a file, or one of those that come with mycorrizal.
 ---@param kind string
 ---@param name string
@@ -61,14 +74,10 @@ end
 ---@return string? message or the policy's name
 ---@return string? code
 function M.find_policy(kind, name)
-  if not name:find("/", 1, true) then
-    local source <const> = read_built_in(kind, name)
-    if not source then return nil, ("there is no policy %s/%s"):format(kind, name), "ENOTFOUND" end
-    return source, name
-  end
-  local source, message, code = read_file(name)
-  if not source then return nil, message, code end
-  return source, (name:match("([^/]+)%.lua$") or name)
+  if name:find("/", 1, true) then return M.read_policy(name) end
+  local source <const> = read_built_in(kind, name)
+  if not source then return nil, ("there is no policy %s/%s"):format(kind, name), "ENOTFOUND" end
+  return source, name
 end
 
 local function sorted(declared)

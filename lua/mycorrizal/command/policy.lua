@@ -140,12 +140,8 @@ local function ask_for(context, kind, version)
 end
 
 local function read_policy(word)
-  local source, name = declare.built_in_policy(word)
-  if not source then
-    local file <close>, message = io.open(word, "rb")
-    if not file then return nil, message, "ENOTFOUND" end
-    source, name = file:read("a"), word:match("([^/]+)%.lua$") or word
-  end
+  local source, name, failure = declare.read_policy(word)
+  if not source then return nil, name, failure end
   local about, why, code = policies.describe(name, source)
   if not about then return nil, why, code end
   return source, about.kind

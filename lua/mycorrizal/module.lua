@@ -26,27 +26,22 @@ local M <const> = {}
 
 -- ── Finding ──
 
--- In lua_path, or beside it as in the source tree. Otherwise the installed modules. Then those of one's own.
-local function bundled_root()
-  local override <const>, installed <const> = library.override(), library.installed()
-  for _, root in ipairs(override and { override .. "/modules", override .. "/../modules" } or {}) do
-    if files.exists(root) then return root end
-  end
-  return installed and installed .. "/modules"
-end
-
+-- In lua_path, or beside it as in the source tree. Then the installed modules, and then the user's own.
 local function roots()
-  local list = { bundled_root() }
+  local override <const>, installed <const> = library.override(), library.installed()
+  local list = override and { override .. "/modules", override .. "/../modules" } or {}
+  list[#list + 1] = installed and installed .. "/modules"
   for folder in (os.getenv "MYCORRIZAL_MODULE_PATH" or ""):gmatch "[^:]+" do list[#list + 1] = folder end
   return list
 end
 
 -- All folders that describe themselves, in order.
 local function folders()
-  local names = {}
+  local found, names = {}, {}
   for _, root in ipairs(roots()) do
-    for _, name in ipairs(files.folders_with(root, "init.lua")) do names[#names + 1] = name end
+    for _, name in ipairs(files.folders_with(root, "init.lua")) do found[name] = true end
   end
+  for name in pairs(found) do names[#names + 1] = name end
   table.sort(names)
   return names
 end
@@ -239,7 +234,7 @@ end
 function M.load(word)
   local folder, name, script = find(word)
   if not folder and script then return nil, ("the script %s does not exist"):format(script), "ENOTFOUND" end
-  if not folder and not bundled_root() then
+  if not folder and not M.available()[1] then
     return nil, ("cannot find the module '%s': install Mycorrizal's directory share/mycorrizal/lua/modules, or set "
       .. "MYCORRIZAL_MODULE_PATH. A static program cannot load modules that have native code"):format(word), "ENOTFOUND"
   elseif not folder then

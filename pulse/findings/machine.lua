@@ -23,9 +23,9 @@ end
 
 function M.node.event_loop_lag(report, node)
   if not node.said or not node.said.status.slow then return end
-  report("problem", ("the node's event loop lags by %d ms (p99), so other nodes take over its leader roles"):format(
-    node.said.status.lag_p99_ms), "give the node more CPU, or shorten the host program's callbacks; `pulse top` shows "
-      .. "the lag")
+  report("problem", ("the node's event loop lags by %d ms (p99), so it leaves leader roles to any other node")
+    :format(node.said.status.lag_p99_ms),
+    "give the node more CPU, or shorten the host program's callbacks; `pulse top` shows the lag")
 end
 
 function M.node.disk_space(report, node)

@@ -22,7 +22,7 @@ function M.node.disk_hung(report, node)
       "repair or reattach the volume that holds the node's data directory. If that is not possible, kill the node and "
         .. "replace it")
   elseif timing.disk_hung then
-    report("warning", "the node's disk hung a few seconds ago, so other nodes take over its leader roles",
+    report("warning", "the node's disk hung a few seconds ago, so it leaves leader roles to any other node",
       "check the volume that holds the node's data directory, and the kernel log. The node can be a leader again once "
         .. "its disk has worked for 10 s")
   end

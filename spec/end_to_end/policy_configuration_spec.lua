@@ -97,8 +97,23 @@ describe("an applied policy", function()
     await_match(true)
     done("septum", "alter", "orders", "ttl=2h")
     assert.matches("stream orders has other options than 'ttl=1h'", pulse("doctor").out)
+    assert.matches("topics +shop +1 +false +stream orders has other options", done("policy", "status"))
     assert.equal(0, orders("ttl=1h").status)
     await_match(true)
+  end)
+
+  it("is shown as converged once the cluster matches it", function()
+    node = helper.start_node(folder)
+    done("septum", "create", "carts", "--shards", "4", "--replicas", "0")
+    local applied = { "placement/weighted", "election/sticky", "voters/three", "topology/one-star", "queue/near",
+      "assignment/preferred", "sharding/segment" }
+    for _, policy in ipairs(applied) do done("policy", "apply", policy) end
+    local function converged() return select(2, done("policy", "status"):gsub(" true", "")) end
+    helper.wait_until("all but sharding", 20, function() return converged() == #applied - 1 end)
+    assert.matches("sharding +segment +1 +false +1 septum", done("policy", "status"))
+    done("septum", "reshard", "carts", "--shards", "2")
+    helper.wait_until("sharding", 20, function() return converged() == #applied end)
+    assert.no.matches("_fleet", done("-e", "node:inspect 'septum_names'"))
   end)
 
   it("is not replaced by an older topics policy when it fails", function()

@@ -35,7 +35,7 @@ end
 local CASES <const> = {
   ["the node is dead"] = function(facts) facts.nodes[2].member.state, facts.nodes[2].said = "dead", nil end,
   ["the node's clock is 3s ahead of the other nodes"] = function(facts) facts.nodes[2].clock_ms = NOW_MS + 3000 end,
-  ["the node's event loop lags by 90 ms (p99), so other nodes take over its leader roles"] = function(facts)
+  ["the node's event loop lags by 90 ms (p99), so it leaves leader roles to any other node"] = function(facts)
     facts.nodes[2].said.status = { slow = true, lag_p99_ms = 90, version = "0.1.0" }
   end,
   ["the node has lost its lease 3 times since it started"] = function(facts)

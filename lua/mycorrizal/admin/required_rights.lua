@@ -74,7 +74,7 @@ local COMMANDS <const> = {
   ["daemon label"] = "hypha:manage =daemons", ["daemon remove"] = "hypha:manage =daemons",
 
   ["policy list"] = "policy:read", ["policy show"] = "policy:read kind",
-  ["policy history"] = "policy:read kind", ["policy diff"] = "policy:read",
+  ["policy history"] = "policy:read kind", ["policy status"] = "policy:read", ["policy diff"] = "policy:read",
   ["policy check"] = "policy:read",
   ["policy try"] = "policy:read", ["policy apply"] = "policy:manage", ["policy rollback"] = "policy:manage kind",
 

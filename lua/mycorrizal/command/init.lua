@@ -81,6 +81,7 @@ local FILES <const> = {
   { "streams", "streams stream consumers lag replay fetch" },
   { "dlq" },
   { "policy" },
+  { "policy_status", "policy" },
   { "event_log", "events log" },
   { "topology" },
   { "services" },

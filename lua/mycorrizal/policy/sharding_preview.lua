@@ -50,6 +50,11 @@ local function is_stream(septum)
   end
 end
 
+--- Whether sharding policies apply to a septum.
+---@param septum table An item of the topic `septa`.
+---@return boolean
+function M.applies(septum) return septum.name:sub(1, 1) ~= "_" and septum.hyphae > 1 and not is_stream(septum) end
+
 --- Previews a policy on every septum that it applies to and that the user may read.
 ---@param context table of the command
 ---@param policy { kind: string, name: string, source: string }
@@ -61,8 +66,7 @@ function M.try(context, policy)
   if not septa then return nil, message, code end
   local rows = {}
   for _, septum in ipairs(septa) do
-    local applies <const> = septum.name:sub(1, 1) ~= "_" and septum.hyphae > 1 and not is_stream(septum)
-    if applies and context.may("mycel", "read", septum.name) then
+    if M.applies(septum) and context.may("mycel", "read", septum.name) then
       local row, why, failure = preview(context, policy, septum)
       if not row then return nil, ("cannot preview septum %s: %s"):format(septum.name, why), failure end
       rows[#rows + 1] = row

@@ -67,7 +67,8 @@ void witness_difference(struct myco_core *core, const char *name, const char *di
 static void tell_move(struct myco_core *core, const struct witness_move *move)
 {
     const struct myco_septum_record *septum = myco_state_septum(core->state, move->septum);
-    const char *name = septum ? septum->name : "?";
+    if (!septum) return; /* It was deleted since the move. */
+    const char *name = septum->name;
     struct chronicle_note note = chronicle_note(MYCO_EVENT_HYPHAE_MOVED, name);
     chronicle_number(&note, "count", move->count);
     if (move->from) chronicle_field(&note, "from", witness_name(core, move->from));

@@ -49,6 +49,7 @@ static uint32_t find_obstacles(
     struct myco_core *core, const struct myco_septum_record *septum, struct obstructed *found)
 {
     uint32_t kinds = 0;
+    if (septum->hidden) return 0; /* The other shards of a resharding serve no client. */
     for (uint32_t i = 0; i < septum->options.hyphae; i++) {
         enum obstacle obstacle = obstacle_of(core, septum, i);
         if (obstacle == NO_OBSTACLE || found[obstacle].shards++) continue;

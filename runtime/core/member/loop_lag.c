@@ -158,8 +158,8 @@ static void say(struct myco_core *core)
     chronicle_number(&note, "limit_ms", core->state->lease_ms / 4);
     if (core->member->lag.slow)
         chronicle_tell(core->look->chronicle, &note,
-            "this node's event loop lags by %u ms (p99), so other nodes take over its leader roles "
-            "until it recovers",
+            "this node's event loop lags by %u ms (p99), so it leaves leader roles to any other "
+            "node until it recovers",
             core->member->lag.p99_ms);
     else
         chronicle_tell(

@@ -7,6 +7,7 @@ local fence <const> = require "mycorrizal.fence"
 local iterators <const> = require "mycorrizal.iterators"
 local known <const> = require "mycorrizal.unknown_options"
 local lists <const> = require "mycorrizal.list_argument"
+local septum_spec <const> = require "mycorrizal.septum_spec"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.value"
@@ -44,28 +45,6 @@ local at_once = 0
 
 -- ── Septa ──
 
---- "hyphae=64 kind=durable ttl=30d" of a table.
-local function spec(options)
-  if options == nil or type(options) == "string" then return options end
-  local fields = {}
-  for name, field in pairs(options) do
-    if type(field) == "table" then error(("the septum option %s must not be a table"):format(name), 4) end
-    fields[#fields + 1] = ("%s=%s"):format(
-      name, math.type(field) == "float" and ("%g"):format(field) or tostring(field))
-  end
-  table.sort(fields)
-  return table.concat(fields, " ")
-end
-
-M.spec = spec
-
---- Returns an option string that asks for one shard, unless it has a number of shards already.
----@param given string
----@return string
-function M.single_shard(given)
-  return (given:find "%f[%w]shards=" or given:find "%f[%w]hyphae=") and given or given .. " shards=1"
-end
-
 local function is_stale(septum) return core.septum_deleted(septum.handle) or core.redis_swapped(septum.handle) end
 
 --- Opens a septum. If the septum does not exist and you pass options (kind, ttl, replicas, idle, size …), the call
@@ -79,7 +58,7 @@ local function is_stale(septum) return core.septum_deleted(septum.handle) or cor
 function Mycel.septum(self, name, options)
   local open = rawget(self, "opened")[name]
   if open and options == nil and not is_stale(open) then return open end
-  local handle, message, code = task.await(core.septum, rawget(self, "node").handle, name, spec(options), 0)
+  local handle, message, code = task.await(core.septum, rawget(self, "node").handle, name, septum_spec.of(options), 0)
   if not handle then return nil, message, code end
   if open and is_stale(open) then open = nil end
   open = open or setmetatable({ name = name, handle = handle, node = rawget(self, "node") }, Septum)
@@ -96,7 +75,7 @@ end
 ---@return string? message
 ---@return string? code
 function Mycel.alter(self, name, options, if_version)
-  return task.await(core.septum_alter, rawget(self, "node").handle, name, if_version, spec(options), 0)
+  return task.await(core.septum_alter, rawget(self, "node").handle, name, if_version, septum_spec.of(options), 0)
 end
 
 --- Starts to redistribute a septum's keys across shards, according to the active sharding policy. The septum stays

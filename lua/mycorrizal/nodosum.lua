@@ -213,9 +213,7 @@ end
 ---@return table[]?
 ---@return string? message
 ---@return string? code
-function Nodosum:locks()
-  return self.node:inspect("locks")
-end
+function Nodosum:locks() return self.node:inspect("locks") end
 
 -- ── What there is ──
 
@@ -325,9 +323,7 @@ end
 ---@return table[]?
 ---@return string? message
 ---@return string? code
-function Nodosum:gossip_keys()
-  return self.node:inspect("keys")
-end
+function Nodosum:gossip_keys() return self.node:inspect("keys") end
 
 --- Changes the gossip keys on all nodes, and returns once the change has started. To rotate keys, "install" the new
 --- key, "use" it by its ID, and then "remove" the old key by its ID.

@@ -8,8 +8,8 @@ local fence <const> = require "mycorrizal.fence"
 local known <const> = require "mycorrizal.unknown_options"
 local lists <const> = require "mycorrizal.list_argument"
 local msgpack <const> = require "mycorrizal.msgpack"
-local mycel <const> = require "mycorrizal.mycel"
 local partitions <const> = require "mycorrizal.stream_partitions"
+local septum_spec <const> = require "mycorrizal.septum_spec"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local traces <const> = require "mycorrizal.traces"
@@ -328,7 +328,7 @@ local function spec_of(options)
   local fields <const>, subjects <const> = {}, lists.check("subjects", options.subjects)
   for field, setting in pairs(options) do fields[field] = setting end
   fields.subjects = subjects and ('"%s"'):format(consumers.filter_text(subjects)) or nil
-  return mycel.spec(fields)
+  return septum_spec.of(fields)
 end
 
 --- Gives the cytoplasm the methods below.

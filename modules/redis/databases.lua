@@ -2,8 +2,8 @@
 
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
-local mycel <const> = require "mycorrizal.mycel"
 local reply <const> = require "redis.reply"
+local septum_spec <const> = require "mycorrizal.septum_spec"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -20,7 +20,7 @@ function M.find(self, database, makes)
   local is_there <const>, reason <const>, code <const> = self.node:inspect("septa/" .. name)
   if code == "EUNAVAILABLE" and not makes then return nil, reason, code end
   if not is_there and not makes then return nil, "", "ENOTFOUND" end
-  local options <const> = not is_there and mycel.single_shard(self.options.septum) or nil
+  local options <const> = not is_there and septum_spec.single_shard(self.options.septum) or nil
   local septum, message, failure = self.node.mycel:septum(name, options)
   for _, option in ipairs(is_there and is_there.options or {}) do
     if option.option == "hyphae" and tostring(option.value) ~= "1" then

@@ -4,6 +4,7 @@
 local command <const> = require "mycorrizal.command"
 local helper <const> = require "spec.support.helper"
 local myco <const> = require "mycorrizal"
+local septum_spec <const> = require "mycorrizal.septum_spec"
 local task <const> = require "mycorrizal.task"
 
 describe("opening", function()
@@ -85,6 +86,10 @@ describe("opening", function()
       assert.same({ count, count, count - 1, count - 1 }, { septum.shards, septum.hyphae, last.shard, last.hypha })
     end
     assert.matches("given twice", select(2, node.mycel:septum("twice", "shards=2 hyphae=4")))
+    for i, spec in ipairs { "", "shards=1", "hyphae=1" } do -- The option `septum` of the Redis module.
+      assert(node.mycel:septum("db" .. i, septum_spec.single_shard(spec)))
+      assert.equal(1, node:inspect("septa/db" .. i).shards)
+    end
   end)
 
   it("leaves nothing behind when a creation is rejected", function()

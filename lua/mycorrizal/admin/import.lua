@@ -6,8 +6,8 @@ local core <const> = require "mycorrizal.core"
 local frame <const> = require "mycorrizal.io.admin_frame"
 local intake <const> = require "mycorrizal.byte_reader"
 local module <const> = require "mycorrizal.module"
-local mycel <const> = require "mycorrizal.mycel"
 local redis <const> = require "mycorrizal.io.redis"
+local septum_spec <const> = require "mycorrizal.septum_spec"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -73,7 +73,7 @@ local function open(node, name)
   local options <const> = code == "ENOTFOUND" and options_of(node)
   if not options then return septum, message, code end
   for _, usual in ipairs(names_of(options)) do
-    if usual == name then return node.mycel:septum(name, mycel.single_shard(options.septum)) end
+    if usual == name then return node.mycel:septum(name, septum_spec.single_shard(options.septum)) end
   end
   return nil,
     ("septum %s does not exist; create it with: pulse septum create %s --shards 1 --types yes"):format(name, name), code

@@ -125,7 +125,8 @@ static void test_messages(void)
     uint64_t count, twice[] = {myco_id(node), myco_id(node)};
     size_t total = 0;
     if (myco_subscribe(node, "ask", NULL, reply, NULL, &sub, &err) ||
-        myco_subscribe(node, "ask", NULL, reply, NULL, &sub, &err) ||
+        myco_subscribe(
+            node, "ask", &(struct myco_sub_options){.queue = "queue"}, reply, NULL, &sub, &err) ||
         myco_channel_open(node, "chat", on_channel, &total, &channel, &err))
         bail_out("%s", err.message);
     ok(!myco_gather(node, "ask", myco_str("abc"), &options, add_size, &total, &count, &err) &&

@@ -8,6 +8,7 @@ local TOPICS <const> = {
   "consensus",
   "machine",
   "members",
+  "outbox",
   "policies",
   "restarts",
   "security",

@@ -8,6 +8,7 @@ local fence <const> = require "mycorrizal.fence"
 local handlers <const> = require "mycorrizal.handler"
 local known <const> = require "mycorrizal.unknown_options"
 local lists <const> = require "mycorrizal.list_argument"
+local outbox <const> = require "mycorrizal.outbox"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.value"
@@ -16,10 +17,10 @@ local check <const> = known("a commit", { "fence" }, { "timeout" }, { "ttl", "ke
 
 local ATTEMPTS_MAX <const> = 100
 
-local function commit(septum, list, options)
+local function commit(septum, list, items, options)
   local timeout_ms = text.optional_ms(options, "timeout")
   local name, epoch = fence.of(options)
-  return task.await(core.commit, septum.handle, list, timeout_ms, name, epoch)
+  return task.await(core.commit, septum.handle, list, timeout_ms, name, epoch, items)
 end
 
 -- The first change that refused the rest; nil: all happened.
@@ -95,6 +96,7 @@ end
 ---@field private seen table<string, { item: any, version: integer? }> what was read
 ---@field private writes table<string, table> what is to be written
 ---@field private order string[] keys, as they came
+---@field private items table[] The messages and jobs.
 ---@field private options table?
 ---@field private conditions { key: string, options: table }[] The conditions of its writes.
 ---@field private failure { [1]: string, [2]: string }?
@@ -177,6 +179,30 @@ function Transaction:del(key, options)
   add_write(self, key, { kind = "del" }, options)
 end
 
+--- Publishes a message if the transaction commits. The stream that stores the subject receives it exactly once,
+--- shortly after the commit. If no stream stores the subject, the transaction fails with ENORESPONDERS. The septum must
+--- be durable.
+---@param subject string The message's subject.
+---@param item any The value to store in the message.
+---@param options { key: string?, id: string?, headers: table?, bytes: boolean?, delay: any, at: number? }? For `key`,
+--- `id`, `headers` and `bytes`, see stream:publish(). With `delay` or `at`, the transaction stores a delayed message,
+--- which needs no stream, and cannot have a key or headers.
+function Transaction:publish(subject, item, options)
+  check_open(self, "publish on", subject)
+  self.items[#self.items + 1] = outbox.message(self.septum.node, subject, item, options)
+end
+
+--- Pushes a job if the transaction commits. The queue receives it exactly once, shortly after the commit. The septum
+--- must be durable.
+---@param queue string The name of the job queue.
+---@param data any The job's data, which the worker receives.
+---@param options myco.job.options? Options of the job: see `job.options`. Pass a fencing token to the transaction
+--- instead of to this method.
+function Transaction:push(queue, data, options)
+  check_open(self, "push to", queue)
+  self.items[#self.items + 1] = outbox.job(queue, data, options)
+end
+
 -- Each key once: as it is written, on condition that it is what was read.
 local function changes_of(self, anchor)
   local list, anchored = {}, false
@@ -208,7 +234,7 @@ local function finish(self, anchor)
       changes.verify(self.septum, write.key, self.seen[write.key].version, write.options, self.options)
     if not holds then return holds, message, code end
   end
-  local results, message, code = commit(self.septum, changes_of(self, anchor), self.options)
+  local results, message, code = commit(self.septum, changes_of(self, anchor), self.items, self.options)
   if not results then return nil, message, code end
   local refused = refusal(results)
   if not refused then return version_of(results) end
@@ -246,7 +272,7 @@ return function(methods)
       if not change then return nil, message, code end
       list[i] = change
     end
-    local results, message, code = commit(self, list, options)
+    local results, message, code = commit(self, list, {}, options)
     if not results then return explain(list, message, code) end
     local refused = refusal(results)
     if refused then return explain(list, refused.message, refused.code) end
@@ -254,11 +280,12 @@ return function(methods)
     return version_of(results), out
   end
 
-  --- Runs body(tx) as an optimistic transaction. The `body` function can call tx:get(key), tx:put(key, item) and
-  --- tx:del(key). All writes that `body` makes are committed atomically. If another client changes a key after `body`
-  --- has read it, nothing is committed, and `body` is called again. If the transaction still conflicts after 100
-  --- attempts, the call fails with ECONFLICT. All keys that the transaction uses must be in the same hypha (shard) as
-  --- `key`. Returns the return values of `body`. If `body` returns nothing, the call returns the version of the commit.
+  --- Runs body(tx) as an optimistic transaction. The `body` function can call tx:get(key), tx:put(key, item),
+  --- tx:del(key), tx:publish(subject, item) and tx:push(queue, data). Its writes, messages and jobs are committed
+  --- atomically. If another client changes a key after `body` has read it, nothing is committed, and `body` is called
+  --- again. If the transaction still conflicts after 100 attempts, the call fails with ECONFLICT. All keys that the
+  --- transaction uses must be in the same hypha (shard) as `key`.
+  --- Returns the return values of `body`. If `body` returns nothing, the call returns the version of the commit.
   --- Nothing is written if the `body` function returns false or raises an error. If the body returns `nil, message`,
   --- nothing is written and the call fails with that message. The commit waits for the tasks that `body` starts with
   --- task.spawn(), and includes their writes. An error in such a task counts as an error in `body`.
@@ -271,7 +298,8 @@ return function(methods)
     check(options)
     for attempt = 1, ATTEMPTS_MAX do
       local tx = setmetatable(
-        { septum = self, options = options, seen = {}, writes = {}, order = {}, conditions = {} }, Transaction)
+        { septum = self, options = options, seen = {}, writes = {}, order = {}, conditions = {}, items = {} },
+        Transaction)
       local returned = table.pack(run(tx, body))
       if returned[1] == false then return table.unpack(returned, 1, returned.n) end
       local reason, reason_code = handlers.failure(table.unpack(returned, 1, 3))
@@ -284,6 +312,16 @@ return function(methods)
     end
     return nil, ("the transaction on '%s' failed: all %d attempts conflicted with concurrent writes")
       :format(key, ATTEMPTS_MAX), "ECONFLICT"
+  end
+
+  --- Permanently discards the messages or jobs in the septum's outbox that wait for one stream or one queue. Use this
+  --- when the stream or queue will never accept them.
+  ---@param target { stream: string?, queue: string? } The name of either a stream or a queue.
+  ---@return integer? count the number of discarded messages or jobs
+  ---@return string? message
+  ---@return string? code
+  function Septum:discard_outbox(target)
+    return task.await(core.outbox_discard, self.handle, target)
   end
 
   --- Updates a value with compare-and-set, and retries on conflict. change(value) receives the current value or nil,

@@ -181,6 +181,19 @@
     X(LOADS, "mycorrizal_loads_total", COUNTER,                                                    \
         "keys that were missing from the cache and were requested from the application's loader "  \
         "function (read-through)")                                                                 \
+    X(OUTBOX_ITEMS, "mycorrizal_outbox_backlog", GAUGE,                                            \
+        "messages and jobs of committed transactions in this node's primary shards that their "    \
+        "stream or queue has not stored yet")                                                      \
+    X(OUTBOX_BYTES, "mycorrizal_outbox_backlog_bytes", GAUGE,                                      \
+        "size of the messages and jobs in the outboxes of this node's primary shards")             \
+    X(OUTBOX_AGE_MS, "mycorrizal_outbox_backlog_age_ms", GAUGE,                                    \
+        "age of the oldest message or job in the outboxes of this node's primary shards")          \
+    X(OUTBOX_DELIVERED, "mycorrizal_outbox_delivered_total", COUNTER,                              \
+        "messages and jobs that this node has moved from an outbox to their stream or queue")      \
+    X(OUTBOX_REJECTED, "mycorrizal_outbox_rejected_total", COUNTER,                                \
+        "transactions that were rejected because an outbox was full")                              \
+    X(OUTBOX_DISCARDED, "mycorrizal_outbox_discarded_total", COUNTER,                              \
+        "messages and jobs that were discarded from an outbox, or deleted with their septum")      \
     X(WRITE_BEHIND_CHANGES, "mycorrizal_write_behind_backlog", GAUGE,                              \
         "changes in this node's primary shards that are still queued for writing to an external "  \
         "database (write-behind)")                                                                 \

@@ -38,6 +38,9 @@ struct core_room {
 
     /* A copy of a hypha on this node. */
     void (*committed)(struct core_hypha *copy, const struct myco_write *write, uint64_t time_ms);
+    /* The same for a write to the shard's internal table (store/shard_internal_table.h). */
+    void (*committed_internal)(
+        struct core_hypha *copy, const struct myco_write *write, uint64_t time_ms);
     void (*gone)(struct core_hypha *copy); /* about to be freed */
 
     /* The end, in three steps. Rooms stop, from the last to the first: who asks ends before those
@@ -49,7 +52,7 @@ struct core_room {
     void (*free)(struct myco_core *core);
 };
 
-#define CORE_ROOMS 14
+#define CORE_ROOMS 15
 extern const struct core_room *const core_rooms[CORE_ROOMS];
 
 /* CORE_TELL(tick, core): each room that wants to hear it, from the first to the last. */

@@ -6,7 +6,8 @@
 
 extern const struct core_room core_look_room, core_hypha_room, core_serve_room, core_duty_room,
     core_later_room, core_ask_room, core_bus_room, core_stream_room, core_persist_room,
-    core_scripts_room, core_member_room, core_nap_room, core_latency_room, core_reshard_room;
+    core_scripts_room, core_member_room, core_nap_room, core_latency_room, core_reshard_room,
+    core_outbox_room;
 
 const struct core_room *const core_rooms[CORE_ROOMS] = {
     &core_look_room,    /* what people see: documents, events, traces */
@@ -18,6 +19,7 @@ const struct core_room *const core_rooms[CORE_ROOMS] = {
     &core_ask_room,     /* operations asked on this node: routed, tried again, ended in time */
     &core_bus_room,     /* messages: publishing, requests, queue groups, services */
     &core_stream_room,  /* streams that last: partitions, groups, consumers */
+    &core_outbox_room,  /* delivers the messages and jobs of transactions */
     &core_persist_room, /* the object store: uploads, the manifest, loading back */
     &core_scripts_room, /* the scripts and functions of Redis' clients that are known here */
     &core_reshard_room, /* copies keys to new shards */

@@ -1,4 +1,5 @@
 /* Who takes part in a run: one table, in the order in which they act. */
+#include "sim/outbox.h"
 #include "sim/scale_in.h"
 #include "sim/world.h"
 
@@ -21,6 +22,7 @@ static const struct sim_actor *const actors[] = {
     &sim_streams_actor,
     &sim_buffer_actor,
     &sim_producer_actor,
+    &sim_outbox_actor,
     &sim_topology_actor,
     &sim_policy_actor,
     &sim_voters_actor,

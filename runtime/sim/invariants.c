@@ -10,6 +10,7 @@
 #include "core/shards/replicas.h"
 #include "sim/segments.h"
 #include "store/container.h"
+#include "store/shard_internal_table.h"
 #include "stream/entry.h"
 
 struct sim_check {
@@ -221,6 +222,8 @@ static uint64_t content(const struct core_hypha *copy)
 {
     struct content content = {.sealed = sim_segments_sealed(copy)};
     myco_table_each(myco_hypha_table(copy->hypha), add_item, &content);
+    const struct myco_table *internal = myco_hypha_internal_table(copy->hypha);
+    if (internal) myco_table_each(internal, add_item, &content);
     return content.sum;
 }
 

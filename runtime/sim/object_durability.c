@@ -4,13 +4,15 @@
  * Clients on each node put keys of their own (unique_writes.c) into a septum with level=object, while
  * nodes, links and the store fail. Then everything but the store is lost at once, without any time
  * to finish, and the cluster that comes back from the store must hold each key that was
- * acknowledged, with its value. Three times, so that a restore is lost too.
+ * acknowledged, with its value. Three times, so that a restore is lost too. The messages and jobs of
+ * transactions (outbox.c) must match the restored keys exactly.
  *
  * It would catch: an acknowledgement before the manifest that names the record; one by the word of
  * a leader whose manifest lost; a section that a take-over forgets; records skipped between two
  * uploads. */
 #include <stdio.h>
 
+#include "sim/outbox.h"
 #include "sim/unique_writes.h"
 
 #define LOSSES   3
@@ -69,15 +71,18 @@ static void lose_and_look(struct sim_object *object, unsigned loss)
         .store_ms = 4000,
         .down_max = 1};
     sim_kept_write(object->kept);
+    sim_outbox_actor.start(world);
     if (world->options.faults) myco_sim_nemesis(world->sim, &nemesis);
     myco_sim_run_until(world->sim, is_violated, object, nemesis.until_ms);
     if (world->violation[0]) return;
     sim_kept_stop(object->kept);
+    sim_outbox_actor.stop(world);
     sim_store_restore(world);
     myco_sim_heal(world->sim);
     await(object, all_ready, "the cluster does not form from the object store");
     sim_kept_look(object->kept);
     await(object, all_read, "what was acknowledged can't be read after the loss of all nodes");
+    sim_outbox_check(world);
     sim_store_check(world);
     myco_sim_note(world->sim, 0, "loss %u: %llu keys were acknowledged", loss,
         (unsigned long long)sim_kept_acknowledged(object->kept));
@@ -116,6 +121,7 @@ void sim_object_run_seed(const struct sim_options *options, struct sim_outcome *
         sim_violated(world, "nothing was ever acknowledged at level object");
     sim_check_end(world, outcome);
     if (!options->quiet) sim_kept_report(object.kept, stdout);
+    if (!options->quiet) sim_outbox_actor.report(world, stdout);
     sim_world_free(world);
     sim_kept_free(object.kept);
 }

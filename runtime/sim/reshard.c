@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "core/reshard/reshard.h"
-#include "sim/world.h"
+#include "sim/outbox.h"
 
 #define PAUSE_MS_MAX 1000
 
@@ -21,8 +21,8 @@ struct sim_reshard {
     uint64_t layouts;
 };
 
-static const char *const names[] = {
-    "registers", "registers", "changes", "fenced", "containers", "nearby", "cache", "scans"};
+static const char *const names[] = {"registers", "registers", "changes", "fenced", "containers",
+    "nearby", "cache", "scans", SIM_OUTBOX_SEPTUM, SIM_OUTBOX_SEPTUM};
 
 static bool is_calm(const struct sim_reshard *reshard)
 {

@@ -19,6 +19,7 @@
  *   near_cache.c     those who read from copies and near caches what they wrote
  *   deletion.c   those who delete a septum while others write to it, and make it anew
  *   stream_buffer.c     those who append batches, and let go what they have read
+ *   outbox.c     transactions that publish messages and push jobs
  *   fence.c      those who write with the epoch of what they lead, or led
  *   event_log.c  those who follow what the nodes tell of the cluster
  *   voters.c     who votes; a voter that is lost for good, and replaced
@@ -117,6 +118,7 @@ struct sim_world {
     struct sim_streams *streams;
     struct sim_buffer *buffer;
     struct sim_producer *producer;
+    struct sim_outbox *outbox;
     struct sim_disks *disks;
     struct sim_stores *stores;
     struct sim_latency *latency;

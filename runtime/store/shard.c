@@ -81,6 +81,7 @@ void myco_hypha_free(struct myco_hypha *hypha)
     myco__log_free(&hypha->log);
     myco__fences_free(&hypha->fences);
     myco_table_free(hypha->table);
+    myco_table_free(hypha->internal);
     myco_free(hypha);
 }
 

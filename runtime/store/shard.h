@@ -106,6 +106,9 @@ struct myco_write {
      * that only drops a cached copy. It is logged only for a single PUT, and then all members must
      * have the feature `backing`. */
     bool cache_only;
+    /* The key belongs to the internal table (shard_internal_table.h). Only for a PUT or DEL in a
+     * group, without conditions or expiry. All members must have the feature `outbox`. */
+    bool internal;
     bool look; /* logs nothing: ends ECONFLICT, once what is there of the key is committed */
     /* The epoch that the writer holds under that name; empty: none. The hypha keeps the highest
      * that it saw of each name, in its log and its states, and refuses lower ones. A NOOP with a

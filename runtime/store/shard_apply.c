@@ -56,6 +56,10 @@ static int publish_record(struct myco_hypha *hypha, struct myco__record *record,
         const struct myco_write *write = part->write;
         approach(hypha->table, record, &coming);
         if (part->superseded) continue;
+        if (write->internal) {
+            rc = myco__internal_apply(hypha, write, record->offset);
+            continue;
+        }
         uint64_t version = write->version ? write->version : record->offset;
         if (write->cache_only) version |= MYCO_VERSION_LOADED;
         myco__images_keep(hypha, write->key);

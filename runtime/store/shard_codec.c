@@ -13,6 +13,8 @@
  *     A PUT or EDIT with the flag LOADED in op, also as a part of a group, stores a value that the
  *     database behind the septum already has.
  *
+ *     With the flag INTERNAL in its op, a PUT or DEL in a group changes the internal table.
+ *
  *     A group with the flag MORE or FOLLOWS in op is a part of a large write: shard_large_write.c.
  *
  *     `commit` is how far the primary had committed when it made the record: who reads its journal
@@ -54,6 +56,7 @@
 #define FOLLOWS        0x20 /* in op */
 #define LOADED         0x10 /* in op */
 #define VERSIONED      0x80 /* in the op of a part */
+#define INTERNAL       0x08 /* in the op of a part */
 #define OP_AT          (5u * 8)
 #define PART_FIXED     (8u + 1 + 4 + 4)
 #define GROUP_SIZE_MAX (4u + MYCO_GROUP_MAX * PART_FIXED + MYCO_VALUE_SIZE_MAX)
@@ -137,8 +140,9 @@ void myco__hypha_group_write(const struct myco_write *writes, size_t count, stru
     myco_buf_u32(out, (uint32_t)count);
     for (size_t i = 0; i < count; i++) {
         myco_buf_u64(out, writes[i].expires_ms);
-        unsigned loaded = writes[i].cache_only && can_be_loaded(writes[i].op) ? LOADED : 0;
-        myco_buf_u8(out, (uint8_t)(writes[i].op | loaded | (writes[i].version ? VERSIONED : 0)));
+        unsigned flags = (writes[i].cache_only && can_be_loaded(writes[i].op) ? LOADED : 0) |
+                         (writes[i].version ? VERSIONED : 0) | (writes[i].internal ? INTERNAL : 0);
+        myco_buf_u8(out, (uint8_t)(writes[i].op | flags));
         if (writes[i].version) myco_buf_u64(out, writes[i].version);
         myco_buf_slice(out, writes[i].key);
         myco_buf_slice(out, writes[i].value);
@@ -171,7 +175,10 @@ static int group_parse(struct myco__record *record)
     for (uint32_t i = 0; i < count; i++) {
         writes[i] = (struct myco_write){.expires_ms = myco_read_u64(&reader)};
         uint8_t op = myco_read_u8(&reader);
-        writes[i].op = (enum myco_op)(op & ~(VERSIONED | LOADED));
+        writes[i].op = (enum myco_op)(op & ~(VERSIONED | LOADED | INTERNAL));
+        writes[i].internal = op & INTERNAL;
+        if (writes[i].internal && op != (MYCO_OP_PUT | INTERNAL) && op != (MYCO_OP_DEL | INTERNAL))
+            return MYCO_EPROTO;
         writes[i].cache_only = op & LOADED;
         if (writes[i].cache_only && !can_be_loaded(writes[i].op)) return MYCO_EPROTO;
         if (op & VERSIONED) writes[i].version = myco_read_u64(&reader);

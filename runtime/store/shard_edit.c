@@ -29,7 +29,7 @@ static struct former find_former(
     struct myco_slice key = write->key;
     struct myco_table_item item;
     if (!myco_edits_source(write->value, &key) && myco_edits_anew(write->value)) return former;
-    const struct myco__part *pending = latest ? myco__pending_find(hypha, key) : NULL;
+    const struct myco__part *pending = latest ? myco__pending_find(hypha, key, false) : NULL;
     if (pending != NULL) {
         former.container = pending->next;
         if (pending->write->op == MYCO_OP_PUT) former.string = pending->write->value;

@@ -287,6 +287,7 @@ static bool follow_part(struct writer *writer, const struct myco__record *record
     uint64_t time_ms = resumes ? 0 : record->time_ms;
     if (feed->byte == 0) feed->byte = 1; /* The first byte of edits is their type. */
     writer->cost += KEY_COST;
+    if (write->internal) return true; /* write_end() writes the whole internal table. */
     bool has_source = write->op == MYCO_OP_EDIT && myco_edits_source(write->value, &source);
     if (is_open(feed, key)) {
         if (write->op == MYCO_OP_EDIT && !has_source &&
@@ -427,6 +428,7 @@ static void write_end(const struct myco_feed *feed, struct myco_buf *out)
 {
     const struct myco__log *log = &feed->hypha->log;
     uint32_t tail = feed->saves ? (uint32_t)(log->count - log->applied_count) : 0;
+    myco__internal_write(feed->hypha, true, out);
     myco_buf_u8(out, MYCO__FEED_END);
     myco__state_write_head(feed->hypha, 0, tail, out);
     myco__state_write_tail(log, tail, out);

@@ -8,6 +8,7 @@
  *     shard_large_write.c     a write that takes several records
  *     shard_apply.c     committed records into the table, in steps
  *     shard_pending.c   the latest write of each key that is not committed
+ *     shard_internal_table.c    the entries that are not the user's keys
  *     shard_edit.c      edits of containers: computed, applied
  *     shard_members.c   primary: who holds a copy, what they acknowledged, what is proposed
  *     shard_primary.c   primary: conversation with one member, from HELLO to the last APPEND
@@ -54,6 +55,9 @@
 #define MYCO__INCARNATION_SHIFT 48 /* An epoch begins with the incarnation of the cluster. */
 
 #define MYCO__OFFSET_MAX (1ull << 62) /* so that no sum of offsets overflows */
+
+/* In a state, this bit of an item's version selects the internal table. */
+#define MYCO__VERSION_INTERNAL (UINT64_C(1) << 62)
 
 /* Journal kinds; numbers are for ever. */
 enum { MYCO__KIND_RECORD = 1, MYCO__KIND_CUT = 2, MYCO__KIND_RESET = 3 };
@@ -213,7 +217,7 @@ struct myco__member {
 /* A state that is being read in, whole items at a time; swapped in at its end. */
 struct myco__staging {
     struct myco_domain *domain;
-    struct myco_table *table;
+    struct myco_table *table, *internal;
     struct myco__log log;
     struct myco__fences fences;
     uint32_t fences_total;
@@ -255,7 +259,8 @@ struct myco_hypha {
     struct myco_hypha_options options;
     struct myco_hypha_effects effects;
     struct myco_env *env;
-    struct myco_table *table; /* stored and loaded atomically */
+    struct myco_table *table;    /* stored and loaded atomically */
+    struct myco_table *internal; /* NULL until it is needed. */
     struct myco__log log;
     uint64_t frozen_ms; /* the log's time while freezes > 0 */
     unsigned freezes;
@@ -422,10 +427,16 @@ void myco__fences_forget_pending(struct myco_hypha *hypha);
 
 /* ── shard_pending.c ── */
 bool myco__pending_reserve(struct myco_hypha *hypha, size_t more); /* for `more` keys */
-struct myco__part *myco__pending_find(struct myco_hypha *hypha, struct myco_slice key);
+struct myco__part *myco__pending_find(
+    struct myco_hypha *hypha, struct myco_slice key, bool internal);
 void myco__pending_add(struct myco_hypha *hypha); /* the last record of the log */
 void myco__pending_remove(struct myco_hypha *hypha, struct myco__record *record); /* the oldest */
 void myco__pending_free(struct myco_hypha *hypha);
+
+/* ── shard_internal_table.c ── */
+int myco__internal_apply(struct myco_hypha *hypha, const struct myco_write *write, uint64_t offset);
+/* Appends all entries, as the entries of a feed or the items of an image. Returns their number. */
+uint64_t myco__internal_write(const struct myco_hypha *hypha, bool is_feed, struct myco_buf *out);
 
 /* ── shard_edit.c ── */
 /* Primary: whether an edit starts from a value that has changed since writes[0].view. */

@@ -34,10 +34,13 @@ bool myco__pending_reserve(struct myco_hypha *hypha, size_t more)
     return true;
 }
 
-static struct myco__part *find(const struct myco_hypha *hypha, struct myco_slice key, uint64_t hash)
+static struct myco__part *find(
+    const struct myco_hypha *hypha, struct myco_slice key, bool internal, uint64_t hash)
 {
     for (struct myco__part *part = *index_slot(hypha, hash); part; part = part->chain) {
-        if (part->hash == hash && myco__same_key(part->write->key, key)) return part;
+        if (part->hash == hash && part->write->internal == internal &&
+            myco__same_key(part->write->key, key))
+            return part;
     }
     return NULL;
 }
@@ -59,7 +62,8 @@ static void index_insert(struct myco_hypha *hypha, struct myco__record *record)
     (void)myco__pending_reserve(hypha, record->part_count); /* there is an index already */
     for (uint32_t i = 0; i < record->part_count; i++) {
         struct myco__part *part = &record->parts[i];
-        struct myco__part *former = find(hypha, part->write->key, part->hash);
+        struct myco__part *former =
+            find(hypha, part->write->key, part->write->internal, part->hash);
         if (former != NULL) index_remove(hypha, former);
         struct myco__part **slot = index_slot(hypha, part->hash);
         part->chain = *slot;
@@ -79,11 +83,13 @@ void myco__pending_add(struct myco_hypha *hypha)
     hypha->unindexed_count++;
 }
 
-struct myco__part *myco__pending_find(struct myco_hypha *hypha, struct myco_slice key)
+struct myco__part *myco__pending_find(
+    struct myco_hypha *hypha, struct myco_slice key, bool internal)
 {
     for (; hypha->unindexed_count > 0; hypha->unindexed_count--)
         index_insert(hypha, first_unindexed(hypha));
-    return hypha->index_count > 0 ? find(hypha, key, myco_hash(key.data, key.size)) : NULL;
+    return hypha->index_count > 0 ? find(hypha, key, internal, myco_hash(key.data, key.size))
+                                  : NULL;
 }
 
 void myco__pending_remove(struct myco_hypha *hypha, struct myco__record *record)

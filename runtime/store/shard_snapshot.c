@@ -50,7 +50,12 @@ struct myco_image *myco__image_new(struct myco_hypha *hypha, bool tail)
     image->items_left = myco_table_count(hypha->table);
     image->walked = image->items_left == 0;
     image->typed = myco_table_contained(hypha->table);
-    myco__state_write_head(hypha, image->items_left, count, &image->ready);
+    struct myco_buf internal = {0};
+    uint64_t internal_count = myco__internal_write(hypha, false, &internal);
+    myco__state_write_head(hypha, image->items_left + internal_count, count, &image->ready);
+    myco_buf_bytes(&image->ready, internal.data, internal.size);
+    image->ready.failed |= internal.failed;
+    myco_buf_free(&internal);
     myco__state_write_tail(log, count, &image->tail);
     if (hypha->applying.partial) image->ready.failed = true; /* the table matches no offset */
     myco_list_append(&hypha->images, &image->link);

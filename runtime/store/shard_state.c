@@ -13,7 +13,8 @@
  *   tail   × slice record                                 what is not applied; none in a copy that
  *                                                         a member gets
  *
- * The highest bit of an item's version marks an entry that a loader stored.
+ * The highest bit of an item's version marks an entry that a loader stored. The next bit marks an
+ * entry of the internal table (shard_internal_table.h).
  *
  * Format 4 is a feed (shard_feed.h). Its entries change the table one after the other. They are
  * followed by a state in one of the other formats, without items:
@@ -150,6 +151,7 @@ void myco__staging_free(struct myco__staging *staging)
 {
     if (staging == NULL) return;
     if (staging->table != NULL) myco_table_free(staging->table);
+    myco_table_free(staging->internal);
     myco__log_free(&staging->log);
     myco__fences_free(&staging->fences);
     myco_buf_free(&staging->rest);
@@ -259,6 +261,15 @@ static int take_value(struct myco__staging *staging, const struct myco_table_ite
     return rc == 0 && had ? MYCO_EPROTO : rc;
 }
 
+static int take_internal(struct myco__staging *staging, const struct myco_table_item *item)
+{
+    uint64_t version = item->version & ~MYCO__VERSION_INTERNAL;
+    if (version == 0 || (staging->headed && version > staging->log.applied)) return MYCO_EPROTO;
+    if (version > staging->version_max) staging->version_max = version;
+    if (staging->internal == NULL) staging->internal = myco_table_new(staging->domain);
+    return myco_table_put(staging->internal, item->key, item->value, version, 0, NULL);
+}
+
 static int read_fields(struct myco_reader *reader, bool has_edits, struct myco_table_item *item)
 {
     if (myco_read_left(reader) < ITEM_FIXED) return MORE;
@@ -303,6 +314,8 @@ static int take_entry(struct myco__staging *staging, enum myco__feed_entry kind,
         return 0;
     }
     if (entry->version == 0) return MYCO_EPROTO;
+    if (kind == MYCO__FEED_PUT && (entry->version & MYCO__VERSION_INTERNAL))
+        return take_internal(staging, entry);
     if (entry->version > staging->version_max) staging->version_max = entry->version;
     if (kind == MYCO__FEED_PUT)
         return myco_table_put(staging->table, entry->key, entry->value,
@@ -349,8 +362,11 @@ static int read_item(struct myco__staging *staging, struct myco_reader *at)
     uint8_t kind = staging->typed ? myco_read_u8(&reader) : 0;
     int rc = read_fields(&reader, kind != 0, &item);
     if (rc != 0) return rc;
-    if (item.version == 0 || item.version > staging->log.applied) return MYCO_EPROTO;
-    if (kind == 0)
+    if (kind == 0 && (item.version & MYCO__VERSION_INTERNAL))
+        rc = take_internal(staging, &item);
+    else if (item.version == 0 || item.version > staging->log.applied)
+        return MYCO_EPROTO;
+    else if (kind == 0)
         rc = take_value(staging, &item);
     else if ((kind & ITEM_PART) && kind <= (ITEM_PART | ITEM_FOLLOWS | ITEM_GOES_ON))
         rc = take_part(staging, &item, (kind & ITEM_FOLLOWS) != 0);
@@ -435,6 +451,9 @@ void myco__staging_install(struct myco_hypha *hypha, struct myco__staging *stagi
     __atomic_store_n(&hypha->table, staging->table, __ATOMIC_RELEASE);
     staging->table = NULL;
     myco_table_free(former);
+    myco_table_free(hypha->internal);
+    hypha->internal = staging->internal;
+    staging->internal = NULL;
     myco__log_free(&hypha->log);
     hypha->log = staging->log;
     memset(&staging->log, 0, sizeof(staging->log));

@@ -107,7 +107,7 @@ struct present {
 static struct present find_present(struct myco_hypha *hypha, struct myco_slice key)
 {
     struct present present = {0};
-    const struct myco__part *part = myco__pending_find(hypha, key);
+    const struct myco__part *part = myco__pending_find(hypha, key, false);
     if (part != NULL) {
         const struct myco_write *write = part->write;
         present.by = part->record;
@@ -249,6 +249,7 @@ static int judge_all(struct myco_hypha *hypha, const struct asked *asked, struct
     int status = 0;
     *by = NULL;
     for (size_t i = 0; i < asked->count; i++) {
+        if (asked->writes[i].internal) continue;
         struct present present = find_present(hypha, asked->writes[i].key);
         uint64_t there;
         int refused = judge(&present, &asked->writes[i], &there);
@@ -342,6 +343,11 @@ int myco_hypha_write_promised(struct myco_hypha *hypha, const struct myco_write 
     return myco__hypha_append(hypha, write, NULL, hypha->log.last + 1, NULL);
 }
 
+static bool is_same_entry(const struct myco_write *a, const struct myco_write *b)
+{
+    return a->internal == b->internal && myco__same_key(a->key, b->key);
+}
+
 /* By an index that has the place of each write, plus 1, at the hash of its key or behind it. */
 static int check_each_once(const struct myco_write *writes, size_t count)
 {
@@ -354,7 +360,7 @@ static int check_each_once(const struct myco_write *writes, size_t count)
     memset(index, 0, size * sizeof(*index));
     for (size_t i = 0; i < count && rc == 0; i++) {
         size_t at = myco_hash(writes[i].key.data, writes[i].key.size) & (size - 1);
-        while (index[at] != 0 && !myco__same_key(writes[index[at] - 1].key, writes[i].key))
+        while (index[at] != 0 && !is_same_entry(&writes[index[at] - 1], &writes[i]))
             at = (at + 1) & (size - 1);
         if (index[at] != 0) rc = MYCO_EINVAL;
         index[at] = (uint32_t)i + 1;

@@ -148,32 +148,120 @@ static struct myco_change *check_changes(lua_State *L, int index, size_t *count)
     return changes;
 }
 
-typedef int (*many_call)(struct myco_septum *, const struct myco_change *, size_t,
-    const struct myco_change_options *, myco_results_cb, void *);
-
-/* (septum, {change, …}, timeout_ms, fence, epoch, callback) */
-static int start_many(lua_State *L, many_call start)
+/* timeout_ms, fence, epoch, from argument 3 on. */
+static struct myco_change_options check_options(lua_State *L)
 {
-    struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco_change_options options = MYCO_CHANGE_OPTIONS_INIT;
     options.timeout_ms = myco__optional_ms(L, 3);
     options.fence = myco__check_fence(L, 4);
+    return options;
+}
+
+/* many(septum, {change, …}, timeout_ms, fence, epoch, callback) */
+static int ops_many(lua_State *L)
+{
+    struct myco_septum *septum = myco__check_septum(L, 1);
+    struct myco_change_options options = check_options(L);
     size_t count;
     struct myco_change *changes = check_changes(L, 2, &count);
     struct myco__call *call = myco__call_new(L, 6);
-    int status = start(septum, changes, count, &options, on_results, call);
+    int status = myco_change_many_async(septum, changes, count, &options, on_results, call);
     return myco__started(L, status, call);
 }
 
-static int ops_many(lua_State *L)
+/* ── The outbox ── */
+
+static const char *field_text(lua_State *L, int index, const char *name)
 {
-    return start_many(L, myco_many_async);
+    struct myco_slice text = field_slice(L, index, name);
+    if (text.data && strlen(text.data) != text.size)
+        luaL_error(L, "%s must not contain a zero byte", name);
+    return text.data;
 }
 
+static lua_Number field_number(
+    lua_State *L, int index, const char *name, lua_Number min, lua_Number max)
+{
+    int is_number = 1;
+    lua_Number number =
+        lua_getfield(L, index, name) == LUA_TNIL ? 0 : lua_tonumberx(L, -1, &is_number);
+    if (!is_number || !(number >= min && number <= max))
+        luaL_error(L, "the option %s is out of range", name);
+    lua_pop(L, 1);
+    return number;
+}
+
+/* Stores the array of headers in the item's table, which so keeps it alive. */
+static void check_item_headers(lua_State *L, int index, struct myco_outbox_item *item)
+{
+    struct myco__headers headers;
+    lua_getfield(L, index, "headers");
+    myco__check_headers(L, lua_gettop(L), &headers);
+    lua_pop(L, 1);
+    if (!headers.count) return;
+    size_t size = headers.count * sizeof *headers.items;
+    item->headers = memcpy(lua_newuserdatauv(L, size, 0), headers.items, size);
+    item->header_count = headers.count;
+    lua_setfield(L, index, "header_array");
+}
+
+/* A table with the fields of struct myco_outbox_item, whose strings it lends. */
+static struct myco_outbox_item check_item(lua_State *L, int index)
+{
+    const lua_Number time_max = 1e15;
+    luaL_checktype(L, index, LUA_TTABLE);
+    struct myco_outbox_item item = {.subject = field_text(L, index, "subject"),
+        .queue = field_text(L, index, "queue"),
+        .data = field_slice(L, index, "data"),
+        .id = field_text(L, index, "id"),
+        .key = field_slice(L, index, "key"),
+        .delay_ms = (uint64_t)field_number(L, index, "delay_ms", 0, time_max),
+        .at_ms = (uint64_t)field_number(L, index, "at_ms", 0, time_max),
+        .priority = (int)field_number(L, index, "priority", INT32_MIN, INT32_MAX),
+        .retries = (int)field_number(L, index, "retries", -1, INT32_MAX),
+        .job_timeout_ms = (unsigned)field_number(L, index, "job_timeout_ms", 0, UINT32_MAX),
+        .backoff_ms = (unsigned)field_number(L, index, "backoff_ms", 0, UINT32_MAX)};
+    check_item_headers(L, index, &item);
+    return item;
+}
+
+/* commit(septum, {change, …}, timeout_ms, fence, epoch, {item, …}, callback) */
 static int ops_commit(lua_State *L)
 {
-    return start_many(L, myco_commit_async);
+    struct myco_septum *septum = myco__check_septum(L, 1);
+    struct myco_change_options options = check_options(L);
+    luaL_checktype(L, 6, LUA_TTABLE);
+    size_t count, item_count = lua_rawlen(L, 6);
+    struct myco_change *changes = check_changes(L, 2, &count);
+    struct myco_outbox_item *items = lua_newuserdatauv(L, item_count * sizeof *items, 0);
+    for (size_t i = 0; i < item_count; i++) {
+        lua_rawgeti(L, 6, (lua_Integer)i + 1);
+        items[i] = check_item(L, lua_gettop(L));
+        lua_pop(L, 1);
+    }
+    struct myco__call *call = myco__call_new(L, 7);
+    int status = myco_commit_outbox_async(
+        septum, changes, count, items, item_count, &options, on_results, call);
+    return myco__started(L, status, call);
 }
 
-const luaL_Reg myco__bind_ops[] = {
-    {"change", ops_change}, {"many", ops_many}, {"commit", ops_commit}, {NULL, NULL}};
+static void on_discarded(const struct myco_result *result, void *call)
+{
+    struct myco_result counted = *result;
+    counted.version = result->count;
+    myco__give_version(&counted, call);
+}
+
+/* outbox_discard(septum, {stream =} or {queue =}, callback): the number of discarded items. */
+static int outbox_discard(lua_State *L)
+{
+    struct myco_septum *septum = myco__check_septum(L, 1);
+    luaL_checktype(L, 2, LUA_TTABLE);
+    const char *stream = field_text(L, 2, "stream"), *queue = field_text(L, 2, "queue");
+    struct myco__call *call = myco__call_new(L, 3);
+    int status = myco_outbox_discard_async(septum, stream, queue, on_discarded, call);
+    return myco__started(L, status, call);
+}
+
+const luaL_Reg myco__bind_ops[] = {{"change", ops_change}, {"many", ops_many},
+    {"commit", ops_commit}, {"outbox_discard", outbox_discard}, {NULL, NULL}};

@@ -67,6 +67,8 @@ int core_object_ready(
 /* A write was committed: true when its acknowledgement waits for the object store; it is completed
  * later. */
 bool core_object_hold(struct core_hypha *copy, uint64_t token, uint64_t offset);
+/* The offset up to which the backup has the log of this primary. */
+uint64_t core_object_offset(const struct core_hypha *copy);
 /* Whether acknowledgements of this copy wait for a store that works. A new primary would fail them. */
 bool core_object_awaited(const struct core_hypha *copy);
 

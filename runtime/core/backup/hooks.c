@@ -66,5 +66,6 @@ const struct core_room core_persist_room = {.open = open_room,
     .policy = policy_changed,
     .guards = core_persist_defined,
     .committed = persist_outbox_committed,
+    .committed_internal = persist_outbox_committed,
     .stop = stop_room,
     .free = core_store_free};

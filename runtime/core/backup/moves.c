@@ -7,6 +7,7 @@
 #include "core/backup/moves.h"
 
 #include "core/member/idle_sleep.h"
+#include "core/outbox/outbox.h"
 #include "core/schedule/timed.h"
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"
@@ -100,10 +101,12 @@ void core_backup_note_move(struct core_hypha *copy, uint64_t septum, uint32_t sh
 static void note_inherited_moves(struct core_hypha *copy, const struct myco_septum_record *septum)
 {
     const struct myco_state *state = copy->core->state;
-    if (strcmp(septum->name, CORE_TIMED_SEPTUM) == 0) {
+    const struct myco_septum_record *timed = myco_state_septum_named(state, CORE_TIMED_SEPTUM);
+    if (septum == timed || core_outbox_was_used(copy)) {
         for (uint32_t i = 0; i < state->septum_count; i++)
             if (state->septa[i]->subjects && state->septa[i]->subjects[0])
                 core_backup_note_move(copy, state->septa[i]->id, CORE_MOVE_ANY_SHARD);
+        if (timed && septum != timed) core_backup_note_move(copy, timed->id, CORE_MOVE_ANY_SHARD);
     } else if (copy->part) {
         MYCO_LIST_EACH (link, &copy->part->groups) {
             const struct core_group *group = MYCO_CONTAINER(link, struct core_group, link);
@@ -119,6 +122,9 @@ static void note_inherited_moves(struct core_hypha *copy, const struct myco_sept
 static void ask_targets(struct core_persist *persist, uint64_t key, struct source *source)
 {
     uint64_t now_ms = myco_now_ms(persist->core->env), shard;
+    const struct core_hypha *copy = served_here(persist, key);
+    bool is_overdue =
+        now_ms - source->since_ms >= OVERDUE_MS || (copy && core_object_awaited(copy));
     source->ask_at_ms = now_ms + ASK_MS;
     for (uint32_t at = 0; myco_map_next(&source->awaited, &at, &shard);) {
         const struct myco_septum_record *septum =
@@ -130,7 +136,7 @@ static void ask_targets(struct core_persist *persist, uint64_t key, struct sourc
         myco_buf_u64(&out, source->serial);
         myco_buf_u64(&out, key);
         myco_buf_u64(&out, shard);
-        myco_buf_u8(&out, now_ms - source->since_ms >= OVERDUE_MS);
+        myco_buf_u8(&out, is_overdue);
         persist_send(persist, primary, &out);
     }
 }

@@ -3,6 +3,7 @@
  * Such a write is committed as at level disk; what its writer is told waits until the manifest
  * names its record. All that waits on a node shares the next upload, and what comes meanwhile the
  * one after it; the leader of `mycel` takes what several nodes vouched for into one manifest.
+ * A delivery from the outbox of such a septum waits in the same way, whatever its target's level is.
  *
  * How it fails. The store is away: what waits longer than HELD_MS, plus an allowance
  * for the measured latency of the store, ends EUNKNOWN and says why (it is
@@ -13,6 +14,7 @@
 #include <stdio.h>
 
 #include "core/backup/backup.h"
+#include "core/outbox/outbox.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 #include "store/shard_compare.h"
@@ -24,6 +26,7 @@ struct persist_held {
     struct myco_list link;
     uint64_t stream, septum, epoch, offset, number, since_ms;
     uint32_t hypha;
+    bool hurries; /* The septum has a lower level, so waiting does not make its upload due. */
 };
 
 /* ── is the store there? ── */
@@ -81,14 +84,23 @@ static const struct persist_uploaded *backup_of(
     return myco_map_get(&persist->uploaded, persist_hypha_key(septum, hypha));
 }
 
+uint64_t core_object_offset(const struct core_hypha *copy)
+{
+    const struct persist_uploaded *known =
+        backup_of(copy->core->persist, copy->septum, copy->index);
+    uint64_t epoch = myco_hypha_set(copy->hypha)->epoch;
+    return known && is_backed_up(known, copy, epoch, known->to) ? known->to : 0;
+}
+
 bool core_object_hold(struct core_hypha *copy, uint64_t number, uint64_t offset)
 {
     struct myco_core *core = copy->core;
     struct core_persist *persist = core->persist;
     const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
     const struct core_token *token = myco_map_get(&core->serve->tokens, number);
-    if (!persist) return septum && septum->options.object; /* closing: nobody is told */
-    if (!septum || !septum->options.object || !token || !token->answered) return false;
+    bool waits = septum && (septum->options.object || (token && token->awaits_backup));
+    if (!persist) return waits; /* closing: nobody is told */
+    if (!waits || !token || !token->answered) return false;
     uint64_t epoch = myco_hypha_set(copy->hypha)->epoch;
     if (is_backed_up(backup_of(persist, copy->septum, copy->index), copy, epoch, offset))
         return false;
@@ -99,10 +111,12 @@ bool core_object_hold(struct core_hypha *copy, uint64_t number, uint64_t offset)
         .epoch = epoch,
         .offset = offset,
         .number = number,
+        .hurries = !septum->options.object,
         .since_ms = myco_now_ms(core->env)};
     myco_list_append(&persist->held, &held->link);
     persist->held_count++;
     MYCO_METRIC_SET(core->env->metrics, STORE_HELD, persist->held_count);
+    if (held->hurries) persist_plans_hurry(persist, held->septum);
     persist_soon(persist);
     return true;
 }
@@ -151,6 +165,7 @@ void persist_held_check(struct core_persist *persist)
             still_primary(core, held) ? myco_map_get(&core->copies->all, held->stream) : NULL;
         if (is_backed_up(
                 backup_of(persist, held->septum, held->hypha), copy, held->epoch, held->offset)) {
+            if (copy) core_outbox_wake(copy);
             release(persist, held, 0, NULL);
         } else if (!copy) {
             release(persist, held, MYCO_EUNKNOWN,
@@ -161,6 +176,8 @@ void persist_held_check(struct core_persist *persist)
             snprintf(why, sizeof why, "the write is on disk, but not in the object store yet: %s",
                 reason);
             release(persist, held, MYCO_EUNKNOWN, why);
+        } else if (held->hurries) {
+            persist_plans_hurry(persist, held->septum);
         }
     }
 }

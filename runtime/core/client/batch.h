@@ -12,6 +12,9 @@ void core_changes_write(
     const struct myco_change *const *changes, uint32_t count, struct myco_buf *out);
 /* Lent; the array is given: myco_free(). NULL: malformed, none, or more than count_max. */
 struct myco_change *core_changes_read(struct myco_slice bytes, uint32_t count_max, uint32_t *count);
+/* The same for a transaction. `*outbox` is what follows the changes (core/outbox/item.h). */
+struct myco_change *core_commit_read(
+    struct myco_slice bytes, uint32_t *count, struct myco_slice *outbox);
 
 /* Their results as bytes, of each: u32 status, u64 version, u64 expires_in_ms, u64 count, str
  * message, slice value. */

@@ -15,7 +15,9 @@ void core_changes_write(
     }
 }
 
-struct myco_change *core_changes_read(struct myco_slice bytes, uint32_t count_max, uint32_t *count)
+/* Without `rest`, nothing may follow the changes. */
+static struct myco_change *read_changes(
+    struct myco_slice bytes, uint32_t count_max, uint32_t *count, struct myco_slice *rest)
 {
     struct myco_reader in = myco_reader(bytes.data, bytes.size);
     *count = myco_read_u32(&in);
@@ -30,9 +32,21 @@ struct myco_change *core_changes_read(struct myco_slice bytes, uint32_t count_ma
         if (key.size == 0) in.bad = true;
         if (in.bad) break;
     }
+    if (rest) *rest = myco_read_bytes(&in, myco_read_left(&in));
     if (myco_read_done(&in)) return changes;
     myco_free(changes);
     return NULL;
+}
+
+struct myco_change *core_changes_read(struct myco_slice bytes, uint32_t count_max, uint32_t *count)
+{
+    return read_changes(bytes, count_max, count, NULL);
+}
+
+struct myco_change *core_commit_read(
+    struct myco_slice bytes, uint32_t *count, struct myco_slice *outbox)
+{
+    return read_changes(bytes, MYCO_GROUP_MAX, count, outbox);
 }
 
 void core_result_write(const struct myco_result *result, struct myco_buf *out)

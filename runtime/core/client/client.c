@@ -16,6 +16,7 @@
 #include "core/inspect/trace.h"
 #include "core/member/idle_sleep.h"
 #include "core/member/member.h"
+#include "core/outbox/outbox.h"
 #include "core/redis/redis.h"
 #include "core/reshard/reshard.h"
 #include "core/schedule/timed.h"
@@ -47,9 +48,10 @@ static void tell(void *data)
 static void tell_near(const struct core_op *op)
 {
     struct myco_change *changes = NULL;
+    struct myco_slice outbox;
     uint32_t count = 0;
     if (op->what == MYCO_REQUEST_COMMIT)
-        changes = core_changes_read(myco_buf_as_slice(&op->value), MYCO_GROUP_MAX, &count);
+        changes = core_commit_read(myco_buf_as_slice(&op->value), &count, &outbox);
     for (uint32_t i = 0; changes && i < count; i++)
         core_near_written(op->core, op->septum, changes[i].key);
     if (op->keyed) core_near_written(op->core, op->septum, myco_buf_as_slice(&op->key));
@@ -181,12 +183,20 @@ static bool awaits_long_run(struct core_op *op, const struct myco_result *result
     return true;
 }
 
+/* If the operation times out, its error repeats the reason for the last refusal. */
+static void wait_after_refusal(struct core_op *op, const struct myco_result *result)
+{
+    bool generic = !result->message || strcmp(result->message, myco_strerror(result->status)) == 0;
+    snprintf(op->message, sizeof op->message, "%s", generic ? "" : result->message);
+    core_op_wait(op);
+}
+
 void core_op_replied(struct core_op *op, const struct myco_result *result)
 {
     if (awaits_long_run(op, result)) return;
     if (repeat(op, result->status)) return;
     if (core_op_again(result->status)) {
-        core_op_wait(op);
+        wait_after_refusal(op, result);
         return;
     }
     struct myco_result said = *result;
@@ -330,7 +340,7 @@ static void attempt(struct core_op *op)
         return;
     }
     if (septum->options.stream && core_op_writes(op) && op->what != MYCO_REQUEST_STREAM &&
-        op->what != MYCO_REQUEST_TRACE) {
+        op->what != MYCO_REQUEST_TRACE && op->what != MYCO_REQUEST_OUTBOX) {
         core_op_fail(op, MYCO_ENOTSUP, "key-value operations are not supported on a stream");
         return;
     }
@@ -481,13 +491,10 @@ void core_ops_response(struct myco_core *core, uint64_t from, struct myco_slice 
     struct core_op *op = request ? myco_map_get(&core->ask->requests, request) : NULL;
     if (!op || op->sent_to != from) return;
     if (awaits_long_run(op, &result) || repeat(op, result.status)) return;
-    if (core_op_again(result.status)) {
-        bool generic = strcmp(message, myco_strerror(result.status)) == 0;
-        snprintf(op->message, sizeof op->message, "%s", generic ? "" : message);
-        core_op_wait(op);
-    } else {
+    if (core_op_again(result.status))
+        wait_after_refusal(op, &result);
+    else
         (op->what == MYCO_REQUEST_GET ? core_op_got : core_op_finish)(op, &result);
-    }
     const struct core_peer *peer = myco_map_get(&core->up, from);
     if (peer && peer->leaves) core_farewell_settle(core);
 }

@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "core/client/op.h"
 #include "core/inspect/trace.h"
+#include "core/outbox/outbox.h"
 #include "core/redis/redis.h"
 #include "core/reshard/reshard.h"
 #include "core/schedule/timed.h"
@@ -189,6 +190,12 @@ static int backing(struct core_op *op, struct core_hypha *copy)
         myco_buf_as_slice(&op->value), &op->put, &token);
 }
 
+static int outbox(struct core_op *op, struct core_hypha *copy)
+{
+    struct core_token token = {.answered = answered, .op = op, .number = &op->token};
+    return core_serve_outbox(copy, myco_buf_as_slice(&op->value), &token);
+}
+
 /* ── by kind ── */
 
 struct kind {
@@ -208,11 +215,12 @@ void core_op_here(struct core_op *op)
         [MYCO_REQUEST_CHANGE] = {change},
         [MYCO_REQUEST_MANY] = {many, true},
         [MYCO_REQUEST_WATCH] = {watch, true},
-        [MYCO_REQUEST_COMMIT] = {commit},
+        [MYCO_REQUEST_COMMIT] = {commit, true},
         [MYCO_REQUEST_STREAM] = {stream, true},
         [MYCO_REQUEST_TIMED] = {timed},
         [MYCO_REQUEST_IMPORT] = {import},
         [MYCO_REQUEST_BACKING] = {backing, true},
+        [MYCO_REQUEST_OUTBOX] = {outbox, true},
         [MYCO_REQUEST_TRACE] = {trace, true},
         [MYCO_REQUEST_REDIS] = {redis, true}};
     const struct kind *kind = &kinds[op->what];

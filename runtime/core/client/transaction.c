@@ -78,7 +78,8 @@ void myco_core_commit(struct myco_core *core, uint64_t septum, struct myco_slice
     unsigned timeout_ms, const struct myco_fence *fence, myco_results_cb cb, void *data)
 {
     struct commit *commit = myco_alloc(sizeof *commit);
-    struct myco_change *changes = core_changes_read(bytes, MYCO_GROUP_MAX, &commit->count);
+    struct myco_slice outbox;
+    struct myco_change *changes = core_commit_read(bytes, &commit->count, &outbox);
     if (!changes) { /* the caller wrote them: there is no memory */
         myco_free(commit);
         cb(NULL, 0, data);
@@ -95,6 +96,10 @@ void myco_core_commit(struct myco_core *core, uint64_t septum, struct myco_slice
         if (!op->needs || changes[i].kind >= MYCO_CHANGE_EDIT)
             op->needs = core_change_needs(&changes[i]);
     myco_buf_bytes(&op->value, bytes.data, bytes.size);
+    if (outbox.size) {
+        op->needs = MYCO_FEATURE_OUTBOX;
+        myco_buf_u64(&op->value, myco_rlog_applied_index(core->log));
+    }
     myco_buf_bytes(&op->key, changes[0].key.data, changes[0].key.size);
     op->keyed = true;
     myco_free(changes);

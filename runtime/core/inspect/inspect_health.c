@@ -1,9 +1,10 @@
 /* The topic `health`: which shards this node cannot use, which operations failed recently, which
- * write-behind writers have a backlog, and what hinders new replicas. */
+ * write-behind writers and outboxes have a backlog, and what hinders new replicas. */
 #include "core/client/client_internal.h"
 #include "core/inspect/event_sources_internal.h"
 #include "core/inspect/inspect.h"
 #include "core/member/idle_sleep.h"
+#include "core/outbox/outbox.h"
 #include "core/serve/backlog.h"
 #include "core/shards/replicas.h"
 #include "core/shards/transfers.h"
@@ -135,7 +136,9 @@ static void pack_backlogs(struct myco_core *core, msgpack_packer *pack)
 
 void inspect_health(struct myco_core *core, msgpack_packer *pack)
 {
-    msgpack_pack_map(pack, 4);
+    msgpack_pack_map(pack, 5);
+    myco_pack_str(pack, "outbox");
+    core_outbox_pack(core, pack);
     myco_pack_str(pack, "replication");
     core_moves_pack_obstacles(core, pack);
     myco_pack_str(pack, "write_behind");

@@ -1,6 +1,7 @@
 /* Does the current step of each resharding for the shards that this node leads, and reports it. */
 #include "base/parse_units.h"
 #include "core/backup/backup.h"
+#include "core/outbox/outbox.h"
 #include "core/reshard/reshard.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/serve.h"
@@ -40,7 +41,8 @@ bool core_reshard_blocks(const struct core_hypha *copy, bool writes)
 /* ── Steps ── each returns whether the shard is done with it */
 
 /* Once a shard has reported this step, the switch can commit without this node knowing. So the shard
- * serves nothing until the step has ended. Before it reports, it may give up by itself. */
+ * serves nothing until the step has ended. Before it reports, it may give up by itself.
+ * The outbox is not copied: it drains while writes are paused. */
 static bool seal(struct run *run, struct core_sender *sender)
 {
     struct myco_core *core = run->core;
@@ -58,7 +60,8 @@ static bool seal(struct run *run, struct core_sender *sender)
         sender->pauses_writes = sender->pauses_reads;
     }
     if (sender->pauses_writes && !sender->pauses_reads && myco_hypha_serving(sender->copy->hypha) &&
-        myco_hypha_revoke_read_leases(sender->copy->hypha) && core_sender_is_done(sender)) {
+        myco_hypha_revoke_read_leases(sender->copy->hypha) && core_sender_is_done(sender) &&
+        !core_outbox_pending(sender->copy)) {
         sender->pauses_reads = true;
         core_gate_close(sender->copy);
     }
@@ -81,7 +84,7 @@ static bool copy_keys(struct run *run, struct core_hypha *copy)
     if (sender->has_lost_round && !run->core->leaving) run->restarts = true;
     if (reshard->phase == MYCO_RESHARD_SEAL) return seal(run, sender);
     bool has_rested = !sender->seal_step || run->now_ms >= sender->seal_until_ms + PAUSE_GAP_MS;
-    return has_rested && core_sender_is_close(sender);
+    return has_rested && core_sender_is_close(sender) && !core_outbox_is_stalled(copy);
 }
 
 static bool retire(struct run *run, struct core_hypha *copy)

@@ -119,7 +119,7 @@ static void write_key(const struct myco_later *later, const char *id, char *key,
 
 /* ── asking ── */
 
-static void write_record(const struct myco_later *later, struct myco_buf *out)
+void core_later_write_record(const struct myco_later *later, struct myco_buf *out)
 {
     struct myco_timed timed = {.kind = later->verb == MYCO_LATER_PUSH   ? MYCO_TIMED_JOB
                                        : later->verb == MYCO_LATER_CRON ? MYCO_TIMED_CRON
@@ -235,7 +235,7 @@ void myco_core_later(
         *asked = (struct asked){.cb = cb, .data = data};
         memcpy(asked->id, id, sizeof id);
         cb = answered, data = asked;
-        write_record(later, &record);
+        core_later_write_record(later, &record);
         ask.record = myco_buf_as_slice(&record);
     }
     if (is_of_worker(later->verb)) core_attempts_track(core, later, key, &cb, &data);

@@ -251,15 +251,15 @@ static int list(
 /* Each queue, the delayed messages and the schedules compete for the entries of a shard. Each of them
  * may grow while it holds less than what is free of twice the shard's share. One alone therefore gets
  * the whole share, and however many are full, they leave room for the next. */
-static int check_capacity(
-    struct core_hypha *copy, struct myco_slice key, enum myco_timed_kind kind, struct myco_err *err)
+static int check_capacity(struct core_hypha *copy, struct myco_slice key, enum myco_timed_kind kind,
+    uint32_t added, struct myco_err *err)
 {
     const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
     if (!septum || !septum->options.entries_max) return 0;
     const struct myco_agenda *items = copy->agenda->items;
     int64_t share = (int64_t)((septum->options.entries_max - 1) / septum->options.hyphae + 1);
-    int64_t own = myco_agenda_count_like(items, key, kind) + copy->claimed_count;
-    int64_t all = myco_agenda_count(items) + copy->claimed_count;
+    int64_t own = myco_agenda_count_like(items, key, kind) + copy->claimed_count + added;
+    int64_t all = myco_agenda_count(items) + copy->claimed_count + added;
     if (own - share < share - all) return 0;
     struct myco_slice queue = myco_timed_queue(key);
     core_use(copy->core, copy->septum)->refused++;
@@ -296,6 +296,31 @@ static void report_replaced_job(
         dead->note.size ? (const char *)dead->note.data : "");
 }
 
+static void decide(struct core_hypha *copy, const struct myco_timed_ask *ask,
+    const struct myco_timed *is, uint32_t added, struct myco_timed_outcome *outcome)
+{
+    struct myco_timed_world world = world_of(copy);
+    myco_timed_step(ask, is, &world, outcome);
+    if (outcome->op != MYCO_TIMED_PUT) return;
+    if (!is)
+        outcome->status = check_capacity(copy, ask->key, outcome->then.kind, added, &outcome->err);
+    else if (ask->verb == MYCO_TIMED_ADD && is->kind == MYCO_TIMED_JOB)
+        report_replaced_job(copy->core, ask->key, is);
+}
+
+bool core_timed_is_loaded(struct core_hypha *copy)
+{
+    return agenda_of(copy)->loaded;
+}
+
+void core_timed_add(struct core_hypha *copy, const struct myco_timed_ask *ask, uint32_t added,
+    struct myco_timed_outcome *outcome)
+{
+    struct myco_table_item item;
+    struct myco_timed timed;
+    decide(copy, ask, latest(copy, ask->key, &item, &timed) ? &timed : NULL, added, outcome);
+}
+
 int core_serve_timed(struct myco_core *core, struct core_hypha *copy, struct myco_slice bytes,
     const struct myco_fence *fence, const struct core_token *token)
 {
@@ -306,25 +331,19 @@ int core_serve_timed(struct myco_core *core, struct core_hypha *copy, struct myc
     if (!myco_timed_ask_read(bytes, &ask)) return MYCO_EPROTO;
     if (ask.record.size > CORE_TIMED_DATA_MAX + 4096) return MYCO_ETOOBIG;
     if (fence->name && core_fence_newer(core, fence)) return MYCO_EFENCED;
-    if (!agenda_of(copy)->loaded) return MYCO_EUNAVAILABLE;
+    if (!core_timed_is_loaded(copy)) return MYCO_EUNAVAILABLE;
     if (myco_timed_ask_lists(&ask)) return list(copy, &ask, token);
     bool there = ask.verb == MYCO_TIMED_TAKE ? choose(copy, &ask, &item, &timed)
                                              : latest(copy, ask.key, &item, &timed);
-    struct myco_timed_world world = world_of(copy);
-    if (there && ask.verb == MYCO_TIMED_NOW && is_firing_now(&timed, world.now_ms))
+    if (there && ask.verb == MYCO_TIMED_NOW && is_firing_now(&timed, core_expiry_now(copy)))
         return MYCO_EFULL;
-    myco_timed_step(&ask, there ? &timed : NULL, &world, &outcome);
-    if (!there && outcome.op == MYCO_TIMED_PUT)
-        outcome.status = check_capacity(copy, ask.key, outcome.then.kind, &outcome.err);
+    decide(copy, &ask, there ? &timed : NULL, 0, &outcome);
     if (outcome.err.code || (ask.verb == MYCO_TIMED_TAKE && !there)) {
         struct myco_result refused = {.status = outcome.status,
             .message = outcome.err.code ? outcome.err.message : "no job is ready in the queue"};
         token->answered(token, &refused);
         return 0;
     }
-    if (there && ask.verb == MYCO_TIMED_ADD && timed.kind == MYCO_TIMED_JOB &&
-        outcome.op == MYCO_TIMED_PUT)
-        report_replaced_job(core, ask.key, &timed);
     return give(core, copy, &ask, &outcome, fence, token);
 }
 

@@ -38,6 +38,11 @@ struct core_agenda; /* of one hypha, while it is served here */
 /* schedule/timed.c: at primaries */
 int core_serve_timed(struct myco_core *core, struct core_hypha *copy, struct myco_slice ask,
     const struct myco_fence *fence, const struct core_token *token);
+/* Whether the primary has read the shard's records, so that it can change them. */
+bool core_timed_is_loaded(struct core_hypha *copy);
+/* Computes an ADD without logging it. `added` new entries precede it in the same log record. */
+void core_timed_add(struct core_hypha *copy, const struct myco_timed_ask *ask, uint32_t added,
+    struct myco_timed_outcome *outcome);
 void core_timed_committed(struct core_hypha *copy, const struct myco_write *write);
 /* The queue of a schedule that pushes jobs; lent from `timed`. */
 struct myco_slice core_timed_schedule_queue(const struct myco_timed *timed);
@@ -56,5 +61,6 @@ int core_timed_list(
 
 /* schedule/timed_client.c: false: the operation waits for the septum, or has ended. */
 bool core_timed_attempt(struct core_op *op);
+void core_timed_create(struct myco_core *core); /* Call it again until the septum exists. */
 
 #endif

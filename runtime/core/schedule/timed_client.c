@@ -15,6 +15,13 @@ static void made(const struct myco_result *result, void *data)
     core->later->asked = false;
 }
 
+void core_timed_create(struct myco_core *core)
+{
+    if (core->later->asked) return;
+    core->later->asked = true;
+    myco_core_septum(core, CORE_TIMED_SEPTUM, CORE_TIMED_SPEC, 2000, made, core);
+}
+
 bool core_timed_attempt(struct core_op *op)
 {
     struct myco_core *core = op->core;
@@ -33,9 +40,7 @@ bool core_timed_attempt(struct core_op *op)
         core_op_answered(op, MYCO_ENOTFOUND, "no delayed messages, schedules or jobs exist", 0);
         return false;
     }
-    if (core->later->asked) return false;
-    core->later->asked = true;
-    myco_core_septum(core, CORE_TIMED_SEPTUM, CORE_TIMED_SPEC, 2000, made, core);
+    core_timed_create(core);
     return false;
 }
 

@@ -83,7 +83,7 @@ void core_leases_cancel(struct core_hypha *copy, const struct myco_write *writes
 {
     for (const struct myco_write *write = writes; write < writes + count; write++) {
         bool is_expiry = write->op == MYCO_OP_DEL && write->expires_ms;
-        if (write->key.size && !write->look && !write->cache_only && !is_expiry)
+        if (write->key.size && !write->look && !write->internal && !write->cache_only && !is_expiry)
             cancel_lease(copy, write->key);
     }
 }

@@ -136,7 +136,8 @@ static bool replace_deletion(const struct core_hypha *copy, const struct myco_se
 {
     struct myco_table_item item;
     bool is_expiry = write->expires_ms != 0;
-    if (write->op != MYCO_OP_DEL || write->look || write->cache_only) return false;
+    if (write->op != MYCO_OP_DEL || write->look || write->internal || write->cache_only)
+        return false;
     if (!core_backlog_covers(septum, write->key)) return false;
     if (is_expiry) {
         if (!myco_table_find(myco_hypha_table(copy->hypha), write->key, &item)) return false;

@@ -281,7 +281,8 @@ int core_expire_replaced(struct core_hypha *copy, const struct myco_write *write
     int rc = 0;
     for (const struct myco_write *write = writes; write < writes + count && !rc; write++) {
         struct myco_table_item item;
-        if (write->look || write->if_expired || write->op == MYCO_OP_NOOP) continue;
+        if (write->look || write->internal || write->if_expired || write->op == MYCO_OP_NOOP)
+            continue;
         if (!myco_hypha_find_expired(copy->hypha, write->key, &item)) continue;
         if (core_is_tombstone(item.expires_ms) || awaits_writer(copy, &item)) continue;
         rc = log_expiry(copy, write->key, core_expiry_now(copy), 0);

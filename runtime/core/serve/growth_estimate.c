@@ -67,7 +67,7 @@ static int add_write(
     const struct core_hypha *copy, const struct myco_write *write, struct core_growth *growth)
 {
     struct myco_table_item latest;
-    if (write->look || write->op == MYCO_OP_NOOP || !write->key.size) return 0;
+    if (write->look || write->internal || write->op == MYCO_OP_NOOP || !write->key.size) return 0;
     bool exists = myco_hypha_latest(copy->hypha, write->key, &latest) ||
                   (write->if_expired && is_applied(copy, &latest));
     if (write->if_absent && exists) return 0;

@@ -66,6 +66,13 @@ static void committed(struct core_hypha *copy, const struct myco_write *write, u
     core_watch_committed(copy, write);
 }
 
+static void committed_internal(
+    struct core_hypha *copy, const struct myco_write *write, uint64_t time_ms)
+{
+    (void)time_ms;
+    core_memory_written(copy->core, write);
+}
+
 static void gone(struct core_hypha *copy)
 {
     core_gate_interrupt(copy);
@@ -102,6 +109,7 @@ const struct core_room core_serve_room = {.open = open,
     .septum = core_gates_changed,
     .policy = policy_changed,
     .committed = committed,
+    .committed_internal = committed_internal,
     .gone = gone,
     .close = close,
     .free = free_all};

@@ -417,7 +417,7 @@ static void drop_idle(struct myco_core *core, struct core_hypha *copy,
 static int prepare(struct myco_core *core, struct core_hypha *copy,
     const struct myco_septum_options *options, const struct myco_write *write)
 {
-    if (write->look || write->op == MYCO_OP_NOOP || !write->key.size) return 0;
+    if (write->look || write->internal || write->op == MYCO_OP_NOOP || !write->key.size) return 0;
     if (write->op == MYCO_OP_PUT && core_is_tombstone(write->expires_ms)) {
         core_memory_written(core, write);
         return 0;

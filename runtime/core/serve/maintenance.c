@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "core/backup/backup.h"
+#include "core/outbox/outbox.h"
 #include "core/serve/backlog.h"
 #include "core/serve/serve.h"
 #include "core/serve/table_scan.h"
@@ -66,7 +67,7 @@ static bool has_work(struct core_hypha *copy)
     return copy->loading_epoch || copy->frozen || copy->offered ||
            !myco_list_empty(&copy->parked) || !myco_hypha_idle(copy->hypha) ||
            myco_hypha_sealed(copy->hypha) || myco_hypha_locked(copy->hypha) ||
-           core_backlog_pending(copy) || primary_has_work(copy);
+           core_backlog_pending(copy) || core_outbox_pending(copy) || primary_has_work(copy);
 }
 
 static void deactivate_if_idle(struct core_hypha *copy, uint64_t now_ms)

@@ -7,6 +7,7 @@
 #include "core/backup/backup.h"
 #include "core/inspect/trace.h"
 #include "core/member/idle_sleep.h"
+#include "core/outbox/outbox.h"
 #include "core/redis/redis.h"
 #include "core/reshard/reshard.h"
 #include "core/schedule/timed.h"
@@ -83,7 +84,7 @@ static void count_saving(
     struct myco_core *core, const struct myco_septum_record *septum, const struct myco_write *write)
 {
     size_t size;
-    if (write->op != MYCO_OP_PUT || write->look) return;
+    if (write->op != MYCO_OP_PUT || write->look || write->internal) return;
     if (core_stored_size(&septum->options, write->value, &size)) return;
     struct core_use *use = core_use(core, septum->id);
     use->plain_bytes += size;
@@ -353,10 +354,11 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
         options.fence = (struct myco_fence){fence, myco_read_u64(&in)};
         if (!*fence || !options.fence.epoch) in.bad = true;
     }
-    bool known =
-        (what >= MYCO_REQUEST_GET && what <= MYCO_REQUEST_LAST) || what == MYCO_REQUEST_TIMED ||
-        what == MYCO_REQUEST_STREAM || what == MYCO_REQUEST_TRACE || what == MYCO_REQUEST_REDIS ||
-        what == MYCO_REQUEST_IMPORT || what == MYCO_REQUEST_BACKING || what == MYCO_REQUEST_RANGE;
+    bool known = (what >= MYCO_REQUEST_GET && what <= MYCO_REQUEST_LAST) ||
+                 what == MYCO_REQUEST_TIMED || what == MYCO_REQUEST_STREAM ||
+                 what == MYCO_REQUEST_TRACE || what == MYCO_REQUEST_REDIS ||
+                 what == MYCO_REQUEST_IMPORT || what == MYCO_REQUEST_BACKING ||
+                 what == MYCO_REQUEST_RANGE || what == MYCO_REQUEST_OUTBOX;
     if (!myco_read_done(&in) || !known) {
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
         return;
@@ -399,6 +401,9 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
     } else if (rc == 0 && what == MYCO_REQUEST_BACKING) {
         rc = core_serve_backing(copy, limit, key, value, &options, &token);
         if (rc == 0) return;
+    } else if (rc == 0 && what == MYCO_REQUEST_OUTBOX) {
+        rc = core_serve_outbox(copy, value, &token);
+        if (rc == 0) return;
     } else if (rc == 0 && what == MYCO_REQUEST_TRACE) {
         rc = core_serve_trace(core, copy, key, keys_only, &token);
         if (rc == 0) return;
@@ -410,9 +415,9 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
         serve_read(&token, what, copy, key, value, limit, keys_only, options.if_absent);
         return;
     }
-    bool write = what == MYCO_REQUEST_PUT || what == MYCO_REQUEST_DEL ||
-                 what == MYCO_REQUEST_CHANGE || what == MYCO_REQUEST_COMMIT ||
-                 what == MYCO_REQUEST_TIMED || what == MYCO_REQUEST_STREAM ||
-                 what == MYCO_REQUEST_REDIS || what == MYCO_REQUEST_BACKING;
+    bool write =
+        what == MYCO_REQUEST_PUT || what == MYCO_REQUEST_DEL || what == MYCO_REQUEST_CHANGE ||
+        what == MYCO_REQUEST_COMMIT || what == MYCO_REQUEST_TIMED || what == MYCO_REQUEST_STREAM ||
+        what == MYCO_REQUEST_REDIS || what == MYCO_REQUEST_BACKING || what == MYCO_REQUEST_OUTBOX;
     refuse(&token, write ? septum : 0, index, rc, &options.fence);
 }

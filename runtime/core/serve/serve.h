@@ -43,6 +43,7 @@ struct core_token {
     struct core_claim claim;  /* limits.c */
     struct core_reply *reply; /* owned; NULL: status and version are the whole answer */
     bool loads;               /* The put stores a loaded value, which write-behind must skip. */
+    bool awaits_backup;       /* The answer waits for the object store, as at level=object. */
     bool deletes_absent; /* A tombstone is logged for an uncached key: the answer is ENOTFOUND. */
 };
 

@@ -1,12 +1,14 @@
 /* A transaction at the primary of its hypha: all changes are computed from what is there, in one
  * turn, and what they write becomes one record of the log. So it is serializable without a lock:
  * nothing comes between its reads and its writes, and whoever sees one write of it can see all.
+ * Its messages and jobs go into the shard's outbox in the same record (core/outbox/outbox.h).
  *
  * When a condition does not hold nothing is written. That answer, like one that only reads, waits
  * until what it rests on is committed (see serve/key_update_apply.c). */
 #include "base/mem.h"
 #include "core/client/batch.h"
 #include "core/internal.h"
+#include "core/outbox/outbox.h"
 #include "core/serve/backing.h"
 #include "core/serve/key_update.h"
 #include "core/serve/serve.h"
@@ -28,6 +30,7 @@ struct commit {
     struct myco_change *changes;
     struct step *steps;
     struct myco_write *writes; /* first those that are logged; when nothing is: all keys */
+    struct core_outbox_staged outbox;
     bool refused;
 };
 
@@ -130,8 +133,11 @@ static void count_elements(
 static int give(struct myco_core *core, struct core_hypha *copy, struct commit *commit,
     const struct myco_fence *fence, const struct core_token *token)
 {
+    commit->writes = myco_alloc((commit->count + commit->outbox.count) * sizeof *commit->writes);
     for (uint32_t i = 0; i < commit->count && !commit->refused; i++)
         if (commit->steps[i].outcome.logs) add_write(commit, i, false);
+    for (uint32_t i = 0; i < commit->outbox.count; i++)
+        commit->writes[commit->write_count++] = core_outbox_staged_write(&commit->outbox, i);
     bool look = commit->write_count == 0;
     for (uint32_t i = 0; i < commit->count && look; i++) add_write(commit, i, true);
     commit->writes[0].fence = myco_str(fence->name);
@@ -168,16 +174,20 @@ int core_serve_commit(struct myco_core *core, struct core_hypha *copy, struct my
     if (fence->name && septum->options.kind != MYCO_SEPTUM_DURABLE) return MYCO_ENOTSUP;
     if (fence->name && core_fence_newer(core, fence)) return MYCO_EFENCED;
     struct commit commit = {0};
-    commit.changes = core_changes_read(bytes, MYCO_GROUP_MAX, &commit.count);
+    struct myco_slice outbox;
+    struct myco_err err = {0};
+    commit.changes = core_commit_read(bytes, &commit.count, &outbox);
     if (!commit.changes) return MYCO_EPROTO;
     commit.steps = myco_alloc(commit.count * sizeof *commit.steps);
-    commit.writes = myco_alloc(commit.count * sizeof *commit.writes);
     myco_hypha_freeze_time(copy->hypha);
     int rc = compute(core, copy, septum, &commit);
+    if (rc == 0 && outbox.size && !commit.refused)
+        rc = core_outbox_stage(copy, outbox, &commit.outbox, &err);
     if (rc == 0) rc = give(core, copy, &commit, fence, token);
+    core_outbox_staged_end(&commit.outbox);
     if (rc == 0) note_reads(copy, &commit);
     myco_hypha_thaw_time(copy->hypha);
     MYCO_METRIC_ADD(core->env->metrics, COMMITS, 1);
     commit_free(&commit);
-    return rc;
+    return err.code ? core_outbox_refuse(token, &err) : rc;
 }

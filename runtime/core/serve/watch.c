@@ -82,8 +82,8 @@ static bool add_record(
     struct page *page = data;
     if (page->status) return false;
     bool removes_tombstone = write->op == MYCO_OP_DEL && core_is_tombstone(write->expires_ms);
-    bool wanted =
-        write->op != MYCO_OP_NOOP && !removes_tombstone && begins(write->key, page->prefix);
+    bool wanted = write->op != MYCO_OP_NOOP && !write->internal && !removes_tombstone &&
+                  begins(write->key, page->prefix);
     bool inside = offset == page->offset; /* of a group, which comes as a whole */
     struct myco_slice value = {NULL, 0};
     size_t size = 0;

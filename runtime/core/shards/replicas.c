@@ -149,8 +149,12 @@ static void committed(
     copy->fresh_writes++;
     copy->behind_bytes += write->key.size + write->value.size;
     if (!copy->behind_since_ms) copy->behind_since_ms = myco_now_ms(copy->core->env) + 1;
-    if (copy->backlog) core_backlog_committed(copy, write, offset, time_ms);
-    CORE_TELL(committed, copy, write, time_ms);
+    if (write->internal) {
+        CORE_TELL(committed_internal, copy, write, time_ms);
+    } else {
+        if (copy->backlog) core_backlog_committed(copy, write, offset, time_ms);
+        CORE_TELL(committed, copy, write, time_ms);
+    }
     if (copy->core->events.on_trace)
         copy->core->events.on_trace("commit", copy->stream, epoch, offset, copy->core->events.data);
 }

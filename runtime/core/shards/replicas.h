@@ -54,6 +54,7 @@ struct core_hypha {
     uint64_t shrunk;  /* the version of the set from which dead members were proposed to leave */
     uint64_t offered; /* the version of the set with which another was proposed as primary; 0: that
                          ended */
+    struct core_outbox *outbox; /* At a primary whose outbox is not empty (core/outbox/). */
     struct core_agenda *agenda; /* of the septum _timed, while it is served here; NULL: none */
     struct core_comparison *comparison; /* NULL unless it is being compared (compare.h). */
     struct core_sender *sender;         /* NULL unless its keys are being copied (core/reshard/). */

@@ -1,9 +1,5 @@
 /* Messages appended at the end of a partition, in one record of its log.
- *
- * Who numbers its messages itself, a producer, has a mark: the number of its last one here. It lies
- * in the partition's table, and goes into the log in the same record as the messages, so every
- * later primary knows it, and so does a cluster that comes back from its object store. What is sent
- * again, after a lost answer or after weeks, is not above the mark, and left out. */
+ * If their producer numbers them, that record also has its mark (core/serve/producer_marks.h). */
 #include "core/stream/append.h"
 
 #include <stdio.h>
@@ -11,6 +7,7 @@
 
 #include "base/parse_units.h"
 #include "consensus/state/policy_docs.h"
+#include "core/serve/producer_marks.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 #include "core/stream/deadlines.h"
@@ -108,52 +105,23 @@ static bool read_conditions(struct myco_reader *in, struct append *ask, enum cor
 
 /* ── marks ── */
 
-/* 'p' and the name of the producer. */
-struct mark_key {
-    char bytes[1 + MYCO_ENTRY_TEXT_MAX];
-    size_t size;
-};
-
-static struct mark_key mark_key(struct myco_slice producer)
-{
-    struct mark_key key = {.bytes = "p", .size = 1 + producer.size};
-    if (producer.size) memcpy(key.bytes + 1, producer.data, producer.size);
-    return key;
-}
-
-static uint64_t mark_of(struct myco_slice value)
-{
-    struct myco_reader in = myco_reader(value.data, value.size);
-    return myco_read_u64(&in);
-}
-
-/* Committed or not. */
-static uint64_t latest_mark(const struct core_part *part, const struct mark_key *key)
-{
-    struct myco_table_item item;
-    return myco_hypha_latest(part->copy->hypha, myco_bytes(key->bytes, key->size), &item)
-               ? mark_of(item.value)
-               : 0;
-}
-
 void core_part_mark(const struct core_part *part, struct myco_slice producer, struct myco_buf *out)
 {
     msgpack_packer pack;
     struct myco_table_item item = {.version = 0};
-    struct mark_key key = mark_key(producer);
-    bool known = myco_table_find(
-        myco_hypha_table(part->copy->hypha), myco_bytes(key.bytes, key.size), &item);
+    struct core_producer_mark mark = core_mark_of(producer, false);
+    bool known = myco_table_find(myco_hypha_table(part->copy->hypha), core_mark_key(&mark), &item);
     myco_pack_init(&pack, out);
     msgpack_pack_map(&pack, 3);
     myco_pack_key_u64(&pack, "partition", part->copy->index);
-    myco_pack_key_u64(&pack, "number", known ? mark_of(item.value) : 0);
+    myco_pack_key_u64(&pack, "number", known ? core_mark_number(item.value) : 0);
     myco_pack_key_u64(&pack, "version", item.version);
 }
 
 int core_part_unmark(struct core_part *part, struct myco_slice producer, struct core_token *token)
 {
-    struct mark_key key = mark_key(producer);
-    struct myco_write gone = {.op = MYCO_OP_DEL, .key = myco_bytes(key.bytes, key.size)};
+    struct core_producer_mark mark = core_mark_of(producer, false);
+    struct myco_write gone = {.op = MYCO_OP_DEL, .key = core_mark_key(&mark)};
     core_part_place(part, token, 0);
     return core_part_give(part, token, &gone, 1);
 }
@@ -258,16 +226,6 @@ static int64_t growth_of(
     return bytes;
 }
 
-/* The mark of a producer, behind its messages. */
-static struct myco_write write_of_mark(
-    const struct append *ask, const struct mark_key *key, struct myco_buf *value)
-{
-    myco_buf_u64(value, ask->upto);
-    return (struct myco_write){.op = MYCO_OP_PUT,
-        .key = myco_bytes(key->bytes, key->size),
-        .value = myco_buf_as_slice(value)};
-}
-
 /* Under the next offsets. Their fence stands, so that none is left out. */
 static int append(struct core_part *part, struct core_token *token, const struct append *ask,
     const struct myco_fence *fence)
@@ -278,7 +236,7 @@ static int append(struct core_part *part, struct core_token *token, const struct
     uint64_t now_ms = core_expiry_now(part->copy);
     size_t writes_size = (count + ask->deadline_count + EXTRA_WRITES) * sizeof *writes;
     struct adding *adding = count > 1 ? myco_alloc(sizeof *adding + writes_size) : NULL;
-    struct myco_buf bytes = {0}, mark = {0}, head = {0};
+    struct myco_buf bytes = {0}, head = {0};
     struct core_deadline_bytes deadline;
     if (adding) writes = adding->writes, keys = adding->keys;
     for (uint32_t i = 0; i < ask->count; i++) {
@@ -293,8 +251,8 @@ static int append(struct core_part *part, struct core_token *token, const struct
     }
     const char *at = (const char *)bytes.data;
     for (uint32_t i = 0; i < ask->count; at += writes[i++].value.size) writes[i].value.data = at;
-    struct mark_key marked = mark_key(ask->producer);
-    if (ask->producer.size) writes[count++] = write_of_mark(ask, &marked, &mark);
+    struct core_producer_mark mark = core_mark_of(ask->producer, ask->is_outbox);
+    if (ask->producer.size) writes[count++] = core_mark_write(&mark, ask->upto);
     if (ask->ttl_ms)
         writes[count++] = core_deadline_write(
             part, part->next, ask->ttl_ms, ask->rollup && !ask->one.data.size, &deadline);
@@ -309,11 +267,10 @@ static int append(struct core_part *part, struct core_token *token, const struct
     core_part_place(part, token, ask->producer.size ? ask->upto : part->next);
     if (ask->reply) myco_buf_move(&token->reply->value, ask->reply);
     int64_t growth = growth_of(part, ask, writes);
-    int rc = bytes.failed || mark.failed || head.failed
+    int rc = bytes.failed || head.failed
                  ? MYCO_ENOMEM
                  : core_part_remove(part, &ask->replaced, token, writes, count);
     myco_buf_free(&bytes);
-    myco_buf_free(&mark);
     myco_buf_free(&head);
     myco_free(adding);
     if (rc) return rc;
@@ -437,7 +394,9 @@ static int check_limits(const struct core_part *part, const struct append *ask,
 {
     uint64_t count = part->live.count + (part->next - 1 - part->last) - part->removing.count -
                      ask->replaced.count;
-    if (ask->is_batch) count += ask->count - 1;
+    /* One transaction may exceed the limit, because its sender cannot split it. */
+    bool is_divisible = ask->is_outbox && ask->messages[0].number != ask->upto;
+    if (ask->is_batch || is_divisible) count += ask->count - 1;
     if (options->entries_max && count >= core_part_share(options->entries_max, options))
         return MYCO_ENOSPC;
     if (!options->size_max) return 0;
@@ -543,9 +502,9 @@ static int judge_append(struct core_part *part, struct append *ask, const struct
 /* Those that are above the mark. */
 static int judge_numbered(struct core_part *part, struct append *ask, struct core_token *token)
 {
-    struct mark_key key = mark_key(ask->producer);
-    uint64_t mark = latest_mark(part, &key);
-    struct myco_slice bytes = myco_bytes(key.bytes, key.size);
+    struct core_producer_mark stored = core_mark_of(ask->producer, false);
+    uint64_t mark = core_mark_latest(part->copy, &stored);
+    struct myco_slice bytes = core_mark_key(&stored);
     if (mark < ask->after)
         return answer_after(part, token, &no_fence, bytes, mark, MYCO_ECONFLICT,
             "cannot append: earlier messages from this producer are missing from the stream (gap "

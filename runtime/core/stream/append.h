@@ -1,4 +1,4 @@
-/* What append.c shares with append_batch.c. */
+/* What append.c shares with append_batch.c and core/outbox/receive.c. */
 #ifndef MYCO_CORE_STREAM_APPEND_H
 #define MYCO_CORE_STREAM_APPEND_H
 
@@ -7,7 +7,7 @@
 struct message {
     struct myco_slice subject, key, headers, data;
     uint64_t number;      /* of a producer */
-    struct myco_slice id; /* Only in a batch. */
+    struct myco_slice id; /* Only in a batch, or from an outbox. */
     bool rolls_up;        /* Only in a batch. */
 };
 
@@ -17,6 +17,7 @@ struct append {
     struct myco_slice id;
     struct myco_slice producer; /* of messages that it numbered; empty: nobody did */
     uint64_t after, upto;       /* what came before them, and what its mark is to be */
+    bool is_outbox;             /* The producer is an outbox (core/outbox/receive.c). */
     uint32_t count;
     struct message one, *messages;
     struct myco_slice if_subject, if_last_id;

@@ -391,8 +391,8 @@ int core_part_give(
     struct myco_core *core = part->copy->core;
     struct myco_fence fence = {writes->fence.data, writes->fence_epoch};
     token->fence = core_fence_new(part->copy, &fence);
-    int rc = count > 1 ? core_give_group(core, part->copy, writes, count, token)
-                       : core_give_token(core, part->copy, writes, token);
+    int rc = count > 1 || writes->internal ? core_give_group(core, part->copy, writes, count, token)
+                                           : core_give_token(core, part->copy, writes, token);
     if (rc == 0) return 0;
     core_reply_free(token->reply);
     myco_free(token->fence);

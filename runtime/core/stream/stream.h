@@ -12,7 +12,7 @@
  *     'r' offset     a tombstone: messages that were removed from segments (core/stream/removal.c)
  *     'x' offset     when that message expires (core/stream/deadlines.h)
  *     'i' offset     the ID of a removed message (core/stream/removed_ids.h)
- *     'p' producer   u64, its mark: the number of its last message here (core/stream/append.c)
+ *     'p' producer   u64, its mark: the number of its last message (core/serve/producer_marks.h)
  *
  *     partition.c           a partition as numbers
  *     rebuild_index.c       rebuilds those numbers from the table, in steps

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "core/client/batch.h"
+#include "core/outbox/item.h"
 #include "core/serve/key_update.h"
 #include "node/api/blocking.h"
 
@@ -80,7 +81,8 @@ static void ignore_results(const struct myco_result *results, size_t count, void
 }
 
 static int begin(struct myco_septum *septum, const struct myco_change *changes, size_t count,
-    bool whole, const struct myco_change_options *given, myco_results_cb cb, void *data)
+    bool whole, const struct myco_outbox_item *items, size_t item_count,
+    const struct myco_change_options *given, myco_results_cb cb, void *data)
 {
     struct myco_change_options options;
     const char *why;
@@ -102,6 +104,9 @@ static int begin(struct myco_septum *septum, const struct myco_change *changes, 
     asked->cb = cb ? cb : ignore_results;
     asked->data = data;
     rc = write_changes(changes, count, &asked->changes);
+    if (rc == 0 && item_count)
+        rc = core_outbox_list_write(items, item_count, septum->node->options.long_subjects,
+            &asked->changes, myco_err_said());
     if (rc == 0) return node_ask(septum->node, &asked->ask);
     node_ask_free(&asked->ask);
     return rc;
@@ -110,13 +115,21 @@ static int begin(struct myco_septum *septum, const struct myco_change *changes, 
 int myco_change_many_async(struct myco_septum *septum, const struct myco_change *changes,
     size_t count, const struct myco_change_options *options, myco_results_cb cb, void *data)
 {
-    return begin(septum, changes, count, false, options, cb, data);
+    return begin(septum, changes, count, false, NULL, 0, options, cb, data);
 }
 
 int myco_commit_async(struct myco_septum *septum, const struct myco_change *changes, size_t count,
     const struct myco_change_options *options, myco_results_cb cb, void *data)
 {
-    return begin(septum, changes, count, true, options, cb, data);
+    return begin(septum, changes, count, true, NULL, 0, options, cb, data);
+}
+
+int myco_commit_outbox_async(struct myco_septum *septum, const struct myco_change *changes,
+    size_t count, const struct myco_outbox_item *items, size_t item_count,
+    const struct myco_change_options *options, myco_results_cb cb, void *data)
+{
+    if (item_count) NODE_REQUIRE(items, myco_err_said());
+    return begin(septum, changes, count, true, items, item_count, options, cb, data);
 }
 
 /* ── waiting ── */
@@ -162,10 +175,17 @@ int myco_change_many(struct myco_septum *septum, const struct myco_change *chang
 int myco_commit(struct myco_septum *septum, const struct myco_change *changes, size_t count,
     const struct myco_change_options *options, struct myco_changed *changed, struct myco_err *err)
 {
+    return myco_commit_outbox(septum, changes, count, NULL, 0, options, changed, err);
+}
+
+int myco_commit_outbox(struct myco_septum *septum, const struct myco_change *changes, size_t count,
+    const struct myco_outbox_item *items, size_t item_count,
+    const struct myco_change_options *options, struct myco_changed *changed, struct myco_err *err)
+{
     struct gathering gathering = {{septum->node, err}, changed};
     if (changed) memset(changed, 0, count * sizeof *changed);
-    return NODE_BLOCK_ON(
-        &gathering.call, myco_commit_async(septum, changes, count, options, gather, &gathering));
+    return NODE_BLOCK_ON(&gathering.call, myco_commit_outbox_async(septum, changes, count, items,
+                                              item_count, options, gather, &gathering));
 }
 
 static int begin_same(struct myco_septum *septum, enum myco_change_kind kind,

@@ -110,6 +110,13 @@ CALL(myco_put_many, 0, SEPTUM, &PUT.key, &PUT.value, 1, ERR)
 CALL(myco_put_many_async, 0, SEPTUM, &PUT.key, &PUT.value, 1, DONE(on_results), DATA)
 CALL(myco_commit, 0, SEPTUM, &PUT, 1, NULL, NULL, ERR)
 CALL(myco_commit_async, 0, SEPTUM, &PUT, 1, NULL, DONE(on_results), DATA)
+/* SEPTUM is a cache, which has no outbox. */
+CALL(myco_commit_outbox, MYCO_ENOTSUP, SEPTUM, &PUT, 1, &(struct myco_outbox_item){.queue = "outbox"}, 1,
+    NULL, NULL, ERR)
+CALL(myco_commit_outbox_async, MYCO_ENOTSUP, SEPTUM, &PUT, 1, &(struct myco_outbox_item){.queue = "outbox"},
+    1, NULL, DONE(on_results), DATA)
+CALL(myco_outbox_discard, 0, SEPTUM, NAME("none"), NULL, NULL, ERR)
+CALL(myco_outbox_discard_async, 0, SEPTUM, NAME("none"), NULL, DONE(on_result), DATA)
 CALL(myco_watch, 0, SEPTUM, EMPTY, EMPTY, CB(on_changes), DATA, HANDLE(watch), ERR)
 CALL(myco_watch_keys, 0, SEPTUM, EMPTY, CB(on_changes), DATA, HANDLE(watch), ERR)
 CALL(myco_watch_token, 0, SHARED(watch), OUT(value), ERR)

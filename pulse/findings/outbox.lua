@@ -1,0 +1,55 @@
+-- Rules of `pulse doctor` for the outboxes of transactions.
+
+local text <const> = require "mycorrizal.text"
+
+-- A failover of the target delays deliveries for less than this.
+local AGE_MAX_MS <const> = 10 * 1000
+
+---@type pulse.rules
+local M <const> = { node = {}, cluster = {} }
+
+-- Each node reports what is stalled in its own primaries. Nodes of an older version report nothing.
+local function backlogs_of(facts)
+  local totals <const>, by_id <const> = {}, {}
+  for _, node in ipairs(facts.nodes) do
+    for _, part in ipairs(node.health and node.health.outbox or {}) do
+      local id <const> = table.concat({ part.septum, part.kind, part.target }, "/")
+      if not by_id[id] then
+        by_id[id] = { septum = part.septum, kind = part.kind, target = part.target, items = 0, age_ms = 0 }
+        totals[#totals + 1] = by_id[id]
+      end
+      local total <const> = by_id[id]
+      total.items, total.age_ms = total.items + part.items, math.max(total.age_ms, part.age_ms)
+      total.full, total.deleted = total.full or part.full, total.deleted or part.deleted
+      total.error = total.error or part.error ~= "" and part.error or nil
+    end
+  end
+  return totals
+end
+
+local function describe(backlog)
+  local target <const> = backlog.target == "" and "_timed" or ("the %s %s"):format(backlog.kind, backlog.target)
+  local cause <const> = backlog.deleted and "the stream was deleted" or backlog.error or "the target does not respond"
+  return ("%s: %d %s%s in the outbox for %s, and the oldest is %s old%s: %s"):format(
+    backlog.septum, backlog.items, backlog.kind == "queue" and "job" or "message",
+    backlog.items == 1 and " waits" or "s wait", target, text.show_duration(backlog.age_ms),
+    backlog.full and "; the outbox is full, so transactions fail" or "", cause)
+end
+
+local function advise(backlog)
+  local remedy <const> = backlog.deleted and ("create a stream named %s to receive the backlog"):format(backlog.target)
+    or "remove that cause, and delivery continues automatically"
+  if backlog.target == "" then return remedy end
+  return ("%s; or discard the backlog with: pulse -e 'node.mycel:septum(%q):discard_outbox { %s = %q }'")
+    :format(remedy, backlog.septum, backlog.kind, backlog.target)
+end
+
+function M.cluster.outbox_backlog(report, facts)
+  for _, backlog in ipairs(backlogs_of(facts)) do
+    if backlog.full or backlog.deleted or backlog.age_ms >= AGE_MAX_MS then
+      report((backlog.full or backlog.deleted) and "problem" or "warning", describe(backlog), advise(backlog))
+    end
+  end
+end
+
+return M

@@ -1,0 +1,194 @@
+/* Sends the first entries of each lane to its target, and removes them when the target has stored them.
+ *
+ * A lane has one delivery in flight, which begins at its first entry and ends with a whole transaction.
+ * After any failure, the lane starts again from its first entry, and the target skips what it has. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/parse_units.h"
+#include "core/backup/moves.h"
+#include "core/client/op.h"
+#include "core/outbox/lanes.h"
+#include "core/schedule/timed.h"
+
+#define DELIVERY_SIZE ((size_t)1024 * 1024) /* A larger transaction is sent alone. */
+#define TIMEOUT_MS    5000                  /* Longer than a target waits for the object store. */
+#define RETRY_MS_MAX  1000
+
+static struct core_outbox_entry *entry_at(const struct myco_list *link)
+{
+    return MYCO_CONTAINER(link, struct core_outbox_entry, link);
+}
+
+/* ── Results ── */
+
+/* As after any publish, subscribers receive a message at most once, after its stream has it. */
+static void notify_subscribers(const struct core_lane *lane, uint64_t previous_mark)
+{
+    const struct myco_list *link = lane->entries.next;
+    for (uint32_t i = 0; i < lane->sent; i++, link = link->next) {
+        struct core_outbox_value value;
+        char id[MYCO_MESSAGE_ID_SIZE_MAX + 1] = "";
+        if (entry_at(link)->version <= previous_mark) continue;
+        if (!core_outbox_read(lane->outbox, entry_at(link), &value)) continue;
+        if (value.item.id.size < sizeof id) memcpy(id, value.item.id.data, value.item.id.size);
+        struct myco_msg msg = {.subject = value.item.name,
+            .data = value.item.data,
+            .headers = value.item.headers,
+            .id = *id ? id : NULL};
+        myco_core_publish(lane->outbox->copy->core, &msg, NULL, NULL);
+    }
+}
+
+/* This bypasses core_give_group(), because the outbox must drain while resharding pauses writes. */
+static int log_removal(const struct core_lane *lane)
+{
+    struct core_hypha *copy = lane->outbox->copy;
+    struct myco_buf writes = {0};
+    core_lane_write_deletions(lane, lane->sent, &writes);
+    core_backup_note_move(copy, lane->target, lane->shard);
+    int rc = writes.failed
+                 ? MYCO_ENOMEM
+                 : myco_hypha_write_group(copy->hypha, (void *)writes.data, lane->sent, 0);
+    myco_buf_free(&writes);
+    return rc;
+}
+
+/* A target that lacks space for many transactions may still accept the first one. The pause grows with
+ * the duration of the failure. */
+static void retry_later(struct core_lane *lane, int status, const char *message)
+{
+    uint64_t now_ms = myco_now_ms(lane->outbox->copy->core->env);
+    uint64_t pause_ms = (now_ms - lane->progress_ms) / 4;
+    lane->retry_at_ms = now_ms + (pause_ms < RETRY_MS_MAX ? pause_ms : RETRY_MS_MAX);
+    if (status == MYCO_ENOSPC || status == MYCO_ETOOBIG) lane->window = 1;
+    if (status == MYCO_ETOOBIG)
+        message = "an item exceeds the size limits of its target: raise message_size or value_size";
+    myco_text_copy(lane->error, sizeof lane->error, message);
+}
+
+static void on_delivered(const struct myco_result *result, void *data)
+{
+    struct core_lane *lane = data;
+    struct core_hypha *copy = lane->outbox->copy;
+    struct myco_reader reply = myco_reader(result->value.data, result->value.size);
+    lane->op = NULL;
+    if (!core_outbox_is_current(lane->outbox)) return;
+    if (result->status) {
+        retry_later(lane, result->status, result->message);
+        return;
+    }
+    if (lane->kind == CORE_OUTBOX_MESSAGE) notify_subscribers(lane, myco_read_u64(&reply));
+    int rc = log_removal(lane);
+    if (rc) {
+        retry_later(lane, rc, myco_strerror(rc));
+        return;
+    }
+    MYCO_METRIC_ADD(copy->core->env->metrics, OUTBOX_DELIVERED, lane->sent);
+    lane->progress_ms = myco_now_ms(copy->core->env);
+    lane->window =
+        2 * lane->window < CORE_OUTBOX_LIST_MAX ? 2 * lane->window : CORE_OUTBOX_LIST_MAX;
+    lane->is_full = false;
+    lane->error[0] = 0;
+    core_lane_remove_first(lane, lane->sent);
+    core_outbox_wake(copy);
+}
+
+/* ── Requests ── */
+
+/* The number of first entries that make one delivery: whole transactions of one producer. */
+static uint32_t count_delivery(const struct core_lane *lane, uint64_t version_max)
+{
+    const struct core_outbox_entry *first = core_lane_first(lane);
+    uint32_t whole = 0, count = 0;
+    size_t size = 0;
+    for (const struct myco_list *link = &first->link; link != &lane->entries; link = link->next) {
+        const struct core_outbox_entry *entry = entry_at(link);
+        count++;
+        size += entry->size;
+        if (entry->version > version_max ||
+            memcmp(entry->key, first->key, CORE_OUTBOX_PRODUCER_SIZE) != 0 ||
+            (whole && (count > lane->window || size > DELIVERY_SIZE)))
+            break;
+        if (link->next == &lane->entries || entry_at(link->next)->version != entry->version)
+            whole = count;
+    }
+    return whole;
+}
+
+static void send(struct core_lane *lane, bool awaits_backup, uint64_t floor)
+{
+    struct core_hypha *copy = lane->outbox->copy;
+    unsigned timeout_ms = TIMEOUT_MS + (unsigned)core_persist_allowance_ms(copy->core);
+    struct core_op *op =
+        core_op_new(copy->core, MYCO_REQUEST_OUTBOX, lane->target, timeout_ms, on_delivered, lane);
+    op->hypha = lane->shard;
+    op->writes = true;
+    op->needs = MYCO_FEATURE_OUTBOX;
+    myco_buf_u8(&op->value, CORE_OUTBOX_DELIVER);
+    myco_buf_u64(&op->value, copy->septum);
+    myco_buf_u8(&op->value, awaits_backup);
+    myco_buf_bytes(&op->value, core_lane_first(lane)->key, CORE_OUTBOX_PRODUCER_SIZE);
+    myco_buf_u64(&op->value, floor);
+    myco_buf_u32(&op->value, lane->sent);
+    const struct myco_list *link = lane->entries.next;
+    for (uint32_t i = 0; i < lane->sent; i++, link = link->next) {
+        struct core_outbox_value value;
+        bool is_stored = core_outbox_read(lane->outbox, entry_at(link), &value);
+        MYCO_ASSERT(is_stored);
+        myco_buf_u64(&op->value, entry_at(link)->version);
+        core_outbox_item_write(&value.item, &op->value);
+    }
+    lane->op = op;
+    core_op_start(op);
+}
+
+/* No job or delayed message with this number or a lower one is left in the outbox. */
+static uint64_t floor_of(const struct core_outbox *outbox)
+{
+    uint64_t lowest = UINT64_MAX;
+    MYCO_MAP_EACH (const struct core_lane, lane, &outbox->lanes)
+        if (lane->kind != CORE_OUTBOX_MESSAGE && core_lane_first(lane)->version < lowest)
+            lowest = core_lane_first(lane)->version;
+    return lowest - 1;
+}
+
+/* At level=object, no restore point may have an item without its transaction, or the removal of an
+ * entry without the item. So an entry waits for its own backup, and its removal for the target's. */
+void core_outbox_deliver(struct core_outbox *outbox)
+{
+    struct core_hypha *copy = outbox->copy;
+    struct myco_core *core = copy->core;
+    if (core->leaving || !core_outbox_is_current(outbox) || !myco_hypha_serving(copy->hypha))
+        return;
+    bool is_object = myco_state_septum(core->state, copy->septum)->options.object;
+    uint64_t committed = myco_hypha_committed(copy->hypha), now_ms = myco_now_ms(core->env);
+    uint64_t version_max = is_object ? core_object_offset(copy) : committed;
+    bool needs_upload = false;
+    core_outbox_follow_targets(outbox);
+    uint64_t floor = floor_of(outbox);
+    MYCO_MAP_EACH (struct core_lane, lane, &outbox->lanes) {
+        if (!lane->target && lane->kind != CORE_OUTBOX_MESSAGE) core_timed_create(core);
+        if (!lane->target || lane->op || now_ms < lane->retry_at_ms) continue;
+        lane->sent = count_delivery(lane, version_max < committed ? version_max : committed);
+        if (lane->sent) {
+            send(lane, is_object, floor);
+        } else if (core_lane_first(lane)->version <= committed) {
+            needs_upload = true;
+            myco_text_copy(lane->error, sizeof lane->error,
+                "the transactions have not reached the object store yet");
+        }
+    }
+    if (needs_upload) persist_plans_hurry(core->persist, copy->septum);
+}
+
+static void step(void *outbox)
+{
+    core_outbox_deliver(outbox);
+}
+
+void core_outbox_wake(const struct core_hypha *copy)
+{
+    if (copy->outbox) myco_defer(copy->core->env, &copy->outbox->step, step, copy->outbox);
+}

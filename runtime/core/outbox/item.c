@@ -1,0 +1,143 @@
+/* See item.h. */
+#include "core/outbox/item.h"
+
+#include <string.h>
+
+#include "base/err.h"
+#include "core/schedule/schedule.h"
+#include "stream/entry.h"
+#include "stream/headers.h"
+#include "stream/subjects.h"
+#include "stream/timed.h"
+
+void core_outbox_item_write(const struct core_outbox_item *item, struct myco_buf *out)
+{
+    myco_buf_u8(out, (uint8_t)item->kind);
+    myco_buf_u8(out, item->is_relative);
+    myco_buf_slice(out, item->name);
+    myco_buf_slice(out, item->id);
+    myco_buf_slice(out, item->key);
+    myco_buf_slice(out, item->headers);
+    myco_buf_slice(out, item->data);
+}
+
+static bool is_valid_message(const struct core_outbox_item *item)
+{
+    return !myco_subject_check_lenient(item->name, false, NULL) &&
+           item->id.size <= MYCO_ENTRY_TEXT_MAX && item->key.size <= MYCO_ENTRY_TEXT_MAX &&
+           myco_headers_ok(item->headers);
+}
+
+static bool is_valid_record(const struct core_outbox_item *item)
+{
+    struct myco_timed timed;
+    if (item->id.size > MYCO_LATER_ID_MAX || !myco_timed_read(item->data, &timed)) return false;
+    if (item->kind == CORE_OUTBOX_DELAYED)
+        return timed.kind == MYCO_TIMED_DELAYED && !item->name.size;
+    return item->kind == CORE_OUTBOX_JOB && timed.kind == MYCO_TIMED_JOB &&
+           item->name.size <= MYCO_STATE_NAME_MAX && !myco_subject_check(item->name, false, NULL) &&
+           !memchr(item->name.data, '/', item->name.size);
+}
+
+bool core_outbox_item_read(struct myco_reader *in, struct core_outbox_item *item)
+{
+    item->kind = (enum core_outbox_kind)myco_read_u8(in);
+    item->is_relative = myco_read_u8(in);
+    item->name = myco_read_slice(in);
+    item->id = myco_read_slice(in);
+    item->key = myco_read_slice(in);
+    item->headers = myco_read_slice(in);
+    item->data = myco_read_slice(in);
+    if (in->bad) return false;
+    return item->kind == CORE_OUTBOX_MESSAGE ? is_valid_message(item) : is_valid_record(item);
+}
+
+/* ── Public items ── */
+
+static int write_message(const struct myco_outbox_item *given, bool long_subjects,
+    struct myco_buf *out, struct myco_err *err)
+{
+    struct myco_buf headers = {0};
+    struct core_outbox_item item = {.kind = CORE_OUTBOX_MESSAGE,
+        .name = myco_str(given->subject),
+        .id = myco_str(given->id),
+        .key = given->key,
+        .data = given->data};
+    if (myco_subject_check_lenient(item.name, false, err) ||
+        myco_subject_check_option(item.name, long_subjects, err))
+        return MYCO_EINVAL;
+    if (item.key.size > MYCO_ENTRY_TEXT_MAX || item.id.size > MYCO_ENTRY_TEXT_MAX)
+        return myco_err(err, MYCO_ETOOBIG, "the key or the ID of a message is longer than %d bytes",
+            MYCO_ENTRY_TEXT_MAX);
+    int rc = myco_headers_write(&headers, given->headers, given->header_count, err);
+    item.headers = myco_buf_as_slice(&headers);
+    if (rc == 0) core_outbox_item_write(&item, out);
+    out->failed |= headers.failed;
+    myco_buf_free(&headers);
+    return rc;
+}
+
+static int write_record(
+    const struct myco_outbox_item *given, struct myco_buf *out, struct myco_err *err)
+{
+    struct myco_buf record = {0};
+    struct myco_later later = {.verb = given->queue ? MYCO_LATER_PUSH : MYCO_LATER_PUBLISH,
+        .queue = given->queue,
+        .subject = given->subject,
+        .id = given->id,
+        .data = given->data,
+        .delay_ms = given->delay_ms,
+        .at_ms = given->at_ms,
+        .priority = given->priority,
+        .retries = given->retries,
+        .job_timeout_ms = given->job_timeout_ms,
+        .backoff_ms = given->backoff_ms};
+    if (given->key.size || given->header_count)
+        return myco_err(
+            err, MYCO_EINVAL, "a job or a delayed message cannot have a key or headers");
+    int rc = core_later_check(&later, err);
+    if (rc) return rc;
+    core_later_write_record(&later, &record);
+    struct core_outbox_item item = {.kind = given->queue ? CORE_OUTBOX_JOB : CORE_OUTBOX_DELAYED,
+        .is_relative = !given->at_ms,
+        .name = myco_str(given->queue),
+        .id = myco_str(given->id),
+        .data = myco_buf_as_slice(&record)};
+    core_outbox_item_write(&item, out);
+    out->failed |= record.failed;
+    myco_buf_free(&record);
+    return 0;
+}
+
+static int write_item(const struct myco_outbox_item *given, bool long_subjects,
+    struct myco_buf *out, struct myco_err *err)
+{
+    bool has_job_options =
+        given->priority || given->retries || given->job_timeout_ms || given->backoff_ms;
+    if (!given->subject == !given->queue)
+        return myco_err(err, MYCO_EINVAL, "set either a subject or a queue");
+    if (given->subject && has_job_options)
+        return myco_err(
+            err, MYCO_EINVAL, "priority, retries, timeout and backoff apply only to jobs");
+    if (given->reserved[0] || given->reserved[1])
+        return myco_err(err, MYCO_EINVAL, "the field 'reserved' must be zero");
+    if (given->queue || given->delay_ms || given->at_ms) return write_record(given, out, err);
+    return write_message(given, long_subjects, out, err);
+}
+
+int core_outbox_list_write(const struct myco_outbox_item *items, size_t count, bool long_subjects,
+    struct myco_buf *out, struct myco_err *err)
+{
+    size_t end = out->size + CORE_OUTBOX_LIST_SIZE_MAX;
+    myco_buf_u32(out, (uint32_t)count);
+    for (size_t i = 0; i < count; i++) {
+        bool fits =
+            count <= CORE_OUTBOX_LIST_MAX && items[i].data.size <= CORE_OUTBOX_LIST_SIZE_MAX;
+        if (fits && write_item(&items[i], long_subjects, out, err))
+            return myco_err_wrap(err, "message or job %zu of %zu", i + 1, count);
+        if (!fits || out->size > end)
+            return myco_err(err, MYCO_ETOOBIG,
+                "a transaction is limited to 1,000 messages and jobs, with 4 MiB in total");
+    }
+    return out->failed ? myco_err(err, MYCO_ENOMEM, "%s", myco_strerror(MYCO_ENOMEM)) : 0;
+}

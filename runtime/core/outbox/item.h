@@ -1,0 +1,33 @@
+/* The messages and jobs of a transaction as bytes.
+ *
+ *     item    u8 kind, u8 is_relative, slice name, slice id, slice key, slice headers, slice data
+ *     list    u32 count, items
+ *
+ * A list follows the changes of a COMMIT request. The client appends a u64: its applied Raft index. */
+#ifndef MYCO_CORE_OUTBOX_ITEM_H
+#define MYCO_CORE_OUTBOX_ITEM_H
+
+#include "base/buf.h"
+
+#define CORE_OUTBOX_LIST_MAX      1000u /* Items of a transaction, and of a delivery. */
+#define CORE_OUTBOX_LIST_SIZE_MAX ((size_t)4 * 1024 * 1024)
+
+/* These numbers are stored. */
+enum core_outbox_kind { CORE_OUTBOX_MESSAGE = 1, CORE_OUTBOX_JOB, CORE_OUTBOX_DELAYED };
+
+struct core_outbox_item {
+    enum core_outbox_kind kind;
+    bool is_relative;       /* The record's due time is a delay. */
+    struct myco_slice name; /* The subject of a message, or the queue of a job. */
+    struct myco_slice id, key, headers;
+    struct myco_slice data; /* A message's payload, or a record of stream/timed.h. */
+};
+
+void core_outbox_item_write(const struct core_outbox_item *item, struct myco_buf *out);
+/* The item points into the reader's bytes. Returns false if it is malformed. */
+bool core_outbox_item_read(struct myco_reader *in, struct core_outbox_item *item);
+/* Checks the items of a public call, and appends them as a list. Any thread. */
+int core_outbox_list_write(const struct myco_outbox_item *items, size_t count, bool long_subjects,
+    struct myco_buf *out, struct myco_err *err);
+
+#endif

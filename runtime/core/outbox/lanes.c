@@ -1,0 +1,268 @@
+/* The primary's index of its outbox. See lanes.h. */
+#include "core/outbox/lanes.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/hash.h"
+#include "base/parse_units.h"
+#include "core/backup/backup.h"
+#include "core/client/op.h"
+#include "core/schedule/timed.h"
+#include "core/stream/stream.h"
+#include "store/shard_internal_table.h"
+
+#define STALLED_MS 2000 /* Without a successful delivery. */
+
+/* ── Lanes ── */
+
+/* Targets are found by name, so a stream that is created again receives the backlog of the old one. */
+static const struct myco_septum_record *find_target(
+    const struct myco_core *core, enum core_outbox_kind kind, const char *stream)
+{
+    if (kind != CORE_OUTBOX_MESSAGE) return myco_state_septum_named(core->state, CORE_TIMED_SEPTUM);
+    const struct myco_septum_record *septum = myco_state_septum_named(core->state, stream);
+    return septum && septum->options.stream ? septum : NULL;
+}
+
+static uint32_t shard_of(const struct myco_core *core, const struct myco_septum_record *target,
+    const struct core_outbox_item *item)
+{
+    struct core_append message = {.subject = item->name, .key = item->key};
+    if (item->kind == CORE_OUTBOX_MESSAGE)
+        return myco_hypha_of(target, core_stream_key(core, target->id, &message));
+    return myco_hypha_of(target, item->kind == CORE_OUTBOX_JOB ? item->name : item->id);
+}
+
+static struct core_lane *lane_for(struct core_outbox *outbox, const struct core_outbox_value *value)
+{
+    const struct myco_core *core = outbox->copy->core;
+    const struct core_outbox_item *item = &value->item;
+    const struct myco_septum_record *target = find_target(core, item->kind, value->stream);
+    struct myco_slice name = item->kind == CORE_OUTBOX_JOB ? item->name : myco_str(value->stream);
+    uint32_t shard = target ? shard_of(core, target, item) : 0;
+    uint64_t hash = myco_hash_mix(myco_hash(name.data, name.size),
+        (target ? target->id << 32 : 0) | (uint64_t)item->kind << 24 | shard);
+    struct core_lane *lane = myco_map_get(&outbox->lanes, hash);
+    if (lane) return lane;
+    lane = myco_alloc(sizeof *lane);
+    *lane = (struct core_lane){.outbox = outbox,
+        .hash = hash,
+        .kind = item->kind,
+        .target = target ? target->id : 0,
+        .shard = shard,
+        .window = CORE_OUTBOX_LIST_MAX,
+        .progress_ms = myco_now_ms(core->env)};
+    memcpy(lane->name, name.data, name.size);
+    myco_list_init(&lane->entries);
+    myco_map_put(&outbox->lanes, hash, lane);
+    return lane;
+}
+
+struct core_lane *core_lane_append(struct core_outbox *outbox, struct core_outbox_entry *entry,
+    const struct core_outbox_value *value)
+{
+    struct core_lane *lane = lane_for(outbox, value);
+    entry->time_ms = value->time_ms;
+    myco_list_append(&lane->entries, &entry->link);
+    lane->count++;
+    lane->size += entry->size;
+    outbox->count++;
+    outbox->size += entry->size;
+    return lane;
+}
+
+void core_lane_remove(struct core_lane *lane, struct core_outbox_entry *entry)
+{
+    lane->size -= entry->size;
+    lane->outbox->size -= entry->size;
+    lane->outbox->count--;
+    myco_list_remove(&entry->link);
+    myco_free(entry);
+    if (--lane->count) return;
+    if (lane->op) core_op_cancel(lane->op);
+    myco_free(myco_map_del(&lane->outbox->lanes, lane->hash));
+}
+
+struct core_outbox_entry *core_lane_first(const struct core_lane *lane)
+{
+    return MYCO_CONTAINER(lane->entries.next, struct core_outbox_entry, link);
+}
+
+void core_lane_remove_first(struct core_lane *lane, size_t count)
+{
+    MYCO_ASSERT(count <= lane->count);
+    while (count--) core_lane_remove(lane, core_lane_first(lane));
+}
+
+void core_lane_write_deletions(const struct core_lane *lane, size_t count, struct myco_buf *writes)
+{
+    for (const struct myco_list *link = lane->entries.next; count--; link = link->next) {
+        const struct core_outbox_entry *entry =
+            MYCO_CONTAINER(link, struct core_outbox_entry, link);
+        struct myco_write deletion = {
+            .op = MYCO_OP_DEL, .key = myco_bytes(entry->key, sizeof entry->key), .internal = true};
+        myco_buf_bytes(writes, &deletion, sizeof deletion);
+    }
+}
+
+bool core_lane_is_stalled(const struct core_lane *lane)
+{
+    const struct myco_core *core = lane->outbox->copy->core;
+    return myco_now_ms(core->env) - lane->progress_ms >=
+           STALLED_MS + core_persist_allowance_ms(core);
+}
+
+const char *core_lane_kind_name(const struct core_lane *lane)
+{
+    if (lane->kind == CORE_OUTBOX_MESSAGE) return "stream";
+    return lane->kind == CORE_OUTBOX_JOB ? "queue" : "delayed messages";
+}
+
+/* ── Building the index ── */
+
+static bool read_value(struct myco_slice bytes, struct core_outbox_value *value)
+{
+    struct myco_reader in = myco_reader(bytes.data, bytes.size);
+    value->time_ms = myco_read_u64(&in);
+    myco_read_str(&in, value->stream, sizeof value->stream);
+    return core_outbox_item_read(&in, &value->item) && myco_read_done(&in);
+}
+
+bool core_outbox_read(const struct core_outbox *outbox, const struct core_outbox_entry *entry,
+    struct core_outbox_value *value)
+{
+    struct myco_table_item item;
+    struct myco_slice key = myco_bytes(entry->key, sizeof entry->key);
+    return myco_hypha_internal_latest(outbox->copy->hypha, key, &item) &&
+           read_value(item.value, value);
+}
+
+static int compare_entries(const void *a, const void *b)
+{
+    const struct core_outbox_entry *first = a, *second = b;
+    if (first->version != second->version) return first->version < second->version ? -1 : 1;
+    return memcmp(first->key, second->key, sizeof first->key);
+}
+
+static void fill_lanes(struct core_outbox *outbox, struct core_outbox_entry *entries, size_t count)
+{
+    qsort(entries, count, sizeof *entries, compare_entries);
+    for (size_t i = 0; i < count; i++) {
+        struct core_outbox_value value;
+        if (core_outbox_read(outbox, &entries[i], &value))
+            core_lane_append(outbox, myco_memdup(&entries[i], sizeof *entries), &value);
+        else
+            MYCO_ERROR(outbox->copy->core->env->log, "mycel",
+                "an entry of an outbox is malformed, and cannot be delivered",
+                "septum=%s shard=%u version=%llu", outbox->septum, outbox->copy->index,
+                (unsigned long long)entries[i].version);
+    }
+}
+
+static bool collect(const struct myco_table_item *item, void *data)
+{
+    struct core_outbox_entry **next = data;
+    if (item->key.size != CORE_OUTBOX_KEY_SIZE) return true;
+    **next = (struct core_outbox_entry){.version = item->version, .size = item->value.size};
+    memcpy((*next)++->key, item->key.data, CORE_OUTBOX_KEY_SIZE);
+    return true;
+}
+
+static size_t stored_count(const struct core_hypha *copy)
+{
+    return core_outbox_was_used(copy) ? myco_table_count(myco_hypha_internal_table(copy->hypha))
+                                      : 0;
+}
+
+/* A primary serves only after it has applied the records of earlier epochs, and an index is freed
+ * only when nothing is uncommitted. So the table has exactly the entries. */
+struct core_outbox *core_outbox_of(struct core_hypha *copy)
+{
+    MYCO_ASSERT(myco_hypha_serving(copy->hypha));
+    if (copy->outbox && core_outbox_is_current(copy->outbox)) return copy->outbox;
+    core_outbox_free(copy);
+    struct core_outbox *outbox = copy->outbox = myco_alloc(sizeof *outbox);
+    outbox->copy = copy;
+    outbox->epoch = myco_hypha_set(copy->hypha)->epoch;
+    myco_text_copy(outbox->septum, sizeof outbox->septum,
+        myco_state_septum(copy->core->state, copy->septum)->name);
+    if (!stored_count(copy)) return outbox;
+    struct core_outbox_entry *entries = myco_alloc(stored_count(copy) * sizeof *entries);
+    struct core_outbox_entry *end = entries;
+    myco_table_each(myco_hypha_internal_table(copy->hypha), collect, &end);
+    fill_lanes(outbox, entries, (size_t)(end - entries));
+    myco_free(entries);
+    return outbox;
+}
+
+static bool has_outdated_lane(const struct core_outbox *outbox)
+{
+    const struct myco_core *core = outbox->copy->core;
+    MYCO_MAP_EACH (const struct core_lane, lane, &outbox->lanes)
+        if (lane->target ? !myco_state_septum(core->state, lane->target)
+                         : find_target(core, lane->kind, lane->name) != NULL)
+            return true;
+    return false;
+}
+
+static void remove_all(struct core_outbox *outbox)
+{
+    MYCO_MAP_EACH (struct core_lane, lane, &outbox->lanes)
+        core_lane_remove_first(lane, lane->count);
+}
+
+void core_outbox_follow_targets(struct core_outbox *outbox)
+{
+    if (!has_outdated_lane(outbox)) return;
+    struct core_outbox_entry *entries = myco_alloc(outbox->count * sizeof *entries);
+    size_t count = 0;
+    MYCO_MAP_EACH (struct core_lane, lane, &outbox->lanes)
+        MYCO_LIST_EACH (link, &lane->entries)
+            entries[count++] = *MYCO_CONTAINER(link, struct core_outbox_entry, link);
+    remove_all(outbox);
+    fill_lanes(outbox, entries, count);
+    myco_free(entries);
+}
+
+void core_outbox_free(struct core_hypha *copy)
+{
+    struct core_outbox *outbox = copy->outbox;
+    if (!outbox) return;
+    remove_all(outbox);
+    myco_map_free(&outbox->lanes);
+    myco_defer_cancel(&outbox->step);
+    myco_free(outbox);
+    copy->outbox = NULL;
+}
+
+/* ── State ── */
+
+bool core_outbox_is_current(const struct core_outbox *outbox)
+{
+    const struct myco_set *set = myco_hypha_set(outbox->copy->hypha);
+    return set->epoch == outbox->epoch && set->primary == outbox->copy->core->identity.id;
+}
+
+/* The internal tables of streams and of `_timed` hold marks instead. */
+bool core_outbox_was_used(const struct core_hypha *copy)
+{
+    if (!myco_hypha_internal_table(copy->hypha)) return false;
+    const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
+    return septum && !septum->options.stream && strcmp(septum->name, CORE_TIMED_SEPTUM) != 0;
+}
+
+bool core_outbox_pending(const struct core_hypha *copy)
+{
+    if (copy->outbox && copy->outbox->count) return true;
+    return stored_count(copy) && myco_hypha_set(copy->hypha)->primary == copy->core->identity.id;
+}
+
+bool core_outbox_is_stalled(const struct core_hypha *copy)
+{
+    if (!copy->outbox) return core_outbox_pending(copy);
+    MYCO_MAP_EACH (const struct core_lane, lane, &copy->outbox->lanes)
+        if (core_lane_is_stalled(lane)) return true;
+    return false;
+}

@@ -1,0 +1,100 @@
+/* What the files of the outbox share: the stored entries, and the primary's index of them.
+ *
+ * An entry of the shard's internal table is one item. Its version is its sequence number.
+ *
+ *     key        producer, u64 offset near that of the record, u16 position (big-endian)
+ *     producer   u64 origin of the septum, u16 shard, u16 incarnation of the cluster
+ *     value      u64 time_ms, str name of the stream (or ""), item
+ *
+ * A *lane* is the entries for one stream partition, for one queue, or for the delayed messages in one
+ * shard of `_timed`. Lanes do not wait for each other. They exist only in the primary's memory. */
+#ifndef MYCO_CORE_OUTBOX_LANES_H
+#define MYCO_CORE_OUTBOX_LANES_H
+
+#include "core/outbox/item.h"
+#include "core/outbox/outbox.h"
+#include "core/shards/replicas.h"
+
+#define CORE_OUTBOX_PRODUCER_SIZE 12
+#define CORE_OUTBOX_KEY_SIZE      (CORE_OUTBOX_PRODUCER_SIZE + 8 + 2)
+
+/* The decoded value of an entry. */
+struct core_outbox_value {
+    uint64_t time_ms;
+    char stream[MYCO_STATE_NAME_MAX + 1];
+    struct core_outbox_item item;
+};
+
+struct core_outbox_entry {
+    struct myco_list link;
+    uint64_t version; /* UINT64_MAX while it is staged. */
+    uint64_t time_ms;
+    size_t size;
+    uint8_t key[CORE_OUTBOX_KEY_SIZE];
+};
+
+struct core_lane {
+    struct core_outbox *outbox;
+    uint64_t hash;
+    enum core_outbox_kind kind;
+    char name[MYCO_STATE_NAME_MAX + 1]; /* Of the stream or queue. */
+    uint64_t target;                    /* The septum, or 0 if it does not exist. */
+    uint32_t shard;
+    struct myco_list entries; /* In commit order. A lane is freed with its last entry. */
+    size_t count, size;
+
+    struct core_op *op;   /* The delivery in flight, or NULL. */
+    uint32_t sent;        /* It has this many of the first entries. */
+    uint32_t window;      /* The next one may have this many, or one transaction. */
+    uint64_t progress_ms; /* When the lane was created, or a delivery last succeeded. */
+    uint64_t retry_at_ms;
+    bool is_full;    /* A transaction was rejected since the last progress. */
+    char error[160]; /* Why the last delivery failed, or "". */
+};
+
+/* Valid for one epoch of its primary. It includes entries that are not committed yet, and excludes
+ * those whose removal has been logged. */
+struct core_outbox {
+    struct core_hypha *copy;
+    uint64_t epoch;
+    char septum[MYCO_STATE_NAME_MAX + 1];
+    struct myco_map lanes; /* By hash. */
+    size_t count, size;
+    struct myco_deferred step;
+};
+
+/* ── lanes.c ── */
+
+/* Builds the index if necessary. The shard must be serving. */
+struct core_outbox *core_outbox_of(struct core_hypha *copy);
+/* Whether the index belongs to the epoch in which this node serves the shard now. */
+bool core_outbox_is_current(const struct core_outbox *outbox);
+void core_outbox_free(struct core_hypha *copy);
+/* Sorts the entries into new lanes if a target was created or deleted. */
+void core_outbox_follow_targets(struct core_outbox *outbox);
+/* The value points into the shard, until the next write. Returns false if it is malformed. */
+bool core_outbox_read(const struct core_outbox *outbox, const struct core_outbox_entry *entry,
+    struct core_outbox_value *value);
+
+/* Appends an entry to its lane, which takes it. */
+struct core_lane *core_lane_append(struct core_outbox *outbox, struct core_outbox_entry *entry,
+    const struct core_outbox_value *value);
+/* Frees an entry. With the last one, it also frees the lane and cancels its delivery. */
+void core_lane_remove(struct core_lane *lane, struct core_outbox_entry *entry);
+struct core_outbox_entry *core_lane_first(const struct core_lane *lane);
+bool core_lane_is_stalled(const struct core_lane *lane);
+/* Appends a `struct myco_write` that deletes each of the first `count` entries. */
+void core_lane_write_deletions(const struct core_lane *lane, size_t count, struct myco_buf *writes);
+/* Frees the first `count` entries, as core_lane_remove() does. */
+void core_lane_remove_first(struct core_lane *lane, size_t count);
+/* "stream", "queue" or "delayed messages". */
+const char *core_lane_kind_name(const struct core_lane *lane);
+
+/* ── deliver.c ── Starts a delivery in each lane that is ready for one. */
+void core_outbox_deliver(struct core_outbox *outbox);
+
+/* ── discard.c ── */
+int core_outbox_serve_discard(
+    struct core_hypha *copy, struct myco_reader *in, const struct core_token *token);
+
+#endif

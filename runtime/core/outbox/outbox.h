@@ -1,0 +1,74 @@
+/* The transactional outbox. docs/internals/outbox.md explains the protocol.
+ *
+ *     item.c      messages and jobs as bytes
+ *     stage.c     adds the items of a transaction to its log record
+ *     lanes.c     the primary's index of the outbox, by target
+ *     deliver.c   sends entries to their targets, and removes them
+ *     receive.c   stores them at the target, once
+ *     discard.c   removes entries without delivering them
+ *     hooks.c     ticks, metrics and the report for `pulse doctor` */
+#ifndef MYCO_CORE_OUTBOX_OUTBOX_H
+#define MYCO_CORE_OUTBOX_OUTBOX_H
+
+#include "core/serve/serve.h"
+
+/* The value begins with a verb.
+ *
+ *     DELIVER   u64 sending septum, u8 awaits_backup, producer, u64 floor, u32 count, and for each
+ *               item: u64 number, item. For messages, the reply is the producer's previous mark (u64).
+ *     DISCARD   u8 kind, str name. The reply's count is the number of discarded entries. */
+#define MYCO_REQUEST_OUTBOX ((enum myco_request)110) /* feature outbox */
+enum { CORE_OUTBOX_DELIVER = 1, CORE_OUTBOX_DISCARD };
+
+/* The entries of a transaction, until its record is logged. A zeroed struct has none. */
+struct core_outbox_staged {
+    struct core_outbox *outbox;
+    uint32_t count;
+    struct core_staged_entry *entries;
+    struct myco_buf values;
+};
+
+/* ── stage.c ── */
+
+/* Checks a list of items (item.h), and reserves space for them. If `err` is set, pass it to
+ * core_outbox_refuse(). Call core_outbox_staged_end() in any case. */
+int core_outbox_stage(struct core_hypha *copy, struct myco_slice list,
+    struct core_outbox_staged *staged, struct myco_err *err);
+struct myco_write core_outbox_staged_write(const struct core_outbox_staged *staged, uint32_t index);
+/* Keeps the entries if their writes were logged, and otherwise releases their space. */
+void core_outbox_staged_end(struct core_outbox_staged *staged);
+/* Answers a request with an error. Returns 0. */
+int core_outbox_refuse(const struct core_token *token, const struct myco_err *err);
+
+/* ── lanes.c ── */
+
+/* Whether the shard has an outbox, even an empty one. A restart can forget an empty one. */
+bool core_outbox_was_used(const struct core_hypha *copy);
+/* Whether this node is the primary, and the outbox has entries. */
+bool core_outbox_pending(const struct core_hypha *copy);
+/* Whether some entries are not expected to leave soon. */
+bool core_outbox_is_stalled(const struct core_hypha *copy);
+
+/* ── deliver.c ── */
+
+/* More entries may have become deliverable. */
+void core_outbox_wake(const struct core_hypha *copy);
+
+/* ── receive.c ── */
+
+int core_serve_outbox(
+    struct core_hypha *copy, struct myco_slice request, const struct core_token *token);
+
+/* ── discard.c ── */
+
+/* See myco_outbox_discard(). `name` is that of a queue if `is_queue`, and otherwise of a stream. */
+void core_outbox_discard(struct myco_core *core, uint64_t septum, bool is_queue, const char *name,
+    myco_result_cb cb, void *data);
+
+/* ── hooks.c ── */
+
+struct msgpack_packer;
+/* Packs [{septum, kind, target, items, age_ms, full, deleted, error}] for the stalled lanes. */
+void core_outbox_pack(struct myco_core *core, struct msgpack_packer *pack);
+
+#endif

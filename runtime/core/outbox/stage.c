@@ -1,0 +1,200 @@
+/* Turns the items of a transaction into entries of the outbox. Everything that would make a target
+ * reject an item permanently is checked here, while the transaction can still fail as a whole. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/err.h"
+#include "base/parse_units.h"
+#include "core/outbox/lanes.h"
+#include "core/schedule/timed.h"
+#include "core/stream/stream.h"
+#include "store/shard_internal_table.h"
+
+/* A lane that cannot deliver takes at most a quarter of the shard's outbox. */
+#define LANE_COUNT_MAX   5000u
+#define LANE_SIZE_MAX    CORE_OUTBOX_LIST_SIZE_MAX
+#define OUTBOX_COUNT_MAX (4 * LANE_COUNT_MAX)
+#define OUTBOX_SIZE_MAX  (4 * LANE_SIZE_MAX)
+
+struct core_staged_entry {
+    struct core_outbox_entry *entry;
+    struct core_lane *lane;
+    size_t value_at;
+};
+
+/* ── Checks ── */
+
+static int check_message(
+    struct myco_core *core, struct core_outbox_value *value, struct myco_err *err)
+{
+    const struct core_outbox_item *item = &value->item;
+    const struct myco_septum_record *stream =
+        myco_state_septum(core->state, core_bound_to(core, item->name));
+    if (!stream)
+        return myco_err(err, MYCO_ENORESPONDERS,
+            "no stream stores the subject %.*s: add it to the subjects of a stream",
+            item->name.size < 80 ? (int)item->name.size : 80, (const char *)item->name.data);
+    struct core_append message = {.subject = item->name, .key = item->key};
+    size_t entry_size = MYCO_ENTRY_HEAD_SIZE + 1 + item->name.size + item->id.size +
+                        core_stream_key(core, stream->id, &message).size + item->headers.size +
+                        item->data.size;
+    if (item->data.size > core->options.value_size_max)
+        return myco_err(err, MYCO_ETOOBIG, "the message is %zu bytes long; the node's limit is %u",
+            item->data.size, core->options.value_size_max);
+    if ((stream->options.message_max && item->data.size > stream->options.message_max) ||
+        (stream->options.value_max && entry_size > stream->options.value_max))
+        return myco_err(err, MYCO_ETOOBIG,
+            "the message is too large for the stream %s: see its options message_size and "
+            "value_size",
+            stream->name);
+    myco_text_copy(value->stream, sizeof value->stream, stream->name);
+    return 0;
+}
+
+static int check_record(const struct core_outbox_value *value, struct myco_err *err)
+{
+    struct myco_timed_ask ask = {
+        .verb = MYCO_TIMED_ADD, .record = value->item.data, .relative = value->item.is_relative};
+    struct myco_timed_outcome outcome;
+    myco_timed_step(&ask, NULL, &(struct myco_timed_world){.now_ms = value->time_ms}, &outcome);
+    *err = outcome.err;
+    return err->code;
+}
+
+static const struct core_lane *largest_lane(const struct core_outbox *outbox)
+{
+    const struct core_lane *largest = NULL;
+    bool by_size = outbox->size > OUTBOX_SIZE_MAX;
+    MYCO_MAP_EACH (const struct core_lane, lane, &outbox->lanes)
+        if (!largest || (by_size ? lane->size > largest->size : lane->count > largest->count))
+            largest = lane;
+    return largest;
+}
+
+/* While deliveries succeed, EFULL makes the client wait for space. An empty lane takes any
+ * transaction. */
+static int check_space(struct core_lane *lane, struct myco_err *err)
+{
+    const struct core_outbox *outbox = lane->outbox;
+    bool was_empty = core_lane_first(lane)->version == UINT64_MAX;
+    if (was_empty || (lane->count <= LANE_COUNT_MAX && lane->size <= LANE_SIZE_MAX)) {
+        if (outbox->count <= OUTBOX_COUNT_MAX && outbox->size <= OUTBOX_SIZE_MAX) return 0;
+        lane = myco_map_get(&outbox->lanes, largest_lane(outbox)->hash);
+    }
+    bool is_stalled = core_lane_is_stalled(lane);
+    lane->is_full |= is_stalled;
+    MYCO_METRIC_ADD(outbox->copy->core->env->metrics, OUTBOX_REJECTED, is_stalled);
+    return myco_err(err, is_stalled ? MYCO_ENOSPC : MYCO_EFULL,
+        "the outbox of %.32s is full in shard %u: its backlog for the %s%s%.32s is not draining%s",
+        outbox->septum, outbox->copy->index, core_lane_kind_name(lane), *lane->name ? " " : "",
+        lane->name, is_stalled ? "; run pulse doctor" : " fast enough");
+}
+
+/* ── Entries ── */
+
+static void put_number(uint8_t *to, uint64_t number, unsigned size)
+{
+    for (unsigned i = 0; i < size; i++) to[i] = (uint8_t)(number >> 8 * i);
+}
+
+/* The origin outlasts resharding, which continues above all earlier offsets, so it adds no producers.
+ * After a restore, the incarnation separates new entries from those that a target has already seen. */
+static void write_key(const struct core_hypha *copy, uint32_t position, uint8_t *key)
+{
+    put_number(key, myco_state_septum(copy->core->state, copy->septum)->origin, 8);
+    put_number(key + 8, copy->index, 2);
+    put_number(key + 10, myco_hypha_set(copy->hypha)->epoch >> 48, 2);
+    put_number(key + CORE_OUTBOX_PRODUCER_SIZE, myco_hypha_offset(copy->hypha), 8);
+    key[CORE_OUTBOX_KEY_SIZE - 2] = (uint8_t)(position >> 8);
+    key[CORE_OUTBOX_KEY_SIZE - 1] = (uint8_t)position;
+}
+
+static int stage_item(
+    struct core_outbox_staged *staged, struct myco_reader *in, struct myco_err *err)
+{
+    struct core_hypha *copy = staged->outbox->copy;
+    struct core_outbox_value value = {.time_ms = core_expiry_now(copy)};
+    char id[17];
+    if (!core_outbox_item_read(in, &value.item)) return MYCO_EPROTO;
+    bool is_message = value.item.kind == CORE_OUTBOX_MESSAGE;
+    int rc = is_message ? check_message(copy->core, &value, err) : check_record(&value, err);
+    if (rc) return rc;
+    if (!is_message && !value.item.id.size) {
+        snprintf(id, sizeof id, "%016llx", (unsigned long long)myco_random_u64(copy->core->env));
+        value.item.id = myco_str(id);
+    }
+    size_t value_at = staged->values.size;
+    myco_buf_u64(&staged->values, value.time_ms);
+    myco_buf_str(&staged->values, value.stream);
+    core_outbox_item_write(&value.item, &staged->values);
+    if (staged->values.failed) return MYCO_ENOMEM;
+
+    struct core_outbox_entry *entry = myco_alloc(sizeof *entry);
+    entry->version = UINT64_MAX;
+    entry->size = staged->values.size - value_at;
+    write_key(copy, staged->count, entry->key);
+    struct core_lane *lane = core_lane_append(staged->outbox, entry, &value);
+    staged->entries[staged->count++] = (struct core_staged_entry){entry, lane, value_at};
+    return check_space(lane, err);
+}
+
+int core_outbox_stage(struct core_hypha *copy, struct myco_slice list,
+    struct core_outbox_staged *staged, struct myco_err *err)
+{
+    const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
+    if (list.size < 8 || list.size > CORE_OUTBOX_LIST_SIZE_MAX + 8) return MYCO_EPROTO;
+    struct myco_reader in = myco_reader(list.data, list.size - 8), end = myco_reader(in.end, 8);
+    uint32_t count = myco_read_u32(&in);
+    if (!count || count > CORE_OUTBOX_LIST_MAX) return MYCO_EPROTO;
+    if (septum->options.kind != MYCO_SEPTUM_DURABLE || septum->options.stream ||
+        strcmp(septum->name, CORE_TIMED_SEPTUM) == 0)
+        return myco_err(err, MYCO_ENOTSUP,
+            "a transaction can publish messages or push jobs only in a septum of your own with "
+            "kind=durable");
+    if (core_memory_pressure(copy, NULL) >= CORE_PRESSURE_FULL) {
+        MYCO_METRIC_ADD(copy->core->env->metrics, MEMORY_REJECTED, 1);
+        return MYCO_ENOMEM;
+    }
+    staged->outbox = core_outbox_of(copy);
+    staged->entries = myco_alloc(count * sizeof *staged->entries);
+    int rc = 0;
+    while (rc == 0 && staged->count < count) rc = stage_item(staged, &in, err);
+    /* The client may have just created or altered a stream that this node has not heard of. */
+    bool is_behind = myco_rlog_applied_index(copy->core->log) < myco_read_u64(&end);
+    if (is_behind && (rc == MYCO_ENORESPONDERS || rc == MYCO_ETOOBIG))
+        err->code = MYCO_EUNAVAILABLE;
+    return rc == 0 && !myco_read_done(&in) ? MYCO_EPROTO : rc;
+}
+
+struct myco_write core_outbox_staged_write(const struct core_outbox_staged *staged, uint32_t index)
+{
+    const struct core_staged_entry *at = &staged->entries[index];
+    return (struct myco_write){.op = MYCO_OP_PUT,
+        .key = myco_bytes(at->entry->key, sizeof at->entry->key),
+        .value = myco_bytes(staged->values.data + at->value_at, at->entry->size),
+        .internal = true};
+}
+
+/* The shard can accept a group without logging it, for example to reject its fencing token later. */
+void core_outbox_staged_end(struct core_outbox_staged *staged)
+{
+    struct myco_table_item item;
+    bool is_logged = staged->count && myco_hypha_internal_latest(staged->outbox->copy->hypha,
+                                          core_outbox_staged_write(staged, 0).key, &item);
+    for (uint32_t i = 0; i < staged->count; i++) {
+        if (is_logged)
+            staged->entries[i].entry->version = item.version;
+        else
+            core_lane_remove(staged->entries[i].lane, staged->entries[i].entry);
+    }
+    myco_free(staged->entries);
+    myco_buf_free(&staged->values);
+}
+
+int core_outbox_refuse(const struct core_token *token, const struct myco_err *err)
+{
+    char message[160]; /* The most that a response can carry. */
+    snprintf(message, sizeof message, "%.159s", err->message);
+    token->answered(token, &(struct myco_result){.status = err->code, .message = message});
+    return 0;
+}

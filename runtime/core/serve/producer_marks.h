@@ -1,0 +1,29 @@
+/* Producer sequence numbers at the shard that receives messages or jobs.
+ *
+ * A producer's *mark* is the highest number that the shard has stored for it. The mark is written in
+ * the same log record as the data, so every later primary and every restore has both or neither.
+ * Anything that is not above the mark is a duplicate. */
+#ifndef MYCO_CORE_SERVE_PRODUCER_MARKS_H
+#define MYCO_CORE_SERVE_PRODUCER_MARKS_H
+
+#include "core/internal.h"
+#include "stream/entry.h"
+
+struct core_producer_mark {
+    uint8_t key[1 + MYCO_ENTRY_TEXT_MAX]; /* 'p', then the name of the producer. */
+    size_t key_size;
+    bool internal; /* The producer is an outbox, whose mark is in the shard's internal table. */
+    uint8_t value[8];
+};
+
+/* The name has at most MYCO_ENTRY_TEXT_MAX bytes. */
+struct core_producer_mark core_mark_of(struct myco_slice producer, bool internal);
+struct myco_slice core_mark_key(const struct core_producer_mark *mark);
+/* Decodes a stored value. */
+uint64_t core_mark_number(struct myco_slice value);
+/* The mark's number, committed or not. 0 if the producer is unknown. */
+uint64_t core_mark_latest(const struct core_hypha *copy, const struct core_producer_mark *mark);
+/* The result points into `mark`. */
+struct myco_write core_mark_write(struct core_producer_mark *mark, uint64_t number);
+
+#endif

@@ -1,0 +1,40 @@
+/* The public calls that discard a part of an outbox. batch.c has those that fill it. */
+#include "core/outbox/outbox.h"
+#include "node/api/blocking.h"
+
+struct discard_call {
+    struct node_ask ask;
+    uint64_t septum;
+    bool is_queue;
+    char name[MYCO_STATE_NAME_MAX + 1];
+};
+
+static void begin_discard(struct myco *node, struct node_ask *ask)
+{
+    const struct discard_call *call = MYCO_CONTAINER(ask, struct discard_call, ask);
+    core_outbox_discard(node->core, call->septum, call->is_queue, call->name, ask->cb, ask->data);
+}
+
+int myco_outbox_discard_async(struct myco_septum *septum, const char *stream, const char *queue,
+    myco_result_cb cb, void *data)
+{
+    const char *name = stream ? stream : queue;
+    if (!name || (stream && queue) || !*name || strlen(name) > MYCO_STATE_NAME_MAX)
+        return node_refuse(MYCO_EINVAL,
+            "to discard a part of an outbox, name either one stream or one queue, in 1 to %d bytes",
+            MYCO_STATE_NAME_MAX);
+    struct discard_call *call = myco_alloc(sizeof *call);
+    call->ask =
+        (struct node_ask){.begin = begin_discard, .cb = cb ? cb : node_ignore_result, .data = data};
+    call->septum = septum->id;
+    call->is_queue = queue != NULL;
+    memcpy(call->name, name, strlen(name) + 1);
+    return node_ask(septum->node, &call->ask);
+}
+
+int myco_outbox_discard(struct myco_septum *septum, const char *stream, const char *queue,
+    uint64_t *count, struct myco_err *err)
+{
+    struct node_blocking call = {septum->node, err, .count = count};
+    return NODE_BLOCK(&call, myco_outbox_discard_async, septum, stream, queue);
+}

@@ -1,0 +1,243 @@
+/* Clients whose transactions publish messages and push jobs, and a worker. Some transactions conflict,
+ * and some write no key. See outbox.h. */
+#include "sim/outbox.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "core/client/batch.h"
+#include "core/outbox/item.h"
+#include "core/schedule/schedule.h"
+#include "core/stream/stream.h"
+
+#define THINK_MS_MAX  200
+#define BURST_MAX     3
+#define TIMEOUT_MS    5000
+#define IN_FLIGHT_MAX 24
+#define MESSAGES_MAX  3
+
+static const char *const queues[] = {[SIM_QUEUE_KEPT] = "kept", [SIM_QUEUE_WORKED] = "worked"};
+
+static uint32_t below(struct sim_outbox *outbox, uint32_t limit)
+{
+    return (uint32_t)myco_sim_random_below(&outbox->random, limit);
+}
+
+struct myco_slice sim_outbox_key(uint32_t number, char key[24])
+{
+    snprintf(key, 24, "{%u}%u", number % SIM_OUTBOX_TAGS, number);
+    return myco_str(key);
+}
+
+struct sim_transaction *sim_outbox_find(
+    struct sim_outbox *outbox, struct myco_slice bytes, uint32_t *position)
+{
+    struct sim_outbox_payload payload = {0};
+    if (bytes.size == sizeof payload) memcpy(&payload, bytes.data, sizeof payload);
+    struct sim_transaction *transaction = myco_map_get(&outbox->transactions, payload.transaction);
+    if (!transaction) sim_violated(outbox->world, "an item of the outbox has a wrong payload");
+    *position = payload.position;
+    return transaction;
+}
+
+/* ── Transactions ── */
+
+static void on_committed(const struct myco_result *results, size_t count, void *data)
+{
+    struct sim_transaction *transaction = data;
+    struct sim_outbox *outbox = transaction->outbox;
+    (void)count;
+    outbox->in_flight--;
+    transaction->status = results[0].status == MYCO_ECLOSED ? MYCO_EUNKNOWN : results[0].status;
+    outbox->committed += transaction->status == 0;
+    outbox->unknown += transaction->status == MYCO_EUNKNOWN;
+    for (unsigned i = 0; transaction->status == 0 && i < outbox->world->options.nodes; i++)
+        if (outbox->world->nodes[i].older)
+            sim_violated(outbox->world, "an outbox was used before n%u was upgraded", i + 1);
+}
+
+static void write_items(const struct sim_transaction *transaction, struct myco_buf *out)
+{
+    struct sim_outbox_payload payloads[MESSAGES_MAX + 1];
+    struct myco_outbox_item items[MESSAGES_MAX + 1];
+    struct myco_err err = {0};
+    uint32_t count = transaction->messages + (transaction->queue != SIM_QUEUE_NONE);
+    for (uint32_t i = 0; i < count; i++) {
+        payloads[i] = (struct sim_outbox_payload){transaction->number, i};
+        items[i] = (struct myco_outbox_item){.data = myco_bytes(&payloads[i], sizeof *payloads)};
+        if (i < transaction->messages) {
+            items[i].subject = "sim.ordered";
+            items[i].key = myco_bytes(&"abcde"[below(transaction->outbox, 5)], 1);
+        } else {
+            items[i].queue = queues[transaction->queue];
+        }
+    }
+    if (core_outbox_list_write(items, count, false, out, &err))
+        sim_violated(transaction->outbox->world, "%s", err.message);
+}
+
+static void commit(struct sim_outbox *outbox, struct myco_core *core, uint64_t septum)
+{
+    struct sim_transaction *transaction = myco_alloc(sizeof *transaction);
+    struct myco_buf bytes = {0};
+    char key[24];
+    transaction->outbox = outbox;
+    transaction->number = outbox->transactions.count + 1;
+    transaction->messages = outbox->stage == SIM_OUTBOX_BOUND ? below(outbox, MESSAGES_MAX + 1) : 0;
+    transaction->queue = (enum sim_outbox_queue)below(outbox, transaction->messages ? 3 : 2);
+    transaction->writes = below(outbox, 8) != 0;
+    myco_map_put(&outbox->transactions, transaction->number, transaction);
+    const struct myco_change change = {
+        .kind = transaction->writes ? MYCO_CHANGE_PUT : MYCO_CHANGE_CHECK,
+        .key = sim_outbox_key(transaction->number, key),
+        .if_present = below(outbox, 8) == 0};
+    core_changes_write(&(const struct myco_change *){&change}, 1, &bytes);
+    write_items(transaction, &bytes);
+    outbox->in_flight++;
+    myco_core_commit(
+        core, septum, myco_buf_as_slice(&bytes), TIMEOUT_MS, NULL, on_committed, transaction);
+    myco_buf_free(&bytes);
+}
+
+/* ── The worker ── It removes jobs, so that the ID of a waiting job cannot hide a duplicate. */
+
+struct work {
+    struct sim_outbox *outbox;
+    struct sim_node *node;
+};
+
+static void on_done(const struct myco_result *result, void *data)
+{
+    struct work *work = data;
+    (void)result; /* After a failure, the job has another attempt. */
+    work->outbox->in_flight--;
+    myco_free(work);
+}
+
+static void on_taken(const struct myco_result *result, void *data)
+{
+    struct work *work = data;
+    struct myco_core *core = work->node->core;
+    struct myco_job job;
+    uint32_t position;
+    bool is_job = core && result->status == 0 && myco_job_read(result->value, &job);
+    struct sim_transaction *transaction =
+        is_job ? sim_outbox_find(work->outbox, job.data, &position) : NULL;
+    if (!transaction) {
+        on_done(result, work);
+        return;
+    }
+    char id[MYCO_LATER_ID_MAX + 1];
+    /* A job that a leaving node returns to its queue has a first attempt again, as does one whose
+     * completion a restore has undone. */
+    if (job.attempts == 1 && transaction->worked_in == core->state->incarnation &&
+        !work->outbox->world->options.all_faults)
+        sim_violated(
+            work->outbox->world, "the job of transaction %u was stored twice", transaction->number);
+    if (job.attempts == 1) transaction->worked_in = core->state->incarnation;
+    transaction->was_worked = true;
+    snprintf(id, sizeof id, "%.*s", (int)job.id.size, (const char *)job.id.data);
+    struct myco_later done = {
+        .verb = MYCO_LATER_DONE, .queue = queues[SIM_QUEUE_WORKED], .id = id, .fence = job.fence};
+    myco_core_later(core, &done, on_done, work);
+}
+
+static void take_job(struct sim_outbox *outbox, struct sim_node *node)
+{
+    struct myco_later take = {.verb = MYCO_LATER_TAKE, .queue = queues[SIM_QUEUE_WORKED]};
+    struct work work = {outbox, node};
+    outbox->in_flight++;
+    myco_core_later(node->core, &take, on_taken, myco_memdup(&work, sizeof work));
+}
+
+/* ── The actor ── */
+
+static void on_prepared(const struct myco_result *result, void *data)
+{
+    struct sim_outbox *outbox = data;
+    outbox->is_preparing = false;
+    outbox->stage += result->status == 0;
+}
+
+static void prepare(struct sim_outbox *outbox, struct myco_core *core)
+{
+    const struct sim_options *options = &outbox->world->options;
+    const struct myco_septum_record *stream =
+        myco_state_septum_named(core->state, SIM_OUTBOX_STREAM);
+    char spec[64];
+    if (outbox->stage == SIM_OUTBOX_HAS_STREAM && !stream) return;
+    outbox->is_preparing = true;
+    if (outbox->stage == SIM_OUTBOX_NEW) {
+        snprintf(spec, sizeof spec, "kind=durable hyphae=3 level=%s",
+            options->object ? "object" : "disk");
+        myco_core_septum(core, SIM_OUTBOX_SEPTUM, spec, TIMEOUT_MS, on_prepared, outbox);
+    } else if (outbox->stage == SIM_OUTBOX_HAS_SEPTUM) {
+        snprintf(spec, sizeof spec, "hyphae=%d level=%s", SIM_OUTBOX_PARTITIONS,
+            options->object && options->seed % 3 == 0 ? "object" : "disk");
+        myco_core_stream(core, SIM_OUTBOX_STREAM, spec, TIMEOUT_MS, on_prepared, outbox);
+    } else {
+        core_stream_bind(core, stream->id, "sim.ordered", TIMEOUT_MS, on_prepared, outbox);
+    }
+}
+
+static void act(void *data)
+{
+    struct sim_outbox *outbox = data;
+    struct sim_world *world = outbox->world;
+    struct sim_node *node = &world->nodes[below(outbox, world->options.nodes)];
+    outbox->is_running = !outbox->is_stopped && !world->violation[0];
+    if (!outbox->is_running) return;
+    myco_sim_at(world->sim, (1 + below(outbox, THINK_MS_MAX)) * MYCO_SIM_MS, act, outbox);
+    if (!node->core || !myco_core_ready(node->core) || myco_sim_paused(world->sim, node->host))
+        return;
+    if (outbox->stage != SIM_OUTBOX_BOUND && !outbox->is_preparing) prepare(outbox, node->core);
+    const struct myco_septum_record *septum =
+        myco_state_septum_named(node->core->state, SIM_OUTBOX_SEPTUM);
+    if (!septum || outbox->in_flight >= IN_FLIGHT_MAX) return;
+    for (uint32_t i = below(outbox, BURST_MAX) + 1; i > 0; i--)
+        commit(outbox, node->core, septum->origin);
+    for (uint32_t i = 0; i < BURST_MAX; i++) take_job(outbox, node);
+}
+
+static void open_outbox(struct sim_world *world)
+{
+    world->outbox = myco_alloc(sizeof *world->outbox);
+    world->outbox->world = world;
+    myco_sim_random_init(&world->outbox->random, world->options.seed, 160);
+}
+
+static void close_outbox(struct sim_world *world)
+{
+    MYCO_MAP_EACH (struct sim_transaction, transaction, &world->outbox->transactions)
+        myco_free(transaction);
+    myco_map_free(&world->outbox->transactions);
+    myco_free(world->outbox);
+}
+
+static void start(struct sim_world *world)
+{
+    world->outbox->is_stopped = false;
+    if (!world->outbox->is_running) myco_sim_at(world->sim, 0, act, world->outbox);
+    world->outbox->is_running = true;
+}
+
+static void stop(struct sim_world *world)
+{
+    world->outbox->is_stopped = true;
+}
+
+static void report(struct sim_world *world, FILE *file)
+{
+    const struct sim_outbox *outbox = world->outbox;
+    fprintf(file, "  %u transactions with an outbox: %llu committed, %llu unknown\n",
+        outbox->transactions.count, (unsigned long long)outbox->committed,
+        (unsigned long long)outbox->unknown);
+}
+
+const struct sim_actor sim_outbox_actor = {.open = open_outbox,
+    .close = close_outbox,
+    .start = start,
+    .stop = stop,
+    .idle = sim_outbox_is_idle,
+    .verify = sim_outbox_check,
+    .report = report};

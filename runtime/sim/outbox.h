@@ -1,0 +1,71 @@
+/* Transactions that publish messages and push jobs. sim/outbox.c runs them, and sim/outbox_check.c
+ * compares the streams and queues with what has committed. */
+#ifndef MYCO_SIM_OUTBOX_H
+#define MYCO_SIM_OUTBOX_H
+
+#include "sim/world.h"
+
+#define SIM_OUTBOX_SEPTUM     "orders"
+#define SIM_OUTBOX_STREAM     "order_events"
+#define SIM_OUTBOX_PARTITIONS 2
+#define SIM_OUTBOX_TAGS       6
+
+/* The payload of every item. */
+struct sim_outbox_payload {
+    uint32_t transaction, position;
+};
+
+enum sim_outbox_queue { SIM_QUEUE_KEPT, SIM_QUEUE_WORKED, SIM_QUEUE_NONE };
+
+struct sim_transaction {
+    struct sim_outbox *outbox;
+    uint32_t number, messages;
+    enum sim_outbox_queue queue; /* Of its job. No worker takes jobs from the first. */
+    bool writes;                 /* It stores its key, which shows whether it committed. */
+    int status;                  /* As reported to its client. */
+    uint64_t worked_in;          /* The last incarnation in which its job had a first attempt. */
+    bool was_worked;
+    /* Found by the check. */
+    uint64_t version;
+    uint32_t found_messages; /* A bit for each position. */
+    bool found_job;
+};
+
+/* The last item that one target has from each source. Keys with one tag always share a shard. */
+struct sim_outbox_order {
+    struct {
+        uint64_t version;
+        uint32_t position;
+    } last[SIM_OUTBOX_TAGS];
+};
+
+struct sim_outbox_reader {
+    uint32_t partition;
+    uint64_t next;
+    bool is_reading, is_at_end;
+    struct sim_outbox_order order;
+};
+
+struct sim_outbox {
+    struct sim_world *world;
+    struct myco_sim_random random;
+    struct myco_map transactions; /* By number, from 1. */
+    enum { SIM_OUTBOX_NEW, SIM_OUTBOX_HAS_SEPTUM, SIM_OUTBOX_HAS_STREAM, SIM_OUTBOX_BOUND } stage;
+    unsigned in_flight;
+    bool is_preparing, is_running, is_stopped;
+    uint64_t committed, unknown;
+    struct sim_outbox_reader reader;
+};
+
+extern const struct sim_actor sim_outbox_actor;
+
+struct myco_slice sim_outbox_key(uint32_t number, char key[24]);
+/* Returns NULL and reports a violation if the payload is not that of a transaction. */
+struct sim_transaction *sim_outbox_find(
+    struct sim_outbox *outbox, struct myco_slice payload, uint32_t *position);
+/* Whether all requests are answered, and every shard serves with an empty outbox. */
+bool sim_outbox_is_idle(const struct sim_world *world);
+/* Waits until the outboxes are empty, and checks the guarantee. */
+void sim_outbox_check(struct sim_world *world);
+
+#endif

@@ -1,0 +1,211 @@
+/* Checks the outbox's guarantee against the cluster's data, so that it also applies after a restore:
+ * every item of a committed transaction is stored once and in order, and no other item is. */
+#include "core/outbox/outbox.h"
+#include "core/schedule/timed.h"
+#include "core/shards/replicas.h"
+#include "core/stream/stream.h"
+#include "sim/outbox.h"
+
+#include <stdlib.h>
+
+#define PAGE 200
+
+static struct core_hypha *primary_of(const struct sim_world *world, uint64_t septum, uint32_t shard)
+{
+    struct core_hypha *copy;
+    for (unsigned i = 0; i < world->options.nodes; i++)
+        if (world->nodes[i].core && !core_serve_peek(world->nodes[i].core, septum, shard, &copy))
+            return copy;
+    return NULL;
+}
+
+/* As the node that has applied the most knows it. */
+static const struct myco_septum_record *septum_named(
+    const struct sim_world *world, const char *name)
+{
+    const struct myco_core *newest = NULL;
+    for (unsigned i = 0; i < world->options.nodes; i++) {
+        const struct myco_core *core = world->nodes[i].core;
+        if (core &&
+            (!newest || myco_rlog_applied_index(core->log) > myco_rlog_applied_index(newest->log)))
+            newest = core;
+    }
+    return newest ? myco_state_septum_named(newest->state, name) : NULL;
+}
+
+static bool is_drained(const struct sim_world *world, const char *name)
+{
+    const struct myco_septum_record *septum = septum_named(world, name);
+    for (uint32_t i = 0; septum && i < septum->options.hyphae; i++) {
+        const struct core_hypha *copy = primary_of(world, septum->id, i);
+        if (!copy || core_outbox_pending(copy)) return false;
+    }
+    return true;
+}
+
+bool sim_outbox_is_idle(const struct sim_world *world)
+{
+    return !world->outbox->in_flight && !world->outbox->is_preparing &&
+           is_drained(world, SIM_OUTBOX_SEPTUM) && is_drained(world, CORE_TIMED_SEPTUM);
+}
+
+/* ── Order ── */
+
+static void check_order(
+    struct sim_outbox_order *order, const struct sim_transaction *transaction, uint32_t position)
+{
+    struct sim_world *world = transaction->outbox->world;
+    char key[24];
+    if (!transaction->version) return;
+    uint32_t source = world->options.reshard ? transaction->number % SIM_OUTBOX_TAGS
+                                             : myco_hypha_of(septum_named(world, SIM_OUTBOX_SEPTUM),
+                                                   sim_outbox_key(transaction->number, key));
+    if (transaction->version < order->last[source].version ||
+        (transaction->version == order->last[source].version &&
+            position < order->last[source].position))
+        sim_violated(world, "an item of transaction %u is out of order", transaction->number);
+    order->last[source].version = transaction->version;
+    order->last[source].position = position;
+}
+
+/* ── Keys and jobs ── read from the primaries' tables */
+
+static void find_keys(struct sim_world *world)
+{
+    const struct myco_septum_record *septum = septum_named(world, SIM_OUTBOX_SEPTUM);
+    MYCO_MAP_EACH (struct sim_transaction, transaction, &world->outbox->transactions) {
+        char text[24];
+        struct myco_slice key = sim_outbox_key(transaction->number, text);
+        const struct core_hypha *copy =
+            septum ? primary_of(world, septum->id, myco_hypha_of(septum, key)) : NULL;
+        struct myco_table_item item;
+        bool found = copy && myco_table_find(myco_hypha_table(copy->hypha), key, &item);
+        transaction->version = found ? item.version : 0;
+        transaction->found_messages = 0;
+        transaction->found_job = false;
+    }
+}
+
+struct stored_job {
+    uint64_t order;
+    const struct sim_transaction *transaction;
+};
+
+struct jobs {
+    struct sim_outbox *outbox;
+    struct myco_buf kept; /* struct stored_job */
+};
+
+static bool note_job(const struct myco_table_item *item, void *data)
+{
+    struct jobs *jobs = data;
+    struct myco_timed job;
+    uint32_t position;
+    if (!myco_timed_read(item->value, &job) || job.kind != MYCO_TIMED_JOB) return true;
+    struct sim_transaction *transaction = sim_outbox_find(jobs->outbox, job.data, &position);
+    if (!transaction) return false;
+    if (transaction->found_job)
+        sim_violated(jobs->outbox->world, "transaction %u has two jobs", transaction->number);
+    transaction->found_job = true;
+    struct stored_job stored = {job.order, transaction};
+    if (transaction->queue == SIM_QUEUE_KEPT) myco_buf_bytes(&jobs->kept, &stored, sizeof stored);
+    return true;
+}
+
+static int compare_jobs(const void *a, const void *b)
+{
+    const struct stored_job *first = a, *second = b;
+    return (first->order > second->order) - (first->order < second->order);
+}
+
+static void find_jobs(struct sim_world *world)
+{
+    const struct myco_septum_record *timed = septum_named(world, CORE_TIMED_SEPTUM);
+    struct jobs jobs = {.outbox = world->outbox};
+    struct sim_outbox_order order = {0};
+    for (uint32_t i = 0; timed && i < timed->options.hyphae; i++)
+        myco_table_each(myco_hypha_table(primary_of(world, timed->id, i)->hypha), note_job, &jobs);
+    struct stored_job *kept = (void *)jobs.kept.data;
+    size_t count = jobs.kept.size / sizeof *kept;
+    if (count) qsort(kept, count, sizeof *kept, compare_jobs);
+    for (size_t i = 0; i < count; i++) check_order(&order, kept[i].transaction, 0);
+    myco_buf_free(&jobs.kept);
+}
+
+/* ── Messages ── */
+
+static void on_page(const struct myco_kept_page *page, void *data)
+{
+    struct sim_outbox_reader *reader = data;
+    struct sim_outbox *outbox = MYCO_CONTAINER(reader, struct sim_outbox, reader);
+    reader->is_reading = false;
+    reader->is_at_end = page->status == 0 && page->count == 0;
+    for (size_t i = 0; i < page->count && !outbox->world->violation[0]; i++) {
+        uint32_t position;
+        struct sim_transaction *transaction =
+            sim_outbox_find(outbox, page->items[i].msg.data, &position);
+        if (!transaction) return;
+        if (transaction->found_messages >> position & 1)
+            sim_violated(
+                outbox->world, "a message of transaction %u was stored twice", transaction->number);
+        transaction->found_messages |= 1u << position;
+        check_order(&reader->order, transaction, position);
+        reader->next = page->items[i].position.offset + 1;
+    }
+}
+
+static bool has_read_partition(void *data)
+{
+    struct sim_world *world = data;
+    struct sim_outbox_reader *reader = &world->outbox->reader;
+    struct myco_core *core = sim_leader(world);
+    const struct myco_septum_record *stream = septum_named(world, SIM_OUTBOX_STREAM);
+    if (!stream || reader->is_at_end || world->violation[0]) return true;
+    if (reader->is_reading || !core) return false;
+    reader->is_reading = true;
+    core_stream_read(core, stream->id, reader->partition, MYCO_FROM_OFFSET, reader->next, PAGE, 0,
+        on_page, reader);
+    return false;
+}
+
+/* ── The verdict ── */
+
+static void judge(struct sim_world *world, const struct sim_transaction *transaction)
+{
+    bool has_job = transaction->found_job || transaction->was_worked;
+    bool has_any = has_job || transaction->found_messages;
+    bool has_all = has_job == (transaction->queue != SIM_QUEUE_NONE) &&
+                   transaction->found_messages == (1u << transaction->messages) - 1;
+    bool committed = transaction->writes ? transaction->version != 0 : has_any;
+    if (transaction->status != MYCO_EUNKNOWN && committed != (transaction->status == 0))
+        sim_violated(world, "transaction %u ended with %s, but it has %s", transaction->number,
+            myco_errname(transaction->status), committed ? "taken effect" : "no effect");
+    else if (committed && !has_all)
+        sim_violated(world, "transaction %u committed, but a message or its job is missing",
+            transaction->number);
+    else if (!committed && has_any)
+        sim_violated(world, "transaction %u did not commit, but a message or its job was stored",
+            transaction->number);
+}
+
+static bool is_idle(void *data)
+{
+    const struct sim_world *world = data;
+    return world->violation[0] || sim_outbox_is_idle(world);
+}
+
+void sim_outbox_check(struct sim_world *world)
+{
+    if (!myco_sim_run_until(world->sim, is_idle, world, SIM_HEALING_MS))
+        sim_violated(world, "an outbox does not drain");
+    if (world->violation[0]) return;
+    find_keys(world);
+    find_jobs(world);
+    for (uint32_t i = 0; i < SIM_OUTBOX_PARTITIONS && !world->violation[0]; i++) {
+        world->outbox->reader = (struct sim_outbox_reader){.partition = i, .next = 1};
+        if (!myco_sim_run_until(world->sim, has_read_partition, world, SIM_HEALING_MS))
+            sim_violated(world, "the stream of the outbox cannot be read");
+    }
+    MYCO_MAP_EACH (const struct sim_transaction, transaction, &world->outbox->transactions)
+        judge(world, transaction);
+}

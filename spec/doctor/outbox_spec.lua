@@ -1,0 +1,46 @@
+-- A row of doctor's fault matrix: an outbox whose stream is full.
+
+local helper <const> = require "spec.support.helper"
+local matrix <const> = require "spec.support.fault_matrix"
+
+local pulse <const> = matrix.pulse
+
+local function backlog(cluster)
+  local sum = 0
+  for _, name in ipairs(cluster.names) do
+    sum = sum + tonumber(pulse(cluster, name, "metrics"):match "\nmycorrizal_outbox_backlog (%d+)")
+  end
+  return sum
+end
+
+describe("pulse doctor", function()
+  it("diagnoses an outbox that is full of messages for a full stream", function()
+    matrix.run {
+      name = "a stream that rejects an outbox",
+      nodes = { "a" },
+      prepare = function(cluster)
+        pulse(cluster, "a", "-e", [[
+          assert(node.mycel:septum("orders", { kind = "durable", hyphae = 1 }))
+          assert(node.cytoplasm:stream("events", { subjects = { "paid" }, entries = 1, eviction = "none" }))
+          assert(node.cytoplasm:publish("paid", 0))
+        ]])
+      end,
+      inject = function(cluster)
+        assert.matches("ENOSPC", pulse(cluster, "a", "-e", [[
+          local function publish(tx) for i = 1, 1000 do tx:publish("paid", i) end end
+          for _ = 1, 5 do assert(node.mycel:septum("orders"):transaction("k", publish)) end
+          print(select(3, node.mycel:septum("orders"):transaction("k", publish, { timeout = "30s" })))
+        ]]))
+      end,
+      code = "outbox_backlog",
+      finding = "^orders: 5000 messages wait in the outbox for the stream events, .* transactions fail: .* is full",
+      metric = { name = "mycorrizal_outbox_backlog" },
+      repair = function(cluster, finding)
+        assert.matches("5000", pulse(cluster, "a", "-e", (finding.advice:match "pulse %-e '(.*)'$")))
+      end,
+      verify = function(cluster)
+        helper.wait_until("an empty backlog", 30, function() return backlog(cluster) == 0 end)
+      end,
+    }
+  end)
+end)

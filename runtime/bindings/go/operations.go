@@ -173,7 +173,7 @@ func (b *Bucket) apply(ctx context.Context, op Op) (r Result, err error) {
 	return r, err
 }
 
-func (b *Bucket) applyAll(ctx context.Context, ops []Op, atomic bool) ([]Result, error) {
+func (b *Bucket) applyAll(ctx context.Context, ops []Op, atomic bool, outbox ...outboxItem) ([]Result, error) {
 	if len(ops) == 0 {
 		return nil, nil
 	}
@@ -184,7 +184,7 @@ func (b *Bucket) applyAll(ctx context.Context, ops []Op, atomic bool) ([]Result,
 		}
 		count, options, done := C.size_t(len(ops)), b.changeOptions(ctx, a), C.myco_results_cb(C.mygo_on_results)
 		if atomic {
-			return C.myco_commit_async(b.c, &changes[0], count, options, done, a.data)
+			return C.myco_commit_outbox_async(b.c, &changes[0], count, a.outbox(outbox), C.size_t(len(outbox)), options, done, a.data)
 		}
 		return C.myco_many_async(b.c, &changes[0], count, options, done, a.data)
 	})

@@ -10,14 +10,15 @@ import (
 	"time"
 )
 
-// A Tx collects the reads and writes of [Bucket.Update]. It is not safe for concurrent use.
+// A Tx collects the reads, writes, messages and jobs of [Bucket.Update]. It is not safe for concurrent use.
 type Tx struct {
 	ctx    context.Context
 	bucket *Bucket
 	reads  map[string]Entry // A missing key has version 0.
 	writes map[string]txWrite
-	checks []Op  // The conditions of writes that later writes replaced.
-	err    error // A failed read or condition, which prevents the commit.
+	checks []Op         // The conditions of writes that later writes replaced.
+	outbox []outboxItem // The messages and jobs.
+	err    error        // A failed read or condition, which prevents the commit.
 }
 
 type txWrite struct {
@@ -54,7 +55,7 @@ func (tx *Tx) run(f func(*Tx) error) (stale bool, err error) {
 	if failure = cmp.Or(failure, tx.err); failure == nil {
 		return tx.commit()
 	}
-	tx.writes, tx.checks = nil, nil
+	tx.writes, tx.checks, tx.outbox = nil, nil, nil
 	if stale, err = tx.commit(); err != nil {
 		return stale, fmt.Errorf("%w (while validating the reads that led to: %v)", err, failure)
 	}
@@ -70,7 +71,10 @@ func (tx *Tx) commit() (stale bool, err error) {
 	for _, write := range tx.writes {
 		ops = append(ops, write.op)
 	}
-	results, err := tx.bucket.Commit(tx.ctx, ops...)
+	if len(ops) == 0 && len(tx.outbox) > 0 {
+		ops = append(ops, OpGet(tx.outbox[0].shardKey))
+	}
+	results, err := tx.bucket.applyAll(tx.ctx, ops, true, tx.outbox...)
 	for i, r := range results {
 		if i < len(tx.reads) && errors.Is(r.Err, ErrConflict) {
 			return true, err

@@ -13,7 +13,7 @@ import (
 
 type billing struct {
 	events   *mycorrizal.Stream
-	jobs     *mycorrizal.Queue
+	invoices *mycorrizal.Bucket
 	receipts *mycorrizal.Bucket
 }
 
@@ -22,9 +22,13 @@ func startBilling(ctx context.Context, a *app, sessions *sessions) (*billing, er
 	if err != nil {
 		return nil, err
 	}
-	b := &billing{a.events, a.node.Queue("receipts"), receipts}
+	invoices, err := declare(ctx, a.node.Bucket, "invoices", "kind=durable replicas=2")
+	if err != nil {
+		return nil, err
+	}
+	b, jobs := &billing{a.events, invoices, receipts}, a.node.Queue("receipts")
 	a.supervise(ctx, "the billing consumer", b.consumeOrders)
-	a.supervise(ctx, "the receipt worker", func(ctx context.Context) error { return b.jobs.Work(ctx, b.makeReceipt) })
+	a.supervise(ctx, "the receipt worker", func(ctx context.Context) error { return jobs.Work(ctx, b.makeReceipt) })
 	a.handle("GET /receipts/{id}", func(r *http.Request) (string, error) {
 		user, err := sessions.user(r)
 		if err != nil {
@@ -36,7 +40,8 @@ func startBilling(ctx context.Context, a *app, sessions *sessions) (*billing, er
 	return b, nil
 }
 
-// consumeOrders turns each order into a job. The instances share the events as one consumer group.
+// consumeOrders turns each order into one invoice and one job, even if its event is delivered again.
+// The instances share the events as one consumer group.
 func (b *billing) consumeOrders(ctx context.Context) error {
 	orders, err := b.events.Consume(ctx, "billing", &mycorrizal.ConsumeOptions{
 		Subjects:   []string{"orders.placed"},
@@ -50,8 +55,10 @@ func (b *billing) consumeOrders(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		options := &mycorrizal.JobOptions{ID: fmt.Sprint(event.Offset), Timeout: 5 * time.Second}
-		if _, err = b.jobs.Push(ctx, event.Data, options); err != nil {
+		err = createOnce(ctx, b.invoices, event.Key, event.Data, func(tx *mycorrizal.Tx) {
+			tx.Push("receipts", event.Data, &mycorrizal.JobOptions{Timeout: 5 * time.Second})
+		})
+		if err != nil {
 			err = event.Nack(err.Error())
 		} else {
 			err = event.Ack()

@@ -2,8 +2,8 @@
 // Each of its modules is one file:
 //
 //   - sessions.go shares sessions between the instances.
-//   - orders.go accepts orders, and announces them as events.
-//   - billing.go reacts to those events, and makes receipts through a job queue.
+//   - orders.go stores each order and announces it as an event, in one transaction.
+//   - billing.go turns those events into invoices, and makes receipts through a job queue.
 //   - reports.go writes a nightly report on one elected instance.
 //
 // Start "monolith -instance N" for N = 1, 2 and 3. Instance N serves HTTP on 127.0.0.1:800N.
@@ -77,14 +77,16 @@ func (a *app) start(ctx context.Context) (err error) {
 	if err := a.node.WaitReady(ctx); err != nil {
 		return err
 	}
-	if a.events, err = declare(ctx, a.node.Stream, "events", "replicas=2 ttl=7d"); err != nil {
+	if a.events, err = declare(ctx, a.node.Stream, "events", "replicas=2 ttl=7d subjects=orders.*"); err != nil {
 		return err
 	}
 	sessions, err := startSessions(ctx, a)
 	if err != nil {
 		return err
 	}
-	startOrders(a, sessions)
+	if err := startOrders(ctx, a, sessions); err != nil {
+		return err
+	}
 	billing, err := startBilling(ctx, a, sessions)
 	if err != nil {
 		return err
@@ -101,6 +103,20 @@ func declare[T any](ctx context.Context, open func(context.Context, string, stri
 		}
 		log.Printf("opening %s again: %v", name, err)
 	}
+}
+
+// createOnce stores a new key, and calls announce in the same transaction. If the key exists, an earlier
+// attempt has done both.
+func createOnce(ctx context.Context, bucket *mycorrizal.Bucket, key string, value []byte, announce func(*mycorrizal.Tx)) error {
+	err := bucket.Update(ctx, func(tx *mycorrizal.Tx) error {
+		tx.Put(key, value, mycorrizal.IfAbsent())
+		announce(tx)
+		return nil
+	})
+	if errors.Is(err, mycorrizal.ErrConflict) {
+		return nil
+	}
+	return err
 }
 
 // supervise runs a background task until the context ends, and restarts it when it fails.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"net/url"
@@ -13,7 +14,11 @@ type order struct{ ID, User, Item string }
 
 func (o order) key() string { return url.PathEscape(o.User) + "/" + o.ID }
 
-func startOrders(a *app, sessions *sessions) {
+func startOrders(ctx context.Context, a *app, sessions *sessions) error {
+	orders, err := declare(ctx, a.node.Bucket, "orders", "kind=durable replicas=2")
+	if err != nil {
+		return err
+	}
 	// The client chooses the ID, so a repeated request does not place a second order.
 	a.handle("PUT /orders/{id}", func(r *http.Request) (string, error) {
 		user, err := sessions.user(r)
@@ -25,7 +30,9 @@ func startOrders(a *app, sessions *sessions) {
 		if err != nil {
 			return "", err
 		}
-		_, err = a.events.Append(r.Context(), "orders.placed", data, &mycorrizal.AppendOptions{ID: placed.key()})
-		return "accepted", err
+		return "accepted", createOnce(r.Context(), orders, placed.key(), data, func(tx *mycorrizal.Tx) {
+			tx.Publish("orders.placed", data, &mycorrizal.TxPublishOptions{Key: placed.key()})
+		})
 	})
+	return nil
 }

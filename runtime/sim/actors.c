@@ -28,6 +28,7 @@ static const struct sim_actor *const actors[] = {
     &sim_voters_actor,
     &sim_disks_actor,
     &sim_latency_actor,
+    &sim_lasting_actor,
     &sim_acts_actor,
     &sim_reshard_actor,
     &sim_readers_actor,

@@ -61,6 +61,11 @@ static void supervise(void *data)
     if (node->failed && node->core) sim_node_restart(node, 300);
 }
 
+static bool disks_may_fail(const struct sim_world *world)
+{
+    return world->options.disk_faults || world->options.lasting;
+}
+
 static void on_failed(int status, const char *message, void *data)
 {
     struct sim_node *node = data;
@@ -69,7 +74,7 @@ static void on_failed(int status, const char *message, void *data)
     if (node->other_store && status == MYCO_EWRONGCLUSTER) return;
     if (node->damaged && strcmp(message, myco_rolled_back_text) != 0)
         myco_sim_at(node->world->sim, 0, replace, node);
-    else if (node->damaged || (node->world->options.disk_faults && expected))
+    else if (node->damaged || (disks_may_fail(node->world) && expected))
         myco_sim_at(node->world->sim, 0, supervise, node);
     else
         sim_violated(
@@ -91,7 +96,7 @@ static void try_later(void *data)
 static void refused(struct sim_node *node, int status, const char *message)
 {
     struct sim_world *world = node->world;
-    bool full = world->options.disk_faults && (status == MYCO_ENOSPC || status == MYCO_EIO);
+    bool full = disks_may_fail(world) && (status == MYCO_ENOSPC || status == MYCO_EIO);
     myco_sim_note(world->sim, node->host, "does not start: %s", message);
     if (node->damaged && !full)
         myco_sim_at(world->sim, 0, replace, node);
@@ -207,6 +212,7 @@ struct sim_world *sim_world_new(const struct sim_options *options)
     sim.on_start = node_start;
     sim.on_crash = node_crash;
     sim.data = world;
+    if (options->lasting) sim.silence_ms = 3000; /* As in net/, because outages are measured. */
     if (options->trace) sim.trace_count = 1000000;
     sim.log_level = options->trace ? MYCO_LOG_DEBUG : MYCO_LOG_INFO;
     world->sim = myco_sim_new(&sim);
@@ -468,6 +474,7 @@ static void run(struct sim_world *world)
     sim_upgrade_finish(world);
     await(world, upgraded, SIM_HEALING_MS, "features do not become active after the upgrade");
     sim_scale_in_finish(world);
+    if (world->options.lasting) sim_lasting_phase(world);
     rest(world);
     lose_voter(world);
     /* Twice: the second restore starts from what the first one brought back. */

@@ -51,6 +51,9 @@ const struct myco_option myco_sim_options[] = {
     {"latency", MYCO_OPTION_BOOL, RUN(latency),
         .doc = "before the other faults, simulate slow disks, long round trips and hung disks, and "
                "check that the cluster recovers in time"},
+    {"lasting", MYCO_OPTION_BOOL, RUN(lasting),
+        .doc = "inject faults that never heal, and check that the majority serves, replicates, "
+               "reshards and drains; with --all-faults, add this phase to the usual run"},
     {"fsync", MYCO_OPTION_U64, RUN(fsync_ms), .hint = "MS", .max = 1000,
         .doc = "with --failover, the duration of every fsync"},
     {"rtt", MYCO_OPTION_U64, RUN(rtt_ms), .hint = "MS", .max = 1000,
@@ -142,8 +145,8 @@ static int check(const struct command *command, struct myco_err *err)
         wrong = "--restarts needs three nodes or more, and cannot be combined with --policy";
     else if ((options->fsync_ms || options->rtt_ms) && !command->failover)
         wrong = "--fsync and --rtt need --failover";
-    else if (options->latency && options->nodes < 3)
-        wrong = "--latency needs three nodes or more";
+    else if ((options->latency || options->lasting) && options->nodes < 3)
+        wrong = "--latency and --lasting need three nodes or more";
     else if (options->nodes > SIM_NODES_MAX && !command->scale)
         wrong = "more than 64 nodes require --scale";
     return wrong ? myco_err(err, MYCO_EINVAL, "%s", wrong) : 0;
@@ -183,6 +186,8 @@ static void run_seed(const struct sim_options *options, struct sim_outcome *outc
         sim_moves_run_seed(options, outcome);
     else if (options->restarts)
         sim_restarts_run_seed(options, outcome);
+    else if (options->lasting && !options->all_faults)
+        sim_lasting_run_seed(options, outcome);
     else
         sim_run_seed(options, outcome);
 }

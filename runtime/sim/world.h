@@ -6,6 +6,7 @@
  *   actors.c     who takes part in it, as one table
  *   disk_faults.c      disks that are slow, full, broken or rotten
  *   latency.c    slow and hung disks, long round trips, and changes of the lease
+ *   lasting/     faults that never heal, and the progress that the majority must make meanwhile
  *   invariants.c      invariants of consensus, elections and hyphae, in true time
  *   clients.c    those who read and write a durable septum; linearizability.c judges what they saw
  *   policy.c     policies of the user's, and what they do
@@ -86,6 +87,7 @@ struct sim_options {
     bool faults, disk_faults, all_faults, restore, trace, store, quiet, object, timed, moves;
     bool stores; /* Runs store_mistakes.c, which needs one extra host. */
     bool restarts;
+    bool lasting; /* Adds the phase of lasting/lasting.c. It needs three nodes or more. */
     bool reshard, replica_reads;
     const char *lua_path; /* for policies; NULL: the built-in rules */
     const char *topology; /* the policy that is applied once the cluster formed; NULL: none */
@@ -122,6 +124,7 @@ struct sim_world {
     struct sim_disks *disks;
     struct sim_stores *stores;
     struct sim_latency *latency;
+    struct sim_lasting *lasting;
     struct sim_timed *timed; /* NULL: no such run */
     struct sim_policy_did {
         uint64_t primaries, leaderships; /* that moved */
@@ -221,6 +224,13 @@ void sim_moves_run_seed(const struct sim_options *options, struct sim_outcome *o
 
 /* restarts.c */
 void sim_restarts_run_seed(const struct sim_options *options, struct sim_outcome *outcome);
+
+/* lasting/lasting.c */
+extern const struct sim_actor sim_lasting_actor;
+/* Needs a healed and upgraded cluster, and leaves it healed. Other actors may run meanwhile. */
+void sim_lasting_phase(struct sim_world *world);
+/* A short run that has only this phase. */
+void sim_lasting_run_seed(const struct sim_options *options, struct sim_outcome *outcome);
 
 /* scale/types.c: what one node sends, bytes per second */
 struct sim_busy {
